@@ -1,8 +1,8 @@
-//! Pure: simulates electors alongside vip-managers that may stop or lag.
+//! Pure: simulates electors that leave the VIP to vip-manager, which may stop or lag.
 //!
-//! The promise of [`world`](crate::world) does not hold in this mode, so it has its own invariants:
-//! see [`Violation`]. The store is a single server that never fails, and only the writes that take
-//! a leader's name out of the trigger key, or put it back, are delayed or lost.
+//! The guarantees of [`world`](crate::world) do not hold in this mode, so it has its own
+//! invariants: see [`Violation`]. The store is a single server that never fails. Only the writes
+//! that remove a leader's name from the trigger key, or restore it, are delayed or lost.
 
 mod schedule;
 mod world;
@@ -22,7 +22,8 @@ use crate::trace::Trace;
 pub struct RunOptions {
     /// The store that is simulated.
     pub store: StoreKind,
-    /// The rule of [`COMPANION`](crate::rules::election::COMPANION) that the daemons break, if any.
+    /// The rule from [`COMPANION`](crate::rules::election::COMPANION) that is deliberately
+    /// disabled, if any.
     pub broken: Option<Rule>,
 }
 
@@ -35,7 +36,7 @@ pub enum Violation {
     RefusedForcedMove(usize),
     /// After all faults had ended, the VIP did not settle on the leader alone.
     Unsettled,
-    /// A machine asked to be called again and again without time passing.
+    /// A state machine is in a busy loop: it keeps asking to be called without time passing.
     Spins(usize),
 }
 

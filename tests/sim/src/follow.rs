@@ -1,4 +1,5 @@
-//! Pure: the simulation of followers: the shipped machine and reconciler on up to three hosts, beside a model of Patroni.
+//! Pure: simulates Patroni mode. Up to three hosts run the production follower state machine and
+//! reconciler, alongside a model of Patroni.
 
 mod patroni;
 mod schedule;
@@ -18,29 +19,30 @@ use crate::trace::Trace;
 
 const HOSTS: usize = 3;
 
-/// How the schedules are run.
+/// The options of a simulation of Patroni mode.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RunOptions {
-    /// The broken rule, if any.
+    /// The follower rule that is deliberately disabled, if any.
     pub broken: Option<Rule>,
-    /// The broken rule about a busy kernel, if any.
+    /// The rule for coping with a busy kernel that is deliberately disabled, if any.
     pub broken_kernel_rule: Option<KernelRule>,
 }
 
 /// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Violation {
-    /// These hosts have the address.
+    /// Split brain: both of these hosts have the VIP.
     TwoHolders(usize, usize),
-    /// Each of these hosts has the address or a lease. An overlap needs many rare events in a row, so this does not wait for one.
+    /// Both of these hosts have the VIP or a lease on it. This is reported early, because an actual
+    /// split brain needs many rare events in a row.
     TwoLeases(usize, usize),
-    /// The faults are long over, and Patroni's leader does not have the address.
+    /// Long after the last fault, Patroni's leader is not the only holder of the VIP.
     NoHolder,
-    /// Nothing but a switchover has happened, and the address was not handed over.
+    /// A switchover was the only fault, but the VIP was not handed over in time.
     SlowSwitchover,
-    /// Nothing but a death has happened, and the next leader has waited too long.
+    /// After the primary failed, Patroni's next leader did not get the VIP in time.
     SlowFailover,
-    /// Nothing has happened that the primary must not ride out, and it has lost the address.
+    /// The primary lacks the VIP, although it should have tolerated all faults so far.
     Gap,
 }
 

@@ -1,4 +1,5 @@
-//! Applier: breaks each rule of the election in turn, and prints how soon the simulation notices it.
+//! Applier: disables each rule of the election in turn, and prints how many schedules the
+//! simulation needs to detect that.
 
 use std::io::{self, Write};
 use std::ops::Range;
@@ -12,8 +13,8 @@ use vip_sim::{StoreKind, follow};
 /// The seeds that are searched for each rule.
 const SEEDS: Range<u64> = 0..20_000;
 
-/// Prints the table, for one group in a process or for several. Returns whether every broken rule was
-/// noticed.
+/// Prints a table of how soon each disabled election rule is detected, or with `several` each rule
+/// for multiple groups. Returns whether all were detected.
 pub(crate) fn print(store: StoreKind, several: bool) -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let mut all = true;
@@ -66,7 +67,8 @@ pub(crate) fn print(store: StoreKind, several: bool) -> io::Result<bool> {
     Ok(all)
 }
 
-/// Prints the table of a follower's rules. Returns whether every broken rule was noticed.
+/// Prints a table of how soon each disabled rule of Patroni mode is detected. Returns whether all
+/// were detected.
 pub(crate) fn print_of_follower() -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let mut all = true;

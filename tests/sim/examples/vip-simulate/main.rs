@@ -208,7 +208,7 @@ fn store(name: &str) -> Result<StoreKind, String> {
     store.ok_or_else(|| "consul or etcd".to_owned())
 }
 
-/// Returns the one of these rules that is to be broken.
+/// Returns the rule among `rules` that `--break` names, if any. Fails if the name is unknown.
 fn broken<R: Copy + Debug>(arguments: &Arguments, rules: &[R]) -> anyhow::Result<Option<R>> {
     let Some(name) = &arguments.broken else {
         return Ok(None);

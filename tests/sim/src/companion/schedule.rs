@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-/// How long a failed check lasts.
+/// How long a health check failure lasts.
 pub(super) const ILLNESS: Duration = Duration::from_secs(8);
 
 /// The hosts of one run, and what happens to them.

@@ -1,4 +1,4 @@
-//! Pure: runs the shipped machines and a model of vip-manager through one [`Schedule`].
+//! Pure: runs the production state machines and a model of vip-manager through one [`Schedule`].
 
 use std::time::Duration;
 
@@ -33,14 +33,15 @@ use crate::{reads, store};
 /// vip-manager's `interval`.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the daemon waits for vip-manager. It is also the lock-delay.
+/// How long the daemon waits for vip-manager to remove the VIP. It is also the lock-delay.
 const REMOVAL_TIME: Duration = Duration::from_secs(2);
 
 /// How long a leader may keep the lock after a stop or a failed check.
 const FORCED_MOVE_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long after the last fault the VIP must have settled. A preemption may still move it then, so
-/// the run goes on for as long again and needs only one instant with a single, right holder.
+/// How long after the last fault the VIP must have settled on the leader. A preemption may still
+/// move it then, so the run continues for the same time again, and passes if only the leader has
+/// the VIP at any instant in that time.
 const SETTLING: Duration = Duration::from_secs(10);
 
 /// How many deadlines of one machine may be due at the same instant.
@@ -100,9 +101,11 @@ struct Host {
     vip_since: Option<Duration>,
     manager_stalls_until: Duration,
     ill_until: Duration,
-    /// Until when a stop or a failed check excuses giving up the lock with the VIP.
+    /// Until when the host may give up the lock while it still has the VIP, because it is stopping
+    /// or its check failed.
     excused_until: Duration,
-    /// When the running process was forced to give up the lock, until it has done so.
+    /// When a stop or a failed check obliged the process to give up the lock. Cleared once it has
+    /// done so.
     forced_at: Option<Duration>,
 }
 
@@ -431,7 +434,8 @@ impl World<'_> {
         self.within(1, 10, Event::Input(request.host, request.process, input));
     }
 
-    /// Has vip-manager add the VIP if the trigger key holds exactly its host's name, or remove it.
+    /// Runs one poll of vip-manager, which adds the VIP if the trigger key contains exactly its
+    /// host's name, and otherwise removes it.
     fn poll_manager(&mut self, number: usize) {
         let lock = self.store.lock(KEY).state;
         let is_named = self.holder == Some(number) && !lock.is_leaving();
@@ -443,7 +447,8 @@ impl World<'_> {
             .push(self.now + INTERVAL, Event::ManagerPolls(number));
     }
 
-    /// Checks the store and the interfaces. The daemons are not asked.
+    /// Checks the invariants against the store and the interfaces, not against the daemons' own
+    /// state.
     fn check_invariants(&mut self) -> Result<(), Violation> {
         let holder = match self.store.lock(KEY).state {
             LockState::Held { value: name, .. } => {

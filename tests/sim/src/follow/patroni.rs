@@ -1,10 +1,11 @@
-//! Pure: a model of a Patroni cluster, and of its leader key.
+//! Pure: a model of a Patroni cluster and its leader key.
 //!
-//! A member says 200 from when it has learnt that it has the key until it learns otherwise, gives up, or its ttl is over. It
-//! restarts PostgreSQL to demote it. Where followers read the key, nothing else is assumed: a leader that has lost the store
-//! may go on saying 200 beside the next one. In pause nobody is demoted, a primary without the store says 200 without end, and
-//! a replica takes the key only when it is told to. A leader in failsafe mode that finds its key gone says 503, and stays in that
-//! mode for the rest of its ttl.
+//! A member's API returns 200 from when it learns that it holds the key until it learns otherwise,
+//! steps down, or its `ttl` expires. Demotion restarts PostgreSQL. If followers read the key
+//! directly, nothing else is assumed: a leader that has lost the store may keep returning 200
+//! alongside its successor. In pause mode no member is demoted, a primary without the store returns
+//! 200 indefinitely, and a replica takes the key only on a manual failover. A leader in failsafe
+//! mode that finds its key gone returns 503, and stays in that mode for the rest of its `ttl`.
 
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ struct Member {
     is_paused: bool,
 }
 
-/// What a member reaches in one run of its loop.
+/// What a Patroni member can reach during one iteration of its main loop.
 #[derive(Clone, Copy)]
 pub(super) struct Reach {
     pub(super) store: bool,
@@ -41,7 +42,7 @@ pub(super) struct Reach {
     pub(super) is_paused: bool,
 }
 
-/// The keys that name the members.
+/// The store keys that list the members: each member's own key, and the failsafe key.
 #[derive(Clone, Copy, Debug, Default)]
 struct Names {
     expire: [Option<Duration>; HOSTS],
@@ -51,22 +52,24 @@ struct Names {
 #[derive(Debug, Default)]
 pub(super) struct Cluster {
     names: Names,
-    /// The store as it was when each leader had just been chosen.
+    /// Snapshots of the store, each taken just after a leader was elected.
     snapshots: Vec<(Option<Key>, Names)>,
     pub(super) key: Option<Key>,
-    /// The key before its last change, and until when a read may still show that.
+    /// The leader key before its last change. A stale read may return it until `old_until`.
     pub(super) old_key: Option<Key>,
     pub(super) old_until: Duration,
-    /// The host that has the key, or has last had it.
+    /// The current or most recent holder of the leader key.
     pub(super) leader: usize,
     index: u64,
     members: [Member; HOSTS],
-    /// Who is to lead after a switchover, and until when the others leave the key to it.
+    /// The target of a switchover or manual failover, and until when the other members leave the
+    /// leader key to it.
     candidate: Option<(usize, Duration)>,
 }
 
 impl Cluster {
-    /// Shows the key as it is, or as it was before its last change.
+    /// Returns the leader key as `host` reads it: the current state, or with `is_old` the state
+    /// before its last change.
     pub(super) fn read(&self, host: usize, is_old: bool) -> Seen {
         match if is_old { self.old_key } else { self.key } {
             Some(key) if key.host == host => Seen::Own { index: key.index },
@@ -79,7 +82,7 @@ impl Cluster {
         std::array::from_fn(|host| self.names.expire[host].is_some() || self.names.failsafe[host])
     }
 
-    /// Returns whether a member thinks that it has the key.
+    /// Returns whether a Patroni member believes that it holds the leader key.
     pub(super) fn has_lock(&self, now: Duration, host: usize) -> bool {
         now < self.members[host].leads_until
     }
@@ -88,7 +91,8 @@ impl Cluster {
         now < self.members[host].failsafe_until
     }
 
-    /// Has the store return for just long enough to end its old keys, and to answer one read of this member.
+    /// Simulates a store that returns just long enough to expire its old keys, and to answer one
+    /// read of this member.
     pub(super) fn glimpse(&mut self, now: Duration, host: usize) {
         self.expire(now);
         let member = &mut self.members[host];
@@ -114,7 +118,7 @@ impl Cluster {
         }
     }
 
-    /// Deletes the keys whose ttl is over.
+    /// Deletes the keys whose TTL has expired.
     pub(super) fn expire(&mut self, now: Duration) {
         self.key.take_if(|key| key.expires <= now);
         for key in &mut self.names.expire {
@@ -122,7 +126,8 @@ impl Cluster {
         }
     }
 
-    /// Goes back by so many leaders, or to an empty store. The keys get a new ttl.
+    /// Restores the snapshot from `back` leaders ago, or an empty store if there is none. The
+    /// restored keys expire at `expires`.
     pub(super) fn restore(&mut self, back: usize, expires: Duration) {
         let (key, names) = self
             .snapshots
@@ -139,12 +144,14 @@ impl Cluster {
         (self.leader, self.index) = key.map_or((self.leader, 0), |key| (key.host, key.index));
     }
 
-    /// Has this member take the key when there is none, also in pause.
+    /// Requests a manual failover: the member `to` takes the leader key once it is vacant, even in
+    /// pause mode.
     pub(super) const fn fail_over(&mut self, to: usize, until: Duration) {
         self.candidate = Some((to, until));
     }
 
-    /// Runs the loop of a member once. It learns only in its next run that it has got the key.
+    /// Runs one iteration of a member's main loop. A member that takes the leader key notices that
+    /// only in its next iteration.
     pub(super) fn run_loop(
         &mut self,
         now: Duration,
@@ -216,7 +223,7 @@ impl Cluster {
         }
     }
 
-    /// Has the leader step down for another member.
+    /// Performs a switchover: the leader steps down for the member `to`.
     pub(super) fn switch_over(&mut self, now: Duration, to: usize) {
         let member = &mut self.members[self.leader];
         member.demote();
@@ -224,7 +231,7 @@ impl Cluster {
         (self.key, self.candidate) = (None, Some((to, now + Duration::from_secs(2))));
     }
 
-    /// Ends a Patroni, and its PostgreSQL with it if the host goes down.
+    /// Kills a host's Patroni, and with `with_database` its PostgreSQL too.
     pub(super) fn kill(&mut self, host: usize, with_database: bool) {
         let member = &mut self.members[host];
         (member.leads_until, member.is_unlocked) = (Duration::ZERO, true);

@@ -1,4 +1,4 @@
-//! Pure: what a seed decides before a simulation of followers runs.
+//! Pure: the settings and faults that a seed determines before a simulation of Patroni mode runs.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -12,16 +12,16 @@ use super::HOSTS;
 use super::story::{AIMED, Goal, IN_FAILSAFE, ORDINARY, Scene};
 use crate::schedule::busy::{address_lifetime, has_busy_kernel, hold_time};
 
-/// When the first leader has the address at the latest.
+/// The time by which the first leader must have the VIP.
 pub(super) const SETTLED: Duration = Duration::from_secs(9);
 
 /// The longest time between two runs of Patroni's loop, in milliseconds.
 pub(super) const LOOP_WAIT: u64 = 1000;
 
-/// For how long a store is down at least while it is restored.
+/// The minimum downtime of the store during a restore.
 const RESTORE: Duration = Duration::from_secs(4);
 
-/// What goes wrong.
+/// A kind of fault in a simulation of Patroni mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     Switchover,
@@ -49,7 +49,8 @@ pub enum Fault {
     UpgradeWithoutMemory,
     RtnlHeld,
     NftablesHeld,
-    /// Patroni gets one answer of the store, and its loop then waits for the next. Its API goes on answering.
+    /// Patroni gets one response from the store, and its main loop then blocks on the next. Its API
+    /// keeps responding.
     LoopStalls,
     /// The store takes about 2 s for each read of the key, as during a backup.
     StoreSlow,
@@ -104,7 +105,8 @@ pub(super) struct Strike {
     pub(super) at: Duration,
     pub(super) lasts: Duration,
     pub(super) victim: usize,
-    /// Whether the victim is counted from the host that leads or has last led.
+    /// Whether `victim` is an offset from Patroni's current or last leader, rather than a host
+    /// number.
     pub(super) is_relative: bool,
 }
 
@@ -115,15 +117,17 @@ pub struct Schedule {
     pub(super) source: Source,
     pub(super) members: usize,
     pub(super) has_fence: [bool; HOSTS],
-    /// In seconds; 0 for a host without that option.
+    /// Each host's `address-lifetime` in seconds; 0 if it is not set.
     pub(super) address_lifetimes: [u64; HOSTS],
-    /// A ping that is answered would hide most faults of the other rules.
+    /// Whether pings for the VIP are answered. In most schedules they are not, because replies
+    /// would mask bugs in the other safety rules.
     pub(super) pings_pass: bool,
     pub(super) goal: Option<Goal>,
     pub(super) lock_delays: [Duration; HOSTS],
     pub(super) failsafe: bool,
     pub(super) ttl: Duration,
-    /// For how long a leader without the store goes on. Where the key is followed, that may be longer than Patroni allows.
+    /// How long Patroni's leader stays leader without the store. If followers read the key
+    /// directly, this may exceed what Patroni allows.
     pub(super) retry_timeout: Duration,
     pub(super) strikes: Vec<Strike>,
 }
@@ -171,7 +175,8 @@ impl Schedule {
             1 => schedule.add_random(&mut draw, 1..=1),
             2..8 => {
                 let story = AIMED[draw.usize(..AIMED.len())];
-                // Most stories need promises that outlast a wait, and a leader that goes on without the store.
+                // Most scripted fault sequences need followers' promises that outlast a new
+                // leader's wait, and a leader that continues without the store.
                 if draw.u8(..4) > 0 {
                     (schedule.ttl, schedule.failsafe) = (Duration::from_secs(13), false);
                     schedule.retry_timeout = if source == Source::Key {
@@ -216,7 +221,8 @@ impl Schedule {
         self.lock_delays = [LOCK_DELAY; HOSTS];
         self.failsafe |= goal == Goal::StaysInFailsafe;
         self.has_fence[0] |= matches!(goal, Goal::Moves | Goal::ReturnsSlowly);
-        // A stopped Patroni is no source, nor is one that waits for its key.
+        // These scenarios must read the leader key, because a Patroni that is stopped or blocked on
+        // the store cannot serve as the source.
         let needs_key = |scene: &Scene| matches!(scene.0, Fault::LoopStalls | Fault::StoreSlow);
         if goal == Goal::Returns || story.iter().any(needs_key) {
             self.source = Source::Key;
@@ -242,7 +248,7 @@ impl Schedule {
 
     fn add_random(&mut self, draw: &mut Rng, count: RangeInclusive<usize>) {
         let count = draw.usize(count);
-        // Few kinds in a schedule meet one another more often.
+        // Limiting a schedule to a few kinds of fault makes them coincide more often.
         let kinds: Vec<_> = (0..draw.usize(2..=7))
             .map(|_| Fault::ALL[draw.usize(..Fault::RtnlHeld as usize)].0)
             .collect();
@@ -265,8 +271,8 @@ impl Schedule {
                 is_relative: true,
             });
         }
-        // The wait only matters where nothing is handed over, and most where answers are late. So some schedules have that
-        // from beginning to end.
+        // A new leader's wait matters only if no handover arrives, and most if responses are late.
+        // So some schedules lose datagrams or delay responses throughout.
         let (lasts, at) = (at - SETTLED + self.ttl, SETTLED);
         for (fault, one_in) in [
             (Fault::DatagramsLost, 4),
@@ -285,7 +291,8 @@ impl Schedule {
         }
     }
 
-    /// Holds rtnl or nftables at about the time of other faults, or in place of an only one.
+    /// Adds a held rtnl or nftables lock at about the time of other faults. In a single-fault
+    /// schedule, it replaces the fault.
     fn hold_locks(&mut self, draw: &mut Rng) {
         self.address_lifetimes = [(); HOSTS].map(|()| address_lifetime(draw));
         if self.goal.is_some() {
@@ -336,13 +343,13 @@ impl Schedule {
         Times::of(self.ttl, Duration::from_millis(LOOP_WAIT))
     }
 
-    /// Returns the only fault, if there is no other.
+    /// Returns the schedule's fault if it has exactly one.
     pub(super) fn only(&self) -> Option<Fault> {
         (self.strikes.len() == 1).then(|| self.strikes[0].fault)
     }
 }
 
-/// Draws a time up to one of these numbers of milliseconds.
+/// Picks one of `limits` at random, and draws a duration of up to that many milliseconds.
 pub(super) fn time(draw: &mut Rng, limits: &[u64]) -> Duration {
     let limit = limits[draw.usize(..limits.len())];
     Duration::from_micros(draw.u64(1..limit * 1000))

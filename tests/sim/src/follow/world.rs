@@ -26,26 +26,31 @@ use crate::simulation::Ended;
 use crate::tally::Tally;
 use crate::trace::{Trace, Who};
 
-/// How long after the last fault the leader has the address: a ttl, a lock-delay, and what runs beside them.
+/// How soon after the last fault the leader must have the VIP: one `ttl`, one lock-delay, and a
+/// margin.
 const RECOVERY: Duration = Duration::from_secs(24);
 
-/// How long after Patroni's choice the successor of a dead host has the address.
+/// How soon the successor of a dead host must have the VIP after Patroni has elected it.
 const FAILOVER: Duration = Duration::from_millis(1300);
 
-/// The same after an orderly shutdown.
+/// How soon the successor must have the VIP after Patroni has elected it, if the old host shut down
+/// cleanly.
 const AFTER_SHUTDOWN: Duration = Duration::from_millis(4300);
 
-/// How long after a fault a primary without a key has the address again: a read of a standby, and a wait.
+/// How soon after a fault a primary without a leader key must have the VIP again: one read at a
+/// standby's pace, and one wait.
 const RETURN: Duration = Duration::from_secs(7);
 
-/// The same with a slow store: a wait, and an answer before and after it.
+/// How soon after a fault the primary must have the VIP again if the store is slow: one wait, with
+/// a response before and after it.
 const SLOW_RETURN: Duration = Duration::from_secs(10);
 
-/// For how long after a change of the key a look may not show it. That is longer than most waits.
+/// For how long after a change of the leader key a stale read may return the old state. This is
+/// longer than most waits.
 const OLD_LOOKS: Duration = Duration::from_secs(5);
 
-/// How long after Patroni's new leader says so it has the address, if nothing goes wrong. Where Patroni is asked, the last
-/// holder needs one read to notice.
+/// Returns how soon the new leader must have the VIP after its Patroni returns 200, absent other
+/// faults. If followers poll Patroni, the old holder needs one more read to notice.
 const fn handover(source: Source) -> Duration {
     Duration::from_millis(if matches!(source, Source::Key) {
         100
@@ -62,16 +67,18 @@ enum Event {
         host: usize,
         repeats: bool,
     },
-    /// A request arrives where it is answered.
+    /// A request arrives at the store or at a Patroni API.
     Arrive(Request),
-    /// Something reaches the process with this number, or whichever runs.
+    /// Delivers an event to a host's process with this number, or with `None` to whichever is
+    /// running.
     Deliver(usize, Option<u64>, follow::Event),
-    /// The driver or the VIP task is due, unless it has been planned anew.
+    /// Wakes a host's driver or VIP task, unless the wake-up with this id has been superseded.
     Driver(usize, u64),
     Task(usize, u64),
     Expire(usize, u64),
     Check(Violation),
-    /// A follower may be due to look at the members, and the process with this number has.
+    /// `Look` starts a follower's read of the member list, if one is due. `Listed` delivers the
+    /// result to the process with this number.
     Look(usize),
     Listed(usize, u64, Option<List>),
 }
@@ -79,12 +86,13 @@ enum Event {
 struct Host {
     clock: Clock,
     kernel: Kernel,
-    /// The request that waits for rtnl. It outlives its process.
+    /// The netlink request that is waiting for the rtnl lock. The kernel carries it out even if the
+    /// process has died.
     blocked: Option<kernel::Request>,
     process: Option<Process>,
     memory: Option<Memory>,
     causes: [Causes; HOSTS],
-    /// How many faults of each kind are under way.
+    /// The number of active faults of each kind.
     faults: [u32; Fault::ALL.len()],
 }
 
@@ -96,11 +104,11 @@ struct World<'a> {
     draw: Rng,
     hosts: [Host; HOSTS],
     cluster: Cluster,
-    /// The last number of a process, or of a plan.
+    /// The last unique id that was given to a process or a scheduled wake-up.
     numbers: u64,
-    /// The last host that was alone with a lease.
+    /// The last host that was the only one with a lease.
     holder: usize,
-    /// Until when an overlap is still the one that was excused.
+    /// Until when a split brain is treated as a continuation of the last excused one.
     excused_until: Duration,
     tally: Tally,
     trace: Trace,
@@ -259,7 +267,8 @@ impl World<'_> {
         None
     }
 
-    /// Returns whether nothing has happened so far that may cost the primary its address.
+    /// Returns whether the primary must have the VIP now, because no fault so far justifies losing
+    /// it.
     fn must_stay(&self) -> bool {
         let is_borne = match self.schedule.only() {
             _ if self.schedule.goal == Some(Goal::Stays) => true,
@@ -351,7 +360,7 @@ impl World<'_> {
         if matches!(fault, Fault::RtnlHeld | Fault::NftablesHeld) {
             self.plan_task(host, Duration::ZERO);
         }
-        // A restore ends every member, and with it what that still had to answer.
+        // A restore restarts every store member, so no stale reads remain.
         if fault == Fault::StoreRestored {
             self.cluster.old_until = Duration::ZERO;
         }
@@ -402,7 +411,7 @@ impl World<'_> {
         }
     }
 
-    /// Ends the watches of Patronis and followers. Each may be lost.
+    /// Wakes the Patronis and followers that watch the leader key. Each notification may be lost.
     fn key_changed(&mut self) {
         let key = self.cluster.key;
         self.trace.say(self.now, Who::Store, || format!("{key:?}"));

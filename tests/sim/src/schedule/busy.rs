@@ -11,7 +11,7 @@ use crate::fault::{Fault, Record, Target, Ways};
 /// Returns whether the schedule of this seed holds the kernel's rtnl or nftables lock. Applies to
 /// both electors and followers.
 pub const fn has_busy_kernel(seed: u64) -> bool {
-    // These two seeds are exempt, because tests need their original faults.
+    // These two seeds are exempt, so that they keep their original faults.
     seed % 7 == 3 && !matches!(seed, 90_730 | 698_694)
 }
 

@@ -1,4 +1,4 @@
-//! Tests that the schedules give the election every input that the daemon gives.
+//! Tests that the simulation exercises every input that the daemon passes to the election.
 
 use std::time::Duration;
 
@@ -23,13 +23,14 @@ fn schedules_give_every_input() {
         .iter()
         .copied()
         .filter(|input| !tally.has_given(*input));
-    // `companion` gives the first, `voter_of_short_lease_withdraws_before_it_stops` the second, and
-    // the next test the third.
+    // Other tests cover these inputs: the module `companion` the first,
+    // `voter_of_short_lease_withdraws_before_it_stops` the second, and the next test the third.
     let expected = [Given::Looked, Given::Withdraw, Given::AddressLost];
     assert_eq!(Vec::from_iter(missing), expected);
 }
 
-/// Plays the first 40 drawn schedules that `adapt` changes, and returns their counts.
+/// Runs the first 40 random schedules that `adapt` accepts and modifies, asserts that none violates
+/// an invariant, and returns their statistics.
 fn assert_adapted_stay_right(store: StoreKind, adapt: impl Fn(&mut Schedule) -> bool) -> Tally {
     let options = RunOptions {
         store,
@@ -57,7 +58,8 @@ fn host_that_loses_its_address_for_datagrams_violates_no_invariant() {
             let duration = Duration::from_millis(500 << (schedule.seed % 6));
             schedule.surroundings.lacks_address_after_freeze = Some(duration);
             let mut faults = schedule.faults.iter().map(|timed| timed.fault);
-            // A calm network promises times that need heartbeats.
+            // Skip schedules with a calm network, which check time limits that depend on
+            // heartbeats.
             !schedule.has_calm_network()
                 && faults.any(|fault| matches!(fault, Fault::Freeze { .. }))
         });

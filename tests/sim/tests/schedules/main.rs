@@ -1,7 +1,7 @@
-//! Tests of the simulated schedules that are written out, and of a few hundred that are drawn.
+//! Tests that run handwritten simulation schedules, and a few hundred random ones.
 //!
-//! `cargo test --test sweeps` draws thousands. Only that suite checks that every kind of fault has occurred,
-//! and that each broken rule is noticed.
+//! `cargo test --test sweeps` runs thousands. Only that suite checks that every kind of fault has
+//! occurred, and that each disabled rule is detected.
 #![expect(
     clippy::unwrap_used,
     reason = "in a test, what must be there is unwrapped"

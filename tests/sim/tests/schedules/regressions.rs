@@ -1,7 +1,9 @@
-//! Tests of the schedules that have once found a fault, written out, so that no generator can change them.
+//! Regression tests for schedules that once revealed a bug. They are written out, so that changes
+//! to the generators cannot affect them.
 //!
-//! A seed only decides the delays, and those change whenever the election sends other messages. So each
-//! schedule is played with many seeds. `tests/sim/without-mends` shows that each fails without its mend.
+//! Here a seed decides only the delays, which change whenever the election sends different
+//! messages. So each schedule is run with many seeds. `tests/sim/without-mends` shows that each
+//! test fails without its fix.
 
 use std::time::Duration;
 
@@ -18,7 +20,8 @@ use vip_sim::world::RunOptions;
 mod consul;
 mod etcd;
 
-/// How often a schedule is played. Half of these seeds drop the question for the holder of the address.
+/// The number of seeds with which each schedule is run. Half of them drop the pings for the VIP's
+/// holder.
 const PLAYS: u64 = 64;
 
 const fn ms(millis: u64) -> Duration {
@@ -54,7 +57,7 @@ fn host(number: usize) -> HostPlan {
     }
 }
 
-/// Returns a schedule of one group. Each fault has its begin and its end in milliseconds.
+/// Returns a single-group schedule. Each fault is given with its start and end in milliseconds.
 fn schedule(store: StoreKind, hosts: &[HostPlan], faults: &[(u64, u64, Fault)]) -> Schedule {
     assert!(faults.is_sorted_by_key(|(at, ..)| at));
     let timed = |&(at, until, fault): &(u64, u64, Fault)| Timed {
@@ -78,7 +81,8 @@ fn calm(store: StoreKind, hosts: &[HostPlan], faults: &[(u64, u64, Fault)]) -> S
     calm
 }
 
-/// Plays a schedule with every seed, and returns the counts of each play. The first that fails is printed.
+/// Runs a schedule with every seed, and returns the statistics of each run. Panics with the trace
+/// of the first run that violates an invariant.
 fn assert_stays_right(schedule: &Schedule) -> Vec<Tally> {
     let options = RunOptions {
         store: schedule.store,
@@ -101,7 +105,7 @@ fn assert_stays_right(schedule: &Schedule) -> Vec<Tally> {
     passed.into_iter().map(|(_, ended)| ended.tally).collect()
 }
 
-/// No drawn schedule has both several groups and a short lease, which a withdrawal needs.
+/// A voter withdraws only with several groups and a short lease, and no random schedule has both.
 #[test]
 fn voter_of_short_lease_withdraws_before_it_stops() {
     let stop = |whom| Fault::Stop { whom };

@@ -1,4 +1,4 @@
-//! The check that every sweep begins with.
+//! The assertion, shared by all sweeps, that no schedule violates an invariant.
 
 use std::ops::Range;
 
@@ -7,8 +7,8 @@ use vip_sim::simulation::Simulation;
 use vip_sim::sweep::{Failed, sweep};
 use vip_sim::tally::Tally;
 
-/// Runs the schedules of these seeds, and returns their counts. For each one that fails, it shows the
-/// violation, the smallest schedule that still causes it, and the command that runs it again.
+/// Runs the schedules of `seeds`, and returns their statistics. If any fail, panics with each
+/// violation, its minimised schedule, and the command that replays it.
 pub(crate) fn assert_no_violation<S: Simulation>(seeds: Range<u64>, simulation: S) -> Tally {
     let swept = sweep(seeds.clone(), simulation, 3);
     let shown = |failed: &Failed<S::Violation>| {

@@ -1,6 +1,7 @@
-//! Tests of hosts on which rtnl or nftables is held: each rule about that is missed where it is broken.
+//! Tests that the simulation detects each disabled rule for coping with a held rtnl or nftables
+//! lock.
 //!
-//! The other modules run these schedules too, with all rules kept.
+//! The other modules run these schedules too, with all rules enabled.
 
 use vip_sim::kernel::KernelRule;
 use vip_sim::rules::ModelRule;
@@ -11,7 +12,8 @@ use vip_sim::trace::Trace;
 use vip_sim::world::CountedViolations;
 use vip_sim::{StoreKind, follow, world};
 
-/// Checks that each kind of request has been late, and that hazard H25 has occurred.
+/// Asserts that each kind of request has waited for a kernel lock, and that hazard H25 (rtnl held
+/// without a fence) has occurred.
 pub(crate) fn assert_kernels_were_busy(tally: &Tally) {
     for what in [
         "adds that waited for nftables",

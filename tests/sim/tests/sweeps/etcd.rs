@@ -1,4 +1,5 @@
-//! Tests of the same schedules on etcd: two hosts never hold the address at once, and a broken rule is noticed.
+//! Runs the election's random schedules on etcd, to test that two hosts never have the VIP at once,
+//! and that each disabled rule is detected.
 //!
 //! `cargo lab simulate --store etcd` runs more of them.
 
@@ -83,8 +84,9 @@ fn what_groups_share_breaks_no_promise_of_any() {
     assert_seen(&tally, (&crate::sharing::FAULTS, 30), &others);
 }
 
-/// The rules whose break is noticed only after many schedules, and where the search for them begins.
-/// `cargo lab simulate --store etcd --rules` prints the first schedule for each.
+/// Rules that only few schedules detect when they are disabled, each with the seed at which the
+/// search starts. `cargo lab simulate --store etcd --rules` prints the first failing schedule for
+/// each.
 const NOTICED_LATE: [(Rule, u64); 11] = [
     (Rule::ReleaseAfterAddressOff, 179),
     (Rule::CutOffDeposesNobody, 443),

@@ -1,4 +1,5 @@
-//! Tests of followers beside a model of Patroni: two hosts never have a lease at once, and a broken rule is noticed.
+//! Runs Patroni mode against a model of Patroni, to test that two hosts never have a lease at once,
+//! and that each disabled rule is detected.
 //!
 //! `cargo lab simulate --follow` runs more schedules.
 
@@ -27,8 +28,8 @@ fn no_two_followers_ever_have_a_lease() {
     assert_seen(&tally, (&Fault::ALL.map(|(_, name)| name), 200), &others);
 }
 
-/// The rules whose break is noticed only after many schedules, and where the search for them begins.
-/// `cargo lab simulate --follow --rules` prints the first schedule for each.
+/// Rules that only few schedules detect when they are disabled, each with the seed at which the
+/// search starts. `cargo lab simulate --follow --rules` prints the first failing schedule for each.
 const NOTICED_LATE: [(Rule, u64); 7] = [
     (Rule::WaitEndsWithLaterProof, 2_100),
     (Rule::WaitNeedsOwnPatroni, 10_000),
@@ -58,8 +59,8 @@ fn every_rule_of_a_follower_is_caught_when_it_is_broken() {
         .failures
         .is_empty()
     };
-    // Other rules hide this one in the schedules, so the core's unit test
-    // `handed_over_lease_counts_from_earlier_confirmation` breaks it instead.
+    // Other rules mask this one in the simulation, so the core's unit test
+    // `handed_over_lease_counts_from_earlier_confirmation` covers it instead.
     let rules = rules::follower::ALL
         .into_iter()
         .filter(|rule| *rule != Rule::HandoverCountsFromEarlierProof);

@@ -1,5 +1,5 @@
-//! Tests that run thousands of simulated schedules. They need nothing but minutes on the processor,
-//! which is why plain `cargo test` leaves them to `cargo test-real`.
+//! Tests that run thousands of simulated schedules. They take minutes of CPU time, so
+//! `cargo test-real` runs them and plain `cargo test` does not.
 #![expect(
     clippy::unwrap_used,
     reason = "in a test, what must be there is unwrapped"
@@ -56,8 +56,8 @@ fn assert_repeatable(seeds: [u64; 3], simulation: impl Simulation) {
     }
 }
 
-/// Prints the counts, and checks that each thing has happened at least so often. Otherwise, schedules
-/// without a violation would mean nothing.
+/// Prints the statistics, and asserts that each listed fault and event occurred at least the given
+/// number of times. Otherwise, the absence of violations would prove nothing.
 fn assert_seen(tally: &Tally, faults: (&[&str], u64), others: &[(&str, u64)]) {
     // To stderr directly, because the test runner hides the output of a test that passes.
     let _ = writeln!(std::io::stderr(), "\n{tally}");

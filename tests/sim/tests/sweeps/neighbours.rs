@@ -1,4 +1,5 @@
-//! Tests of what the daemons decide by the clients' network: a dead port, a taken address, an old holder and `reclaim-after`.
+//! Tests of the daemons' reactions to a dead switch port, a VIP conflict and a previous leader that
+//! still answers, and of `reclaim-after`.
 //!
 //! The sweeps of the other modules run these schedules too.
 
@@ -22,7 +23,7 @@ const MUST_BE_SEEN: [(&str, u64); 5] = [
     ("reclaims after a rest", 5),
 ];
 
-/// The violation by which each broken rule shows.
+/// For each rule, the kind of violation that must occur when the rule is disabled.
 const NOTICED_AS: [(ModelRule, &str); 8] = [
     (ModelRule::OnlyRepliesCount, "nobody answers"),
     (ModelRule::DeadPortEndsVouching, "nobody answers"),
@@ -93,7 +94,8 @@ fn every_rule_about_the_network_is_missed_where_it_is_broken() {
                 "{rule:?} on {store:?}"
             );
         }
-        // An old holder is only met after a hazard, which other schedules have.
+        // A previous leader still answers only after one of the documented hazards, so this rule
+        // needs the general schedules.
         let rule = ModelRule::OldHolderIsRecognised;
         assert!(
             is_noticed(store, rule, "two holders", 0..2_000),

@@ -1,6 +1,8 @@
-//! Tests of a leader that lists only itself, because a reboot takes the store's quorum away.
+//! Tests of a leader that lists only itself as voter, because a reboot is about to cost the store
+//! its quorum.
 //!
-//! The sweeps of the other modules run these schedules too, and those with stray warnings.
+//! The sweeps of the other modules run these schedules too, and those with quorum warnings that no
+//! shutdown follows.
 
 use vip_core::election::rules::Rule;
 use vip_sim::StoreKind;
@@ -22,7 +24,7 @@ const MUST_BE_SEEN: [(&str, u64); 6] = [
     ("lone leaders that fell ill", 2),
 ];
 
-/// The violation by which each broken rule shows.
+/// For each rule, the kind of violation that must occur when the rule is disabled.
 pub(crate) const NOTICED_AS: [(Rule, &str); 8] = [
     (Rule::WarningIsHeeded, "a warning answered too early"),
     (Rule::WarnedLeaderListsItself, "address lost to a reboot"),

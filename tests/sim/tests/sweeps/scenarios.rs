@@ -1,4 +1,5 @@
-//! Tests of a check that only prefers, a first leader, a migration from keepalived, an address by hand and a restart without a note.
+//! Tests of the manual's scenarios: a failing `prefer` check, a key's first leader, a migration
+//! from keepalived, a manually added VIP, and a restart without a session record.
 //!
 //! The sweeps of the other modules run these schedules too.
 
@@ -32,7 +33,7 @@ const MUST_BE_SEEN: [(&str, u64); 14] = [
     ("releases beside a foreign address", 10),
 ];
 
-/// The violation by which each broken rule shows.
+/// For each rule, the kind of violation that must occur when the rule is disabled.
 const NOTICED_AS: [(Rule, &str); 10] = [
     (
         Rule::SuccessorWaitsForInterval,
@@ -52,7 +53,7 @@ const NOTICED_AS: [(Rule, &str); 10] = [
     (Rule::PredecessorIsEnded, "a predecessor's entry stays"),
 ];
 
-/// Returns whether a test here or in [`reboots`] breaks `rule`, and expects a specific violation.
+/// Returns whether a test here or in [`reboots`] disables `rule`, and expects a specific violation.
 pub(crate) fn has_own_test(rule: Rule) -> bool {
     let mut tested = NOTICED_AS.iter().chain(&reboots::NOTICED_AS);
     tested.any(|(tested, _)| *tested == rule)

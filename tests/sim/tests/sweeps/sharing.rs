@@ -1,5 +1,5 @@
-//! Tests of several groups in one process on each simulated host: the guarantee holds for each
-//! group, what they share disturbs none, and a broken rule of the sharing is noticed.
+//! Tests with several groups in each process: the invariants hold for each group although the
+//! groups share sessions and requests, and each disabled rule about that sharing is detected.
 //!
 //! `cargo lab simulate --many` runs more of the same schedules.
 
@@ -13,11 +13,11 @@ use vip_sim::world::RunOptions;
 use crate::busy_kernel::assert_kernels_were_busy;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
-/// The seeds that are run with the correct daemon and with every broken one.
+/// The seeds that are run with all rules enabled, and with each rule disabled.
 const SLICE: Range<u64> = 0..1_500;
 
-/// What must have happened in these runs, and at least how often, so that the result means
-/// something.
+/// The events that these runs must include, each with its minimum count, for the result to be
+/// meaningful.
 const MUST_BE_SEEN: [(&str, u64); 13] = [
     ("leaderships", 8_000),
     ("handovers", 900),
@@ -34,7 +34,7 @@ const MUST_BE_SEEN: [(&str, u64); 13] = [
     ("acquires refused by lock-delay", 2_000),
 ];
 
-/// The kinds of fault that several groups must have met, on either store.
+/// The kinds of fault that the multi-group schedules must include, on either store.
 pub(crate) const FAULTS: [&str; 17] = [
     "kill",
     "freeze",
@@ -67,7 +67,7 @@ fn what_groups_share_breaks_no_promise_of_any() {
     let tally = assert_no_violation(SLICE, several());
     assert_kernels_were_busy(&tally);
     assert_seen(&tally, (&FAULTS, 200), &MUST_BE_SEEN);
-    // The groups do share: there are fewer sessions than groups.
+    // Check that sessions really are shared: there must be fewer sessions than groups.
     let (groups, sessions) = (
         tally.count("in the end: groups"),
         tally.count("in the end: sessions"),
@@ -75,7 +75,7 @@ fn what_groups_share_breaks_no_promise_of_any() {
     assert!(sessions * 3 < groups * 2, "{sessions} of {groups}");
 }
 
-/// `cargo lab simulate --many --rules` prints the first schedule for each rule.
+/// `cargo lab simulate --many --rules` prints the first failing schedule for each rule.
 #[test]
 fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
     let is_caught = |rule: &Rule| {

@@ -1,5 +1,5 @@
-//! Tests on simulated hosts that two hosts never hold the address at once, and that this is noticed
-//! to fail when one of the election's rules is broken.
+//! Runs the election's random schedules on Consul, to test that two hosts never have the VIP at
+//! once, and that each disabled rule is detected.
 //!
 //! `cargo lab simulate` runs more of the same schedules.
 
@@ -18,11 +18,12 @@ use crate::busy_kernel::assert_kernels_were_busy;
 use crate::scenarios::has_own_test;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
-/// The seeds that are run with the correct daemon and with every broken one, on each store.
+/// The seeds that are run on each store with all rules enabled. The search for a disabled rule
+/// covers as many seeds.
 pub(crate) const SLICE: Range<u64> = 0..12_000;
 
-/// What must have happened in these runs, and at least how often, so that the result means
-/// something.
+/// The events that these runs must include, each with its minimum count, for the result to be
+/// meaningful.
 const MUST_BE_SEEN: [(&str, u64); 40] = [
     ("leaderships", 20_000),
     ("failovers", 7_000),
@@ -68,7 +69,7 @@ const MUST_BE_SEEN: [(&str, u64); 40] = [
 
 #[test]
 fn no_two_hosts_ever_hold_the_address() {
-    // The slice alone has too few of the rarest ordinary faults.
+    // Run 1,000 extra seeds, because `SLICE` alone has too few of the rarest ordinary faults.
     let tally = assert_no_violation(SLICE.start..SLICE.end + 1_000, RunOptions::default());
     assert_kernels_were_busy(&tally);
     assert!(tally.longest_recovery > TTL, "{:?}", tally.longest_recovery);
@@ -96,7 +97,7 @@ fn a_quarter_of_the_schedules_have_the_times_that_init_writes() {
     }
 }
 
-/// A process with many groups looks at their locks before the groups run.
+/// A process with many groups reads their locks before the groups start.
 #[test]
 fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
     let options = RunOptions {
@@ -108,8 +109,8 @@ fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
     assert!(proven >= 500, "{proven}");
 }
 
-/// The rules whose break is noticed only after many schedules, and where the search for them begins.
-/// `cargo lab simulate --rules` prints the first schedule for each.
+/// Rules that only few schedules detect when they are disabled, each with the seed at which the
+/// search starts. `cargo lab simulate --rules` prints the first failing schedule for each.
 const NOTICED_LATE: [(Rule, u64); 19] = [
     (Rule::ReleaseAfterAddressOff, 179),
     (Rule::CutOffDeposesNobody, 443),

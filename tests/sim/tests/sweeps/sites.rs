@@ -1,4 +1,5 @@
-//! Tests of what happens to a whole site: its owner changes the address, or its network fails.
+//! Tests of events that affect a whole site: an operator changes the VIP, or the entire network
+//! fails.
 //!
 //! The sweeps of the other modules run these schedules too.
 

@@ -1,4 +1,5 @@
-//! Tests of a store whose every answer takes up to a second. The sweeps of the other modules run these schedules too.
+//! Tests with a store that takes up to a second for every response. The sweeps of the other modules
+//! run these schedules too.
 
 use vip_sim::StoreKind;
 use vip_sim::rules::ModelRule;

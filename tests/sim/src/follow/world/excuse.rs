@@ -1,4 +1,4 @@
-//! Pure: tells the overlaps that docs/design/safety.md allows from all others.
+//! Pure: distinguishes the split brains that `docs/design/safety.md` allows from all others.
 
 use std::time::Duration;
 
@@ -8,21 +8,23 @@ use super::World;
 use crate::follow::HOSTS;
 use crate::follow::schedule::Fault;
 
-/// For how long a cause can lead to an overlap: the longest lease, and one of Patroni's loops, in which causes are noted.
+/// For how long a condition can excuse a later split brain: the longest lease, plus one iteration
+/// of Patroni's loop, which is when conditions are recorded.
 pub(super) const LATELY: Duration = Duration::from_secs(7);
 
-/// When a host has last had each part of an excuse towards another.
+/// For one host and one other host: when each condition that can excuse a split brain last held.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Causes {
-    /// Both Patronis thought that they had the key.
+    /// Both hosts' Patronis believed that they held the leader key.
     two_locks: Option<Duration>,
-    /// Its Patroni said 200, and the other had the key.
+    /// This host's Patroni returned 200 while the other host held the leader key.
     two_leaders: Option<Duration>,
-    /// Its Patroni said 200, or was within the ttl of a round of failsafe mode.
+    /// This host's Patroni returned 200, or was within the `ttl` of a successful failsafe round.
     in_office: Option<Duration>,
-    /// It could not ask the other's Patroni and act on the answer.
+    /// This host could not query the other host's Patroni and act on the response.
     apart: Option<Duration>,
-    /// It prolonged its lease without the store; and did so by a list that lacks the other.
+    /// `on_word`: this host extended its lease without the store. `unlisted`: it did so with a
+    /// member list that lacks the other host.
     on_word: Option<Duration>,
     unlisted: Option<Duration>,
 }
@@ -65,7 +67,8 @@ impl World<'_> {
 
     pub(super) fn note_word(&mut self, host: usize) {
         let list = self.list_of(host).unwrap_or_default();
-        // In pause F2 would have no end, so one of a pair must not go on alone.
+        // In pause mode, hazard F2 would never end, so a member of a two-host cluster is not
+        // excused for continuing alone.
         let knows_better =
             self.schedule.members == 2 && self.cluster.answer(self.now, host).is_paused;
         for other in 0..HOSTS {
@@ -77,9 +80,11 @@ impl World<'_> {
         }
     }
 
-    /// Returns the exception by which `new` has got a lease beside `old`, and why the ping has not prevented that.
+    /// Returns the documented exception that lets `new` have a lease at the same time as `old`, and
+    /// why the ping for the VIP did not prevent it.
     pub(super) fn excuse(&self, old: usize, new: usize) -> Option<(&'static str, &'static str)> {
-        // A ping comes before a lease, and a late add or an inherited lease may come after it.
+        // The ping cannot help here: it precedes the lease, and a delayed add or an inherited lease
+        // may come after it.
         if [old, new]
             .iter()
             .any(|host| self.hosts[*host].kernel.is_overdue(self.now))

@@ -29,12 +29,13 @@ pub(super) struct Process {
     /// When the driver is woken next.
     wakes_at: Option<Timestamp>,
     remembers_at: Duration,
-    /// The plans that count, and whether the VIP task is due at once.
+    /// The ids of the current wake-ups of the driver and the VIP task; others are ignored.
+    /// `task_is_due` is whether the task is scheduled to run at once.
     driver_plan: u64,
     pub(super) task_plan: u64,
     pub(super) task_is_due: bool,
     pub(super) reported: Option<(u64, bool)>,
-    /// What has come while the process was frozen.
+    /// The events that arrived while the process was frozen.
     inbox: Vec<follow::Event>,
 }
 
@@ -97,7 +98,8 @@ impl World<'_> {
         self.plan_task(host, Duration::ZERO);
     }
 
-    /// It is assumed that every follower has heard of the longest lock-delay.
+    /// Sends the follower its lock-delay, health and fence state. Every follower is assumed to know
+    /// the cluster's longest lock-delay.
     pub(super) fn tell_settings(&mut self, host: usize) {
         let longest = self
             .schedule

@@ -1,4 +1,4 @@
-//! Pure: the list of members as a follower reads it, and what it leaves to the next process.
+//! Pure: models how a follower reads Patroni's member list, and what it saves for the next process.
 
 use std::time::Duration;
 
@@ -9,19 +9,19 @@ use super::{Event, World};
 use crate::follow::HOSTS;
 use crate::follow::schedule::Fault;
 
-/// The least time between two looks.
+/// The minimum time between two reads of the member list.
 const LEAST_PAUSE: Duration = Duration::from_millis(500);
 
 /// What a follower knows of the cluster.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct List {
     pub(super) listed: [bool; HOSTS],
-    /// Those that are listed, or were.
+    /// For each host, whether it is or ever was on the member list.
     pub(super) known: [bool; HOSTS],
     pub(super) is_paused: bool,
 }
 
-/// The file in the runtime directory.
+/// The state that a follower saves in its runtime directory.
 #[derive(Clone, Copy)]
 pub(super) struct Memory {
     pub(super) at: Duration,
@@ -29,7 +29,7 @@ pub(super) struct Memory {
     pub(super) was_holder: bool,
 }
 
-/// When a follower looks at the members.
+/// The scheduling state of a follower's reads of the member list.
 #[derive(Default)]
 pub(super) struct Looks {
     not_before: Duration,
@@ -47,7 +47,7 @@ impl World<'_> {
         self.list_of(host).is_some_and(|it| it.known[other])
     }
 
-    /// Asks for a look as soon as possible.
+    /// Schedules a read of the member list as soon as possible.
     pub(super) fn refresh(&mut self, host: usize) {
         if let Some(process) = &mut self.hosts[host].process
             && !std::mem::replace(&mut process.looks.is_wanted, true)

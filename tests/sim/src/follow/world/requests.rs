@@ -1,4 +1,4 @@
-//! Pure: the requests and datagrams of a follower, on their way and where they are answered.
+//! Pure: models the delivery of a follower's requests and datagrams, and the responses to them.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -93,7 +93,8 @@ impl World<'_> {
         );
     }
 
-    /// In some schedules, slow requests are held and arrive together, so that none overtakes another.
+    /// Returns how long a slow request is held back, in the schedules in which such requests arrive
+    /// together so that none overtakes another.
     fn stall(&self, host: usize) -> Option<Duration> {
         const PERIOD: u64 = 1500;
         let stalls = self.has(host, Fault::SlowRequests) && self.schedule.seed.is_multiple_of(2);
@@ -101,7 +102,7 @@ impl World<'_> {
         stalls.then(|| Duration::from_millis(PERIOD - phase))
     }
 
-    /// Returns what a slow store adds to a request on its way there, and again on its way back.
+    /// Returns the delay that a slow store adds in each direction.
     fn store_delay(&mut self, action: Action) -> Duration {
         let is_key = action == Action::Read && self.schedule.source == Source::Key;
         match is_key && self.is_on(Fault::StoreSlow) {
@@ -158,7 +159,7 @@ impl World<'_> {
                 answer: ask(whom),
             }
         } else if is_key {
-            // A member of etcd that was paused may answer a look with an old state.
+            // An etcd member that was paused may answer a stale read with an old state.
             let is_calm = self.schedule.only().is_some() || self.schedule.goal.is_some();
             let is_old = is_look
                 && !is_calm

@@ -1,6 +1,6 @@
-//! Pure: the VIP task of a follower, which may have to wait for rtnl or nftables.
+//! Pure: models a follower's VIP task, which may have to wait for the rtnl or nftables lock.
 //!
-//! There is no watchdog: Patroni chooses the leader, whether or not its address comes up.
+//! There is no watchdog, because Patroni chooses the leader whether or not its VIP comes up.
 
 use std::time::Duration;
 
@@ -15,20 +15,21 @@ use crate::follow::schedule::Fault;
 use crate::kernel::{KernelRule, Request};
 use crate::trace::Who;
 
-/// How many looks and steps a pass of the VIP task may have.
+/// The maximum number of kernel reads and changes in one pass of the VIP task.
 const STEPS_PER_PASS: usize = 32;
 
-/// A step that is under way.
+/// A reconciler step that is in progress.
 pub(super) struct Pending {
     step: Step,
-    /// The order that has planned it.
+    /// The desired VIP state for which the step was planned.
     order: VipOrder,
     has_waited: bool,
     result: Option<Result<(), String>>,
 }
 
 impl World<'_> {
-    /// Runs a pass of the VIP task, or its rest. No time passes during it, unless it waits for a lock.
+    /// Runs or resumes a pass of the VIP task. The pass takes no time, unless it waits for a kernel
+    /// lock.
     pub(super) fn run_task(&mut self, host: usize, plan: u64) -> Option<Violation> {
         let is_frozen = self.has(host, Fault::FollowerFrozen);
         let it = &mut self.hosts[host];
@@ -77,7 +78,7 @@ impl World<'_> {
         None
     }
 
-    /// Lets the expiry and the blocked request have rtnl, in either order.
+    /// Releases rtnl. A pending VIP expiry and the blocked request then run in random order.
     pub(super) fn free_rtnl(&mut self, host: usize) {
         if self.draw.bool() {
             self.unblock(host);
@@ -92,7 +93,7 @@ impl World<'_> {
         self.unblock(host);
     }
 
-    /// Takes a step, or returns `None` if that has to wait.
+    /// Carries out a reconciler step, or returns `None` if it has to wait for a kernel lock.
     fn take_step(&mut self, host: usize, mut pending: Pending) -> Option<()> {
         let result = pending
             .result

@@ -1,4 +1,4 @@
-//! Tests of the schedules that have found a fault on Consul.
+//! Regression tests for schedules that revealed a bug on Consul.
 //!
 //! The host that starts first leads after its lock-delay, and the raft leader is on host 0.
 
@@ -15,7 +15,7 @@ mod locks;
 mod peers;
 mod restored;
 
-/// Returns a host that uses nothing of the store but the lock, and sends no heartbeats.
+/// Returns a host that uses only the lock in the store, and sends no heartbeats.
 fn bare_host(number: usize) -> HostPlan {
     HostPlan {
         direct: None,
@@ -34,7 +34,7 @@ fn shipped_host(number: usize) -> HostPlan {
     }
 }
 
-/// Returns a schedule in which the times that the manual promises are checked.
+/// Returns a schedule in which the manual's time limits are checked.
 fn shipped(hosts: &[HostPlan], faults: &[(u64, u64, Fault)]) -> Schedule {
     Schedule {
         is_shipped: true,
@@ -58,7 +58,8 @@ const fn cut_peers(one: usize, other: usize) -> Fault {
     }
 }
 
-/// Also checks the counts of each play, for a fault that the invariants excuse or do not see.
+/// Like `assert_stays_right`, but also checks each run's statistics with `is_right`, for bugs that
+/// the invariants excuse or miss.
 fn assert_each_play(schedule: &Schedule, is_right: impl Fn(&Tally) -> bool) {
     let plays = assert_stays_right(schedule).into_iter().enumerate();
     let failed = Vec::from_iter(plays.filter(|(_, tally)| !is_right(tally)));

@@ -1,7 +1,8 @@
-//! Tests of the schedules that have found a fault on etcd.
+//! Regression tests for schedules that revealed a bug on etcd.
 //!
-//! The host that starts first leads one lock-delay later. The raft leader is on host 0, which is therefore no voter if
-//! another standby answers. A restore takes its snapshot when it begins.
+//! The host that starts first leads one lock-delay later. The raft leader is on host 0, which is
+//! therefore not a voter if another standby responds. A `Restore` fault takes its snapshot when it
+//! begins.
 
 use vip_sim::StoreKind::Etcd;
 use vip_sim::fault::Target::Host;
@@ -15,7 +16,8 @@ mod false_alarms;
 mod restores;
 mod voters;
 
-/// Returns a host that writes nothing but the lock, so that each tenure takes the same number of revisions.
+/// Returns a host that writes only the lock, so that every leader uses the same number of
+/// revisions.
 fn bare_host(number: usize) -> HostPlan {
     HostPlan {
         direct: None,

@@ -1,4 +1,5 @@
-//! Tests of the faults that concern the simulation's own checks, which blamed a daemon that had kept to the rules.
+//! Regression tests for bugs in the simulation's own checks, which reported a violation although
+//! the daemons were correct.
 
 use vip_sim::StoreKind::Consul;
 use vip_sim::fault::Target::Host;
@@ -8,8 +9,8 @@ use vip_sim::schedule::HostPlan;
 use super::{bare_host, cut_agent, kill, shipped, shipped_host};
 use crate::regressions::{assert_stays_right, host, ms, schedule};
 
-/// The agent reports the liveness check as critical at 11.2 s, just as the daemon passes it again. The kill
-/// comes later, so the overlap is hazard H1.
+/// The agent reports the liveness check as critical at 11.2 s, just as the daemon refreshes it. The
+/// daemon is killed only after its session has ended, so the split brain is excused as hazard H1.
 #[test]
 fn a_session_that_ended_before_its_daemon_was_blamed_on_the_kill() {
     let hosts = [
@@ -45,8 +46,8 @@ fn a_session_that_ended_before_its_daemon_was_blamed_on_the_kill() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// Host 0 has missed both its successor and the restore, which is hazard H12. That overlap still lasts when
-/// the data is lost.
+/// Host 0 misses both its successor and the restore, which is hazard H12. The resulting split brain
+/// must stay excused when the store then loses its data.
 #[test]
 fn a_loss_of_data_ended_the_excuse_of_a_restore() {
     let hosts = [bare_host(0), bare_host(1)];
@@ -61,8 +62,8 @@ fn a_loss_of_data_ended_the_excuse_of_a_restore() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// The new machine passes the liveness check of the old one's session. That keeps the lock for up to twice
-/// its TTL, which a new raft leader begins anew.
+/// The replacement machine refreshes the liveness check of the old machine's session. That session
+/// keeps the lock for up to twice its TTL, which a new raft leader restarts.
 #[test]
 fn an_outage_was_not_given_the_life_of_a_session_that_nobody_ends() {
     let hosts = [shipped_host(0)];
@@ -74,7 +75,8 @@ fn an_outage_was_not_given_the_life_of_a_session_that_nobody_ends() {
     assert_stays_right(&shipped(&hosts, &faults));
 }
 
-/// The warned leader lists only itself, and is frozen beyond its lease. The proof that it gets afterwards is a new one.
+/// After a quorum warning, the leader lists only itself as voter, and is frozen beyond its lease.
+/// Its next lease comes from a new lock confirmation, so it is no violation.
 #[test]
 fn a_lone_leaders_new_proof_was_taken_for_a_lease_revived_by_voters() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
@@ -104,7 +106,8 @@ fn a_lone_leaders_new_proof_was_taken_for_a_lease_revived_by_voters() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// The leader's check passes for 50 ms, so its wait for the others' checks rightly begins again.
+/// The leader's `prefer` check passes for 50 ms, so the leader correctly restarts its wait before
+/// handing over.
 #[test]
 fn a_short_recovery_of_a_preferred_check_was_overlooked() {
     let hosts = [0, 1, 2].map(shipped_host);

@@ -1,4 +1,5 @@
-//! Tests that the outages which are excused are counted. If one no longer happens, its excuse may go.
+//! Tests that each excused kind of VIP outage occurs and is counted. If one no longer occurs, its
+//! excuse can be removed.
 
 use vip_sim::StoreKind::Consul;
 use vip_sim::fault::Target::{Host, Leader};
@@ -16,7 +17,8 @@ fn assert_counted(schedule: &Schedule, outage: &str) {
     );
 }
 
-/// Its renewals reach the store, and no host listens for heartbeats.
+/// The leader receives no responses, but its session renewals still reach the store, and no host
+/// monitors heartbeats.
 #[test]
 fn a_holder_without_answers_keeps_the_lock() {
     let hosts = [bare_host(0), bare_host(1)];
@@ -27,7 +29,8 @@ fn a_holder_without_answers_keeps_the_lock() {
     );
 }
 
-/// The new daemon passes the liveness check of a session that it does not know, and no candidate entry names that.
+/// The restarted daemon refreshes the liveness check of the old session, which it does not know of,
+/// and which no candidate entry names.
 #[test]
 fn each_raft_leader_begins_the_ttl_of_a_forgotten_session_anew() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
@@ -42,8 +45,8 @@ fn each_raft_leader_begins_the_ttl_of_a_forgotten_session_anew() {
     );
 }
 
-/// Host 1 has seen a leader, but its question for the lock-delay was lost. So it waits for the longest that
-/// there can be.
+/// Host 1 has seen a leader, but its query for that leader's lock-delay was lost. So it waits for
+/// the maximum possible lock-delay.
 #[test]
 fn a_host_waits_for_a_minute_after_a_restore() {
     let hosts = [

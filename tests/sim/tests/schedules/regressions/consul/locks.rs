@@ -1,4 +1,4 @@
-//! Tests of the faults that concern the lock and its list of voters.
+//! Regression tests for bugs that concern the lock and its voter list.
 
 use vip_core::election::status::Feature;
 use vip_sim::StoreKind::Consul;
@@ -9,8 +9,8 @@ use vip_sim::schedule::HostPlan;
 use super::{bare_host, cut_agent, cut_peers, kill};
 use crate::regressions::{assert_stays_right, host, schedule};
 
-/// The acquire of host 1 waits in its server while host 0 takes the lock and loses it, unseen. Only the index
-/// shows that.
+/// Host 1's acquire is stuck in its frozen server while host 0 takes the lock and loses it. Only
+/// the index check reveals that the key has changed.
 #[test]
 fn a_late_acquire_took_a_key_that_had_changed() {
     let hosts = [bare_host(0), bare_host(1)];
@@ -24,8 +24,9 @@ fn a_late_acquire_took_a_key_that_had_changed() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// The list that adds host 2 arrives twice, and the refusal of the copy is the first answer. The leader then
-/// relied on host 1 alone.
+/// The write that adds host 2 to the voter list arrives twice, and the duplicate's rejection is the
+/// first response. The bug: the leader assumed that the write had failed, and relied on host 1
+/// alone.
 #[test]
 fn a_refused_list_was_in_force() {
     let hosts = [host(0), host(1), host(2)];
@@ -43,8 +44,8 @@ fn a_refused_list_was_in_force() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// The write takes the guard off, and the next list is late. It was a short one, but the leader found no list
-/// when it began again, and took a long lease.
+/// An overwrite removes the lock's reference to its voter list, and the write of a new list with a
+/// short lock-delay is delayed. The bug: the restarted leader found no list, and took a long lease.
 #[test]
 fn a_short_list_was_under_way_beside_an_unguarded_lock() {
     let hosts = [host(0), host(1)];
@@ -56,8 +57,8 @@ fn a_short_list_was_under_way_beside_an_unguarded_lock() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// Without the guard, the leader's lease is long again. Host 1 put the guard back, and waited only for the
-/// short lock-delay of that list.
+/// An overwrite removes the lock's reference to its voter list, so the leader takes a long lease
+/// again. The bug: host 1 restored the reference, and waited only for that list's short lock-delay.
 #[test]
 fn an_overwritten_lock_was_waited_for_by_its_old_list() {
     let hosts = [host(0), host(1)];
@@ -70,8 +71,8 @@ fn an_overwritten_lock_was_waited_for_by_its_old_list() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// The session of the dead leader ends after the operator has tidied up. No list shows that the key was a
-/// lock, and nobody took it.
+/// The dead leader's session ends only after the operator's clean-up, and no voter list shows that
+/// the overwritten key was a lock. The bug: no host ever took the lock.
 #[test]
 fn an_overwritten_lock_was_left_alone_for_ever() {
     let hosts = [0, 1].map(|number| HostPlan {
@@ -86,8 +87,8 @@ fn an_overwritten_lock_was_left_alone_for_ever() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// The new host never sees the mark of the lock, only that a candidate holds the key. It left the key alone
-/// when that session had ended.
+/// The replacement host never sees the lock flag, only that a candidate's session holds the key.
+/// The bug: it did not take the key after that session had ended.
 #[test]
 fn a_new_host_did_not_recognise_an_overwritten_lock() {
     let hosts = [HostPlan {

@@ -1,4 +1,4 @@
-//! Tests of the faults that concern what hosts hear of each other.
+//! Regression tests for bugs that concern heartbeats and probes between hosts.
 
 use vip_sim::StoreKind::Consul;
 use vip_sim::fault::Target::{Host, Leader};
@@ -8,8 +8,8 @@ use vip_sim::schedule::HostPlan;
 use super::{assert_each_play, cut_agent, shipped, shipped_host};
 use crate::regressions::{assert_stays_right, calm, host, ms, schedule};
 
-/// Its renewals reach the store, so it neither hands over nor loses its session. It kept the address with
-/// unknown health beside a well host.
+/// The leader gets no store responses, but its renewals arrive, so it neither hands over nor loses
+/// its session. The bug: it kept the VIP with unknown health although another host was healthy.
 #[test]
 fn a_leader_without_answers_was_vouched_for_although_it_gave_way() {
     let hosts = [0, 1].map(|number| HostPlan {
@@ -20,8 +20,8 @@ fn a_leader_without_answers_was_vouched_for_although_it_gave_way() {
     assert_stays_right(&shipped(&hosts, &faults));
 }
 
-/// A watch shows host 0 the result of its takeover first. With the direct list gone, it also ended the
-/// session of the old leader.
+/// A watch shows host 0 the result of its fast takeover before the response arrives. The bug: with
+/// the voter list gone, host 0 also destroyed the old leader's session.
 #[test]
 fn a_takeover_was_seen_before_its_answer_and_the_leader_deposed_again() {
     let hosts = [
@@ -44,7 +44,8 @@ fn a_takeover_was_seen_before_its_answer_and_the_leader_deposed_again() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// It is deposed before it has looked whether anybody reaches it. Its clock is fast, so its wait ended first.
+/// A leader with a dead port is deposed before it has checked its own connectivity. The bug: its
+/// fast clock ended its wait first, so it won the lock again.
 #[test]
 fn a_deposed_leader_that_was_cut_off_won_the_lock_again() {
     let hosts = [
@@ -66,8 +67,8 @@ fn a_deposed_leader_that_was_cut_off_won_the_lock_again() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// Its port receives but does not send. It took its successor's heartbeats for a sign that the port works, so
-/// preemption gave it the lock back.
+/// The leader's port receives but does not send. The bug: it took its successor's heartbeats as
+/// evidence that the port works, so preemption gave it the lock back.
 #[test]
 fn a_deposed_leader_with_a_mute_port_stood_again() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
@@ -83,7 +84,8 @@ fn a_deposed_leader_with_a_mute_port_stood_again() {
     assert_stays_right(&schedule);
 }
 
-/// It learns that it is cut off while it leads without the lock. That left it a deadline which it never met.
+/// The deposed leader learns that it is cut off while it still leads without the lock. The bug:
+/// that left a deadline that was never cleared, and so a busy loop.
 #[test]
 fn a_deposed_leader_that_was_cut_off_spun() {
     let hosts = [0, 1].map(|number| HostPlan {
@@ -94,8 +96,9 @@ fn a_deposed_leader_that_was_cut_off_spun() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// Host 1 still hears the leader of the first store. It believed that it knew its group, and took the next
-/// leader there for a stranger.
+/// After migrating to the second store, host 1 still receives heartbeats from the first store's
+/// leader. The bug: it assumed that it knew its group, and ignored probe replies from that store's
+/// next leader.
 #[test]
 fn a_moved_host_took_a_heartbeat_from_the_first_store_for_its_group() {
     let hosts = [
@@ -124,8 +127,8 @@ fn a_moved_host_took_a_heartbeat_from_the_first_store_for_its_group() {
     });
 }
 
-/// Host 0 has led, but knows the address of no other host. It ignored the answer of the frozen leader's
-/// kernel.
+/// Host 0 has led, but does not know the other hosts' addresses. The bug: it ignored the probe
+/// reply from the frozen leader's kernel.
 #[test]
 fn a_host_without_heartbeats_took_every_holder_for_a_stranger() {
     let hosts = [0, 1].map(|number| HostPlan {

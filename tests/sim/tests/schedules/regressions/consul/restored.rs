@@ -1,4 +1,4 @@
-//! Tests of the faults that concern a Consul that was restored from a snapshot, or has lost everything.
+//! Regression tests for bugs after Consul was restored from a snapshot, or lost all data.
 
 use vip_sim::StoreKind::Consul;
 use vip_sim::fault::Target::Host;
@@ -9,8 +9,8 @@ use vip_sim::schedule::HostPlan;
 use super::{assert_each_play, bare_host, cut_agent, cut_peers, kill, shipped, shipped_host};
 use crate::regressions::{assert_stays_right, calm, host, ms, schedule};
 
-/// Host 0 has lost its lock, and kept its session. The restore gives the lock back, and the write gives it a
-/// new index, so host 0 led at once.
+/// Host 0 has lost the lock, but kept its session. A restore gives it the lock back, and an
+/// overwrite gives the lock a new index. The bug: host 0 led at once.
 #[test]
 fn an_overwritten_key_hid_that_a_lock_was_restored() {
     let hosts = [host(0), host(1)];
@@ -23,8 +23,8 @@ fn an_overwritten_key_hid_that_a_lock_was_restored() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// Host 1 sees the first leader at 5 s, but its question for the lock-delay is lost. After the restore, it
-/// waited only for its own.
+/// Host 1 sees the first leader at 5 s, but its query for that leader's lock-delay is lost. The
+/// bug: after the restore, it waited only for its own shorter lock-delay.
 #[test]
 fn a_forgotten_leader_had_a_longer_lock_delay_than_was_known() {
     let hosts = [
@@ -49,8 +49,9 @@ fn a_forgotten_leader_had_a_longer_lock_delay_than_was_known() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// Host 2 is taken off the list after the snapshot, and notices the restore when its server thaws. It waited
-/// as a voter, while host 1 kept the leader going.
+/// Host 2 is removed from the voter list after the snapshot, and notices the restore when its
+/// server resumes. The bug: it waited only as long as a voter, while host 1 kept extending the
+/// leader's lease.
 #[test]
 fn a_host_that_noticed_a_restore_went_by_the_restored_list() {
     let hosts = [host(0), host(1), host(2)];
@@ -63,8 +64,8 @@ fn a_host_that_noticed_a_restore_went_by_the_restored_list() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// Host 2 is taken off the list after the snapshot. The end of the session hides the restore from it, and it
-/// waited as a voter.
+/// Host 2 is removed from the voter list after the snapshot, and misses the restore because the
+/// leader's session then ends. The bug: it waited only as long as a voter.
 #[test]
 fn a_host_that_missed_a_restore_went_by_the_restored_list() {
     let hosts = [host(0), host(1), host(2)];
@@ -77,8 +78,8 @@ fn a_host_that_missed_a_restore_went_by_the_restored_list() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// Host 2 misses the first restore, and notices the second. It took the list of the first one for that of the
-/// forgotten leader.
+/// Host 2 misses the first restore, and notices the second. The bug: it mistook the voter list from
+/// the first restore for the current leader's list.
 #[test]
 fn a_second_restore_made_an_unlisted_host_a_voter() {
     let hosts = [host(0), host(1), host(2)];
@@ -95,8 +96,8 @@ fn a_second_restore_made_an_unlisted_host_a_voter() {
     });
 }
 
-/// The snapshot has the direct list of host 0. Host 2 went by its short lock-delay, although host 1 had led
-/// since with a long one.
+/// The snapshot contains host 0's voter list for a fast takeover. The bug: host 2 waited only for
+/// that list's short lock-delay, although host 1 had since led with a long one.
 #[test]
 fn a_restored_list_shortened_the_wait_for_another_leader() {
     let hosts = [
@@ -117,8 +118,8 @@ fn a_restored_list_shortened_the_wait_for_another_leader() {
     assert_stays_right(&schedule(Consul, &hosts, &faults));
 }
 
-/// The acquire of host 1 waits in its server while host 0 takes the lock. The restore brings back the index
-/// that it checks, and host 1 led at once.
+/// Host 1's acquire is stuck in its frozen server while host 0 takes the lock. A restore brings
+/// back the index that the acquire checks. The bug: host 1 led at once.
 #[test]
 fn a_late_acquire_succeeded_on_a_restored_key() {
     let hosts = [bare_host(0), bare_host(1)];
@@ -134,8 +135,8 @@ fn a_late_acquire_succeeded_on_a_restored_key() {
     });
 }
 
-/// The first acquire of host 2 is lost, so the handover looks like a restore under a list that it is not on.
-/// It waited for ten minutes, although another host had led since.
+/// Host 2's first acquire is lost, so a later handover looks like a restore, under a voter list
+/// that omits host 2. The bug: it waited for ten minutes, although another host had led since.
 #[test]
 fn a_host_that_suspected_a_restore_stayed_out_after_the_next_leader() {
     let hosts = [
@@ -163,7 +164,8 @@ fn a_host_that_suspected_a_restore_stayed_out_after_the_next_leader() {
     assert_stays_right(&shipped(&hosts, &faults));
 }
 
-/// Each took the session in their common entry for one of its own that the store had brought back.
+/// Two cloned hosts share one candidate entry. The bug: each mistook the other's session for its
+/// own revived one, and destroyed it.
 #[test]
 fn clones_ended_each_others_sessions() {
     let hosts = [
@@ -174,14 +176,15 @@ fn clones_ended_each_others_sessions() {
         },
     ];
     let faults = [(8_000, 8_000, Fault::LoseData)];
-    // Once before the loss, and once after it.
+    // Expect one registration before the data loss, and one after it.
     assert_each_play(&calm(Consul, &hosts, &faults), |tally| {
         tally.count("candidates registered") == 2
     });
 }
 
-/// Host 0 has no daemon while host 1 leads, and its mute address outlasts that. The restore gives it its session
-/// and its lock back. It took the address for one that had answered all along, and asked nobody.
+/// Host 0 has no daemon while host 1 leads, but its muted VIP stays on the interface. A restore
+/// gives it its session and lock back. The bug: the new daemon assumed that the VIP had been
+/// answering all along, and skipped the probe for other holders.
 #[test]
 fn an_adopted_address_that_had_long_been_mute_spared_the_question() {
     let hosts = [0, 1].map(|number| HostPlan {

@@ -1,9 +1,11 @@
-//! Tests that an overlap which few drawn schedules reach is counted. If it no longer happens, its excuse may go.
+//! Tests that an excused split brain, which few random schedules reach, occurs and is counted. If
+//! it no longer occurs, its excuse can be removed.
 
 use super::*;
 
-/// Host 0 sees its own tenure end, and sleeps through a restore and the tenure of host 1, which ends at the same index. It
-/// wakes when its wait is over, and takes the lock by that index before it has read anything (H12).
+/// Host 0 sees its lock end, and is frozen during a restore and the leadership of host 1, which
+/// ends at the same index. It resumes after its wait is over, and takes the lock with that index
+/// before reading anything (hazard H12).
 #[test]
 fn an_index_comes_a_second_time() {
     let hosts = [bare_host(0), bare_host(1)];

@@ -1,9 +1,11 @@
-//! Tests of the schedules in which the simulation reported a violation although the hosts kept to all rules.
+//! Regression tests for schedules in which the simulation reported a violation although the daemons
+//! were correct.
 
 use super::*;
 
-/// A late confirm shows host 0 its lock after it has seen that end. So it was not excused when it took the lock by the
-/// index of that ending, which etcd had used again.
+/// A delayed read shows host 0 as the holder after it has seen its lock end. The checker's bug: it
+/// treated that read as the newest state, and so did not excuse host 0's acquire with a reused
+/// index.
 #[test]
 fn an_overtaken_read_counted_as_what_a_host_had_last_seen() {
     let hosts = [0, 1].map(|number| HostPlan {
@@ -26,7 +28,8 @@ fn an_overtaken_read_counted_as_what_a_host_had_last_seen() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// etcd makes two seconds of the TTL. The session then ends just before the takeover, and the voters wait anew.
+/// etcd raises the 1 s TTL to 2 s. The session then ends just before the fast takeover, and the
+/// voters restart their wait.
 #[test]
 fn the_bound_of_a_takeover_ignored_that_etcd_raises_a_short_ttl() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
@@ -39,8 +42,8 @@ fn the_bound_of_a_takeover_ignored_that_etcd_raises_a_short_ttl() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// Host 1 cannot know the lock-delay of host 0, leads too early, and releases the lock. Host 2 goes by that release,
-/// and was blamed.
+/// Host 1 cannot know host 0's lock-delay, leads too early, and releases the lock. The checker's
+/// bug: it blamed host 2 for trusting that release.
 #[test]
 fn a_lock_that_was_taken_too_early_lost_its_excuse_when_passed_on() {
     let hosts = [
@@ -67,8 +70,8 @@ fn a_lock_that_was_taken_too_early_lost_its_excuse_when_passed_on() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// Host 0 is excused beside host 2, because its list was deleted. It lost that excuse when it put a removed address
-/// back.
+/// The split brain of hosts 0 and 2 is excused, because host 0's voter list was deleted. The
+/// checker's bug: it dropped the excuse when host 0 added its removed VIP again.
 #[test]
 fn a_leader_that_added_its_address_again_passed_for_the_later_one() {
     let hosts = [
@@ -88,8 +91,8 @@ fn a_leader_that_added_its_address_again_passed_for_the_later_one() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// Host 1 loses its entry in a takeover, and so gets no heartbeats. Only in the model does its watch stay at the member
-/// that it cannot reach, until it has deposed host 0.
+/// Host 1 loses its candidate entry in a takeover, and so gets no heartbeats. Its watch stays at an
+/// unreachable member until it has deposed host 0, which happens only in the model.
 #[test]
 fn a_depose_behind_a_stranded_watch_counted_as_wrong() {
     let hosts = [
@@ -108,8 +111,9 @@ fn a_depose_behind_a_stranded_watch_counted_as_wrong() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// Host 0 thaws, and acquires by an index that etcd has used again (H12). The answer of a watch that it handles only then
-/// passed for something that it had known.
+/// Host 0 resumes, and acquires the lock with an index that etcd has reused (hazard H12). The
+/// checker's bug: it assumed that host 0 already knew a watch response that it handled only
+/// afterwards.
 #[test]
 fn an_answer_that_was_handled_after_an_acquire_counted_as_seen_before() {
     let hosts = [
@@ -135,8 +139,9 @@ fn an_answer_that_was_handled_after_an_acquire_counted_as_seen_before() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// Host 0 handles a report on its address just before its first proof after a restore, and sends a list by an index that etcd
-/// has forgotten (H12). The proof had arrived, and so passed for something that the host had known.
+/// After a restore, host 0 handles a VIP report just before its first lock confirmation, and writes
+/// a voter list with an index that etcd has forgotten (hazard H12). The checker's bug: it assumed
+/// that host 0 already knew the confirmation, because that had arrived.
 #[test]
 fn a_proof_that_was_handled_after_a_list_counted_as_seen_before() {
     let hosts = [0, 1].map(|number| HostPlan {

@@ -1,9 +1,10 @@
-//! Tests of the schedules in which a host was misled by a restore of etcd, or by what looked like one.
+//! Regression tests for schedules in which a host was misled by an etcd restore, or by what looked
+//! like one.
 
 use super::*;
 
-/// The second restore brings back a released lock that the first has undone. Its index is higher than that of the
-/// present leader, so host 1 took it at once.
+/// A second restore brings back a released lock that the first restore had undone, with a higher
+/// index than the current leader's lock. The bug: host 1 took the lock at once.
 #[test]
 fn a_second_restore_that_led_forward_was_not_noticed() {
     let hosts = [bare_host(0), bare_host(1)];
@@ -18,8 +19,9 @@ fn a_second_restore_that_led_forward_was_not_noticed() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// Host 0 sleeps through a restore and the tenure of host 1, which ends at the same index as its own did. It read that
-/// ending, and took it for the one that it had waited out.
+/// Host 0 is frozen during a restore and the leadership of host 1, which ends at the same index as
+/// its own did. The bug: host 0 mistook that abandoned lock for the one that it had already waited
+/// out.
 #[test]
 fn another_ending_at_the_same_index_was_not_waited_out() {
     let hosts = [bare_host(0), bare_host(1)];
@@ -35,8 +37,9 @@ fn another_ending_at_the_same_index_was_not_waited_out() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// The leader puts an overwritten key back, which takes the guard off, and is cut off before its next proof. Host 0 is
-/// no voter, but waited only for a lock-delay.
+/// The leader rewrites an overwritten key, which drops the lock's reference to its voter list, and
+/// is cut off before its next confirmation. The bug: host 0, which is not a voter, waited only one
+/// lock-delay.
 #[test]
 fn a_list_without_its_guard_did_not_count_after_a_loss_of_all_data() {
     let hosts = [
@@ -56,8 +59,8 @@ fn a_list_without_its_guard_did_not_count_after_a_loss_of_all_data() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// The snapshot has no list, and host 1 goes on leading by the word of host 2. Host 0 gave up its long wait when it
-/// found the key missing.
+/// The snapshot has no voter list, and host 1 keeps leading because its voter, host 2, extends its
+/// lease. The bug: host 0 ended its long wait when it found the key missing.
 #[test]
 fn a_deleted_key_ended_the_wait_of_a_host_that_was_no_voter() {
     let hosts = [
@@ -77,8 +80,8 @@ fn a_deleted_key_ended_the_wait_of_a_host_that_was_no_voter() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// The deletion leaves only the trigger key of the snapshot, which reads as a lock with a higher index. Host 0, which
-/// is no voter, took that for a new tenure and cut its wait short.
+/// The deletion leaves only the snapshot's trigger key, which reads as a lock with a higher index.
+/// The bug: host 0, which is not a voter, mistook that for a new leader and cut its wait short.
 #[test]
 fn an_old_lock_that_a_deletion_uncovered_passed_for_a_new_one() {
     let hosts = [
@@ -101,8 +104,8 @@ fn an_old_lock_that_a_deletion_uncovered_passed_for_a_new_one() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// A frozen member keeps the first acquire of host 1 until the restore has made it valid again. Host 1, which is no
-/// voter, took the lock for one that somebody had waited out.
+/// A frozen etcd member holds back host 1's first acquire until a restore has made it valid again.
+/// The bug: host 1, which is not a voter, assumed that the old leader had been waited out.
 #[test]
 fn a_late_acquire_ended_the_wait_of_its_own_host() {
     let hosts = [
@@ -131,8 +134,8 @@ fn a_late_acquire_ended_the_wait_of_its_own_host() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// The first acquire of host 0 is lost, so the handover looks as if a restore had let it through. No later leader ended
-/// the wait that follows.
+/// Host 0's first acquire is lost, so a later handover looks as if a restore had let that acquire
+/// through. The bug: later leaders did not end host 0's ten-minute wait.
 #[test]
 fn a_handover_that_passed_for_a_restore_kept_a_host_out_for_ten_minutes() {
     let hosts = [host(0), host(1), host(2)];
@@ -148,8 +151,8 @@ fn a_handover_that_passed_for_a_restore_kept_a_host_out_for_ten_minutes() {
     });
 }
 
-/// Host 1 takes over, and the restore gives the lock back to host 0. While that waited for the lease of host 1 to end,
-/// it prolonged it.
+/// Host 1 takes over, and a restore gives the lock back to host 0. The bug: while waiting for host
+/// 1's lease to end, host 0 kept extending it as a voter.
 #[test]
 fn a_voter_that_got_its_lock_back_went_on_vouching() {
     let hosts = [host(0), host(1)];
@@ -161,8 +164,8 @@ fn a_voter_that_got_its_lock_back_went_on_vouching() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// The watches of host 0 are lost, so only a confirm shows it its successor. When the last deletion made it look at its
-/// restored lock, it led at once.
+/// Host 0's watches are lost, so it sees its successor only in a consistent read. The bug: when the
+/// last deletion made it read its restored lock, it led at once.
 #[test]
 fn a_loss_that_only_a_confirm_had_shown_was_forgotten() {
     let hosts = [
@@ -185,8 +188,9 @@ fn a_loss_that_only_a_confirm_had_shown_was_forgotten() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// Host 1 takes over, and neither daemon sees that a new cluster has given the lock back to host 0. After the release,
-/// the next daemon led at once.
+/// Host 1 takes over, and neither daemon sees that a restore as a new cluster has given the lock
+/// back to host 0. The bug: host 0 released the lock when it stopped, so the next daemon led at
+/// once.
 #[test]
 fn a_former_leader_released_its_restored_lock_when_it_stopped() {
     let hosts = [host(0), host(1)];
@@ -199,8 +203,8 @@ fn a_former_leader_released_its_restored_lock_when_it_stopped() {
     assert_stays_right(&schedule(Etcd, &hosts, &faults));
 }
 
-/// The leader misses its voter and changes to a long lease, and the restore brings its direct list back. The voter took
-/// over after the short lock-delay.
+/// The leader loses contact with its voter and switches to a long lease. A restore then brings back
+/// its voter list for a fast takeover. The bug: the voter took over after the short lock-delay.
 #[test]
 fn a_restored_direct_list_was_believed_beside_a_long_lease() {
     let hosts = [host(0), host(1)];

@@ -1,9 +1,9 @@
-//! Tests of the schedules in which a leader went on for too long by the word of its voters.
+//! Regression tests for schedules in which voters extended a leader's lease for too long.
 
 use super::*;
 
-/// The new daemon of host 1 has never seen host 0 in the lock. It refused it while the lock was vacant, but vouched
-/// again once host 2 held it.
+/// Host 1's restarted daemon has never seen host 0 hold the lock. The bug: it refused to extend
+/// host 0's lease while the lock was vacant, but did so again once host 2 held the lock.
 #[test]
 fn a_restarted_voter_vouched_for_a_leader_whose_list_was_deleted() {
     let hosts = [
@@ -27,12 +27,14 @@ fn a_restarted_voter_vouched_for_a_leader_whose_list_was_deleted() {
         (9_000, 9_000, Fault::DeleteKeys(Keys::All)),
         (12_000, 12_000, kill(1)),
     ];
-    // If the network lost the first read of the new daemon, that voter would still be cut off, which is H17.
+    // The network must be calm: if the restarted voter's first read were lost, it would still be
+    // cut off from the store, which is hazard H17.
     assert_stays_right(&calm(Etcd, &hosts, &faults));
 }
 
-/// The leader shortens its lease for a direct list that it cannot write. It misses its voter just before a host that is
-/// no voter may lead, and the long lease lasted beyond that.
+/// The leader shortens its lease for a fast takeover, but cannot write the voter list. It loses
+/// contact with its voter just before a non-voter may lead. The bug: it switched back to a long
+/// lease, which lasted beyond that time.
 #[test]
 fn a_lease_that_became_long_again_passed_the_limit_of_its_voters() {
     let hosts = [host(0), host(1)];
