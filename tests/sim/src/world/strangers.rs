@@ -110,8 +110,8 @@ impl World<'_> {
         Some(Input::Probed(probe.found.map(occupant)))
     }
 
-    /// Returns the machines that have the VIP configured on this host, whether or not they are
-    /// reachable.
+    /// Returns the machines that currently have the VIP from this host's configuration, whether or
+    /// not they are reachable.
     pub(super) fn machines_with_address(&self, seat: Seat) -> Vec<usize> {
         let holders = self.seats_of(seat.group).filter(|it| self.has_address(*it));
         holders
