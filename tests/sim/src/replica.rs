@@ -189,7 +189,8 @@ impl Replica {
     /// Applies a command that has come through the log, at `now` on this server's clock.
     ///
     /// # Errors
-    /// The reason why nothing was done. It is `Changed` if the conditions of a transaction of etcd do not hold.
+    /// The reason why nothing was done. It is `Changed` if the conditions of a transaction of etcd
+    /// do not hold.
     pub fn apply(&mut self, now: Duration, command: &Command) -> Reply {
         match self {
             Self::Consul(store) => apply_to_consul(store, now, command),
@@ -325,8 +326,9 @@ impl Replica {
         }
     }
 
-    /// Starts the TTL of a session at `now`, or starts it again. The raft leader checks neither whether it still leads, nor
-    /// whether the end of the session is already on its way through the log.
+    /// Starts the TTL of a session at `now`, or starts it again. The raft leader checks neither
+    /// whether it still leads, nor whether the end of the session is already on its way through the
+    /// log.
     ///
     /// # Errors
     /// `SessionGone` if this server has no such session.

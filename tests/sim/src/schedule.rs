@@ -92,7 +92,8 @@ pub struct Surroundings {
     pub has_second_address: bool,
     /// Whether a process's UDP socket replies to heartbeats on behalf of idle groups.
     pub delegates_vouching: bool,
-    /// Whether a daemon receives datagrams at another address after it was frozen, as in a migrated VM.
+    /// Whether a daemon receives datagrams at another address after it was frozen, as in a migrated
+    /// VM.
     pub rebinds_after_freeze: bool,
     /// For how long a daemon has no UDP address after a freeze, as in a migrated VM that waits for
     /// DHCP. It gets a new one when all faults have ended, at the latest.

@@ -13,8 +13,8 @@ pub struct Shrunk<S: Simulation> {
     pub violation: S::Violation,
 }
 
-/// Leaves out one fault after another as long as the schedule of this seed still fails with a violation
-/// of the same kind. Returns `None` if the schedule does not fail at all.
+/// Leaves out one fault after another as long as the schedule of this seed still fails with a
+/// violation of the same kind. Returns `None` if the schedule does not fail at all.
 pub fn shrink<S: Simulation>(seed: u64, simulation: S) -> Option<Shrunk<S>> {
     let mut shrunk = fails(seed, simulation, Vec::new())?;
     let faults = S::faults(&shrunk.schedule);

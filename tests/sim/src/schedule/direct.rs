@@ -63,7 +63,8 @@ fn pause(draw: &mut Rng, lock_delay: Duration) -> Timed {
     Timed { at, until, fault }
 }
 
-/// Draws rounds of one or two faults that end at about the time of the takeover, while some messages are late.
+/// Draws rounds of one or two faults that end at about the time of the takeover, while some
+/// messages are late.
 fn races(draw: &mut Rng, hosts: usize, lock_delay: Duration) -> Vec<Timed> {
     let mut faults = Vec::new();
     let mut at = CALM + millis(draw, 1_000, 2_000);

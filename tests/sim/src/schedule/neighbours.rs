@@ -87,7 +87,8 @@ fn dead_port(draw: &mut Rng) -> Vec<Timed> {
     faults
 }
 
-/// Draws a leader that loses the store, and a port that dies then or later: its own, or that of a standby.
+/// Draws a leader that loses the store, and a port that dies then or later: its own, or that of a
+/// standby.
 fn lost_store(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
     // Disable `--check-id`, because a leader that cannot read its health check steps down anyway.
     hosts.iter_mut().for_each(|host| host.has_check_id = false);

@@ -1,5 +1,5 @@
-//! Pure: the one schedule in 32 in which the whole network fails for a while. The hosts have the shipped defaults, and half of
-//! these schedules have other faults too.
+//! Pure: the one schedule in 32 in which the whole network fails for a while. The hosts have the
+//! shipped defaults, and half of these schedules have other faults too.
 
 use fastrand::Rng;
 

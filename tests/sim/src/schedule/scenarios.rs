@@ -125,8 +125,8 @@ fn other_group(draw: &mut Rng) -> Vec<Timed> {
     faults
 }
 
-/// Draws the steps of `docs/keepalived.md`. The operator may start the standbys too early, leave the switchover out, name
-/// another host, not wait for the command, or forget a backup.
+/// Draws the steps of `docs/keepalived.md`. The operator may start the standbys too early, leave
+/// the switchover out, name another host, not wait for the command, or forget a backup.
 fn migration(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
     let master = draw.usize(..hosts.len());
     let backup = (master + 1) % hosts.len();

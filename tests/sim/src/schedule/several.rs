@@ -1,4 +1,5 @@
-//! Pure: the schedules whose processes have several groups. In a quarter of them, all faults concern one group.
+//! Pure: the schedules whose processes have several groups. In a quarter of them, all faults
+//! concern one group.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Pure: the one schedule in 32 whose store takes up to a second for every answer, as during a backup. Meanwhile the leader
-//! dies, a host pauses, or nothing happens. Half of them have other faults too.
+//! Pure: the one schedule in 32 whose store takes up to a second for every answer, as during a
+//! backup. Meanwhile the leader dies, a host pauses, or nothing happens. Half of them have other
+//! faults too.
 
 use std::time::Duration;
 

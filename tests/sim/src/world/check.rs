@@ -85,7 +85,8 @@ impl World<'_> {
         self.at(first_run, Event::AntiEntropy { node });
     }
 
-    /// Returns whether the agent of a host answers its daemon. With etcd, there is none that could fail.
+    /// Returns whether the agent of a host answers its daemon. With etcd, there is none that could
+    /// fail.
     pub(super) fn agent_answers(&self, host: usize) -> bool {
         (self.is_etcd() || self.serves(host)) && self.network.asks(host) && self.network.hears(host)
     }

@@ -154,7 +154,8 @@ impl World<'_> {
                 || self.cluster.leader.is_some_and(is_one_way))
     }
 
-    /// Returns whether the status of a host shows a wait that is longer than any lock-delay of its group.
+    /// Returns whether the status of a host shows a wait that is longer than any lock-delay of its
+    /// group.
     fn waits_for_long(&self, seat: Seat) -> bool {
         let usual = self.hosts[seat.host].clock.read(self.now) + self.schedule.longest_lock_delay();
         let shown = self.hosts[seat]

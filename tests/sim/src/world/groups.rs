@@ -219,7 +219,8 @@ impl World<'_> {
         }
     }
 
-    /// Removes a group that has ended. A process ends with its only group, or with its last one if it stops.
+    /// Removes a group that has ended. A process ends with its only group, or with its last one if
+    /// it stops.
     pub(super) fn depart(&mut self, seat: Seat) {
         let host = seat.host;
         let it = &mut self.hosts[host];

@@ -124,7 +124,8 @@ impl World<'_> {
         }
     }
 
-    /// Checks that failures which all hosts share move the VIP only once, if nothing else goes wrong.
+    /// Checks that failures which all hosts share move the VIP only once, if nothing else goes
+    /// wrong.
     fn count_handover(&mut self, giver: Seat) {
         if self.schedule.surroundings.slow_check.is_none() || !self.is_undisturbed() {
             return;

@@ -138,7 +138,8 @@ impl World<'_> {
         }
     }
 
-    /// Handles a request that has reached its host's agent, or has had the time to reach its member of etcd.
+    /// Handles a request that has reached its host's agent, or has had the time to reach its member
+    /// of etcd.
     pub(super) fn arrive(&mut self, request: Rc<Request>) {
         let node = request.via;
         let is_off = node != request.host && self.hosts.get(node).is_some_and(|it| it.off > 0);

@@ -28,7 +28,8 @@ const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Returns a host with the daemon's defaults, but half as many heartbeats. Hosts start in the order of their numbers.
+/// Returns a host with the daemon's defaults, but half as many heartbeats. Hosts start in the order
+/// of their numbers.
 fn host(number: usize) -> HostPlan {
     HostPlan {
         identity: Identity::of(number),
