@@ -1,9 +1,10 @@
-# /etc/consul.d/vip-guard.hcl: a check that a host must pass to lead.
+# /etc/consul.d/vip-guard.hcl: a Consul health check that a host must pass to hold the virtual IP.
 #
-# It does nothing until vip-elector's file names it: `check-id: vip-http` below `vip-elector:`.
+# The check has no effect until vip-elector's config file has `check-id: vip-http` under
+# `vip-elector:`.
 #
-# When the check goes critical, Consul ends the session that vip-elector bound to it, and with it the
-# leadership. The check should say whether this host can do what the virtual IP is for.
+# When the check turns critical, Consul invalidates vip-elector's session, and the host stops being
+# the leader. The check should test the service that clients reach through the virtual IP.
 
 service {
   name = "vip-guard"
@@ -12,7 +13,7 @@ service {
     name     = "VIP health"
     http     = "http://127.0.0.1:9000/healthz"
     interval = "2s"
-    timeout  = "1s"      # raise it if this host pauses for longer, as for snapshots
-    status   = "passing" # until its first run after a start of the agent
+    timeout  = "1s"      # raise this if the host can pause for longer, e.g. for VM snapshots
+    status   = "passing" # the status from the agent's start until the check first runs
   }
 }
