@@ -1,4 +1,5 @@
-# vip-elector in a container, for a host that has a Consul agent. docs/install.md says how to run it.
+# Builds a container image of vip-elector, for a host that runs a Consul agent. See docs/install.md
+# for how to run it.
 
 FROM rust:1-bookworm AS build
 WORKDIR /source
@@ -6,7 +7,7 @@ COPY . .
 RUN cargo build --release --locked --package vip-elector
 
 FROM debian:bookworm-slim
-# ca-certificates is for a Consul with HTTPS whose certificate is from a public authority.
+# ca-certificates is needed if Consul uses HTTPS with a certificate from a public CA.
 RUN apt-get update \
   && apt-get install --yes --no-install-recommends ca-certificates libssl3 \
   && rm -rf /var/lib/apt/lists/*

@@ -1,11 +1,12 @@
 #!/bin/bash
-# Makes a Debian machine one of the three: a Consul server or an etcd member, a health endpoint, vip-elector from its
-# package.
+# Provisions one of the three Debian VMs with a Consul server or an etcd member, a health endpoint,
+# and the vip-elector package.
 #
 #   provision.sh consul|etcd VIP OWN-ADDRESS ADDRESS...
 #
-# Expects in /tmp/vip-elector: the package (vip-elector.deb), and, unless it is to be fetched, Consul
-# (consul). May be run again, also with a newer package.
+# Expects the package at /tmp/vip-elector/vip-elector.deb. Uses the Consul binary
+# /tmp/vip-elector/consul if it exists, and otherwise downloads Consul. The script can be run again,
+# including with a newer package.
 set -euo pipefail
 
 CONSUL_VERSION=1.21.2
@@ -19,7 +20,8 @@ own=$3
 shift 3
 servers=("$@")
 
-# Hosts that elect through two stores would both hold the address.
+# Refuse to switch between Consul and etcd, because each would elect a leader, and two hosts would
+# hold the VIP.
 case $store in
   consul) other=etcd other_file=$ETCD_DROP_IN ;;
   etcd) other=consul other_file=/etc/consul.d/server.hcl ;;
@@ -102,8 +104,9 @@ WantedBy=multi-user.target
 UNIT
 }
 
-# This comes before the package, which starts etcd at once: without it, as a cluster of its own. The lab's own box
-# has the package already, with the service disabled.
+# Must run before the etcd package is installed, which starts etcd immediately and would otherwise
+# create a single-node cluster. The box from make-box already has the package, with the service
+# disabled.
 configure_etcd() {
   local server members=()
   for server in "${servers[@]}"; do
@@ -115,7 +118,8 @@ configure_etcd() {
 After=network-online.target
 
 [Service]
-# etcd is ready only with a majority, and the next machine is not made until this one is done.
+# Do not wait for readiness. etcd needs a quorum for that, and Vagrant creates the next VM only
+# after this one is provisioned.
 Type=simple
 Restart=always
 RestartSec=1s
@@ -128,7 +132,7 @@ Environment=ETCD_INITIAL_CLUSTER=$(IFS=,; echo "${members[*]}")
 UNIT
 }
 
-# To see a check fail: rm /srv/health/healthz
+# Serves the health endpoint. To make the health check fail, run: rm /srv/health/healthz
 configure_health() {
   install -d /srv/health
   echo ok > /srv/health/healthz
@@ -146,7 +150,7 @@ WantedBy=multi-user.target
 UNIT
 }
 
-# What an operator does after the package is installed: fill in the file, and let it hold the address.
+# Writes the config file for Consul, as an operator would after installing the package.
 configure_elector_for_consul() {
   cat > /etc/vip-elector/vip.yml << YAML
 ip: $vip/24
@@ -163,7 +167,8 @@ vip-elector:
 YAML
 }
 
-# The daemon gets all members, its own first. etcd runs no checks, so the daemon asks the health endpoint itself.
+# Writes the config file for etcd, listing all members with the local one first. etcd runs no health
+# checks, so the daemon polls the health endpoint itself.
 configure_elector_for_etcd() {
   local server endpoints=("$own")
   for server in "${servers[@]}"; do
@@ -184,7 +189,8 @@ vip-elector:
 YAML
 }
 
-# Nothing is stopped that runs: another run with a newer package is an upgrade, and moves no address.
+# Starts the services without restarting any that are running, so that provisioning again with a
+# newer package does not move the VIP.
 start() {
   systemctl daemon-reload
   systemctl enable --quiet --now "$store" vip-health vip-elector@vip

@@ -1,13 +1,14 @@
-# Installs vip-elector and etcd on Debian or Ubuntu, joins each machine that has a file of `vip-elector init`, and makes the
-# machines match the files in addresses/. "Set up with Ansible" in docs/setup.md has the steps and the variables.
+# Installs vip-elector and etcd on Debian or Ubuntu, joins each machine for which `vip-elector init`
+# wrote a .join file, and deploys the VIP config files in addresses/. See "Set up with Ansible" in
+# docs/setup.md for the steps and the variables.
 - name: Set the machines up
   hosts: vip_elector
   become: true
   gather_facts: false
   any_errors_fatal: true
-  # A play's variables win over group_vars, so none here has the name of one that you may set.
+  # Play variables override group_vars, so these names differ from those of the user's settings.
   vars: &vars
-    # Without this, Ansible would write the key into a temporary file on the machine.
+    # Without pipelining, Ansible would write the private key to a temporary file on the target.
     ansible_pipelining: true
 
     joins: "{{ [playbook_dir, join_folder | default('.')] | path_join }}"
@@ -18,14 +19,14 @@
     shared_files: "{{ (folder ~ '/*.yml') | fileglob | sort }}"
     local_files: "{{ (folder ~ '/local/' ~ inventory_hostname ~ '/*.yml') | fileglob | sort }}"
     names: "{{ shared_files | map('basename') | map('splitext') | map('first') }}"
-    # Each is a list, or a text with commas.
+    # remove_addresses and retire_ips each accept a list or a comma-separated string.
     removals: "{{ [remove_addresses | default([])] | flatten | join(',') | regex_findall('[^, ]+') }}"
     retirals: "{{ [retire_ips | default([])] | flatten | join(',') | regex_findall('[^, ]+') }}"
 
     tools: |
       set -eu
       fail() { printf '%s\n' "$@" >&2; exit 1; }
-      # Asks the daemon of one address, which answers by what it has in force.
+      # Queries the running daemon of VIP group $1, so the status reflects its active configuration.
       ask() { RUNTIME_DIRECTORY=/run/$(systemctl show --value -p RuntimeDirectory "vip-elector@$1") vip-elector status --json; }
       of_group() { python3 -c "import json, sys; group = json.load(sys.stdin)['groups'][0]; $1"; }
       # Prints a line for each host, such as "here leader" or "other candidate".
@@ -34,16 +35,19 @@
       for it in group['hosts']: print('here' if it['here'] else 'other', 'drained' if it['drained'] else it['role'])" 2>/dev/null
       }
       leads() { roles "$1" | grep -qx 'here leader'; }
-      # The verdict is not READY while the machines differ, so the waits look at the roles.
+      # Waits up to 40 s for the command $1 $2 to succeed, or fails with message $3. Callers poll
+      # host roles, because the status check is not READY while the config files differ between
+      # hosts.
       await() {
         for _ in $(seq 40); do sleep 1; ! "$1" "$2" || return 0; done
         fail "$3" "$(vip-elector status --check 2>&1)"
       }
       runs() { systemctl is-active --quiet "vip-elector@$1"; }
-      # The addresses that have been started here. Only by that list is a disabled service told from a new one.
+      # Lists the VIP groups that have been started on this host. Only this file distinguishes a
+      # deliberately disabled service from a new one.
       started=/etc/vip-elector/etcd/started
 
-    # Writes the files of the folder into a temporary one, and goes there.
+    # Shell snippet that writes the config files into a temporary directory, and changes into it.
     unpack: |
       stage=$(mktemp -d); trap 'rm -r "$stage"' EXIT
       mkdir -p "$stage/new/local"; cd "$stage/new"
@@ -51,7 +55,8 @@
       echo '{{ lookup('file', path, rstrip=false) | b64encode }}' | base64 -d >{{ 'local/' if path in local_files else '' }}{{ path | basename | quote }}
       {% endfor %}
 
-    # Changes nothing. Checks the files, and prints a line for each step that this machine needs.
+    # Read-only script that validates the config files, and prints one line for each step that this
+    # machine needs.
     survey: |
       {{ tools }}
       {{ unpack }}
@@ -60,13 +65,15 @@
       is_filled() { grep -qs '^trigger-key:' "$etc/$1.yml"; }
       is_ours() { grep -qs -e machine-file -e etcd/ca.pem "$etc/$1.yml"; }
       differs() { [ -e "$1" ] && ! cmp -s "$1" "$etc/$1"; }
-      # Checks the file of an address as it will be, beside those that are installed or named.
+      # Validates the new config file of group $1 in a copy of the installed configuration, in which
+      # the files of all groups in the arguments are replaced by their new versions.
       check() (
         cd "$(mktemp -d -p "$stage")"; mkdir local; ln -s $etc/etcd .
         cp $etc/*.yml . 2>/dev/null || true; cp $etc/local/*.yml local 2>/dev/null || true
         for it; do cp "../new/$it.yml" .; [ ! -e "../new/local/$it.yml" ] || cp "../new/local/$it.yml" local; done
         said=$(vip-elector check-config --config "$1.yml") || exit
-        # A file that has no service yet is only warned of.
+        # check-config only warns about a conflict with a file that has no service yet. Fail on that
+        # too.
         for it; do ! echo "$said" | grep "^warning: .* of ./$it.yml too" >&2 || exit; done
       )
 
@@ -90,10 +97,12 @@
         esac
         if ! has_joined; then
           echo "prepare $name"
-        # A run may have been interrupted before its reload.
+        # Also check for a stale daemon, since an earlier run may have been interrupted before the
+        # reload.
         elif differs "$name.yml" || differs "local/$name.yml" || ! runs "$name" || ask "$name" 2>&1 | grep -q 'what it has read before'; then
           check "$name" $names || fail "nothing was installed; correct $name.yml"
-          # The addresses take turns, so each file also has to fit the old ones of the others.
+          # Groups are updated one at a time, so each new file must also be compatible with the old
+          # files of the other groups.
           check "$name" || fail "nothing was installed; take that out of the other file first, in a run of its own"
           echo "apply $name"
           ! leads "$name" || echo "last $name"
@@ -107,7 +116,8 @@
       for name in $names; do
         [ -e "local/$name.yml" ] || [ ! -e "$etc/local/$name.yml" ] || echo "note: $etc/local/$name.yml is not in your folder, and stays as it is"
       done
-      # The package leaves the old process running if the new version refuses its configuration.
+      # Find daemons that still run the old binary. An upgrade leaves them running if the new
+      # version rejects their configuration.
       for unit in $(systemctl list-units --plain --no-legend --full --state=active,reloading \
         vip-elector.service 'vip-elector@*.service' 'vip-elector-follow@*.service' | cut -d ' ' -f 1); do
         case $(readlink "/proc/$(systemctl show --value -p MainPID "$unit")/exe") in *' (deleted)') echo "upgrade $unit" ;; esac
@@ -120,7 +130,7 @@
     - name: Check the folder of the addresses
       ansible.builtin.fail:
         msg: "{{ problems.splitlines() | map('trim') | select }}"
-      # From ansible-core 2.19 on, a template that puts out nothing is None.
+      # Since ansible-core 2.19, a template with empty output evaluates to None.
       when: problems | default('', true) | trim | length > 0
       vars:
         problems: |
@@ -148,7 +158,7 @@
             {% endif %}
           {% endfor %}
 
-    # A fresh machine may lack what apt needs to answer under --check.
+    # Errors are ignored under --check, because a fresh machine may lack what the apt module needs.
     - name: Install etcd
       ansible.builtin.apt:
         name: "{{ etcd_packages | default(['etcd-server']) }}"
@@ -164,15 +174,16 @@
       diff: false
       register: package
 
-    # An upgrade restarts the daemon, so the machines take turns.
+    # An upgrade restarts the daemon, so install on one machine at a time.
     - name: Install the package
       ansible.builtin.apt:
         deb: /var/cache/vip-elector.deb
       throttle: 1
       when: not (ansible_check_mode and package is changed)
 
-    # The package leaves such a daemon running, and the tasks below might restart it. The script of
-    # 0.8.0 does not know the flag and exits with 64, which lets the play upgrade a site to 0.8.0.
+    # The package leaves a daemon older than 0.8 running, and the tasks below might restart it.
+    # vip-elector-renew of 0.8.0 does not know the flag and exits with 64, which is accepted so that
+    # the play can upgrade a site to 0.8.0.
     - name: Refuse running daemons that are older than 0.8
       ansible.builtin.command: vip-elector-renew --check-version
       register: versions
@@ -190,14 +201,15 @@
           failed_when: false
           check_mode: false
 
-        # Ansible itself would print the whole script before the reason.
+        # Report the failure in a separate task, because a failed shell task prints its whole script
+        # before the error.
         - &stop
           name: Stop if that has failed
           ansible.builtin.fail:
             msg: "{{ result.stderr_lines | default([]) or result.msg | default('') }}"
           when: result is not skipped and result.rc | default(1) != 0
 
-        # There, join checks them, and starts their daemons.
+        # `vip-elector join` later validates these config files and starts their daemons.
         - name: Install the files on a new machine
           ansible.builtin.copy: &copy
             src: "{{ item }}"
@@ -209,7 +221,8 @@
           loop: "{{ local_files + shared_files }}"
           when: "'prepare ' ~ (item | basename | splitext | first) in result.stdout_lines"
 
-    # The file holds a private key. The task after the next shows what join has printed, which holds none.
+    # The .join file contains a private key, hence no_log. A later task shows the output of `join`,
+    # which contains no key.
     - name: Join
       ansible.builtin.command:
         cmd: vip-elector join /dev/stdin
@@ -261,7 +274,7 @@
         var: plan.stdout_lines
       when: plan.stdout | length > 0
 
-# In this play and the next, a failure on one machine spares all further ones.
+# This play and the next run on one machine at a time, and stop at the first failure.
 - name: Change the addresses that a machine does not lead
   hosts: vip_elector
   become: true
@@ -269,7 +282,8 @@
   serial: 1
   vars:
     <<: *vars
-    # The lines of the plan for this play, which the scripts below run as commands.
+    # The planned `apply` and `remove` steps for this play. The scripts below run them as shell
+    # commands.
     lines: &lines |
       {% for line in plan.stdout_lines | select('match', '(apply|remove) ') if ('last ' ~ line.split()[1] in plan.stdout_lines) == is_last %}
       {{ line }}
@@ -277,7 +291,7 @@
     steps: &steps "{{ lines | default('', true) }}"
     is_last: false
   tasks: &turn
-    # The lead may have moved since the plan was made, so this asks in both plays.
+    # Leadership may have moved since the plan was made, so both plays run this check.
     - name: Wait until another host could take over
       when: "'apply ' in steps"
       register: result
@@ -286,7 +300,7 @@
       ansible.builtin.shell:
         cmd: |
           {{ tools }}
-          # A trial's only host has nobody to wait for.
+          # In a single-host trial setup, there is no standby to wait for.
           can_hand_over() { roles "$1" | grep -qx 'other candidate' || ! roles "$1" | grep -vx '.* \(leader\|witness\)' >/dev/null; }
           apply() { ! leads "$1" || await can_hand_over "$1" "$1 stays as it is on its leader, because no other host could take over"; }
           remove() { :; }
@@ -294,7 +308,8 @@
 
     - *stop
 
-    # The next task installs each just before its reload. A file that waited for its turn would make the verdict AT RISK.
+    # Only show the diff. The next task installs each file just before reloading its daemon, because
+    # an installed file that is not yet loaded makes the status check report AT RISK.
     - name: Show how the files change
       ansible.builtin.copy: *copy
       check_mode: true
@@ -326,7 +341,8 @@
             if ! said=$(vip-elector reload "$(systemctl show --value -p MainPID "$unit")" 2>&1); then
               case $said in *'needs a restart'*) systemctl restart "$unit" ;; *) fail "$said" ;; esac
             fi
-            # The host turns unfit only after some tries.
+            # Fail early on this warning, because the role of the host changes only after several
+            # attempts.
             case $said in *'cannot lead until'*) fail "$1: $said" ;; esac
             await takes_part "$1" "with the new $1.yml, this host cannot lead"
           }
@@ -363,7 +379,8 @@
   any_errors_fatal: true
   vars: *vars
   tasks:
-    # Only now, because the new files may have mended what the new version has refused.
+    # This runs after the config files are updated, because the update may have fixed a
+    # configuration that the new version rejected.
     - name: Replace the daemons that an upgrade has left running
       ansible.builtin.command: vip-elector-renew --upgrade {{ units | join(' ') }}
       vars:
@@ -377,7 +394,7 @@
       loop: "{{ retirals }}"
       register: retired
       changed_when: retired.rc == 0 and 'removed already' not in retired.stdout
-      # The IP may be left over from an address that has been removed since.
+      # Ignore an unknown IP, which may belong to a VIP group that has since been removed.
       failed_when: retired.rc != 0 and 'no group here has had' not in retired.stderr
       run_once: true
 
@@ -387,7 +404,8 @@
       when: retirals | length > 0 and not ansible_check_mode
       run_once: true
 
-    # Under --check, the verdict may be bad for lack of the changes.
+    # Skip the status check if --check found pending changes, since it may fail until they are
+    # applied.
     - name: Ask for the verdict
       when: ansible_play_hosts | map('extract', hostvars, 'plan') | select('changed') | length == 0
       block:

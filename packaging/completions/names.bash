@@ -1,6 +1,6 @@
 
-# Completes what stands behind a `=`, which bash takes for a word of its own, and the names of hosts and
-# groups, which the running daemon knows.
+# Extends the generated completion with values after `=`, which bash treats as a separate word, and
+# with host and group names, which it gets from the running daemon.
 _vip_elector() {
     local cur="$2" prev="$3" command="" names="" word name
     if [[ "${COMP_WORDS[COMP_CWORD]}" == "=" ]]; then
@@ -9,7 +9,7 @@ _vip_elector() {
     elif [[ "$prev" == "=" ]]; then
         prev="${COMP_WORDS[COMP_CWORD-2]}"
     else
-        # Their values stand behind a `=` only.
+        # Boolean flags take a value only after `=`, so the next word is not their value.
         case "$prev" in
             @switches@) prev="" ;;
         esac
@@ -34,7 +34,7 @@ _vip_elector() {
     fi
     COMPREPLY=()
     compopt +o default +o bashdefault 2>/dev/null
-    # Not by compgen, which would expand a name that holds a `$`.
+    # Avoid compgen, which would expand a `$` in a name.
     while IFS= read -r name; do
         [[ "$name" == "$cur"* ]] && COMPREPLY+=("$(printf '%q' "$name")")
     done < <("$1" --complete "$names" 2>/dev/null)

@@ -1,5 +1,5 @@
 
-# The names of hosts and groups, which the running daemon knows.
+# These functions complete host and group names, which come from the running daemon.
 _vip-elector_hosts() {
     local -a names
     names=(${(f)"$(vip-elector --complete hosts 2>/dev/null)"})

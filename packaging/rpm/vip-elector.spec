@@ -1,8 +1,8 @@
-# The program is built and stripped by Cargo. What is left for rpmbuild is to put the tree into a package.
+# Cargo has already built and stripped the binary, so rpmbuild only packages the prepared files.
 %global debug_package %{nil}
 %global __os_install_post %{nil}
 %global _build_id_links none
-# The same bytes wherever and whenever it is built, and with a compression that every rpm of today reads.
+# Make the package reproducible, and use a compression that all current rpm versions can read.
 %global _buildhost localhost
 %global use_source_date_epoch_as_buildtime 1
 %global clamp_mtime_to_source_date_epoch 1

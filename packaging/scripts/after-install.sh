@@ -4,7 +4,8 @@
 # `configure OLD-VERSION`, and rpm passes the number of installed versions.
 set -e
 
-# The deb does not own this file, so no upgrade asks about it, or brings it back. The rpm has installed it.
+# Install the default config file on the first installation of the deb. The deb does not own the
+# file, so upgrades neither prompt about it nor restore it. The rpm ships the file itself.
 if [ "$1 ${2:-}" = "configure " ] && [ ! -e /etc/vip-elector/vip.yml ] && [ ! -L /etc/vip-elector/vip.yml ]; then
   install -m 644 /usr/share/vip-elector/vip.yml /etc/vip-elector/vip.yml
 fi
@@ -22,7 +23,8 @@ systemctl daemon-reload || true
 
 case "$1 $2" in
   configure\ ?* | [2-9]*)
-    # The private etcd is not restarted: all machines may be upgraded at once, and one may be off.
+    # Do not restart the private etcd. It could lose its quorum, because all machines may be
+    # upgraded at once, or one may be down.
     vip-elector-renew --upgrade || true
     ;;
 esac

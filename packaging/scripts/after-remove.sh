@@ -1,6 +1,7 @@
 #!/bin/sh
-# dpkg keeps configuration after `remove`, and what was enabled is a part of it; after `purge`, and with rpm,
-# nothing is left. What the administrator put below /etc/systemd stays.
+# After dpkg's `remove`, the configuration is kept and the units stay enabled. After `purge`, or
+# removal of the rpm (argument 0), the units are disabled; `purge` also deletes the configuration
+# and etcd's data. The administrator's own files under /etc/systemd are kept.
 set -e
 
 case "$1" in
@@ -21,7 +22,8 @@ case "$1" in
     if [ -d /run/systemd/system ]; then
       systemctl daemon-reload || true
     fi
-    # The fence's tables. Versions before 0.4 used the netdev family.
+    # Delete the nftables tables that vip-elector creates to block traffic to an expired VIP.
+    # Versions before 0.4 used the netdev family.
     for family in ip ip6 arp netdev; do
       nft delete table "$family" vip-elector 2>/dev/null || true
     done

@@ -1,6 +1,7 @@
 #!/bin/sh
-# A removal stops what runs, which takes the address off and hands the lock over; an upgrade does not. dpkg
-# says `remove` or `upgrade NEW-VERSION`, and rpm says how many versions will be left.
+# Stops the daemons when the package is removed, so that a leader releases the virtual IP and hands
+# over. Does nothing on an upgrade. dpkg passes `remove` or `upgrade NEW-VERSION`, and rpm passes
+# the number of versions that will remain installed.
 set -e
 
 case "$1" in
