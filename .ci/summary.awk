@@ -1,4 +1,5 @@
-# Reads what .ci/run has printed, and says where the time went: each step, and each suite with its ten slowest tests.
+# Reads the output of .ci/run, and prints the duration of each step, each test suite, and each
+# suite's ten slowest tests.
 
 # "== cargo test (12 s so far)" begins a step, and ends the one before it.
 /^== .* \([0-9]+ s so far\)$/ {
@@ -17,7 +18,8 @@
 }
 /^suite / { suite = $2 }
 
-# The harness may have begun a line of its own.
+# The pattern is not anchored at the start, because the test harness may already have printed part
+# of the line.
 match($0, /took [0-9.]+ s: [^ ]+$/) {
   split(substr($0, RSTART), word, " ")
   seconds[++tests] = word[2] + 0

@@ -6,7 +6,7 @@ on:
     tags: ["v*"]
   pull_request:
   schedule:
-    # Advisories appear without a commit.
+    # Run weekly, because new security advisories can affect unchanged code.
     - cron: "17 4 * * 1"
 
 permissions:

@@ -1,11 +1,12 @@
-# promtool test rules alerts.test.yml
+# Unit tests for alerts.yml. Run them with: promtool test rules alerts.test.yml
 rule_files:
   - alerts.yml
 
 evaluation_interval: 15s
 
 tests:
-  # A failover is no alert. A verdict that lasts is, also as a summary.
+  # A brief failover raises no alert. A lasting "at risk" or "down" verdict does, including from a
+  # daemon that exports only summary metrics.
   - interval: 15s
     input_series:
       - { series: 'vip_elector_verdict{instance="web1",group="vip"}', values: '0 2 1x30' }
@@ -28,7 +29,7 @@ tests:
               summary: "a group is down, says web2"
               description: "`vip-elector status` there has the reason and the remedy."
 
-  # A handover that two scrapes show as two leaders is none.
+  # No alert fires if a handover briefly appears as two leaders because of scrape timing.
   - interval: 15s
     input_series:
       - { series: 'vip_elector_leader{instance="web1",group="vip"}', values: '1 1 1 0 0 0 0 0 0 0' }
@@ -39,7 +40,7 @@ tests:
       - { eval_time: 60s, alertname: VipElectorTwoLeaders }
       - { eval_time: 2m, alertname: VipElectorNoLeader }
 
-  # Two leaders that stay are said.
+  # The alert fires if two hosts keep reporting that they are the leader.
   - interval: 15s
     input_series:
       - { series: 'vip_elector_leader{instance="web1",group="vip"}', values: '1x8' }
@@ -55,7 +56,7 @@ tests:
                 Never seen in any test. If hosts of different stores, or of different groups by the same name,
                 are scraped together, tell them apart; else please report it with the logs of both.
 
-  # Nobody leads.
+  # The alert fires if a group has no leader.
   - interval: 15s
     input_series:
       - { series: 'vip_elector_leader{instance="web1",group="vip"}', values: '1 0x8' }
@@ -72,7 +73,7 @@ tests:
                 Nobody holds the virtual IP. `vip-elector status` says on each host why it does not lead: a store without
                 a raft leader, a check that is critical, a right that is missing.
 
-  # A leader without its address.
+  # The alert fires if the leader does not have the VIP on its interface.
   - interval: 15s
     input_series:
       - { series: 'vip_elector_leader{instance="web1",group="vip"}', values: '1x8' }
@@ -88,7 +89,7 @@ tests:
               summary: "web1 leads vip without 192.0.2.1"
               description: "The kernel does not have the address on eth0; the log of that host says why."
 
-  # A host that is off for long, and one that only restarts.
+  # A host that stays down raises an alert, but one that only reboots does not.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_missing_hosts{instance="web1",group="vip"}', values: '0 1x14' }
@@ -111,7 +112,7 @@ tests:
               summary: "web4 misses another host in 7 groups"
               description: "`vip-elector status` names it. Start it, or forget it if it is gone for good: `vip-elector retire HOST`."
 
-  # A leader that is alone.
+  # The alert fires if the leader has no standby.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_leader{instance="web1",group="vip"}', values: '1x10' }
@@ -134,7 +135,8 @@ tests:
                 No other host is a standby: `vip-elector status` says why. It may be ill, drained, or without the
                 right to (`vip-elector acl-policy`).
 
-  # A lease that runs out, and one that a standby has not.
+  # The alert fires if the leader's lease is about to expire, but not for a standby, which has no
+  # lease.
   - interval: 15s
     input_series:
       - { series: 'vip_elector_leader{instance="web1",group="vip"}', values: '1 1' }
@@ -155,7 +157,7 @@ tests:
                 A leader proves its lock several times in each lease. `sudo vip-elector doctor` on that host says whether the store is slow or down. See also
                 vip_elector_confirm_duration_seconds.
 
-  # A daemon that does not answer, and another job's target.
+  # The alert fires for an unreachable daemon, but not for a target of another scrape job.
   - interval: 15s
     input_series:
       - { series: 'up{job="vip-elector",instance="web1:8548"}', values: '1 0x8' }
@@ -169,7 +171,7 @@ tests:
               summary: "vip-elector on web1:8548 does not answer"
               description: "Whether it runs says `systemctl status 'vip-elector*'`; whether it answers, `curl -i web1:8548/livez`."
 
-  # Consul refuses on one host, and is not there for another.
+  # Consul denies the requests of one host, and is unreachable from another.
   - interval: 15s
     input_series:
       - { series: 'vip_elector_consul_errors_total{instance="web1",group="vip",kind="denied"}', values: '0+1x40' }
@@ -192,7 +194,7 @@ tests:
               summary: "vip-elector on web2 often gets no answer from the store"
               description: "The store is down or overloaded, or has no raft leader: `sudo vip-elector doctor` on that host says which."
 
-  # A leader that moves and moves, and one that moved once.
+  # Repeated leader changes raise an alert, but a single change does not.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_transitions_total{instance="web1",group="vip",to="leader",reason="acquired"}', values: '0+1x20' }
@@ -207,7 +209,8 @@ tests:
               summary: "vip moved 15 times in 15 minutes"
               description: "`vip-elector history` gives the cause of each move."
 
-  # An address that is another program's, on a host that is ill, under a key that is not ours alone.
+  # Three faults on one host: another program added the VIP, the health check fails, and another
+  # client overwrites the leader key.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_address_blocked{instance="web1",group="vip",reason="foreign"}', values: '1x10' }
@@ -239,7 +242,7 @@ tests:
               summary: "somebody writes over the trigger key vip"
               description: "It is set right at once, but another program takes the key for its own; no two may share one."
 
-  # A reload that is mended soon, and one that is not.
+  # A rejected reload raises an alert unless it is fixed soon.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_config_last_reload_successful{instance="web1"}', values: '1 0x14' }
@@ -254,7 +257,8 @@ tests:
               summary: "web1 has refused its new configuration, and goes on with the one before"
               description: "`vip-elector status` on that host says why. After a restart, the daemon may not start."
 
-  # A hook that fails beside one that does not, and one that failed long ago.
+  # The alert fires for a hook that has just failed, but not for a successful hook or an old
+  # failure.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_hooks_total{instance="web1",group="vip",hook="on-leader",result="done"}', values: '0x5 1x4' }
@@ -271,7 +275,7 @@ tests:
               summary: "on-standby of vip fails on web1"
               description: "The log of that host says why: \"hook failed\". The address does not wait for it, but what the hook is for has not been done."
 
-  # A group that failed beside one that did not.
+  # The alert fires only for the group that has stopped.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_role{instance="web1",group="bad",role="stopped"}', values: '0x3 1x6' }
@@ -287,7 +291,8 @@ tests:
               summary: "vip-elector on web1 takes no part in bad any more"
               description: "`vip-elector status` on that host says why. It tries again by itself, a minute apart at most."
 
-  # Somebody else has the address, and nobody has that of the other group.
+  # The alert fires for the group with new IP address conflicts, but not for the one with only old
+  # conflicts.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_address_conflicts_total{instance="web1",group="vip"}', values: '0x5 3x4' }
@@ -302,7 +307,7 @@ tests:
               summary: "another machine says that it has the address of vip, which web1 holds"
               description: "The log of that host names its MAC. Find the machine, and take the address off there."
 
-  # An address that answers one of two standbys, and one that answers neither. The leader says nothing.
+  # The alert fires only if no standby can reach the VIP. The leader does not export this metric.
   - interval: 15s
     input_series:
       - { series: 'vip_elector_address_answers{instance="web2",group="one"}', values: '0x20' }
@@ -321,7 +326,7 @@ tests:
                 Its leader has the address, but nobody reaches it. See the leader's switch port, VLAN and firewall, and the
                 service behind the address. `vip-elector switchover` moves it. With Patroni, see first whether the follower runs there.
 
-  # Consul is silent for longer than a rolling restart takes.
+  # The alert fires if the store is unreachable for longer than a rolling restart takes.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_on_voters{instance="web1",group="vip"}', values: '0x2 1x5' }
@@ -336,7 +341,7 @@ tests:
               summary: "web1 leads vip on the word of other hosts, because the store does not confirm the lock"
               description: "Bring etcd back within 10 minutes, or the address goes. Do not stop or restart vip-elector on that host until then."
 
-  # Of hosts that only tell sums, one has trouble with 7 groups, and the other has none.
+  # Two hosts export only summary metrics. One has problems in 7 groups, and the other has none.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_groups_without_leader{instance="web1"}', values: '0x2 7x7' }
@@ -412,7 +417,8 @@ tests:
               summary: "web1 could not lead 7 groups"
               description: "`curl web1/readyz` says why."
 
-  # All groups of a host move once, when it is drained, and Consul restarts. A sum over many groups says nothing about one.
+  # Draining a host or restarting Consul makes the summed counters of all groups jump once. Such
+  # sums must not trigger the per-group alerts.
   - interval: 1m
     input_series:
       - { series: 'vip_elector_transitions_total{instance="web1",to="leader",reason="acquired"}', values: '0x5 1000x9' }

@@ -1,17 +1,18 @@
-# Alerts on what vip-elector says at /metrics, for Prometheus 2.24 and later. They take it that each daemon is
-# scraped every 15 s or more often, by a job whose name begins with vip-elector:
+# Alerting rules for vip-elector's /metrics, for Prometheus 2.24 and later. They assume that each
+# daemon is scraped at least every 15 s, by a job whose name begins with vip-elector:
 #
 #   scrape_configs:
 #     - job_name: vip-elector
 #       static_configs:
 #         - targets: [web1:8548, web2:8548, web3:8548]
 #
-# Load both parts. Where a daemon runs with --metrics=summary, the second part stands for most of the first one, which is
-# silent there.
+# Load both rule groups. For a daemon that runs with --metrics=summary, most rules of the first
+# group never fire, and the second group replaces them.
 #
-# The texts take the name of the store from vip_elector_store_info, which version 0.8 lacks.
+# The annotations take the store's name (Consul or etcd) from vip_elector_store_info, which version
+# 0.8 does not export.
 #
-# Tried with promtool by `cargo test --test netns -- promtool`; alerts.test.yml has the cases.
+# `cargo test --test netns -- promtool` tests these rules against the cases in alerts.test.yml.
 groups:
   - name: vip-elector
     rules:
@@ -33,7 +34,8 @@ groups:
           summary: "a failover of {{ or $labels.group `a group` }} may not work, says {{ $labels.instance }}"
           description: "`vip-elector status` there has the reason and the remedy."
 
-      # Two scrapes of one handover may show the old leader and the new one, hence the wait.
+      # The alert waits 30 s, because scrapes taken during a handover may show both the old and the
+      # new leader.
       - alert: VipElectorTwoLeaders
         expr: sum by (group) (vip_elector_leader) > 1
         for: 30s

@@ -1,4 +1,5 @@
-# What the operator does in renewal.rs. There are two CAs, `old` and `new`, and each has signed one certificate.
+# Shell functions for the operator's steps in renewal.rs. There are two CAs, `old` and `new`, and
+# each has signed one certificate.
 export CONSUL_HTTP_TOKEN=management
 
 certificate() {
@@ -18,7 +19,7 @@ etcdctl() {
     --user=root:root --dial-timeout=30s --command-timeout=30s "$@"
 }
 
-# start_etcd CERTIFICATE TRUSTED
+# start_etcd CERTIFICATE TRUSTED: starts etcd with that server certificate and client CA file.
 start_etcd() {
   systemd-run --unit="etcd-$1" --collect --service-type=notify --property=KillSignal=SIGKILL /opt/etcd --data-dir=/run/etcd \
     --heartbeat-interval=20 --election-timeout=200 --bcrypt-cost=4 --logger=zap --log-level=error \
@@ -26,7 +27,7 @@ start_etcd() {
     --listen-client-urls=https://127.0.0.1:2379 --advertise-client-urls=https://127.0.0.1:2379
 }
 
-# token [POLICY]: prints a new token.
+# token [POLICY]: creates a Consul ACL token, and prints its secret.
 token() {
   made=$(consul acl token create -policy-name="${1:-global-management}")
   echo "$made" | sed -n 's/^SecretID: *//p'
@@ -55,13 +56,14 @@ start_stores() {
   etcdctl auth enable
 }
 
-# group ADDRESS KEY STORE ENDPOINT OPTIONS
+# group ADDRESS KEY STORE ENDPOINT OPTIONS: prints the config file for one VIP group.
 group() {
   printf '%s\n' "ip: $1" 'netmask: 24' 'interface: vip0' "trigger-key: $2" 'trigger-value: host1' "dcs-type: $3" \
     "dcs-endpoints: [$4]" "vip-elector: {$5}"
 }
 
-# start_units EXAMPLES LOCK-DELAY
+# start_units EXAMPLES LOCK-DELAY: configures and starts the plain, template and follower units,
+# using the drop-ins in the directory EXAMPLES.
 start_units() {
   consul acl policy create -name=reader -rules='key_prefix "" { policy = "read" }'
   client old

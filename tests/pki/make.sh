@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes the certificates of the tests again, all of them. They last a hundred years, but for the two
-# that have expired: `consul tls` makes none of those. One key serves for server and clients.
+# Regenerates all test certificates. They are valid for a hundred years, except for two expired
+# ones, which `consul tls` cannot create. The server and client certificates share one key.
 set -eu
 cd "$(dirname "$0")"
 work=$(mktemp -d)
@@ -31,7 +31,8 @@ commonName = supplied
 CONF
 : >"$work/index"
 
-# certificate NAME START END KEY SUBJECT [HOW]: NAME.pem, by the authority unless HOW says otherwise
+# certificate NAME START END KEY SUBJECT [HOW]: writes NAME.pem, signed by the test CA. If given,
+# HOW replaces the signing options of `openssl ca`, and makes the certificate a CA.
 certificate() {
   openssl req -new -key "$4" -subj "/CN=$5" -out "$work/request" \
     -addext "subjectAltName=DNS:$5,DNS:localhost,IP:127.0.0.1" ${6:+-addext "basicConstraints=critical,CA:TRUE"}

@@ -1,26 +1,27 @@
 #!/bin/bash
-# Stands in for the commands of kubeadm that docs/recipes.md uses. Paths, modes, certificates and etcd's flags are those of
-# kubeadm 1.34.3, without a feature gate that only etcd 3.6 knows. Units take the place of static pods.
+# A mock of the kubeadm commands that docs/recipes.md uses. Paths, file modes, certificates and etcd
+# flags match kubeadm 1.34.3, except for one feature gate that needs etcd 3.6. systemd units replace
+# the static pods.
 set -eu
 umask 022
 pki=/etc/kubernetes/pki own=192.168.227.1${HOSTNAME#web} vip=192.168.227.200
 mkdir -p $pki/etcd /srv/api
 cd $pki
 
-# FILE NAME DAYS OPTION...: makes a certificate, unless it is there.
+# certificate FILE NAME DAYS OPTION...: creates a certificate unless it already exists.
 certificate() {
   [ ! -e "$1.crt" ] || return 0
   (umask 077 && openssl genrsa -traditional -out "$1.key" 2048)
   openssl req -config /dev/null -x509 -key "$1.key" -out "$1.crt" -subj "/CN=$2" -days "$3" "${@:4}"
 }
 
-# FILE NAME
+# authority FILE NAME: creates a self-signed CA certificate.
 authority() {
   certificate "$1" "$2" 3650 -addext basicConstraints=critical,CA:TRUE -addext "subjectAltName=DNS:$2" \
     -addext keyUsage=critical,digitalSignature,keyEncipherment,keyCertSign
 }
 
-# FILE NAME USES [HOSTS]: the CA in the same folder signs it.
+# signed FILE NAME USES [HOSTS]: creates a certificate signed by the CA in the same directory.
 signed() {
   ca=$(dirname "$1")/ca
   certificate "$1" "$2" 365 -CA "$ca.crt" -CAkey "$ca.key" -addext basicConstraints=critical,CA:FALSE \
@@ -41,7 +42,7 @@ certs() {
   done
 }
 
-# Tries for a minute, as kubeadm does with a call of the API.
+# Runs curl with retries for up to a minute, as kubeadm does for API calls.
 ask() {
   curl --silent --show-error --fail --max-time 5 --retry 60 --retry-delay 1 --retry-max-time 60 --retry-all-errors "$@"
 }

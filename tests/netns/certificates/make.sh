@@ -1,5 +1,6 @@
-# Makes certificates with OpenSSL 3, each as NAME.pem and NAME.key. The server shows `server` and trusts `clients-ca`;
-# the daemon shows `client` and trusts `ca`. These variables say what the next certificate is like:
+# Functions that create certificates with OpenSSL 3, each as NAME.pem and NAME.key. The server
+# presents `server` and trusts `clients-ca`; the daemon presents `client` and trusts `ca`. These
+# variables set the properties of the next certificate:
 key=P-256 digest=sha256 days=2 names=IP:127.0.0.1 subject= extensions=
 
 request() {
@@ -16,20 +17,21 @@ authority() {
   request "$1" -x509 "-$digest" -out "$1.pem"
 }
 
-# signed NAME ISSUER
+# signed NAME ISSUER: creates the certificate NAME, signed by ISSUER.
 signed() {
   printf '%s\n' "subjectAltName=$names" $extensions >extensions
   request "$1" | openssl x509 -req -CA "$2.pem" -CAkey "$2.key" "-$digest" -days $days -extfile extensions -out "$1.pem"
 }
 
-# The server's certificate is its own CA, and says CA:TRUE.
+# Creates a self-signed server certificate with CA:TRUE, which also serves as the trusted CA.
 self_signed() {
   request server -x509 -addext "subjectAltName=$names" -out server.pem
   cp server.pem ca.pem
 }
 
-# expire ISSUER [NAME [YEAR]]: signs the server's certificate, or that one, again for a day long ago, or of that year.
-# Only `openssl ca` takes dates in all versions.
+# expire ISSUER [NAME [YEAR]]: reissues the certificate NAME (default: server), valid only on 1
+# January of YEAR (default: 2020). Uses `openssl ca`, the only command that accepts explicit dates
+# in all OpenSSL versions.
 expire() {
   printf '%s\n' '[it]' database=index new_certs_dir=. rand_serial=yes copy_extensions=copy policy=any '[any]' \
     commonName=supplied >ca.conf
@@ -40,7 +42,8 @@ expire() {
   mv expired.pem "${2:-server}.pem"
 }
 
-# From OpenSSL 3.2 on, `x509 -req` makes version 3, and `req` has a flag for version 1.
+# Creates an X.509 v1 client certificate. Since OpenSSL 3.2, `x509 -req` produces v3, so the
+# fallback is `req -x509v1`.
 client_of_version_1() {
   is_version_1() { openssl x509 -in client.pem -text | grep 'Version: 1'; }
   request client | openssl x509 -req -CA clients-ca.pem -CAkey clients-ca.key -out client.pem
@@ -48,7 +51,7 @@ client_of_version_1() {
   is_version_1
 }
 
-# ca_with EXTENSION...: makes the CA's certificate again, for the same key.
+# ca_with EXTENSION...: reissues the CA certificate with these extensions and the same key.
 ca_with() {
   printf '%s\n' "$@" >extensions
   openssl req -new -key ca.key -subj /CN=ca | openssl x509 -req -key ca.key -days $days -extfile extensions -out ca.pem

@@ -1,6 +1,7 @@
 #!/busybox/busybox sh
-# Process 1 of a guest. The first serial port is its console, the second takes the files that the
-# steps have written, and the third the result. If this script fails, the guest ends without a result.
+# Init process of a test VM. The first serial port is the console, the second carries a tar archive
+# of the files that the test steps wrote, and the third carries the result. If this script fails,
+# the VM stops without a result.
 set -e
 . /settings
 /busybox/busybox --install -s /busybox
@@ -12,7 +13,8 @@ mount -t proc proc /proc
 mount -t sysfs sys /sys
 echo root:x:0:0::/:/bin/sh >/etc/passwd
 echo root:x:0: >/etc/group
-# Without it, daemons do not vouch for one another, and wait as long as without the fence.
+# Without a machine ID, daemons do not extend each other's leases, and a takeover waits as long as
+# it does without the nftables fence.
 tr -d - </proc/sys/kernel/random/uuid >/etc/machine-id
 stty -opost
 uname -sr
@@ -33,6 +35,6 @@ if [ -s /written ]; then
     tr '\n' '\0' </written | xargs -0 tar -c >/dev/ttyS1
 fi
 echo $result >/dev/ttyS2
-# This waits until the console has sent everything.
+# stty blocks until the console output has been flushed.
 stty opost
 reboot -f
