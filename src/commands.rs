@@ -1,7 +1,9 @@
-//! Runs what the command line asks for, and gives it its configuration.
+//! Dispatches the command line to a subcommand or to the daemon, and provides its configuration.
 //!
-//! The daemon and `check-config` use only what was typed: `typed.rs`. `doctor`, `acl-policy` and the commands of
-//! operators may use the settings of a running daemon instead. `target.rs` gives them their configuration and their store.
+//! The daemon uses only its own flags and environment (see `typed.rs`). `doctor`, `acl-policy`,
+//! `check-config` and the operator commands may instead use the settings of a running daemon.
+//! `target.rs` loads the configuration and creates the store client for `doctor` and the operator
+//! commands.
 
 mod check;
 mod examine;
@@ -25,10 +27,12 @@ use crate::config::Problems;
 use crate::operate::{self, OperatorCommand, Reload, SettingsError};
 use crate::process::privileges;
 
-/// Runs the command, or the daemon if there is none.
+/// Runs the subcommand, or the daemon if no subcommand was given.
 ///
 /// # Errors
-/// Why the command has failed, or the daemon has not started. A daemon that has started logs its errors.
+///
+/// Fails if the subcommand fails or the daemon cannot start. Once the daemon has started, it logs
+/// its errors instead.
 pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     if cli.check {
         return Ok(monitor::run(cli));
@@ -68,7 +72,8 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Puts the trouble of a machine of the private etcd before an error. With a wrong clock, not even the configuration can be read.
+/// Prefixes `error` with any local fault that is found on a machine running the private etcd. Such
+/// a fault may be the real cause: with a wrong clock, even loading the configuration fails.
 fn with_local_cause(error: anyhow::Error) -> anyhow::Error {
     match crate::private_etcd::local_trouble() {
         Some(trouble) => error.context(format!("{trouble}\nbesides")),
@@ -85,7 +90,8 @@ fn prepare(cli: &Cli) -> anyhow::Result<String> {
     typed::host_name()
 }
 
-/// Returns whether [`run`] has failed because neither a flag nor the environment names a group.
+/// Returns whether [`run`] failed because no config file or group was specified, by flag or by
+/// environment variable.
 pub fn lacks_configuration(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(Problems::lack_a_file)
 }

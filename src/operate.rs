@@ -1,10 +1,9 @@
-//! Driver: the commands for operators: `status`, `switchover`, `failover`, `drain`, `resume`, `retire` and `rebalance`. They
-//! work on any host that reaches the store, and use it through [`Admin`].
+//! Driver: the operator commands `status`, `switchover`, `failover`, `drain`, `resume`, `retire`
+//! and `rebalance`. They run on any host that can reach the store, and access it through [`Admin`].
 //!
-//! Each command is a process of its own that ends by itself. None of this code runs in a daemon,
-//! and only the hosts that take part in a group need a daemon. A command writes the operator's
-//! request below the trigger key, which every daemon watches anyway. It then waits
-//! until the request has been carried out.
+//! Each command is a short-lived process, and needs no daemon on its own host. A command writes the
+//! operator's request below the trigger key, which every daemon watches, and then waits until the
+//! daemons have carried it out.
 
 mod consent;
 mod drain;
@@ -72,52 +71,56 @@ use crate::daemon::store::{self, AccessError};
 use crate::status::verdict::Verdict;
 use crate::wording;
 
-/// How long to wait between two reads if nothing else determines when to read again.
+/// The default polling interval for commands that wait for something.
 const PACE: Duration = Duration::from_millis(200);
 
-/// How many groups are named for each thing that is said of many.
+/// The maximum number of group names that a message lists.
 pub(crate) const NAMED: usize = 5;
 
-/// What to do about a group whose file has a mistake, if no daemon of this host runs it.
+/// The advice for a group that was not found, possibly because its config file is invalid and no
+/// local daemon runs it.
 const NAME_ITS_KEY: &str = "if its file is one of those with mistakes, name its trigger key with --trigger-key instead of the \
      files";
 
-/// A command that changes something.
+/// An operator command that modifies the state in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OperatorCommand {
-    /// Make leaders hand the lock over.
+    /// Ask the leaders to hand the lock over to another host.
     Switchover {
-        /// The trigger value of the next leader; `None` for the best candidate.
+        /// The name (trigger value) of the new leader; `None` selects the best candidate.
         to: Option<String>,
-        /// The groups: their trigger keys, or the last parts of these. Empty for all groups.
+        /// The groups to move, each as a trigger key or its last path segments. Empty means all
+        /// groups.
         groups: Vec<String>,
     },
-    /// End the long wait for a lost leader.
+    /// Let a standby take over now, instead of waiting up to 10 minutes for an unreachable leader
+    /// to give up the VIP.
     Failover {
-        /// The groups, as for a switchover.
+        /// The groups to fail over, named as for `Switchover`.
         groups: Vec<String>,
-        /// Whether the operator vouches that this leader is off. If not, nothing is changed.
+        /// Whether the operator confirms that the old leader is powered off. If false, nothing is
+        /// changed.
         force: bool,
     },
-    /// Keep the host with this trigger value from leading. `None` is the host that the command runs
-    /// on.
+    /// Prevent the named host from leading. `None` means the host that the command runs on.
     Drain(Option<String>),
     /// Let a drained host lead again. `None` is the host that the command runs on.
     Resume(Option<String>),
-    /// Forget the missing host with this trigger value.
+    /// Remove the named host, which must be offline, from its groups' lists of known hosts.
     Retire(String),
     /// Spread the groups evenly over their hosts.
     Rebalance,
 }
 
-/// Who runs a command that changes something, and how.
+/// Information about the invocation of an operator command.
 #[derive(Clone, Debug)]
 pub struct CommandContext<'a> {
-    /// Whether the command may take an address away from all hosts.
+    /// Whether the command may proceed if it would leave a VIP without a healthy host.
     pub consent: Consent,
-    /// The user and the host that run the command, for the note of a drain.
+    /// The operator as `user@host`, which is recorded with drains and switchover requests.
     pub who: &'a str,
-    /// Whether the settings are those of this host's daemon, so that the command is about all its groups.
+    /// Whether the settings come from this host's running daemon, in which case the command covers
+    /// all of that daemon's groups.
     pub has_daemon: bool,
 }
 
@@ -130,24 +133,25 @@ pub enum Error {
     /// The runtime could not be started, or the output could not be written.
     #[error("{what}")]
     Io {
-        /// What we were doing.
+        /// The operation that failed.
         what: &'static str,
         /// The kernel's error.
         #[source]
         source: io::Error,
     },
-    /// The store does not answer.
+    /// The store is unreachable.
     #[error("{0}")]
     Silent(String),
     /// The command cannot work or has had no effect, or the store has refused a request.
     #[error("{0}")]
     Refused(String),
-    /// A host that was to lead instead of a drained one has been drained itself.
+    /// The drain was not written, because a host that was expected to take over has been drained
+    /// concurrently.
     #[error(
         "this drain was not written, because other hosts were drained at the same time; try again"
     )]
     Overtaken,
-    /// No group has the name that was typed.
+    /// No group matches the name that the operator gave.
     #[error("{0}")]
     NoSuchGroup(String),
 }
@@ -169,7 +173,7 @@ impl Error {
         }
     }
 
-    /// Appends to the message.
+    /// Appends `more` to the error message, for the variants that contain a free-form message.
     fn and(mut self, more: &str) -> Self {
         if let Self::Refused(why) | Self::Silent(why) | Self::NoSuchGroup(why) = &mut self {
             let separator = if why.ends_with('?') { " " } else { "; " };
@@ -179,11 +183,12 @@ impl Error {
     }
 }
 
-/// Carries out a command. Returns whether it has worked in all groups. `mistakes` are the problems
-/// of the files that the configuration leaves out.
+/// Runs an operator command, and returns whether it succeeded for all groups. `mistakes` lists the
+/// errors in config files that were skipped when `config` was loaded.
 ///
 /// # Errors
-/// When the command cannot be carried out, or was not carried out in time.
+///
+/// Fails if the command cannot be carried out, or if the daemons do not carry it out in time.
 pub(crate) fn run(
     store: Result<impl Admin, AccessError>,
     config: &Config,
@@ -208,14 +213,14 @@ pub(crate) fn run(
     }
 }
 
-/// Returns the verdict of each group of a configuration, within about 3.5 s.
+/// Returns each group's verdict on whether a failover would work. Takes at most about 3.5 s.
 pub(crate) fn verdicts(config: &Config) -> Result<Vec<(String, Verdict)>, Error> {
     StatusReader::new(store::client(config), config.clone(), None, &[], false)?.verdicts()
 }
 
-/// Returns the groups of a configuration as this host's daemon runs them.
+/// Returns the groups in `config`, adjusted to match what this host's daemon is actually running.
 fn active_groups(config: &Config, mistakes: Option<&Problems>, has_daemon: bool) -> GroupsInForce {
-    // A follower has only the group of its file.
+    // In Patroni mode there is only the configured group, so the daemon is not queried.
     let elected = config.groups.iter().filter(|_| config.follow.is_none());
     let keys = Vec::from_iter(elected.map(|group| group.name()));
     let reports = local::reports(&directories(), &keys);
@@ -231,7 +236,7 @@ pub(crate) fn concurrently<I: Send, T: Send>(
     let results = thread::scope(|scope| {
         let spawn = |item| thread::Builder::new().spawn_scoped(scope, || work(item));
         let threads: io::Result<Vec<_>> = items.into_iter().map(spawn).collect();
-        // A panic has ended the process.
+        // `join` cannot fail here, because a panic in any thread ends the process.
         Ok(threads?
             .into_iter()
             .flat_map(|thread| thread.join())
@@ -253,7 +258,7 @@ fn runtime() -> Result<ManuallyDrop<Runtime>, Error> {
     })
 }
 
-/// Returns what follows for a command if the store is silent.
+/// Returns the warning that is appended to a command's error if the store is unreachable.
 fn nothing_moves() -> String {
     format!(
         "no address can be moved to another host before {} answers: do not stop any vip-elector meanwhile",
@@ -262,7 +267,7 @@ fn nothing_moves() -> String {
 }
 
 impl OperatorCommand {
-    /// Returns whether the command changes something in all groups.
+    /// Returns whether the command applies to all groups, rather than to named ones.
     const fn is_for_all(&self) -> bool {
         match self {
             Self::Switchover { groups, .. } | Self::Failover { groups, .. } => groups.is_empty(),
@@ -285,7 +290,8 @@ impl<S: Admin> Operator<'_, S> {
                 if to.is_none() && groups.is_empty() {
                     self.agree_to_move_all()?;
                 }
-                // A mistyped name needs no store.
+                // Resolve the group names first, so that a typo is reported without contacting the
+                // store.
                 let groups = self.picked(groups)?;
                 return self
                     .moving_leaders(self.switch_or_inherit(&groups, to.as_ref()))
@@ -319,8 +325,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(picked.into_iter().cloned().collect())
     }
 
-    /// Returns the hosts that a command is about: the one that is named, or this host by the trigger values
-    /// that it has in its groups.
+    /// Returns the host names that a command applies to: `named` if given, or else every name
+    /// (trigger value) that this host has in its groups.
     fn hosts<'a>(&'a self, named: Option<&'a str>) -> BTreeSet<&'a str> {
         let own = self.groups.iter().map(|group| group.trigger_value.as_str());
         match named {
@@ -329,12 +335,14 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Returns the view of the only group, if the command is about one. Such a command has keys and words of its own.
+    /// Returns the group's view if the configuration has exactly one group. Commands use different
+    /// store keys and messages in that case.
     fn only<'v>(&self, views: &'v [GroupView]) -> Option<&'v GroupView> {
         views.first().filter(|_| self.groups.len() == 1)
     }
 
-    /// Leaves out the groups whose keys belong to other programs, and says so. Fails if that is the only group.
+    /// Removes the groups whose trigger keys belong to another program, and prints a message for
+    /// each. Fails instead if there is only one group and its key belongs to another program.
     fn without_foreign(&self, mut views: Vec<GroupView>) -> Result<Vec<GroupView>, Error> {
         self.only(&views)
             .map_or(Ok(()), refuse::foreign_key)
@@ -356,13 +364,13 @@ impl<S: Admin> Operator<'_, S> {
         if tests::catches(line) {
             return;
         }
-        // The command goes on even if nobody reads its output.
+        // Ignore write errors, so that the command completes even if stdout is closed.
         let layout = status::layout(&Cli::default());
         let _ = write(&layout.fit(&layout.with_ages(&format!("{line}\n"))));
     }
 }
 
-/// Prints a text. Returns whether somebody still reads what is printed.
+/// Prints `text` to stdout. Returns `false` if the reader has closed the pipe.
 fn write(text: &str) -> Result<bool, Error> {
     output::print(text).map_err(|source| Error::Io {
         what: "printing the result",

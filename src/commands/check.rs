@@ -1,4 +1,5 @@
-//! `check-config` and `acl-policy`: what follows from a configuration, without a store.
+//! Implements `check-config` and `acl-policy`, which only read the configuration and never contact
+//! the store.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -21,8 +22,10 @@ use crate::status::takeover;
 use crate::system::unit::{self, DAEMONS, Unit};
 use crate::vip::fence;
 
-/// Describes the configuration that was typed or, if none was, those of this host: each running
-/// daemon's with its flags, and each other installed file. Without either, it uses the units' flags.
+/// Returns the output of `check-config` for the configuration named on the command line.
+///
+/// If none is named, it covers this host's running daemons and all other installed config files. If
+/// there are none of those either, it uses the flags in the systemd units.
 pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
     let is_unnamed = |problems: &Problems| {
         problems.lack_a_file() || cli.follows() && cli.flags.config.is_empty()
@@ -46,7 +49,8 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
         let mut cli = cli.clone();
         cli.add_files(vec![file.clone()]);
         match typed::load(&cli, host_name) {
-            // The file that has a service warns of such a copy.
+            // Skip an unused copy of another config file. The output for the file that a service
+            // does use warns about the copy.
             Err(problems)
                 if problems.repeated_file().is_some()
                     && !config::has_service(&file, &config::list_directory) => {}
@@ -62,7 +66,7 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
     }
 }
 
-/// Describes the configuration of each daemon's unit whose files exist.
+/// Returns the output of `check-config` for each vip-elector systemd unit whose config files exist.
 fn describe_units(host_name: &str) -> anyhow::Result<Vec<String>> {
     let mut texts = Vec::new();
     for unit in unit::show(&DAEMONS).unwrap_or_default() {
@@ -83,8 +87,8 @@ fn describe_units(host_name: &str) -> anyhow::Result<Vec<String>> {
     Ok(texts)
 }
 
-/// Returns a unit's flags, followed by those that were typed; `None` if systemd does not show them
-/// unambiguously, as with a quoted space or a variable from a file.
+/// Parses a systemd unit's flags, followed by the arguments in `typed`. Returns `None` if systemd's
+/// output is ambiguous, as with a quoted space or a variable from an environment file.
 fn flags_of(unit: &Unit, typed: &[OsString]) -> Option<Cli> {
     let mut words = Vec::new();
     for word in unit.command_line()? {
@@ -99,7 +103,8 @@ fn flags_of(unit: &Unit, typed: &[OsString]) -> Option<Cli> {
     (cli.command == Some(Command::CheckConfig)).then_some(cli)
 }
 
-/// Loads a configuration with the variables of a daemon or a unit.
+/// Loads a configuration with `loader`, using the environment variables of a daemon or systemd
+/// unit.
 fn load(
     loader: fn(&Flags, &Sources<'_>) -> Result<Config, Problems>,
     cli: &Cli,
@@ -113,7 +118,8 @@ fn load(
     )
 }
 
-/// Returns each value of the configuration with its origin, and what follows from them.
+/// Formats each setting with its source, followed by the resource limits and the expected failover
+/// behaviour.
 fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
     refuse_expired_ca(config)?;
     let mut text = config.describe();
@@ -141,7 +147,8 @@ fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Fails if no server of the store could be trusted. The daemon starts all the same, and waits for a renewed file.
+/// Fails if every certificate in the store's CA file has expired. The daemon itself would still
+/// start, and wait for the file to be renewed.
 fn refuse_expired_ca(config: &Config) -> anyhow::Result<()> {
     if config.access.endpoints.iter().any(Endpoint::speaks_tls)
         && let Some(Validity { until, .. }) = Validity::of_ca(&config.access.tls)
@@ -155,7 +162,8 @@ fn refuse_expired_ca(config: &Config) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns the line that says whether this host has the fence, or nothing if it needs none.
+/// Returns a line that states whether the kernel supports the nftables fence, or an empty string if
+/// the configuration does not use the fence.
 fn of_kernel(config: &Config) -> String {
     let is_for_replicas = config
         .follow
@@ -175,7 +183,8 @@ fn of_kernel(config: &Config) -> String {
     }
 }
 
-/// Returns the policy for the daemon's token. A running daemon may have flags that need rules, too.
+/// Returns the output of `acl-policy`. A running daemon's flags are taken into account, because
+/// they may require additional rules.
 pub(super) fn acl_policy(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
     let settings = Settings::of(&typed::arguments(), cli.clone())?;
     let environment = |name: &str| settings.environment(name);
@@ -185,7 +194,8 @@ pub(super) fn acl_policy(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
     Ok(acl::policy(&config))
 }
 
-/// Adds which flags the service of this host has, if no file is named.
+/// If the error is that no config file was named, adds a hint with the `check-config` command for
+/// this host's systemd service.
 fn point_to_service(problems: Problems) -> anyhow::Error {
     match problems.lack_a_file().then(operate::how_to_check).flatten() {
         Some(how) => anyhow::Error::from(problems).context(how),

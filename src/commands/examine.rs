@@ -1,4 +1,4 @@
-//! `doctor`: checks this host, and prints the report.
+//! Runs `vip-elector doctor` for each daemon on this host, and prints the report.
 
 use std::process::ExitCode;
 
@@ -46,12 +46,13 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Returns the trigger key by which a report names a daemon.
+/// Returns the trigger key of the daemon's first group, which identifies the daemon in the report.
 fn first_group(settings: &Settings) -> Option<String> {
     Some(settings.reports().into_iter().next()?.group)
 }
 
-/// Returns one report for several daemons. A finding about a whole daemon gets its first group.
+/// Examines several daemons and merges the results into one report. Daemon-wide findings are
+/// attributed to that daemon's first group.
 fn merge(
     each: &[Settings],
     examine: impl Fn(&Settings) -> anyhow::Result<Option<Report>>,
@@ -79,8 +80,10 @@ fn merge(
     all
 }
 
-/// Examines one configuration; `None` if `--before` needs no check of it. `broken` has a reason for
-/// each daemon of this host that would refuse its files.
+/// Runs the checks for one configuration. Returns `None` if `--before` is given and no check could
+/// block the restart.
+///
+/// `broken` has an entry for each daemon on this host whose config files are currently invalid.
 fn examine(
     settings: &Settings,
     cli: &Cli,
@@ -90,7 +93,8 @@ fn examine(
     let find = |purpose| target::find(settings, purpose, host_name);
     let files = find(Purpose::Examine)?;
     let are_files_valid = files.as_ref().is_ok_and(|files| files.mistakes.is_none());
-    // After a refused reload, the files are not what the daemon runs with.
+    // If the daemon refused a reload, check the configuration that it still uses rather than the
+    // files on disk.
     let mut reports = settings.reports().into_iter();
     let (target, rejected) = match reports.any(|report| report.refused_reload.is_some()) {
         true => (find(Purpose::ExamineActive)?, files.ok()),
@@ -99,7 +103,8 @@ fn examine(
     let target = target.map_err(|problems| advise(problems, settings))?;
     let (config, mistakes) = (&target.config, target.mistakes.as_ref());
     let has = |word| config.describe().contains(word);
-    // Only TLS can hold an upgrade up, and the doctor takes seconds.
+    // Only TLS problems can block an upgrade, so skip the checks, which take seconds, if TLS is not
+    // configured.
     let is_upgrade = cli.before == Some(Restart::Upgrade);
     if is_upgrade && !["https://", "ca-file", "ca-path"].into_iter().any(has) {
         return Ok(None);
@@ -138,8 +143,8 @@ fn show(mut report: Report, cli: &Cli) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Adds a hint if the configuration is a follower's, or may not be read. Until it can be read, nobody can say what else is
-/// wrong with it.
+/// Converts configuration errors into an error with a hint, if a file is unreadable or seems to be
+/// meant for Patroni mode.
 fn advise(problems: Problems, settings: &Settings) -> anyhow::Error {
     let hint = match problems.lack_permission() {
         true if settings.has_daemon() => {

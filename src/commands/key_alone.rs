@@ -1,8 +1,8 @@
-//! Pure: lets `--trigger-key` name the group of a command, without a file.
+//! Pure: lets a command select its group with `--trigger-key` alone, without a config file.
 //!
-//! The key goes through the same checks as one in a file, and mistakes are reported in the same words. So it is given to
-//! the configuration as a file, which has the name of the flag. That file names Consul; `--dcs-type` and its
-//! variable win over it.
+//! The key is passed to the config loader as an in-memory file named after the flag, so that it
+//! gets the same validation and error messages as a key in a real file. That file selects Consul as
+//! the store, which `--dcs-type` or its environment variable can override.
 
 use std::path::Path;
 
@@ -11,12 +11,13 @@ use crate::config::options::TRIGGER_KEY;
 
 const FILE: &str = TRIGGER_KEY.flag;
 
-/// The key of `--trigger-key`, if that was typed.
+/// The value of `--trigger-key`, if that flag was given.
 #[derive(Default)]
 pub(super) struct KeyAlone(Option<String>);
 
 impl KeyAlone {
-    /// Takes the key out of the flags, and names its file there instead.
+    /// Removes `--trigger-key` from the flags, and replaces it with the path of an in-memory config
+    /// file that contains the key.
     pub(super) fn take(cli: &mut Cli) -> Self {
         let key = cli.flags.get(TRIGGER_KEY.name).map(str::to_owned);
         cli.flags.set(TRIGGER_KEY.name, None);
@@ -26,7 +27,7 @@ impl KeyAlone {
         Self(key)
     }
 
-    /// Returns the content of the file, if the path is that of the key's file.
+    /// Returns the contents of the in-memory config file if `path` refers to it.
     pub(super) fn read(&self, path: &Path) -> Option<Vec<u8>> {
         let key = self.0.as_deref().filter(|_| path == Path::new(FILE))?;
         // Every JSON string is also a YAML string.
@@ -34,7 +35,8 @@ impl KeyAlone {
         Some(format!("dcs-type: consul\ntrigger-key: {key}\n").into_bytes())
     }
 
-    /// Returns whether a variable has to be ignored, because it would win over the file.
+    /// Returns whether the environment variable must be ignored because it would override
+    /// `--trigger-key`.
     pub(super) fn hides(&self, variable: &str) -> bool {
         self.0.is_some() && variable == "VIP_TRIGGER_KEY"
     }

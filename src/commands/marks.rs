@@ -1,4 +1,5 @@
-//! `retire --ip` and `resume --ip`: finds the group that is meant, among those that were typed or run on this host.
+//! Entry point of `retire --ip` and `resume --ip`: collects the groups that the VIP may belong to,
+//! from the command line or from this host's daemons.
 
 use std::net::IpAddr;
 use std::process::ExitCode;
@@ -12,9 +13,10 @@ use crate::operate::{self, Settings};
 pub(super) fn run(cli: &Cli, address: IpAddr, host_name: &str) -> anyhow::Result<ExitCode> {
     let mut targets = Vec::new();
     let all = Settings::of_all(&typed::arguments(), cli)?;
-    // A follower takes no orders.
+    // Skip daemons in Patroni mode, which do not support these commands.
     for mut settings in all.into_iter().filter(|settings| !settings.cli.follows()) {
-        // Here the flag does not describe the group.
+        // For these commands, `--ip` names the VIP to act on, so it must not override the group's
+        // configuration.
         settings.cli.flags.set(IP.name, None);
         let target = target::find(&settings, Purpose::Operate, host_name)??;
         targets.push((target.store?, target.config));

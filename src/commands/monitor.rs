@@ -1,4 +1,5 @@
-//! Driver: `status --check`, one line and an exit status for a monitoring system, whatever fails or hangs.
+//! Driver: implements `status --check` for monitoring systems. It always prints one line and
+//! returns an exit status, even if something fails or hangs.
 
 use std::process::ExitCode;
 use std::sync::mpsc;
@@ -13,12 +14,13 @@ use crate::cli::{Cli, output};
 use crate::operate::{self, Settings, StatusReader};
 use crate::status::verdict::{Verdict, check_line};
 
-/// Leaves half a second of the five that are promised.
+/// The time limit for the check, half a second below the documented maximum of 5 s.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(4500);
 
 type Verdicts = Vec<(String, Verdict)>;
 
-/// Prints the line. The process must end afterwards, because threads may still hang.
+/// Runs the check and prints its one-line result. The process must exit afterwards, because
+/// background threads may still be blocked.
 pub(super) fn run(cli: &Cli) -> ExitCode {
     let (cli, (found_tx, found)) = (cli.clone(), mpsc::channel());
     let asking = thread::Builder::new()
@@ -33,7 +35,8 @@ pub(super) fn run(cli: &Cli) -> ExitCode {
     report(&found.unwrap_or_else(|error| failed(String::new(), &error)))
 }
 
-/// Prints the line for a command line that was refused with this message, if it has `--check`.
+/// Reports the usage error `message` as a one-line monitoring result. Returns `None`, without
+/// printing, if the command line does not contain `--check`.
 pub fn refuse_check(message: &str) -> Option<ExitCode> {
     let is_check = |word: &str| matches!(word.split('=').next(), Some("--check" | "-check"));
     typed::arguments()
@@ -63,12 +66,14 @@ fn of_host(cli: &Cli) -> anyhow::Result<Verdicts> {
     let host_name = prepare(cli)?;
     let cli = &target::resolve_vips(cli, &host_name);
     let all = Settings::of_all(&typed::arguments(), cli)?;
-    // Without any daemon, the settings are those of the stopped service, which gets its own verdict.
+    // If no daemon is running, `all` already describes the stopped service, so do not report that
+    // service twice.
     let stopped = match all.iter().any(Settings::has_daemon) {
         true => operate::stopped_services(cli),
         false => Some(Vec::new()),
     };
-    // One after the other, because the whole process takes the groups of each daemon's user.
+    // Load the configurations sequentially, because doing so switches the whole process to the Unix
+    // groups of each daemon's user.
     let targets = Vec::from_iter(all.iter().map(|settings| {
         anyhow::Ok((
             settings,
@@ -103,7 +108,8 @@ fn of_daemon((settings, target): (&Settings, Target)) -> anyhow::Result<Verdicts
         settings.has_daemon(),
     )?;
     let mut verdicts = reader.verdicts()?;
-    // The daemon looks at its files only now and then, and a large one never.
+    // Report invalid config files from here, because the daemon rechecks them only occasionally,
+    // and never if it has many groups.
     if let (Some(mut risk), None, Some(group)) = (target.broken_file, mistakes, first) {
         risk.what = format!("{}: {}", group.trigger_value, risk.what);
         for (_, verdict) in &mut verdicts {

@@ -1,5 +1,5 @@
-//! `switchover`, `failover`, `drain`, `resume`, `retire` and `rebalance`: finds the daemons that a
-//! command is about, and runs it for each.
+//! Entry point of `switchover`, `failover`, `drain`, `resume`, `retire` and `rebalance`: selects
+//! the local daemons that the command applies to, and runs it for each.
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
@@ -9,8 +9,9 @@ use super::{exit_code, print, typed, with_local_cause};
 use crate::cli::{Cli, Command};
 use crate::operate::{self, CommandContext, Consent, OperatorCommand, Settings};
 
-/// Runs a command about a host for all daemons of this host, and any other for the one daemon that
-/// has its groups. A flag may name the daemon or the configuration instead.
+/// Runs an operator command. `drain`, `resume` and `retire` apply to all daemons on this host, and
+/// the other commands to the one daemon that runs the named groups. Flags can select a specific
+/// daemon or configuration instead.
 pub(super) fn run(cli: &Cli, order: &OperatorCommand, host_name: &str) -> anyhow::Result<ExitCode> {
     let typed = typed::arguments();
     let mut all = match matches!(
@@ -30,7 +31,8 @@ pub(super) fn run(cli: &Cli, order: &OperatorCommand, host_name: &str) -> anyhow
     }
 }
 
-/// Runs a command for each daemon, also after a failure. Returns the last exit status that is no success.
+/// Calls `run` for each daemon's settings, continuing after failures. Returns the last non-zero
+/// exit status, or success if there is none.
 pub(super) fn for_each(
     each: &[Settings],
     run: impl Fn(&Settings) -> anyhow::Result<ExitCode>,
@@ -48,14 +50,15 @@ pub(super) fn for_each(
     Ok(worst)
 }
 
-/// Prints the error of one daemon among several, and returns its exit status.
+/// Prints the error from one of several daemons, and returns the matching exit status.
 pub(super) fn report(error: anyhow::Error) -> ExitCode {
     let error = with_local_cause(error);
     operate::warn(&format!("{error:#}"));
     exit_code(&error)
 }
 
-/// Returns the target of a command that cannot work without the configuration.
+/// Loads the configuration and store client for an operator command, and fails if the configuration
+/// is unusable.
 pub(super) fn usable_target(settings: &Settings, host_name: &str) -> anyhow::Result<Target> {
     let found = target::find(settings, Purpose::Operate, host_name)?;
     found.map_err(|problems| match settings.has_daemon() {

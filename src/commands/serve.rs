@@ -1,4 +1,5 @@
-//! No command: restricts the process, starts the log, and runs the daemon.
+//! Starts the daemon when no subcommand is given: drops privileges, sets up logging, and runs until
+//! shutdown.
 
 use std::process::ExitCode;
 use std::sync::{Arc, Once};
@@ -13,7 +14,7 @@ use crate::process::{memory, privileges, reader};
 use crate::systemd::Systemd;
 use crate::{daemon, logging};
 
-/// Reports to systemd why the daemon has not started, or ends.
+/// Reports to systemd why the daemon failed to start or is exiting.
 pub fn tell_systemd(why: &str) {
     Systemd::find(|name| std::env::var_os(name)).tell_failure(why);
 }
@@ -23,7 +24,7 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
     let config = for_daemon(load(cli, &host_name)?);
     let (again, store) = (cli.clone(), config.store.name());
     let reread = move || {
-        // So that the daemon can take the problems out of it.
+        // Box the error in a way that lets the daemon downcast it to `Problems`.
         let boxed = anyhow::Error::reallocate_into_boxed_dyn_error_without_backtrace;
         reload(&again, &host_name, store)
             .map(for_daemon)
@@ -31,7 +32,8 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
     };
     let reread: daemon::Reread = Arc::new(move || reader::run(reread.clone())?);
     if cli.follows() {
-        // vip-manager's file names keys that belong to Patroni's user.
+        // Start the reader thread before dropping privileges, because vip-manager's config file
+        // refers to TLS keys owned by Patroni's user.
         reader::start().context("starting the thread that reads the configuration")?;
     }
     let locked = config.manage_vip.then(memory::lock_program);
@@ -87,14 +89,17 @@ fn for_daemon(config: Config) -> Config {
     config.renewed_from(disk).without_description()
 }
 
-/// Loads the configuration again with the host name from the start of the process, because
-/// vip-manager also keeps that name. `store` is the one that the process uses.
+/// Loads the configuration again. `store` is the name of the store that the process is using.
+///
+/// `host_name` is the host name from process startup. It is kept even if the host has been renamed,
+/// because vip-manager does the same.
 fn reload(cli: &Cli, host_name: &str, store: &str) -> anyhow::Result<Config> {
-    // The daemon also reads its files between reloads.
+    // Warn only once, because the daemon also calls this function periodically to check its files.
     static WARNING: Once = Once::new();
     let mut config = load(cli, host_name);
     if !cli.follows() && !config.as_ref().is_ok_and(|it| !it.groups.is_empty()) {
-        // When the last file of a directory is gone, none names the store any more, and it stays.
+        // Once the last file in the config directory is deleted, nothing sets `dcs-type` any more,
+        // so retry with the current store.
         let mut same_store = cli.clone();
         same_store.flags.set(DCS_TYPE.name, [store]);
         let empty = load(&same_store, host_name).ok();

@@ -1,4 +1,4 @@
-//! `status` and `history`: prints one report on all daemons that a command is about.
+//! Entry point of `status` and `history`: prints one combined report for all selected daemons.
 
 use std::process::ExitCode;
 
@@ -48,15 +48,16 @@ pub(super) fn open_page(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prepares each daemon's source, and shows them together. If one of several cannot be prepared,
-/// its error is printed and the others are still shown.
+/// Calls `prepare` for each daemon's settings, and passes the results to `show`. If `prepare` fails
+/// for one of several daemons, the error is printed and the others are still shown.
 fn show_all<'a, T>(
     all: &'a [Settings],
     prepare: impl Fn(&'a Settings) -> anyhow::Result<T>,
     show: impl FnOnce(&[T]) -> Result<bool, operate::Error>,
 ) -> anyhow::Result<ExitCode> {
     let (mut sources, mut code) = (Vec::new(), ExitCode::SUCCESS);
-    // One after the other, because the whole process takes the groups of each daemon's user.
+    // Load the configurations sequentially, because doing so switches the whole process to the Unix
+    // groups of each daemon's user.
     for settings in all {
         match prepare(settings) {
             Ok(source) => sources.push(source),
@@ -74,8 +75,8 @@ fn show_all<'a, T>(
 fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusReader<'a>> {
     let target = match target::find(settings, Purpose::Operate, host_name)? {
         Ok(target) => target,
-        // The daemon could not be asked for its active files: it has no control socket, or this user
-        // may not connect to it.
+        // The files on disk are unusable, and the daemon's loaded copy is unavailable because it
+        // has no control socket or this user may not connect. Show only the daemon's own report.
         Err(problems) if settings.has_daemon() => {
             let cause = local_trouble().map(|trouble| trouble + "\n\n");
             let why = format!(
@@ -86,7 +87,8 @@ fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusR
         }
         Err(problems) => return Err(problems.into()),
     };
-    // On the private etcd, `status` may print the commands that add the VIPs and routes.
+    // With the private etcd, `status` may print commands for adding the VIPs and routes manually,
+    // so it needs their configuration.
     let prints_commands = target.config.wording().is_private && !settings.cli.follows();
     let managed = prints_commands.then(|| target::managed(settings, host_name));
     let (names, mistakes) = (settings.cli.groups(), target.mistakes.as_ref());

@@ -1,4 +1,5 @@
-//! Applier: gives a command its configuration and its store, from what was typed or from a running daemon.
+//! Applier: loads a command's configuration and creates its store client, using either the command
+//! line or the settings of a running daemon.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -17,34 +18,40 @@ use crate::status::GroupReport;
 use crate::status::verdict::{Reason, drift};
 use crate::wording;
 
-/// What a command wants the configuration for.
+/// The purpose for which a command loads the configuration, which determines the version that it
+/// gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// To judge this host. The files count as they are now, and so do the addresses in them.
+    /// To check this host. Uses the config files as they are on disk, including their VIP settings.
     Examine,
-    /// To judge this host with the settings that its daemon runs with, whatever the files say now.
+    /// To check this host with the configuration that its daemon has loaded, even if the files on
+    /// disk differ.
     ExamineActive,
-    /// To look at groups or move them, from any host. What the daemon has in force counts, if its files have been edited.
+    /// To inspect or move groups from any host. If the files have been edited, uses the
+    /// configuration that the daemon has loaded.
     Operate,
 }
 
-/// What a command works on.
+/// The configuration and store client that a command operates on.
 pub(super) struct Target {
-    /// The groups that can be used.
+    /// The configuration, with only the groups whose files are valid.
     pub(super) config: Config,
-    /// The problems of the files that `config` leaves out.
+    /// The errors in config files that were skipped when `config` was loaded.
     pub(super) mistakes: Option<Problems>,
-    /// That the daemon would not start again with its files as they are now.
+    /// A warning that the daemon would fail to restart with its config files as they are now.
     pub(super) broken_file: Option<Reason>,
-    /// The store, to which nothing has been sent yet. An error only ends a command that needs the store.
+    /// The store client, which has not sent any request yet. An error here matters only to commands
+    /// that use the store.
     pub(super) store: Result<AdminClient, AccessError>,
 }
 
-/// Returns the target of a command, or the problems of a configuration of which nothing can be used. `settings` say which
-/// daemon the command is about, if any.
+/// Loads the configuration and creates the store client for `settings`. The inner error means that
+/// no part of the configuration is usable.
 ///
 /// # Errors
-/// When this process cannot read files with the rights of that daemon.
+///
+/// Fails if this process cannot assume the file permissions of the daemon that `settings` belong
+/// to.
 pub(super) fn find(
     settings: &Settings,
     purpose: Purpose,
@@ -55,7 +62,7 @@ pub(super) fn find(
         Purpose::Examine | Purpose::ExamineActive => (KeyAlone::default(), config::networks()),
         Purpose::Operate if cli.follows() => (KeyAlone::default(), Vec::new()),
         Purpose::Operate => {
-            // These commands hold no address, and the interface may not exist on this host.
+            // These commands never assign the VIP, and its interface may not exist on this host.
             cli.flags.set(MANAGE_VIP.name, ["false"]);
             (KeyAlone::take(&mut cli), Vec::new())
         }
@@ -65,7 +72,7 @@ pub(super) fn find(
     let sources = typed::sources(host_name, &environment, &read, &networks);
     let mut loaded = settings.reading(|| config::load_usable(&cli.flags, &sources))?;
     let mistakes = loaded.as_ref().map_or_else(Some, |(_, some)| some.as_ref());
-    // The daemon may have had more rights at its start.
+    // Ignore permission errors, because the daemon may have had more privileges at startup.
     let broken_file = mistakes
         .filter(|it| !it.lack_permission())
         .and_then(drift::broken_file);
@@ -76,7 +83,8 @@ pub(super) fn find(
     }
     let known = loaded.as_ref().map(|(config, _)| config.wording());
     wording::choose(known.unwrap_or(&wording::NEUTRAL));
-    // Only advice for the private etcd names endpoints, and a host has at most one such store.
+    // Record the endpoints for suggested `etcdctl` commands. A process-wide value suffices: only
+    // the private etcd needs it, and a host has at most one.
     if let Ok((config, _)) = &loaded
         && config.wording().is_private
     {
@@ -90,14 +98,15 @@ pub(super) fn find(
     }))
 }
 
-/// Replaces each VIP that names a group or a daemon by the trigger key that a running daemon has
-/// for it, so that the daemon can be chosen by that key.
+/// Returns `cli` with each VIP that is used as a group or `--daemon` name replaced by its trigger
+/// key, as known to a running daemon.
 pub(super) fn resolve_vips(cli: &Cli, host_name: &str) -> Cli {
     let mut resolved = cli.clone();
     let key_of = |settings: &Settings, vip: IpAddr| {
         let has_vip = |report: &GroupReport| report.addresses.iter().any(|own| own.address == vip);
         let reported = settings.reports().into_iter().find(has_vip);
-        // Alongside vip-manager, a daemon reports no VIP.
+        // Fall back to the config files, because a daemon that leaves the VIP to vip-manager does
+        // not report it.
         reported.map(|report| report.group).or_else(|| {
             let mut groups = managed(settings, host_name)?.groups.into_iter();
             let group = groups.find(|group| group.unmanaged.contains(&vip))?;
@@ -109,7 +118,8 @@ pub(super) fn resolve_vips(cli: &Cli, host_name: &str) -> Cli {
         if let Ok(vip) = name.parse()
             && !operate::names_a_group(cli)
         {
-            // Not the typed command, because `reload` refuses the flags of a daemon.
+            // Use `status` in place of the real subcommand, because `reload` rejects the daemon's
+            // flags.
             let status = ["vip-elector", "status"].map(Into::into);
             let running = Settings::of_running(&status, cli);
             if let Some(key) = running.iter().find_map(|settings| key_of(settings, vip)) {
@@ -120,7 +130,8 @@ pub(super) fn resolve_vips(cli: &Cli, host_name: &str) -> Cli {
     resolved
 }
 
-/// Returns the configuration with the addresses and routes that [`Purpose::Operate`] leaves out, as the files have them now.
+/// Loads the configuration including the VIPs and routes that [`Purpose::Operate`] omits. Uses the
+/// files on disk or, if they are invalid, the daemon's loaded copy.
 pub(super) fn managed(settings: &Settings, host_name: &str) -> Option<Config> {
     let (read, networks) = (|path: &Path| file::read(path), config::networks());
     let environment = |name: &str| settings.environment(name);

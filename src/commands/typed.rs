@@ -1,4 +1,4 @@
-//! Applier: loads the configuration that the command line and the environment of this process name.
+//! Applier: loads the configuration specified by this process's own command line and environment.
 
 use std::ffi::OsString;
 use std::io;
@@ -30,7 +30,8 @@ pub(super) fn host_name() -> anyhow::Result<String> {
     Ok(name.to_string_lossy().into_owned())
 }
 
-/// Completes the sources of a configuration with the folders and the interfaces of this host.
+/// Builds the config loader's `Sources` from the arguments, plus this host's real directories and
+/// network interfaces.
 pub(super) fn sources<'a>(
     host_name: &'a str,
     environment: &'a dyn Fn(&str) -> Option<String>,
@@ -41,7 +42,8 @@ pub(super) fn sources<'a>(
         environment,
         read,
         list: &config::list_directory,
-        // The question needs a socket, which a unit may forbid. The daemon says so when it opens its own.
+        // Only `ENODEV` means that the interface is missing. The lookup needs a socket, which a
+        // systemd unit may forbid; the daemon reports that error later.
         interface_exists: &|name| if_nametoindex(name) != Err(Errno::ENODEV),
         networks,
         host_name,

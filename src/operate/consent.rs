@@ -15,23 +15,25 @@ use super::{Error, NAMED, Operator, refuse, text, warn, write};
 /// Whether a command may leave a group without a healthy leader, or move all groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consent {
-    /// The operator has said so when the command was typed.
+    /// The operator passed `--force`.
     Given,
-    /// Nobody is there to ask, as in a script: a host that is about to go down has to be drained in any case.
+    /// There is no terminal, as in a script. The command proceeds, because a host that is about to
+    /// shut down must be drained anyway.
     Assumed,
-    /// Somebody is there to ask.
+    /// The command runs on a terminal, and prompts the operator.
     ToBeAsked,
-    /// The operator wants the command to fail then.
+    /// The operator passed `--unless-last`, so the command fails instead.
     Refused,
 }
 
 impl<S: Admin> Operator<'_, S> {
-    /// Returns the state of the groups before a host is drained. If nobody else can lead one of them, waits a
-    /// moment for hosts that have just been started.
+    /// Reads the state of the groups before `host` is drained. If no other host could lead one of
+    /// them, waits briefly in case a daemon has only just started.
     pub(super) async fn before_drain(&self, host: &str) -> Result<Vec<GroupView>, Error> {
         let open = |views: &[GroupView]| {
             let waits = self.place.consent != Consent::Given && refuse::may_get_ready(views, host);
-            // Where the result changes no more than a warning, a failing host is not waited for.
+            // Do not wait for an unhealthy standby to recover if the drain would go ahead anyway,
+            // with only a warning.
             let may_refuse = self.place.consent != Consent::Assumed;
             let is_open = |view: &&GroupView| {
                 refuse::leaves_nobody(view, host)
@@ -42,8 +44,10 @@ impl<S: Admin> Operator<'_, S> {
         Ok(self.views_when(self.groups, UNTIL_READY, open).await?)
     }
 
-    /// Returns the hosts that must still be undrained when the drain is written. Of commands that run at the
-    /// same time, each would otherwise count on the hosts of the others.
+    /// Returns the hosts that are expected to take over from `host`.
+    ///
+    /// The drain is written only if these are still undrained. Otherwise two concurrent drains
+    /// could each rely on the other's host.
     pub(super) fn stand_ins<'a>(&self, host: &str, views: &'a [GroupView]) -> Vec<&'a str> {
         let hosts = views.iter().filter_map(|view| refuse::stand_in(view, host));
         match self.place.consent {
@@ -52,8 +56,8 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Names the groups that a drain leaves without a leader, or to hosts whose health check fails.
-    /// Goes on only if the operator agrees.
+    /// Checks whether draining `host` would leave a group with no leader, or with only unhealthy
+    /// hosts. If so, warns, prompts or fails, depending on the `Consent`.
     pub(super) fn agree_to_drain(&self, host: &str, views: &[GroupView]) -> Result<(), Error> {
         let resume = format!("vip-elector resume {}", shell_word(host));
         if let Some((groups, why)) = affected(views, |view| refuse::leaves_nobody(view, host)) {
@@ -77,8 +81,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(())
     }
 
-    /// Refuses the drain because of a `risk`, with `advice`. Or else prints the risk, and then asks
-    /// or prints the `warning`.
+    /// Handles a risky drain according to the `Consent`: fails with `risk` and `advice`, prompts
+    /// the operator, or prints `warning` and proceeds.
     fn agree_to_risk(
         &self,
         host: &str,
@@ -102,7 +106,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(())
     }
 
-    /// Asks before a switchover that names neither a host nor a group moves several groups.
+    /// Prompts for confirmation before a switchover without a target host or group name moves
+    /// several groups.
     pub(super) fn agree_to_move_all(&self) -> Result<(), Error> {
         if self.groups.len() < 2 || self.place.consent != Consent::ToBeAsked {
             return Ok(());
@@ -114,8 +119,8 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
-/// Returns the names of the groups at risk, if there are any. For a single group, also returns why
-/// its other hosts cannot lead.
+/// Returns the names of the groups that match `is_at_risk`, or `None` if none do. If exactly one
+/// matches, the second string explains why its other hosts cannot lead.
 fn affected(
     views: &[GroupView],
     is_at_risk: impl Fn(&&GroupView) -> bool,

@@ -1,7 +1,8 @@
-//! Driver: keeps a host from leading until an operator lets it lead again.
+//! Driver: implements `drain`, which prevents a host from leading until an operator runs `resume`.
 //!
-//! With one group, the key is below its trigger key. With several, one key drains the host in all its groups. Where a daemon
-//! does not know that key, or the token may not write it, each group gets a key of its own.
+//! With one group, the drain is stored below that group's trigger key. With several groups, a
+//! single host-wide key is used. If the daemon ignores that key or the token may not write it, one
+//! key is written per group instead.
 
 mod needed;
 mod words;
@@ -22,11 +23,12 @@ use super::pick::listed;
 use super::wait::interruptible;
 use super::{Error, NAMED, Operator, refuse, warn};
 
-/// How often the drain of another host may come between the look and the write.
+/// How many times to attempt the drain if other hosts keep being drained between our read and our
+/// write.
 const TRIES: usize = 10;
 
-/// How long no daemon has to follow the key that drains a host in all groups, before each group gets a key
-/// of its own, which every version knows.
+/// How long to wait for the daemon to react to the host-wide drain key before falling back to
+/// per-group keys, which every version supports.
 const UNTIL_IGNORED: Duration = Duration::from_secs(1);
 
 impl<S: Admin> Operator<'_, S> {
@@ -41,7 +43,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(())
     }
 
-    /// Drains a host. Decides again if a host that was to lead instead has been drained meanwhile.
+    /// Drains `host`, and starts over if a host that was expected to take over has been drained in
+    /// the meantime.
     async fn drain_host(&self, host: &str) -> Result<(), Error> {
         for _ in 0..TRIES {
             let drained = self.try_to_drain(host).await;
@@ -58,7 +61,7 @@ impl<S: Admin> Operator<'_, S> {
         refuse::drain(&views, host).map_err(Error::Refused)?;
         self.agree_to_drain(host, &views)?;
         let stand_ins = self.needed_hosts(host, &views).await?;
-        // Somebody may have taken minutes to agree.
+        // Read the state again, because the operator may have taken minutes to answer the prompt.
         let views = match self.place.consent == Consent::ToBeAsked && self.groups.len() == 1 {
             true => &self.without_foreign(self.views(self.groups).await?)?,
             false => &views,
@@ -110,8 +113,8 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Writes the drain key of the `only` group, or else the key for all groups of the host.
-    /// Returns whether the latter was written.
+    /// Writes the drain key of the group `only` or, if that is `None`, the host-wide drain key.
+    /// Returns whether the host-wide key was written.
     async fn write_drain(
         &self,
         only: Option<&GroupView>,
@@ -139,8 +142,9 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Deletes the keys that this command has written, after `host` has refused to give up the
-    /// groups `refused`. Earlier drains, which `before` shows, stay. Returns the command's error.
+    /// Rolls back this command's drain after `host` has refused to hand over the groups in
+    /// `refused`, and returns the error to report. Drains that already existed in `before` are
+    /// kept.
     async fn withdraw_drain(
         &self,
         host: &str,
@@ -173,8 +177,8 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Gives each group a key of its own, except where the host is seen to follow the key for all
-    /// groups. `all` has an item for each of `views`. Returns the groups that have got a key.
+    /// Writes per-group drain keys unless `host` is seen to react to the host-wide key. `all` has
+    /// one item for each of `views`. Returns the groups for which a key was written.
     async fn drain_each_unless_followed<'s>(
         &self,
         views: &[GroupView],
@@ -190,7 +194,8 @@ impl<S: Admin> Operator<'_, S> {
                 false => unable.push(succession),
             }
         }
-        // Where nothing can be seen to follow the key, the host may not know it.
+        // If the host is not a leader or candidate anywhere, its reaction to the host-wide key
+        // cannot be observed, so always write per-group keys.
         if has_host_key && !left.is_empty() {
             left = self
                 .settle(UNTIL_IGNORED, left, |one, now| {
@@ -209,8 +214,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(left)
     }
 
-    /// Prints who leads the groups that `host` has given up. Fails if one has no leader, although an undrained host seemed
-    /// able to lead it.
+    /// Prints the new leader of each group that `host` has given up. Fails if a group has no
+    /// leader, although an undrained host seemed able to take over.
     async fn say_successors(
         &self,
         host: &str,
@@ -224,14 +229,14 @@ impl<S: Admin> Operator<'_, S> {
         );
         let now = match unled.is_empty() {
             true => Vec::new(),
-            // This read only explains why there is no leader.
+            // Ignore errors, because this read only serves to explain why there is no leader.
             false => self.views(self.groups).await.unwrap_or_default(),
         };
         match (self.only(before), given_up) {
             (Some(_), [only]) => self.say(&words::successor(only, now.first())),
             (_, _) => words::successors(given_up).for_each(|line| self.say(&line)),
         }
-        // Whoever drains all hosts at once wants no leader.
+        // A group without a leader is not an error if all of its other hosts have been drained too.
         unled.retain(|one| {
             let is_it = |view: &&GroupView| view.group == one.group;
             let is_drained = |other| {
@@ -252,7 +257,8 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
-/// Records a read. Returns whether `host` still leads or is a candidate, and has not refused.
+/// Updates `succession` with the state `now`. Returns whether `host` is still the leader or a
+/// candidate, and has not refused the handover.
 fn has_yet_to_follow(host: &str, succession: &mut Succession, now: &GroupState) -> bool {
     succession.see(now);
     takes_part(host, now) && !has_refused(host, succession)

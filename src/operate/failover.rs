@@ -1,7 +1,8 @@
-//! Driver: ends the long wait for a lost leader or for a new address, on the operator's word that the other machine is off.
+//! Driver: implements `failover`, which ends the hosts' safety wait for an unreachable leader or
+//! for a newly configured VIP. The operator must confirm that the other machine is powered off.
 //!
-//! Silence proves nothing, or the hosts would not have to wait. The questions here only catch an operator who is wrong
-//! in a way that can be seen from this host.
+//! The command first probes the old leader and the VIP. Unanswered probes do not prove that the
+//! machine is off; they only catch operator mistakes that are visible from this host.
 
 mod addresses;
 mod datagrams;
@@ -26,10 +27,10 @@ use super::{Error, Operator, local};
 use crate::config::{Group, Vip};
 use crate::peers::own::has_address;
 
-/// How many groups are asked about at once. Each needs a socket.
+/// How many groups are probed concurrently. Each needs its own socket.
 const AT_ONCE: usize = 256;
 
-/// Returns whether all these addresses could be asked for, and no machine has one.
+/// Returns true if all `vips` could be probed, and no machine has any of them.
 pub(super) async fn is_unanswered(vips: &[Vip]) -> bool {
     let vips = Vec::from_iter(vips.iter().map(|vip| VirtualIp {
         address: vip.address,
@@ -38,7 +39,8 @@ pub(super) async fn is_unanswered(vips: &[Vip]) -> bool {
     addresses::refusals(&Vec::from_iter(&vips)).await.is_empty()
 }
 
-/// Says where an address is, if a machine is known to have it.
+/// Probes for `address` and, if a machine has it, returns a description of where, such as "on this
+/// host".
 pub(crate) async fn place_of(address: IpAddr, interface: Option<String>) -> Option<String> {
     let asked = VirtualIp { address, interface };
     let Refusal::AddressAnswers(_, place) =
@@ -50,7 +52,10 @@ pub(crate) async fn place_of(address: IpAddr, interface: Option<String>) -> Opti
 }
 
 impl<S: Admin> Operator<'_, S> {
-    /// Ends the wait of those groups that have one, or only explains that without `force`. `is_named` says that the groups were typed.
+    /// Lets the groups that are waiting for an unreachable leader proceed. Without `force`, only
+    /// explains what the command would do.
+    ///
+    /// `is_named` is true if the operator named the groups explicitly.
     pub(super) async fn fail_over(
         &self,
         groups: &[Arc<Group>],
@@ -92,7 +97,8 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Returns the groups that wait, and those for which the command is refused.
+    /// Returns the groups that are in a safety wait, and an explanation for each group in which a
+    /// failover is refused.
     async fn waits<'a>(
         &self,
         groups: &'a [Arc<Group>],
@@ -111,7 +117,8 @@ impl<S: Admin> Operator<'_, S> {
             let new = daemon.and_then(|daemon| plan::new_addresses(&read.entries.read, daemon));
             let voters = read.entries.read.voters.as_ref().map(|read| &read.voters);
             match plan::wait(&lock, voters, daemon, &group.unmanaged, has_address) {
-                // Who ends the wait for a lost leader does not mean to force an address as well.
+                // Force a new VIP only if its group was named alone, so that failing over from a
+                // dead leader cannot do so by accident.
                 Ok(None) | Err(Refusal::Held(_))
                     if new.is_some() && is_named && groups.len() == 1 =>
                 {
@@ -124,20 +131,23 @@ impl<S: Admin> Operator<'_, S> {
                 Err(why) => failed.push(refused(key, &why)),
             }
         }
-        // Who ends the wait for a lost leader does not mean to force a mistyped key as well.
+        // Force a group whose VIP is in use before its first election only if all selected groups
+        // are in that state. Its trigger key may be mistyped, so it must not be forced as a side
+        // effect.
         let occupied = waits.iter().filter(|(_, wait)| wait.occupied.is_some());
         if occupied.count() < groups.len() {
             let first = waits.extract_if(.., |(_, wait)| wait.occupied.is_some());
             failed.extend(first.map(|(key, _)| refused(key, &Refusal::NotNamed)));
         }
-        // Beside groups without a leader, those that have one are not meant.
+        // Groups that have a leader are reported as errors only if all selected groups have one.
         if held.len() == groups.len() {
             failed = held;
         }
         Ok((waits, failed))
     }
 
-    /// Ends the waits of those groups in which nothing answers. Returns these, and adds the others to `failed`.
+    /// Probes each group's old leader and VIPs, and ends the group's wait if nothing answers.
+    /// Returns the groups that were forced, and appends the others to `failed`.
     async fn force<'a>(
         &self,
         waits: &[(&'a str, Wait)],
@@ -170,7 +180,8 @@ impl<S: Admin> Operator<'_, S> {
         forced
     }
 
-    /// Records new addresses as the group's. The lock stays as it is, and with it the group's other addresses.
+    /// Records in the store that the new `vips` belong to `group`. The lock is not touched, so the
+    /// group's other VIPs stay where they are.
     async fn record(&self, group: &str, vips: &[VirtualIp]) -> Result<(), Failure> {
         for vip in vips {
             self.store()
@@ -180,7 +191,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(())
     }
 
-    /// Waits until these groups have leaders, and says who they are.
+    /// Waits until each of `groups` has a leader or the time limit expires, and returns one output
+    /// line per group.
     async fn next_leaders<'a>(&self, groups: Vec<&'a str>) -> Vec<Line<'a>> {
         let mut lines = BTreeMap::from_iter(groups.iter().map(|key| (*key, Outcome::NotLedYet)));
         let is_open = |key: &mut &'a str, now: &GroupState| {
@@ -200,7 +212,8 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
-/// Returns the groups whose last leader's process answers, or cannot be asked from here.
+/// Probes the daemon of each group's old leader. Returns a refusal for each group whose old leader
+/// answers or cannot be probed.
 async fn ask_processes<'a>(waits: &[(&'a str, Wait)]) -> BTreeMap<&'a str, Refusal> {
     let processes = waits
         .iter()

@@ -1,4 +1,4 @@
-//! Driver: reads groups from the store, and makes the one view of each that all commands work on.
+//! Driver: reads groups from the store, and builds the `GroupView` that all commands work with.
 
 pub(super) mod alone;
 pub(super) mod balance;

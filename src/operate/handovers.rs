@@ -1,4 +1,4 @@
-//! Driver: asks the leaders of many groups to hand over, some at a time, and waits until they have.
+//! Driver: asks the leaders of groups to hand over, in batches, and waits for the results.
 
 pub(super) mod succession;
 mod timer;
@@ -19,33 +19,33 @@ use super::wait::{LIMIT, interruptible};
 use super::{Error, Operator};
 use crate::wording;
 
-/// How many leaders are asked at once. Each has given its address up until the next one leads, and a process
-/// hands so many groups over in a fifth of a second.
+/// The number of handovers requested per batch. A VIP is down during its handover, and a daemon
+/// completes this many in about 0.2 s.
 const AT_ONCE: usize = 200;
 
-/// How many times a command extends its wait for a leader that is still waiting for vip-manager.
-/// That covers an `interval` of a minute.
+/// How many times a command extends its wait while the leader is still waiting for vip-manager to
+/// remove the VIP. This is enough for a vip-manager `interval` of one minute.
 const EXTRA_WAITS: usize = 4;
 
-/// What has come of a handover: the trigger value of the new leader, or why there is none.
+/// The result of one handover: the new leader's name, or the reason for the failure.
 pub(super) type Outcome = (Succession, Result<String, NoHandover>);
 
-/// Why a group has not got the leader that an operator wants.
+/// Why a requested handover did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(super) enum NoHandover {
     #[error("{0}")]
     Refused(NoSwitchover),
     #[error("somebody else has just asked for a switchover: wait until it is done")]
     AskedAlready,
-    /// The store has refused the request.
+    /// The store rejected the write of the switchover request.
     #[error("{0}")]
     NotWritten(String),
-    /// The store has not answered the request.
+    /// The store did not respond to the write of the switchover request.
     #[error("{0}")]
     StoreSilent(String),
     #[error("its leader does not follow: its log says why")]
     Ignored,
-    /// The leader with this trigger value has refused the move.
+    /// The named leader refused the handover, because vip-manager did not remove the VIP.
     #[error(
         "{0} still leads, because vip-manager has not removed the VIP there and two hosts would have it; start or \
          restart vip-manager on {0}, then try again"
@@ -87,10 +87,11 @@ impl Reason for NoHandover {
     }
 }
 
-/// A handover that an operator wants.
+/// A switchover request for one group, and its progress.
 struct Request {
     succession: Succession,
-    /// The index of its key, while that may be there.
+    /// The store index of the request's key; `None` if the key has not been written or is known to
+    /// be gone.
     index: Option<u64>,
     outcome: Result<String, NoHandover>,
 }
@@ -102,7 +103,8 @@ impl AsRef<str> for Request {
 }
 
 impl Request {
-    /// Records a read. Returns whether the leader has yet to follow.
+    /// Updates the request with the group's state `now`. Returns true while the leader has not yet
+    /// acted on it.
     fn see(&mut self, now: &GroupState) -> bool {
         self.succession.see(now);
         let is_asked = is_there(self.index, &now.entries.read);
@@ -112,7 +114,8 @@ impl Request {
         };
         let outcome = match self.succession.removal {
             Removal::NotSeen => outcome,
-            // The leader deletes the request and writes its name back in separate transactions.
+            // Keep waiting even if the request is gone. A leader that refuses deletes the request
+            // and restores its name in separate transactions.
             Removal::Awaited => return true,
             Removal::Failed => Err(NoHandover::VipStays(self.succession.from.clone())),
         };
@@ -120,7 +123,8 @@ impl Request {
         false
     }
 
-    /// Returns the outcome. A handover has only succeeded if the new leader was seen to lead.
+    /// Returns the final result. A handover succeeds only if the new lock holder was also observed
+    /// acting as leader.
     fn into_outcome(self) -> Outcome {
         let outcome = self.outcome.and_then(|host| {
             match self.succession.successor == Successor::Leads(host.clone()) {
@@ -133,7 +137,8 @@ impl Request {
 }
 
 impl<S: Admin> Operator<'_, S> {
-    /// Carries out these handovers, and returns what has come of each. `asked` is printed once a request is written.
+    /// Requests the handovers in `wanted`, waits for them, and returns the result of each. The
+    /// message `asked` is printed once a request has been written.
     pub(super) async fn hand_over(
         &self,
         wanted: Vec<Succession>,
@@ -145,7 +150,8 @@ impl<S: Admin> Operator<'_, S> {
             outcome: Err(NoHandover::Late),
         }));
         let following = async {
-            // Each transaction makes every daemon read its groups again, so there should be few.
+            // Write the requests in batches, because each transaction makes every daemon re-read
+            // its groups.
             for batch in requests.chunks_mut(AT_ONCE) {
                 self.ask(batch).await;
                 let open = Vec::from_iter(batch.iter_mut().filter(|it| it.index.is_some()));
@@ -175,8 +181,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(requests.into_iter().map(Request::into_outcome).collect())
     }
 
-    /// Waits as [`settle`](Self::settle) does for the leaders of `open` to follow, and longer while
-    /// any of them waits for vip-manager. Returns the groups that are still open.
+    /// Like [`settle`](Self::settle), but extends the time limit while any leader is waiting for
+    /// vip-manager to remove the VIP. Returns the groups that are still pending.
     pub(super) async fn until_followed<T: AsRef<str>>(
         &self,
         mut open: Vec<T>,
@@ -192,8 +198,11 @@ impl<S: Admin> Operator<'_, S> {
         Ok(open)
     }
 
-    /// Waits until each group has a leader that has given a sign, or no candidate. A group that has
-    /// already shown this is not read again, so a later outage cannot fail the command.
+    /// Waits until each group either has a new leader that is visibly active, or has no candidate
+    /// left.
+    ///
+    /// Groups that have reached that state are not read again, so a later store outage cannot fail
+    /// the command.
     pub(super) async fn until_succeeded(
         &self,
         mut open: Vec<&mut Succession>,
@@ -222,7 +231,8 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Deletes the requests that may still be there, because the next leaders must not follow them. Returns whether any was.
+    /// Deletes any switchover requests that may still be in the store, so that later leaders do not
+    /// act on them. Returns whether any was deleted.
     async fn withdraw(&self, requests: &mut [Request]) -> bool {
         let mut has_withdrawn = false;
         for request in requests {
@@ -234,7 +244,7 @@ impl<S: Admin> Operator<'_, S> {
                 .withdraw_switchover(request.as_ref(), index, PATIENCE);
             match withdrawn.await {
                 Ok(()) => has_withdrawn = true,
-                // The leader has just followed it.
+                // The key has changed, so the leader has just acted on the request.
                 Err(failure) if failure.kind == FailureKind::Changed => {}
                 Err(_) if request.outcome == Err(NoHandover::Late) => {
                     request.outcome = Err(NoHandover::StillAsked)
@@ -250,8 +260,11 @@ fn is_there(request: Option<u64>, below: &GroupRead) -> bool {
     below.request.as_ref().map(|one| one.index) == request
 }
 
-/// Returns what has come of a request to the leader with this `session`, if that is clear. A leader that hands over deletes the
-/// request in the same commit, and both keys were read at one moment.
+/// Returns the result of a switchover request to the leader with this `session`, or `None` if it is
+/// still pending. `is_asked` is true if the request is still in the store.
+///
+/// A leader deletes the request in the same transaction as it hands over, and both keys are read
+/// atomically. So if the request is gone and the holder is unchanged, the leader has ignored it.
 fn outcome(
     session: Option<&SessionId>,
     to: Option<&str>,

@@ -1,4 +1,5 @@
-//! Driver: `history`: the last moves of groups, from the store, or from this host's follower.
+//! Driver: implements `history`, which lists recent leader changes. They are read from the store
+//! or, in Patroni mode, from the local daemon.
 
 use serde::Serialize;
 use vip_store::history::{self, Move};
@@ -22,18 +23,20 @@ struct Listing<'a> {
 #[derive(Serialize)]
 struct GroupMoves<'a> {
     group: &'a str,
-    /// Newest last; `None` if the key has something else.
+    /// The leader changes, oldest first; `None` if the history key contains invalid data.
     moves: Option<Vec<Move>>,
-    /// Whether the moves are those that this host's follower has seen.
+    /// Whether the list comes from the local daemon in Patroni mode, rather than from the store.
     #[serde(skip)]
     is_followed: bool,
 }
 
-/// Prints the moves of the named groups of each configuration, or of all its groups. Returns
-/// whether each key holds a history.
+/// Prints the leader changes of the named groups in each configuration, or of all its groups if
+/// none is named. Returns `false` if any history key contains invalid data.
 ///
 /// # Errors
-/// When a store or follower does not answer. The moves from the others are printed before.
+///
+/// Fails if a store or a daemon in Patroni mode does not respond. The other histories are still
+/// printed.
 pub(crate) fn show_history(sources: &[(Config, &[String])], cli: &Cli) -> Result<bool, Error> {
     let (mut groups, mut error) = (Vec::new(), None);
     for read in concurrently(sources, |(config, names)| read(config, names))? {

@@ -1,5 +1,5 @@
-//! Driver: asks the daemon of this host for its report, over its Unix socket. The modules below find this host's
-//! daemons and their settings.
+//! Driver: fetches status reports from this host's daemons over their Unix sockets. The submodules
+//! discover those daemons and their settings.
 
 pub(super) mod control;
 pub(super) mod daemon_files;
@@ -21,13 +21,15 @@ use vip_store::entries::is_trigger_value;
 use crate::runtime::RuntimeDirectory;
 use crate::status::{GroupReport, Report};
 
-/// How long to wait for the report. A healthy daemon needs a hundredth of this.
+/// How long to wait for a daemon's status report. A healthy daemon responds in about 20 ms.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
-/// The longest answer that is read, in bytes. No report is that long.
+/// The maximum size of a daemon's response about one group, in bytes. Real reports are much
+/// smaller.
 const MAX_ANSWER: usize = 1024 * 1024;
 
-/// The longest answer about all groups of a daemon. Thousands of groups need a third of this.
+/// The maximum size of a daemon's response about all of its groups, in bytes. Thousands of groups
+/// need about a third of this.
 const MAX_ANSWER_ABOUT_ALL: usize = 64 * 1024 * 1024;
 
 /// Returns this host's reports on several groups, by trigger key. A daemon is asked once for all its
@@ -52,8 +54,8 @@ pub(super) fn reports(
     known
 }
 
-/// Returns this host's report on a group. It comes from the daemon that has the group's socket.
-/// Returns `None` if no daemon runs for the group, or if it does not answer.
+/// Returns the local daemon's status report for `group`, or `None` if no daemon runs that group or
+/// it does not respond.
 pub(crate) fn report(directories: &[RuntimeDirectory], group: &str) -> Option<GroupReport> {
     let until = Instant::now() + PATIENCE;
     let name: String = form_urlencoded::byte_serialize(group.as_bytes()).collect();
@@ -65,8 +67,8 @@ pub(crate) fn report(directories: &[RuntimeDirectory], group: &str) -> Option<Gr
     directories.iter().find_map(report)
 }
 
-/// Returns the report on a group from a daemon's answer. `answer` is the whole HTTP response, byte
-/// for byte.
+/// Extracts the report for `group` from `answer`, a daemon's raw HTTP response including the
+/// headers.
 pub fn report_in(answer: &[u8], group: &str) -> Option<GroupReport> {
     all_in(answer)?.find(|one| one.group == group)
 }
@@ -90,8 +92,8 @@ fn all_in(answer: &[u8]) -> Option<impl Iterator<Item = GroupReport> + use<>> {
     Some(groups.filter(|one| is_trigger_value(&one.value)))
 }
 
-/// Sends one request and returns the answer. The request has its own connection, whose end is the
-/// end of the answer.
+/// Sends an HTTP GET request over a new connection to `socket`, and reads the response until the
+/// daemon closes it. Fails if the response exceeds `most` bytes or the deadline `until` passes.
 fn ask(socket: &Path, path: &str, most: usize, until: Instant) -> io::Result<Vec<u8>> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_write_timeout(Some(PATIENCE))?;

@@ -1,4 +1,5 @@
-//! Driver: `retire --ip` marks an address as removed from its group, and `resume --ip` lifts that mark.
+//! Driver: `retire --ip` writes a tombstone that stops all hosts from adding a VIP, and
+//! `resume --ip` deletes that tombstone.
 
 use std::net::IpAddr;
 
@@ -13,11 +14,13 @@ use super::{Error, runtime, warn, write};
 use crate::config::{Config, Group};
 use crate::daemon::store::AdminClient;
 
-/// Marks the VIP, or lifts its mark, in each group that knows it. With `is_named`, the only group of
-/// a configuration is meant in any case.
+/// Writes the VIP's tombstone if `removes` is set, or else deletes it, in each group that knows the
+/// VIP. With `is_named`, a configuration's only group is changed even if it does not know the VIP.
 ///
 /// # Errors
-/// When a write fails, or no group knows the VIP. An unreadable group is an error only in that case.
+///
+/// Fails if a write fails or no group knows the VIP. A failed read is an error only if no other
+/// group knows the VIP.
 pub(crate) fn mark(
     targets: &[(AdminClient, Config)],
     address: IpAddr,
@@ -31,7 +34,8 @@ pub(crate) fn mark(
                 let read = match store.read_entries(group.name(), PATIENCE).await {
                     Ok(entries) => entries.read,
                     Err(failure) => {
-                        // The other groups of this store would each wait for the same failure.
+                        // Skip this store's remaining groups, whose reads would each time out in
+                        // the same way.
                         unread = Some(failure);
                         break;
                     }
@@ -67,14 +71,14 @@ fn knows(group: &Group, read: &GroupRead, address: IpAddr) -> bool {
         || is_removed(read, address)
 }
 
-/// Returns the hosts that could lead, and whose files have the address.
+/// Returns the candidates that still have the VIP `address` in their configuration.
 fn hosts_with(read: &GroupRead, address: IpAddr) -> Vec<&str> {
     let all = read.candidates.iter();
     let with = all.filter(|it| read.vips.of(&it.session).contains(&address));
     with.map(|it| it.value.as_str()).collect()
 }
 
-/// Returns what to say.
+/// Writes or deletes the VIP's tombstone in one group, and returns the message to print.
 async fn change(
     store: &AdminClient,
     group: &str,
@@ -92,7 +96,8 @@ async fn change(
     }
     let mark = removed_key(group, address);
     if !removes {
-        // The address may go to another server while it is marked, so it is new when the mark is gone.
+        // Another server may have taken the VIP while it was retired, so clear the group's record
+        // of it. The daemons then probe it like a new VIP.
         store.set_held(group, address, false, PATIENCE).await?;
         store.set_mark(group, &mark, None, PATIENCE).await?;
         return Ok(format!("{group}: {address} may be added again\n"));

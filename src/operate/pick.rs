@@ -1,4 +1,4 @@
-//! Pure: finds the groups that an operator names.
+//! Pure: resolves the group names on an operator's command line.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::text::one_line;
 use crate::config::Group;
 
-/// How many groups are listed at most if none has the name.
+/// The maximum number of groups listed in the error for an unknown group name.
 const LISTED: usize = 10;
 
 /// A group that an operator can name.
@@ -29,7 +29,7 @@ impl Named for Arc<Group> {
     }
 }
 
-/// A trigger key alone.
+/// A group of which only the trigger key is known.
 impl Named for String {
     fn key(&self) -> &str {
         self
@@ -40,11 +40,12 @@ impl Named for String {
     }
 }
 
-/// Returns the groups with one of these names, or all groups if there is no name. A name is a
-/// trigger key or a VIP, or else the last part of a trigger key.
+/// Returns the groups that match one of `names`, or all groups if `names` is empty. A name is a
+/// trigger key, a VIP or, failing those, the last path segments of a trigger key.
 ///
 /// # Errors
-/// When no group has one of the names, with the groups that there are.
+///
+/// Fails with a suggestion or a list of the existing groups if a name matches no group.
 pub(super) fn named<'a, G: Named>(groups: &'a [G], names: &[String]) -> Result<Vec<&'a G>, String> {
     let mut picked = BTreeSet::new();
     for name in names {
@@ -77,7 +78,7 @@ fn unknown(groups: &[&str], name: &str) -> String {
     }
 }
 
-/// Returns the first groups of a list as text, and how many there are beside them.
+/// Joins the first `most` group names with commas, and appends "and N more" for the rest.
 pub(crate) fn listed(groups: &[&str], most: usize) -> String {
     let shown: Vec<&str> = groups.iter().take(most).copied().collect();
     match groups.len().saturating_sub(most) {
@@ -86,7 +87,8 @@ pub(crate) fn listed(groups: &[&str], most: usize) -> String {
     }
 }
 
-/// Returns how many letters differ between a name and the end of a trigger key that has as many parts.
+/// Returns the edit distance between `name` and the same number of trailing path segments of the
+/// trigger key `group`.
 fn difference(group: &str, name: &str) -> usize {
     let parts = name.matches('/').count() + 1;
     let start = group.rmatch_indices('/').nth(parts - 1);

@@ -1,4 +1,5 @@
-//! Driver: `rebalance`: moves leaders until each host has its share.
+//! Driver: implements `rebalance`, which moves leaders until the groups are spread evenly over the
+//! hosts.
 
 use std::collections::BTreeMap;
 

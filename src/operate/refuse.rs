@@ -1,4 +1,5 @@
-//! Pure: finds out whether a command cannot work, and why, before anything is written.
+//! Pure: precondition checks that reject an operator command, with a reason, before anything is
+//! written to the store.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use super::render::reasons::without_numbers;
 use crate::status::verdict::Kind;
 use crate::wording;
 
-/// Why a leader could not follow the request for a switchover.
+/// Why a switchover is not possible.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[error("{what}{quoted}")]
 pub(super) struct NoSwitchover {
@@ -21,18 +22,20 @@ pub(super) struct NoSwitchover {
 }
 
 impl NoSwitchover {
-    /// Returns the refusal without the numbers in what it quotes of a group's state.
+    /// Returns this refusal with the numbers removed from `quoted`, so that similar refusals of
+    /// different groups compare equal.
     pub(super) fn kind(&self) -> Self {
         let (what, quoted) = (self.what.clone(), without_numbers(&self.quoted));
         Self { what, quoted }
     }
 }
 
-/// Checks whether a switchover can work. `to` is the trigger value of the next leader, or `None`
-/// for the best candidate. `group` is what a refusal calls the group.
+/// Checks whether a switchover can work. `to` is the new leader's name, or `None` for the best
+/// candidate. `group` is the name to use for the group in the error.
 ///
 /// # Errors
-/// Why the leader could not follow the request.
+///
+/// Returns the reason why the switchover is not possible.
 pub(super) fn switchover(
     view: &GroupView,
     group: &str,
@@ -87,10 +90,11 @@ fn is_fit_successor(view: &GroupView, candidate: &HostView) -> bool {
     candidate.fit && (!candidate.is_failing() || leader.is_some_and(HostView::is_failing))
 }
 
-/// Checks that the trigger key is ours to write below.
+/// Checks that the trigger key is a vip-elector lock, so that commands may write below it.
 ///
 /// # Errors
-/// Whose it seems to be.
+///
+/// Returns a message that describes which program seems to own the key.
 pub(super) fn foreign_key(view: &GroupView) -> Result<(), String> {
     match view.lock == Lock::NotALock {
         true => Err(view.faults.first().cloned().unwrap_or_default()),
@@ -103,8 +107,8 @@ pub(super) fn is_drained(view: &GroupView, host: &str) -> bool {
     view.host_drains.contains_key(host) || view.host(host).is_some_and(|host| host.drained)
 }
 
-/// Returns whether a switchover that is refused now may be possible in a moment: a host that has
-/// just handed over, or has just been started, is no candidate yet.
+/// Returns whether a switchover that is refused now may become possible shortly. A host that has
+/// just handed over or just started takes a moment to become a candidate.
 pub(super) fn is_passing(view: &GroupView, to: Option<&str>) -> bool {
     let may_be_ready = |host: &HostView| {
         view.leader.as_ref() != Some(&host.host)
@@ -125,10 +129,11 @@ pub(super) fn why_not_ready(view: &GroupView, host: &str) -> Option<String> {
     }
 }
 
-/// Checks whether a host takes part in any group.
+/// Checks that `host` is known in at least one of the groups.
 ///
 /// # Errors
-/// Which hosts there are.
+///
+/// Returns a message that lists the known hosts.
 pub(super) fn resume(views: &[GroupView], host: &str) -> Result<(), String> {
     let known = Vec::from_iter(BTreeSet::from_iter(views.iter().flat_map(hosts)));
     let groups = match views {
@@ -139,10 +144,12 @@ pub(super) fn resume(views: &[GroupView], host: &str) -> Result<(), String> {
     Err(no_such_host(groups, host, &known))
 }
 
-/// Checks whether a drain of this host can work.
+/// Checks that `host` can be drained: it must be known in at least one group, or be drained
+/// already.
 ///
 /// # Errors
-/// Why the drain would have no effect.
+///
+/// Returns a message that lists the known hosts, and explains how to drain an unknown one.
 pub(super) fn drain(views: &[GroupView], host: &str) -> Result<(), String> {
     if views.iter().any(|view| is_drained(view, host)) {
         return Ok(());
@@ -173,7 +180,8 @@ pub(super) fn stand_in<'a>(view: &'a GroupView, host: &str) -> Option<&'a str> {
     sound(view).chain(able(view)).find(|other| *other != host)
 }
 
-/// Returns those of the [`able`] hosts that lead, or that `switchover` would accept.
+/// Returns the [`able`] hosts that are either the leader or healthy enough to be a switchover
+/// target.
 fn sound(view: &GroupView) -> impl Iterator<Item = &str> {
     able(view).filter(|name| {
         view.leader.as_deref() == Some(name)
@@ -183,7 +191,8 @@ fn sound(view: &GroupView) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns the hosts that lead or could. One that has just been drained may not have followed yet.
+/// Returns the leader and the fit candidates. Drained hosts are excluded, even if their daemons
+/// have not reacted to the drain yet.
 pub(super) fn able(view: &GroupView) -> impl Iterator<Item = &str> {
     let ready = view.candidates().filter(|host| host.fit);
     let hosts = view.leader.iter().chain(ready.map(|host| &host.host));
@@ -192,7 +201,8 @@ pub(super) fn able(view: &GroupView) -> impl Iterator<Item = &str> {
         .filter(|host| !is_drained(view, host))
 }
 
-/// Returns whether a host that is not ready now may be in a moment, so that it can lead instead of this one.
+/// Returns whether any host other than `instead_of` might become able to lead shortly, because it
+/// is not drained, offline or a witness.
 pub(super) fn may_get_ready(views: &[GroupView], instead_of: &str) -> bool {
     let mut hosts = views.iter().flat_map(|view| &view.hosts);
     hosts.any(|host| {
@@ -214,7 +224,8 @@ fn no_such_host(group: &str, host: &str, known: &[String]) -> String {
     format!("no host {host} takes part in {group}; {known}")
 }
 
-/// Returns why the hosts that are not fit to lead are not, in brackets.
+/// Returns a parenthesised list of the unfit or unhealthy hosts with their reasons, or an empty
+/// string if there are none.
 pub(super) fn others(view: &GroupView) -> String {
     let unfit = view
         .hosts

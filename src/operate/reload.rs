@@ -1,6 +1,8 @@
-//! Driver: has a daemon of this host read its configuration again, and reports how that has ended.
+//! Driver: implements `reload`, which tells a local daemon to re-read its configuration and reports
+//! the result.
 //!
-//! As `ExecReload=`, it runs as the daemon's user, who cannot see the daemon's flags. So it reads no file itself.
+//! When run from `ExecReload=`, the command has the permissions of the daemon's user and cannot see
+//! the daemon's flags. It therefore reads no config file itself.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -21,10 +23,11 @@ use crate::cli::Cli;
 use crate::config::process_environment;
 use crate::runtime::control::{DONE, RELOAD_AND_WARN, RELOAD_BY_FORCE};
 
-/// How long a daemon may take to read its files and try its checks. systemd waits for 90 s by default.
+/// How long to wait for the daemon to read its files and test its health checks. This is below
+/// systemd's default timeout of 90 s.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The process that is to reload, if there is one.
+/// A `reload` command, with the daemon process that it applies to, if one was found.
 #[derive(Debug)]
 pub(crate) struct Reload {
     named: Option<u32>,
@@ -33,10 +36,11 @@ pub(crate) struct Reload {
 }
 
 impl Reload {
-    /// Finds the daemon that a command is about. Waits a moment for one that has just been started.
+    /// Finds the daemon to reload, and waits briefly in case it has only just started.
     ///
     /// # Errors
-    /// When it is not clear which daemon is meant, or this user may not ask it.
+    ///
+    /// Fails if several daemons match, or if the current user may not access the daemon.
     pub(crate) fn find(cli: &Cli) -> Result<Self, SettingsError> {
         let (named, began) = (cli.process(), Instant::now());
         loop {
@@ -57,7 +61,8 @@ impl Reload {
     /// # Errors
     /// When no daemon runs, or it refuses the configuration, or does not answer.
     pub(crate) fn run(&self) -> Result<String, Error> {
-        // SIGHUP ends most programs. A process without our sockets gets it only if systemd names it.
+        // SIGHUP terminates most programs. So signal a process without a vip-elector socket only if
+        // systemd's `MAINPID` names it.
         let is_main = |pid: &u32| process_environment("MAINPID") == Some(pid.to_string());
         let Some(pid) = self.found.or(self.named.filter(is_main)) else {
             return Err(Error::Refused(match self.named {
@@ -130,13 +135,15 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
     Ok(format!("the new configuration is in force\n{warnings}"))
 }
 
-/// Reloads a daemon that has no control socket. Its status may show a refusal, but does not show a success.
+/// Reloads a daemon that has no control socket by sending it SIGHUP. Its status report can reveal a
+/// refused reload, but cannot confirm a successful one.
 fn by_signal(pid: u32) -> Result<String, Error> {
     let mut daemons = running(&directories()).seen.into_iter();
     let daemon = daemons.find(|daemon| daemon.pid == pid);
     let refusal = |daemon: &RunningDaemon| daemon.reports(PATIENCE).pop()?.refused_reload;
     let before = daemon.as_ref().and_then(refusal);
-    // 0 stands for a process of another container. To kill(2), it is the whole process group.
+    // Never signal PID 0. The kernel reports it for a process in another container, but kill(2)
+    // takes it to mean our whole process group.
     let process = i32::try_from(pid).ok().filter(|pid| *pid > 0);
     let sent = process.map_or(Err(nix::Error::ESRCH), |pid| {
         kill(Pid::from_raw(pid), Signal::SIGHUP)

@@ -46,7 +46,7 @@ impl<S: Admin> Operator<'_, S> {
                 interruptible(async { Ok(self.state_after_resume(host, &drained).await) }).await?
             }
         };
-        // The drain has ended even if the store fails now.
+        // A read error is not a failure of the command, because the drain has already been removed.
         let state = state.unwrap_or_else(|failure| {
             format!("; cannot check whether it can lead: {}", failure.message)
         });
@@ -54,8 +54,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(())
     }
 
-    /// Waits until `host` is back in the `resumed` groups. Returns the rest of the sentence that
-    /// reports the end of the drain.
+    /// Waits until `host` has rejoined the `resumed` groups, and returns its state as a phrase to
+    /// append to "HOST is drained no more".
     async fn state_after_resume(&self, host: &str, resumed: &[&str]) -> Result<String, Failure> {
         let mut is_witness = false;
         let back = self.settle(UNTIL_READY, resumed.to_vec(), |_, now| {

@@ -1,4 +1,4 @@
-//! Driver: `retire`: forgets a host that is gone for good.
+//! Driver: implements `retire`, which removes a decommissioned host from its groups.
 
 use vip_store::admin::Admin;
 use vip_store::entries::host_drain_key;
@@ -10,7 +10,7 @@ use super::{Error, Operator, refuse, text};
 use crate::wording;
 
 impl<S: Admin> Operator<'_, S> {
-    /// Forgets a host, with its drain, in each group in which it is missing.
+    /// Removes `host` and its drain key from each group in which the host is known but offline.
     pub(super) async fn retire(&self, host: &str) -> Result<(), Error> {
         let (views, _) = self.inspector.look_at_all(self.groups).await?;
         let missed = groups_where(&views, |view| {
@@ -29,7 +29,8 @@ impl<S: Admin> Operator<'_, S> {
             [group] => format!("{group}: {host} is retired"),
             groups => format!("{host} is retired from {}", text::groups(groups.len())),
         });
-        // It may hold for groups that this command does not know.
+        // Keep a host-wide drain, because it may also apply to groups that this command does not
+        // know about.
         if views.iter().any(|view| view.host_drains.contains_key(host)) {
             let delete = wording::store()
                 .delete("; if it has none left", &shell_word(&host_drain_key(host)));

@@ -26,14 +26,15 @@ use crate::cli::style::{self, Style};
 use crate::cli::{Cli, output};
 use crate::wording;
 
-/// How long `--watch` waits between two reads. While a lock-delay is waited out, it waits for
-/// [`PACE`].
+/// The polling interval of `--watch`. While a lock-delay is counting down, [`PACE`] is used
+/// instead.
 pub(super) const WATCH_PACE: Duration = Duration::from_secs(1);
 
-/// Prints the state of the groups. Returns whether each has a leader, and none is down.
+/// Prints the state of the groups. Returns true if every group has a leader and none is down.
 ///
 /// # Errors
-/// When no group has one of the names, or a store does not answer and no leader is known.
+///
+/// Fails if a name matches no group, or if the store is unreachable and no leader is known.
 pub(crate) fn show_status(readers: &[StatusReader<'_>], cli: &Cli) -> Result<bool, Error> {
     readers
         .iter()
@@ -51,7 +52,8 @@ pub(crate) fn show_status(readers: &[StatusReader<'_>], cli: &Cli) -> Result<boo
         };
         is_well = readings.iter().all(|reading| reading.is_well);
         let mut error = readings.iter_mut().find_map(|reading| reading.error.take());
-        // Later, a host that was named may just be out of sight.
+        // An unknown name is fatal only on the first read. Later during `--watch`, the named host
+        // may just be temporarily absent.
         if let Some(mistyped) =
             error.take_if(|error| shown.is_none() && matches!(error, Error::NoSuchGroup(_)))
         {
@@ -130,7 +132,7 @@ fn render(readings: &[Reading], cli: &Cli, layout: Layout) -> String {
             }
         }
     }
-    // A command that is broken into lines cannot be pasted.
+    // Append the suggested shell commands unwrapped, so that they can be copied and pasted.
     let commands = readings.iter().map(|reading| reading.commands.as_str());
     layout.fit(&layout.with_ages(&report.finish())) + &String::from_iter(commands)
 }
@@ -146,7 +148,7 @@ fn redrawn(text: &str, first: bool) -> String {
     }
 }
 
-/// Returns how a report is shown now.
+/// Returns the output layout for the flags in `cli`, the terminal and the current time.
 pub(super) fn layout(cli: &Cli) -> Layout {
     Layout {
         style: Style::of_output(),

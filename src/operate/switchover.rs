@@ -1,4 +1,5 @@
-//! Driver: asks leaders to hand over, waits until they have, and prints what has come of it.
+//! Driver: implements `switchover`, which asks the leaders to hand over, waits until they have, and
+//! prints the result.
 
 mod inherit;
 
@@ -21,8 +22,8 @@ use crate::config::Group;
 use crate::status::reported::Reported;
 
 impl<S: Admin> Operator<'_, S> {
-    /// Moves the groups to the host `to`, or prepares that host to take them over from another
-    /// program. Returns whether it has worked in each group.
+    /// Moves `groups` to the host `to`, or prepares that host to take the VIPs over from another
+    /// program such as keepalived. Returns whether this succeeded for all groups.
     pub(super) async fn switch_or_inherit(
         &self,
         groups: &[Arc<Group>],
@@ -46,7 +47,8 @@ impl<S: Admin> Operator<'_, S> {
         done
     }
 
-    /// Returns whether it has worked in each group. With one group, a failure is an error.
+    /// Carries out the switchover, and returns whether it succeeded for all groups. With a single
+    /// group, a failure is returned as an error instead.
     async fn switch_over(&self, groups: &[Arc<Group>], to: Option<&str>) -> Result<bool, Error> {
         let began = Instant::now();
         let views = self.ready(groups, to).await?;
@@ -80,14 +82,16 @@ impl<S: Admin> Operator<'_, S> {
         Ok(self.report(&outcomes, began))
     }
 
-    /// Returns the state of the groups. Waits a moment for a host that is not a candidate yet.
+    /// Reads the state of the groups, and waits briefly if the switchover target may be about to
+    /// become a candidate.
     async fn ready(
         &self,
         groups: &[Arc<Group>],
         to: Option<&str>,
     ) -> Result<Vec<GroupView>, Error> {
         let passing = |views: &[GroupView]| {
-            // A process has one session for several groups, and Consul shows its host only in those where it is a candidate.
+            // A host that is visible in another group may be about to appear in this one. With
+            // shared sessions, the store shows a host only where it is a candidate.
             let shows = |view: &GroupView| to.is_none_or(|to| view.host(to).is_some());
             let is_there = views.iter().any(shows);
             let refused = views
@@ -100,7 +104,8 @@ impl<S: Admin> Operator<'_, S> {
         let look = async || {
             let (views, _) = self.inspector.look_at_all(groups).await?;
             if let Some(to) = to {
-                // The operator knows better than the pause that a host makes after it could not hold the address.
+                // An explicit switchover overrides the target's hold-down after repeated VIP
+                // failures. Rewriting its `hosts/` key ends the hold-down.
                 let is_pausing = |view: &&GroupView| {
                     view.host(to)
                         .is_some_and(|host| host.states.contains(&Reported::Pausing))
@@ -113,7 +118,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(until(UNTIL_READY, look).await?)
     }
 
-    /// Prints who leads the only group, which was as `before`, or fails with the reason why the right host does not.
+    /// Prints the result of a switchover of a single group, or returns the reason for its failure.
+    /// `before` is the group's state before the switchover.
     async fn report_only(
         &self,
         groups: &[Arc<Group>],
@@ -142,8 +148,8 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Prints how many groups have gone from which host to which, and where that has not worked. Returns
-    /// whether it has worked everywhere.
+    /// Prints how many groups moved between each pair of hosts, and which moves failed. Returns
+    /// whether all succeeded.
     pub(super) fn report(&self, outcomes: &[Outcome], began: Instant) -> bool {
         let mut moved: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
         let mut failed = Reasons::new();

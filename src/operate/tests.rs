@@ -41,7 +41,8 @@ const PLAIN: Layout = Layout {
 };
 
 thread_local! {
-    /// What the commands of a test have said, if it wants that. The test runner would not hide their output.
+    /// Captures the commands' output while it is `Some`. They write directly to stdout, which the
+    /// test runner does not capture.
     static SAID: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
@@ -116,8 +117,8 @@ fn edit<T: Clone>(list: &mut Result<Arc<Vec<T>>, String>) -> &mut Vec<T> {
     Arc::make_mut(list.as_mut().unwrap())
 }
 
-/// web1 leads. web2 is a candidate. web3 is drained. web4 has no session, because its check is
-/// critical.
+/// Returns a typical group: web1 leads, web2 is a candidate, web3 is drained, and web4 has no
+/// session because its health check is critical.
 fn usual() -> GroupData {
     GroupData {
         lock: lock(Some("of web1"), "web1", LOCK_FLAG),
@@ -331,7 +332,7 @@ fn a_witness_is_well_although_it_never_leads() {
     assert_eq!((host.role, host.fit), (HostRole::Witness, true));
 }
 
-/// The session of web1 has ended, and web2 vouches for it.
+/// web1's session has ended, but its voter web2 still extends its lease.
 #[test]
 fn a_leader_that_goes_on_without_a_session_leads() {
     let number = ListNumber(NonZero::<u32>::MIN);
@@ -373,7 +374,7 @@ fn a_leader_that_goes_on_without_a_session_leads() {
     edit(&mut gone.services)[0].alive = false;
     insta::assert_snapshot!("may_go_on", shown("desk", gone));
 
-    // Consul has forgotten web1, and the daemon of web2 vouches for it.
+    // web1 has disappeared from Consul, but web2's daemon still reports it as the leader.
     let mut vouched = group.clone();
     vouched.below.candidates.remove(0);
     edit(&mut vouched.sessions).remove(0);
@@ -381,8 +382,8 @@ fn a_leader_that_goes_on_without_a_session_leads() {
     vouched.daemon = Some(daemon("web2", Own::Standby, Some("web1 leads")));
     insta::assert_snapshot!("vouched_for", shown("web2", vouched));
 
-    // A host that died with its Consul agent still has its service in Consul. But web2 is on the
-    // list, and nobody has asked it to vouch.
+    // A host that died together with its Consul agent still appears alive in Consul. But its voter
+    // web2 receives no heartbeats, so web1 is not shown as the leader.
     let why = "it waits until a leader that was lost cannot have the address any more";
     group.daemon = Some(GroupReport {
         leader: None,
@@ -391,12 +392,13 @@ fn a_leader_that_goes_on_without_a_session_leads() {
     });
     assert_eq!(seen("web2", group.clone()).leader, None);
 
-    // A clone of web2 is no voter, so it means nothing that it was not asked.
+    // If the listed voter is a different machine named web2, the lack of heartbeats on this one
+    // proves nothing.
     let list = &mut group.below.voters.as_mut().unwrap().voters;
     list.hosts[1].address = "192.0.2.2:8547".parse().ok();
     assert_eq!(seen("web2", group.clone()).leader.as_deref(), Some("web1"));
 
-    // The web1 that lives is another machine.
+    // The running web1 is a different machine from the one that led.
     group.below.candidates[0].machine = Some(MachineId(2));
     assert_eq!(seen("web2", group).leader, None);
 }
@@ -525,8 +527,8 @@ fn a_deleted_key_names_no_leader() {
 #[test]
 fn why_not_is_said_with_its_time() {
     let mut sick = usual();
-    // The daemon of web2 publishes why it does not lead. So does that of web4, whose reason is
-    // shown if its check cannot be read.
+    // The daemons of web2 and web4 publish why they are not leading. web4's reason is shown only if
+    // its health check cannot be read.
     let word = |why: &str| {
         Some(NotLeadingReason {
             codes: Vec::new(),
@@ -580,7 +582,8 @@ fn why_not_is_said_with_its_time() {
     assert_eq!(pace(&groups), WATCH_PACE);
 }
 
-/// The service of a process with several groups says since when it leads any of them.
+/// The time must come from the voter list, because the Consul service only records when the process
+/// first led any of its groups.
 #[test]
 fn the_leader_itself_says_since_when_it_leads_a_group() {
     let mut group = usual();
@@ -714,7 +717,7 @@ fn a_session_may_be_named_after_another_group_of_its_process() {
         service.id = service.id.replace(KEY, "another/key");
         service.alive = service.node != "n2";
     }
-    // A process of the same host has died lately.
+    // Add the leftover service of a dead process on the same host.
     let dead = Instance {
         id: "vip-elector/a/third/key/web1".to_owned(),
         alive: false,
@@ -739,7 +742,8 @@ fn a_host_that_is_drained_everywhere_is_shown_in_each_group() {
         host_drains: Arc::clone(&drains),
         ..usual()
     };
-    // The session of web2 is named after the first group, and its entry is gone.
+    // In the second group, web2 is invisible: its entry is gone, and its session is named after the
+    // first group.
     let mut hidden = seen("desk", drained.clone());
     hidden.hosts.retain(|host| host.host != "web2");
     let mut views = [seen("desk", drained), hidden];

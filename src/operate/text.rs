@@ -1,18 +1,19 @@
-//! Pure: texts from outside, each as one short line.
+//! Pure: small text formatting helpers, including the sanitising of untrusted text for the
+//! terminal.
 
 use vip_base::calendar::whole_seconds;
 use vip_store::text::is_unprintable;
 
 use crate::status::since::Since;
 
-/// How many characters of a text from outside are shown at most in a table.
+/// The maximum number of characters of untrusted text in a table cell.
 const SHOWN: usize = 120;
 
-/// How many characters of it are shown at most in a sentence of its own, which may end with the
-/// remedy.
+/// The maximum number of characters of an untrusted message on its own line. It is generous because
+/// the advice often comes at the end.
 const SHOWN_IN_FULL: usize = 600;
 
-/// Returns a number of groups in words.
+/// Formats `count` as "1 group" or "N groups".
 pub(super) fn groups(count: usize) -> String {
     match count {
         1 => "1 group".to_owned(),
@@ -26,7 +27,7 @@ pub(super) fn named(hosts: &[String]) -> String {
     hosts.join(", ")
 }
 
-/// Returns a state with the time since when it holds, if that is known.
+/// Returns `what` with ", since TIME" appended, unless `since` is empty.
 pub(super) fn since_when(what: &str, since: &str) -> String {
     match moment(since).as_str() {
         "" => what.to_owned(),
@@ -34,7 +35,7 @@ pub(super) fn since_when(what: &str, since: &str) -> String {
     }
 }
 
-/// Returns a time that another program has written, in whole seconds.
+/// Sanitises an untrusted timestamp and removes its fractional seconds.
 pub(super) fn moment(since: &str) -> String {
     one_line(&whole_seconds(since))
 }
@@ -44,7 +45,8 @@ pub(crate) fn seconds(millis: u64) -> String {
     format!("{}.{} s", millis / 1000, millis % 1000 / 100)
 }
 
-/// Returns a state with the beginning of what a program printed about it.
+/// Returns `what` followed by a colon and the sanitised start of a program's `output`, or just
+/// `what` if the output is empty.
 pub(super) fn with(what: &str, output: &str) -> String {
     match one_line(output).as_str() {
         "" => what.to_owned(),
@@ -52,13 +54,13 @@ pub(super) fn with(what: &str, output: &str) -> String {
     }
 }
 
-/// Returns a text from outside as one short line without control characters, which could change the
+/// Turns untrusted text into one short line, without control characters that could manipulate the
 /// terminal.
 pub(super) fn one_line(text: &str) -> String {
     line(text, SHOWN)
 }
 
-/// Returns a text from outside that stands on a line of its own.
+/// Like `one_line`, but with the higher length limit for a message that is printed on its own line.
 pub(super) fn sentence(text: &str) -> String {
     line(text, SHOWN_IN_FULL)
 }

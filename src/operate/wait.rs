@@ -1,5 +1,5 @@
-//! Driver: the one loop in which a command waits for the daemons. It reads, asks what is still open, and stops when nothing
-//! is, or when that has not become less for a while.
+//! Driver: the polling loop in which commands wait for the daemons. It stops when no group is
+//! pending any more, or when there has been no progress for a while.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,22 +13,26 @@ use super::group::view::GroupView;
 use super::{Error, Operator, PACE};
 use crate::config::Group;
 
-/// How long a daemon may take to follow a request, and the next leader to show itself.
+/// How long a daemon may take to act on a request, and how long the new leader may take to appear.
 pub(super) const LIMIT: Duration = Duration::from_secs(15);
 
-/// How long a host may take to become a candidate or a voter. After a handover that takes half a second, and after a restart
-/// as long as Consul's lock-delay, which holds for the candidate's entry, too.
+/// How long a host may take to become a candidate or a voter. This takes half a second after a
+/// handover. After a restart it takes Consul's lock-delay, which also applies to the candidate's
+/// key.
 pub(super) const UNTIL_READY: Duration = Duration::from_secs(5);
 
-/// The shortest pause between two reads. The time of a handover is measured as finely.
+/// The minimum pause between two polls, and therefore the resolution of measured handover times.
 const LEAST_PAUSE: Duration = Duration::from_millis(20);
 
-/// How many times as long as a read the pause after it is. The groups are handed over through the same store, and leaders
-/// to which it answers late give up.
+/// The pause after a poll, as a multiple of that poll's duration. This limits the load on the
+/// store, because leaders step down if it responds too slowly.
 const SHARE: u32 = 4;
 
-/// Returns the last result of `look`, which also counts what is open. The store may be electing a leader of its own, so a
-/// read without an answer is repeated: once even if the `patience` is used up.
+/// Calls `look`, which returns a count of pending items and a value, until the count is zero or has
+/// not decreased for `patience`. Returns the last value.
+///
+/// If the store is unavailable, the read is retried at least once, even after `patience` has run
+/// out, because the store may be electing a Raft leader.
 pub(super) async fn until<T>(
     patience: Duration,
     mut look: impl AsyncFnMut() -> Result<(usize, T), Failure>,
@@ -54,7 +58,7 @@ pub(super) async fn until<T>(
     }
 }
 
-/// Reads something that nobody has to wait for, and does so again if the store does not answer.
+/// Runs a single store read, and retries it once if the store is unavailable.
 pub(super) async fn read<T>(read: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
     until(Duration::ZERO, async || Ok((0, read().await?))).await
 }
@@ -66,7 +70,7 @@ pub(super) async fn interrupted() {
     }
 }
 
-/// Waits for something, unless that happens first.
+/// Runs `waiting` to completion, or fails with "interrupted" if the operator presses Ctrl-C first.
 pub(super) async fn interruptible<T>(
     waiting: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
@@ -77,12 +81,13 @@ pub(super) async fn interruptible<T>(
 }
 
 impl<S: Admin> Operator<'_, S> {
-    /// Returns everything about these groups.
+    /// Reads the current state of `groups`.
     pub(super) async fn views(&self, groups: &[Arc<Group>]) -> Result<Vec<GroupView>, Failure> {
         self.views_when(groups, Duration::ZERO, |_| 0).await
     }
 
-    /// Does the same once `open` counts nothing.
+    /// Polls `groups` until `open` returns zero or stops decreasing for `patience`, and returns
+    /// their last state.
     pub(super) async fn views_when(
         &self,
         groups: &[Arc<Group>],
@@ -96,7 +101,8 @@ impl<S: Admin> Operator<'_, S> {
         .await
     }
 
-    /// Reads the lock and the entries of each group in `open`, until `is_open` lets go of it. Returns those that are left.
+    /// Polls the groups in `open`, and drops each one as soon as `is_open` returns false for it.
+    /// Returns the groups that remain after no progress was made for `patience`.
     pub(super) async fn settle<T: AsRef<str>>(
         &self,
         patience: Duration,

@@ -1,4 +1,5 @@
-//! Driver: finds out which other hosts a drain relies on, to lead or to keep the store's quorum.
+//! Driver: determines which other hosts must stay available during a drain, either to lead or to
+//! keep the store's quorum.
 
 use std::collections::BTreeSet;
 
@@ -13,9 +14,10 @@ use crate::status::verdict::{Kind, State, shutdown};
 use crate::wording;
 
 impl<S: Admin> Operator<'_, S> {
-    /// Returns a warning if the store cannot spare this host, which is often drained in order to be switched off.
+    /// Returns a warning if the store would lose its quorum without `host`, since hosts are often
+    /// drained in order to be shut down.
     pub(super) async fn before_shutdown(&self, host: &str) -> Option<String> {
-        // Such a drain has been refused then.
+        // With `--unless-last`, the quorum was already checked before the drain.
         if self.place.consent == Consent::Refused {
             return None;
         }
@@ -41,7 +43,8 @@ impl<S: Admin> Operator<'_, S> {
                 }
             };
             let refusal = |why| Error::Refused(format!("{why}; {host} {state}"));
-            // Such a standby would take the address and serve nobody, and none takes it from beside a foreign copy.
+            // Refuse the drain if the handover would not work: the standby would take the VIP but
+            // serve no clients, or a manually added copy of the VIP would block it.
             let led = views
                 .iter()
                 .filter(|view| view.leader.as_deref() == Some(host));
@@ -62,7 +65,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(Vec::from_iter(hosts))
     }
 
-    /// Returns the hosts whose servers keep the store's quorum while this one is off, or else a warning.
+    /// Returns the hosts whose store servers would keep the quorum while `host` is off. The inner
+    /// error is a warning that the quorum would be at risk.
     async fn quorum_without<'a>(
         &self,
         host: &str,

@@ -1,4 +1,4 @@
-//! Pure: what `drain` says about its outcome, for one group and for several.
+//! Pure: the messages that `drain` prints about its outcome.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use crate::operate::wait::LIMIT;
 use crate::operate::{NAMED, refuse, text};
 use crate::wording;
 
-/// Says that `host` has followed the drain. `only` is the only group as it was before.
+/// Returns the message that `host` is now drained. `only` is the group's state before the drain, if
+/// there is just one group.
 pub(super) fn drained(
     host: &str,
     only: Option<&GroupView>,
@@ -47,7 +48,7 @@ pub(super) fn not_followed(host: &str, is_only_group: bool, groups: &[&str]) -> 
     }
 }
 
-/// Says that the drain outlasts a command that has failed.
+/// Returns the message that `host` remains drained although the command failed.
 pub(super) fn stands(host: &str, only: Option<&GroupView>) -> String {
     let place = match only {
         Some(view) => format!("{} ({}/drain/{host})", wording::store().title, view.group),
@@ -59,7 +60,8 @@ pub(super) fn stands(host: &str, only: Option<&GroupView>) -> String {
     )
 }
 
-/// Says who leads the only group. `now` shows why nobody does.
+/// Returns the message that names a single group's new leader. If there is none, the current view
+/// `now` supplies the reason.
 pub(super) fn successor(one: &Succession, now: Option<&GroupView>) -> String {
     let words = match &one.successor {
         Successor::Leads(new) => one.leads_now(new),
@@ -72,7 +74,8 @@ pub(super) fn successor(one: &Succession, now: Option<&GroupView>) -> String {
     format!("{}: {words}", one.group)
 }
 
-/// Says the same about several groups, with one line for each outcome.
+/// Returns messages that name the new leaders of several groups, with one line for each distinct
+/// outcome.
 pub(super) fn successors(all: &[Succession]) -> impl Iterator<Item = String> {
     let mut outcomes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for one in all {

@@ -1,7 +1,7 @@
-//! Applier: finds out whether any machine has a virtual IP.
+//! Applier: probes the network to find out whether any machine has a VIP.
 //!
-//! The kernel's table of neighbours would not do: it remembers a dead leader for a while, and has one machine for each
-//! address, which may be a gateway that answers for all.
+//! The kernel's neighbour table is not used. It keeps a dead leader's entry for a while, and holds
+//! only one MAC address per IP address, which may be that of a gateway doing proxy ARP.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,7 +14,8 @@ use vip_netlink::{Error, Link, Netlink, Tables, is_covered};
 use super::plan::{Refusal, VirtualIp};
 use crate::vip::ask::{Asker, Manner, datagram, source};
 
-/// Asks for all these addresses at once. Returns those that answer, or cannot be asked.
+/// Probes all `vips` concurrently. Returns a refusal for each one that is in use or cannot be
+/// probed.
 pub(super) async fn refusals(vips: &[&VirtualIp]) -> BTreeMap<IpAddr, Refusal> {
     let failed = |error: Error| Chain(&error).to_string();
     let netlink = &Netlink::open().map(Arc::new).map_err(failed);
@@ -22,7 +23,8 @@ pub(super) async fn refusals(vips: &[&VirtualIp]) -> BTreeMap<IpAddr, Refusal> {
         .clone()
         .and_then(|netlink| Asker::open(netlink).map_err(failed));
     let is_vip = |other: &IpAddr| vips.iter().any(|vip| vip.address == *other);
-    // Returns where the address is, or else why that is not known.
+    // Returns a description of the machine that has the VIP, `None` if none has it, or an error if
+    // the probe is impossible.
     let place = async |vip: &VirtualIp| -> Result<Option<String>, String> {
         let here = |tables: &Tables| (tables.count(vip.address) > 0, link(tables, vip));
         let (is_here, link) = netlink.as_ref()?.look(here).await.map_err(failed)?;

@@ -1,4 +1,4 @@
-//! Applier: asks over UDP whether the process of a lost leader is still there.
+//! Applier: checks over UDP whether the daemon of an unreachable leader is still running.
 
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
@@ -9,13 +9,14 @@ use crate::peers::wire::group_id;
 use crate::peers::wire::inquiry::{Inquiry, LENGTH};
 use crate::vip::ask::datagram::{repeat, socket_for};
 
-/// Returns whether a process at this address says that it has led the group.
+/// Returns whether a daemon at `address` replies that it has been the leader of the group `key`.
 pub(super) async fn has_led(address: SocketAddr, key: &str) -> io::Result<bool> {
     let inquiry = Inquiry {
         group: group_id(key),
         nonce: RandomState::new().hash_one(address),
     };
-    // Not connected: a host with several addresses may answer from another one.
+    // Leave the socket unconnected, because a host with several IP addresses may reply from a
+    // different one.
     let socket = socket_for(address.ip()).await?;
     repeat(async || {
         socket.send_to(&inquiry.question(), address).await?;

@@ -1,4 +1,4 @@
-//! Pure: what `failover` says about a group.
+//! Pure: the per-group results that `failover` prints.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -7,13 +7,14 @@ use thiserror::Error;
 use super::plan::{Promise, Refusal};
 use crate::operate::render::reasons::{Reason, Reasons, without_numbers};
 
-/// Stands for every address, so that groups with different ones are shown together.
+/// A placeholder for any IP address, so that results that differ only in their VIP are grouped
+/// together.
 const ANY: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
-/// A trigger key, and what is said about its group.
+/// A group's trigger key and the result to print for that group.
 pub(super) type Line<'a> = (&'a str, Outcome);
 
-/// How far the command has got in a group.
+/// The progress or result of `failover` for one group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Error)]
 pub(super) enum Outcome {
     #[error("{0}")]
@@ -24,7 +25,7 @@ pub(super) enum Outcome {
     NotForced,
     #[error("nothing was changed: {0}")]
     Refused(Refusal),
-    /// Contains the store's message.
+    /// The write to the store failed with this error message.
     #[error("{0}")]
     NotWritten(String),
     #[error("the wait is ended; a standby takes over after the lock-delay")]
@@ -72,7 +73,8 @@ impl Reason for Outcome {
     }
 }
 
-/// Returns each sentence once, with the groups that it is about.
+/// Formats the results, printing each distinct message once together with the groups that it
+/// applies to.
 pub(super) fn show(lines: Vec<Line<'_>>) -> String {
     if let [(key, outcome)] = lines.as_slice() {
         return format!("{key}: {outcome}");

@@ -1,4 +1,5 @@
-//! Pure: whether a group waits for a lost leader or a new address, and what has to be silent before an operator may end that.
+//! Pure: determines whether a group is in a safety wait that `failover` can end, and which daemons
+//! and VIPs must be probed first.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -17,45 +18,48 @@ use crate::status::verdict::Kind;
 use crate::status::verdict::leader::lost_leader;
 use crate::wording;
 
-/// A long wait for a lost leader, or for a machine that has the address of a key without one.
+/// A safety wait that keeps a group from assigning a VIP, because an unreachable leader or another
+/// machine may still have it.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Wait {
-    /// The index at which the lock was seen free; `None` if there was no key.
+    /// The store index at which the lock was read as free; `None` if the trigger key did not exist.
     pub(super) index: Option<u64>,
-    /// The lost leader, if the lock names it.
+    /// The name of the unreachable leader, if the lock records it.
     pub(super) leader: Option<String>,
-    /// The hosts on which its process may run, and where to ask them.
+    /// The name and UDP address of each host on which the old leader's daemon may still be running.
     pub(super) processes: Vec<(String, SocketAddr)>,
     pub(super) vips: Vec<VirtualIp>,
-    /// Who has answered for the address, if the wait is that of a first leader.
+    /// Describes the machine that answers for the VIP, if that is what blocks the group's first
+    /// election.
     pub(super) occupied: Option<String>,
     /// Whether the wait is only for `vips`, which are new to the group.
     pub(super) is_for_new: bool,
 }
 
-/// An address of the group, with its interface on this host if that is known.
+/// One of the group's VIPs, with its interface on this host if that is known.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct VirtualIp {
     pub(super) address: IpAddr,
     pub(super) interface: Option<String>,
 }
 
-/// What an operator vouches for who ends a wait.
+/// The claim that an operator confirms by running `failover --force`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Promise {
-    /// A machine that answers for the address does not use it. Contains what this host's daemon says about that machine.
+    /// The machine that answers probes for the VIP does not really use it. Contains the local
+    /// daemon's description of that machine.
     Unused(String),
-    /// These addresses are silent for good, and not only while their server reboots.
+    /// The previous owner has given up the listed VIPs permanently, and is not just rebooting.
     GivenUp(String),
-    /// The last leader is off.
+    /// The previous leader is powered off.
     LeaderIsOff {
         leader: Option<String>,
-        /// Whether its process can be asked.
+        /// Whether the previous leader's UDP address is known, so that its daemon can be probed.
         can_ask: bool,
     },
 }
 
-/// Why a wait is not ended.
+/// Why `failover` refuses to act on a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Error)]
 pub(super) enum Refusal {
     #[error(
@@ -97,8 +101,10 @@ pub(super) enum Refusal {
     NewAddress(String),
 }
 
-/// Returns the long wait of a group, if it has one. `configured` are the addresses in its file, and `is_own` says whether
-/// this host has an address.
+/// Returns the safety wait that a group is in, or `None` if there is nothing for `failover` to end.
+///
+/// `configured` lists the VIPs in the group's config file. `is_own` tests whether an IP address
+/// belongs to this host.
 pub(super) fn wait(
     lock: &LockState,
     voters: Option<&Voters>,
@@ -110,7 +116,8 @@ pub(super) fn wait(
         LockState::Held { value, .. } => return Err(Refusal::Held(one_line(value))),
         LockState::NotALock { .. } => return Err(Refusal::NotALock),
         LockState::Released { .. } => false,
-        // The daemons restore a lost guard from the list.
+        // A stored voter list is enough to cause the wait: if the lock no longer refers to the
+        // list, the daemons restore that reference.
         LockState::Abandoned { .. } | LockState::Missing => {
             lock.list().is_some() || voters.is_some()
         }
@@ -119,7 +126,8 @@ pub(super) fn wait(
         .and_then(|it| it.occupied.as_ref())
         .filter(|_| !is_guarded)
     {
-        // Nothing is asked: that the address answers is why this host waits, and a proxy may do so for ever.
+        // Probe nothing in this case. The host waits precisely because the VIP answers, and a
+        // device doing proxy ARP may answer forever.
         return Ok(Some(Wait {
             index: lock.index(),
             occupied: Some(sentence(occupied)),
@@ -134,7 +142,8 @@ pub(super) fn wait(
     if let Some(leader) = leader.filter(|_| leader == followed) {
         return Err(Refusal::GoesOn(one_line(leader)));
     }
-    // After Consul was restored, only a daemon knows that it waits.
+    // After the store was restored from a backup, the wait is visible only in the daemon's report,
+    // not in the lock.
     let waiting = daemon.filter(|daemon| daemon.unlisted_wait_left_ms.is_some());
     let leads_soon = daemon.is_some_and(|daemon| daemon.lock_delay_left_ms.is_some());
     if waiting.is_none() && (leads_soon || !is_guarded) {
@@ -145,7 +154,8 @@ pub(super) fn wait(
         return Err(Refusal::NoAddress);
     }
     let mut processes = processes(voters.map_or(&[], |voters| &voters.hosts), leader);
-    // A restored lock may name the very daemon that waits here for a later leader.
+    // Do not probe this host's own daemon. A lock restored from a backup may name it, although it
+    // is waiting for a later leader.
     processes
         .retain(|(host, at)| !waiting.is_some_and(|own| own.value == *host && is_own(at.ip())));
     Ok(Some(Wait {
@@ -157,7 +167,7 @@ pub(super) fn wait(
     }))
 }
 
-/// Returns the wait of this host's daemon for addresses that are new to the group, if it has one.
+/// Returns the local daemon's wait for VIPs that were newly added to the group, if it has one.
 pub(super) fn new_addresses(read: &GroupRead, daemon: &GroupReport) -> Option<Wait> {
     let mut reasons = daemon.host_report.iter().flat_map(|it| &it.reasons);
     reasons.find(|it| it.is(Kind::NewAddress))?;
@@ -174,7 +184,7 @@ pub(super) fn new_addresses(read: &GroupRead, daemon: &GroupReport) -> Option<Wa
 }
 
 impl Wait {
-    /// Returns what the operator vouches for.
+    /// Returns the claim that the operator confirms by forcing this wait to end.
     pub(super) fn promise(&self) -> Promise {
         match &self.occupied {
             Some(occupied) => Promise::Unused(occupied.clone()),
@@ -219,7 +229,8 @@ impl fmt::Display for Promise {
     }
 }
 
-/// Returns the leader's address, or those of all listed hosts if it is not known which of them led.
+/// Returns the name and UDP address of `leader`, or those of all `hosts` if the leader is not among
+/// them.
 fn processes(hosts: &[Host], leader: Option<&str>) -> Vec<(String, SocketAddr)> {
     let named = hosts
         .iter()
@@ -236,7 +247,8 @@ fn vips(daemon: Option<&GroupReport>, configured: &[IpAddr]) -> Vec<VirtualIp> {
     if let Some(daemon) = daemon {
         vips.extend(daemon.addresses.iter().map(|one| VirtualIp {
             address: one.address,
-            // On a witness, an interface of that name may be in any network.
+            // Use the configured interface only on a candidate. On a witness, an interface of that
+            // name may be on an unrelated network.
             interface: daemon.candidate.then(|| one.interface.clone()),
         }));
     }

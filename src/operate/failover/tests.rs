@@ -77,7 +77,7 @@ fn only_a_long_wait_is_ended() {
         (&abandoned(FORCED, None), None, Ok(false)),
         (&LockState::Missing, None, Ok(false)),
         (&released, None, Ok(false)),
-        // Consul was restored.
+        // After Consul was restored from a backup, only the daemon's report shows the wait.
         (&released, Some(daemon(500_000, true)), Ok(true)),
         (&LockState::Missing, Some(daemon(500_000, true)), Ok(true)),
         (

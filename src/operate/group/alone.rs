@@ -1,5 +1,5 @@
-//! Pure: the state of a group as far as this host's daemon knows it, for the case that Consul does
-//! not show it.
+//! Pure: builds a group's view from the local daemon's report alone, for use when the store cannot
+//! be read.
 
 use super::remarks::why_not_here;
 use super::view::{GroupView, HostRole, HostView};
@@ -8,7 +8,8 @@ use crate::status::leader::{Asker, who_leads};
 use crate::status::verdict::{Facts, judge};
 use crate::status::{GroupReport, Role as Own};
 
-/// Returns the state of a group without Consul, which does not show it for the reason `why`.
+/// Builds a group's view without any data from the store. `why` explains why the store could not be
+/// read.
 pub(crate) fn view(group: &str, why: &str, daemon: Option<GroupReport>) -> GroupView {
     let leader = who_leads(Asker::CommandWithoutStore, None, daemon.as_ref());
     let leads = leader.and(daemon.as_ref());

@@ -5,7 +5,7 @@ use vip_core::election::balance::{Move, Placement, plan};
 use super::view::GroupView;
 use crate::operate::text;
 
-/// The groups are spread unevenly if more than one in this many would have to move.
+/// `status` recommends a rebalance if at least one in this many groups would move.
 const UNEVEN: usize = 5;
 
 /// Returns the moves that spread the groups evenly over the hosts that are ready.
@@ -26,7 +26,8 @@ pub(crate) fn advice(groups: &[GroupView]) -> Option<String> {
     })
 }
 
-/// Returns who may lead a group, if it has a leader that follows requests.
+/// Returns a group's leader and the hosts that it could move to. Returns `None` unless the group
+/// has a leader that accepts switchover requests.
 fn placement(view: &GroupView) -> Option<Placement> {
     let leader = view.host(view.leader.as_ref()?)?;
     let least = leader.priority?;

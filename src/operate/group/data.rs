@@ -1,4 +1,4 @@
-//! Pure: what was read about a group, and what that says about each of its hosts.
+//! Pure: the raw data read about a group, and the per-host information derived from it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,71 +18,74 @@ use crate::status::GroupReport;
 pub struct GroupData {
     /// The state of the lock at the trigger key.
     pub lock: LockState,
-    /// The keys below the trigger key.
+    /// The keys stored below the trigger key, such as candidates and drains.
     pub below: GroupRead,
-    /// When each host became a candidate, according to its entry, by trigger value.
+    /// The time at which each host became a candidate, by host name (trigger value).
     pub since: BTreeMap<String, String>,
-    /// When the leader that wrote the list of voters began to lead.
+    /// The time at which the leader took over, as recorded in its voter list.
     pub led_since: Option<String>,
-    /// The newest move on record.
+    /// The most recent leader change in the group's history.
     pub last_move: Option<Move>,
-    /// The note of each drain, by trigger value.
+    /// Who drained each host in this group and when, by host name.
     pub notes: BTreeMap<String, Note>,
-    /// The note of each drain that holds for all groups of a host, by trigger value.
+    /// Who drained each host in all of its groups and when, by host name.
     pub host_drains: Arc<BTreeMap<String, Note>>,
     /// All sessions, or why they cannot be read.
     pub sessions: Result<Arc<Vec<Session>>, String>,
-    /// The services that daemons register, or why they cannot be read.
+    /// The Consul services that the daemons have registered, or the error from reading them.
     pub services: Result<Arc<Vec<Instance>>, String>,
-    /// The check of `--check-id` on each node; `None` for a node that does not show it.
+    /// The `--check-id` health check of each Consul node; `None` if the check is missing or hidden
+    /// on that node.
     pub checks: BTreeMap<String, Option<Check>>,
     /// The report of this host's daemon, if one runs.
     pub daemon: Option<GroupReport>,
 }
 
 impl GroupData {
-    /// Returns the sessions that can be read.
+    /// Returns all sessions, or none if they could not be read.
     pub(crate) fn known_sessions(&self) -> impl Iterator<Item = &Session> {
         self.sessions.iter().flat_map(|all| all.iter())
     }
 
-    /// Returns the services that can be read.
+    /// Returns the daemons' Consul services, or none if they could not be read.
     pub(crate) fn known_services(&self) -> impl Iterator<Item = &Instance> {
         self.services.iter().flat_map(|all| all.iter())
     }
 }
 
-/// What is known about the host with one trigger value.
+/// What the store shows about one host of a group.
 #[derive(Debug, Default)]
 pub(crate) struct HostData {
     pub(crate) candidate: Option<i32>,
     pub(crate) is_witness: bool,
     pub(crate) since: Option<String>,
-    /// Its live sessions, with their nodes.
+    /// The host's live sessions, each with its Consul node if known.
     pub(crate) sessions: Vec<(SessionId, Option<String>)>,
     pub(crate) node: Option<String>,
-    /// Whether the daemon lives, as its service shows.
+    /// Whether the daemon's liveness check passes; `None` if it has no registered service.
     pub(crate) alive: Option<bool>,
     pub(crate) leads_since: Option<String>,
-    /// Why the host would not lead, as its daemon says itself.
+    /// The reason for not leading that the host's daemon has published.
     pub(crate) why_not_leading: Option<NotLeadingReason>,
     pub(crate) drained: bool,
-    /// Whether it belongs to the group, also while it is off.
+    /// Whether the host is on the group's list of known hosts, where it stays while it is offline.
     pub(crate) is_known: bool,
     is_member: bool,
 }
 
 impl HostData {
-    /// Returns whether there is no sign that the host's daemon runs. A member's entry may outlive its daemon.
+    /// Returns whether there is no sign that the host's daemon is running. The liveness check takes
+    /// precedence over a `members/` key, which can outlive the daemon.
     pub(crate) fn is_off(&self) -> bool {
         self.sessions.is_empty() && !self.alive.unwrap_or(self.is_member)
     }
 
-    /// Records the entry of a candidate or a witness.
+    /// Records the start time, session and Consul node of a candidate's or witness's entry.
     fn take_part(&mut self, entry: &Candidate, seen: &GroupData) {
         self.since = seen.since.get(&entry.value).cloned();
         if !self.sessions.iter().any(|(id, _)| *id == entry.session) {
-            // The session may be named after another group of the same process.
+            // Look the session up by ID, because its name may refer to another group of the same
+            // process.
             let mut all = seen.known_sessions();
             let session = all.find(|session| session.id == entry.session);
             let node = session.map(|session| session.node.clone());
@@ -92,7 +95,7 @@ impl HostData {
     }
 }
 
-/// Returns the hosts that take part in a group, by trigger value.
+/// Returns the data of each host in a group, by host name (trigger value).
 pub(crate) fn parts(group: &str, seen: &GroupData) -> BTreeMap<String, HostData> {
     let mut parts: BTreeMap<String, HostData> = BTreeMap::new();
     for session in seen.known_sessions() {
@@ -137,13 +140,14 @@ pub(crate) fn parts(group: &str, seen: &GroupData) -> BTreeMap<String, HostData>
     for known in &seen.below.known {
         parts.entry(known.value.clone()).or_default().is_known = true;
     }
-    // The service of a host that has died stays for days, also after the host is retired.
+    // Hide hosts that are offline and no longer listed as known. A dead host's Consul service
+    // remains for days, even after `retire`.
     if !seen.below.known.is_empty() {
         parts.retain(|_, part| part.is_known || !part.is_off());
     }
     for (value, part) in parts.iter_mut().filter(|(_, part)| part.alive.is_none()) {
-        // The service, too, may be named after another group of the same process. A process that has died
-        // leaves its own behind for a while.
+        // The host's Consul service may be named after another group of the same process. Prefer a
+        // live service, because that of a dead process remains for a while.
         let shared = seen.known_services().filter(|service| {
             let is_its = part
                 .node

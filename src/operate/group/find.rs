@@ -1,4 +1,4 @@
-//! Pure: finds the groups that `status` is asked for: by their names, a virtual IP, or the host that leads them.
+//! Pure: selects the groups that `status` shows, by group name, VIP or leader name.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -16,11 +16,12 @@ impl Named for GroupView {
     }
 }
 
-/// Keeps the groups that have one of these names, or are led by a host with that name. Keeps all
-/// if there is no name. Returns whether a host was named.
+/// Keeps only the groups that match one of `names`, or whose leader does. Keeps all groups if
+/// `names` is empty. Returns whether any of the names is a host name.
 ///
 /// # Errors
-/// When a name means nothing, with the groups that there are.
+///
+/// Fails with a list of the existing groups if a name matches neither a group nor a host.
 pub(crate) fn keep_named(groups: &mut Vec<GroupView>, names: &[String]) -> Result<bool, String> {
     let (mut keys, mut hosts) = (BTreeSet::new(), Vec::new());
     for name in names {

@@ -1,4 +1,4 @@
-//! Driver: reads everything that the store and this host's daemon say about groups.
+//! Driver: reads the state of groups from the store and from this host's daemon.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,34 +27,34 @@ use crate::status::verdict::servers::ServerFaults;
 /// The timeout of each request.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
-/// How many nodes have their checks read at once.
+/// The maximum number of Consul nodes whose health checks are read concurrently.
 const NODES_AT_ONCE: usize = 8;
 
 /// How many groups are examined at once.
 const GROUPS_AT_ONCE: usize = 16;
 
-/// The note of each host that is drained in all its groups, by trigger value.
+/// The hosts that are drained in all of their groups, each with who drained it and when.
 pub(crate) type HostDrains = Arc<BTreeMap<String, Note>>;
 
 /// Reads the state of groups.
 #[derive(Clone)]
 pub struct Inspector<S> {
-    /// The store.
+    /// The store client.
     pub client: S,
     /// The directories where the daemons of this host may have their sockets.
     pub directories: Vec<RuntimeDirectory>,
 }
 
-/// A group as far as it could be read.
+/// The results of reading one group for `doctor`. Each read can fail separately.
 pub(crate) struct Examined {
     pub(crate) key: Result<TriggerKey, Failure>,
     pub(crate) entries: Result<GroupEntries, Failure>,
     pub(crate) daemon: Option<GroupReport>,
-    /// What `status` shows, if both reads have succeeded.
+    /// The group as `status` shows it; `None` unless both `key` and `entries` could be read.
     pub(crate) view: Option<GroupView>,
 }
 
-/// What is read once for all groups.
+/// The store data that is read only once and shared by all groups.
 struct Common {
     sessions: Result<Arc<Vec<Session>>, String>,
     services: Result<Arc<Vec<Instance>>, String>,
@@ -62,7 +62,7 @@ struct Common {
 }
 
 impl<S: Admin> Inspector<S> {
-    /// Returns an inspector that also asks the daemons of this host.
+    /// Creates an inspector that reads from `client` and from the daemons on this host.
     pub(crate) fn new(client: S) -> Self {
         Self {
             client,
@@ -70,11 +70,12 @@ impl<S: Admin> Inspector<S> {
         }
     }
 
-    /// Returns the present state of several groups, and which hosts are drained in all their groups.
-    /// Everything that concerns all groups is read once.
+    /// Returns the current state of `groups`, and the hosts that are drained in all of their
+    /// groups. Data that the groups share is read only once.
     ///
     /// # Errors
-    /// When the store does not show a trigger key or the keys below it.
+    ///
+    /// Fails if a trigger key or the keys below it cannot be read.
     pub(crate) async fn look_at_all(
         &self,
         groups: &[Arc<Group>],
@@ -82,8 +83,8 @@ impl<S: Admin> Inspector<S> {
         Ok(views(groups, self.see_all(groups).await?, None))
     }
 
-    /// Returns the state of several groups, and also asks the store's servers: no group counts as ready without that check.
-    /// A server that is off delays the result.
+    /// Like `look_at_all`, but also checks the store's servers, without which no group can be
+    /// reported as ready. An unreachable server delays the result.
     pub(crate) async fn judge_all(
         &self,
         groups: &[Arc<Group>],
@@ -93,7 +94,8 @@ impl<S: Admin> Inspector<S> {
         let has_waited = servers
             .as_ref()
             .is_ok_and(|health| !ServerFaults::of(health, None).all_commit());
-        // Ask again: a few lost packets can make a new connection time out.
+        // If the local daemon sees no such server fault, check again: a few lost packets can make a
+        // new connection time out.
         if servers
             .as_ref()
             .is_ok_and(|health| is_news(health, &seen.0))
@@ -106,7 +108,8 @@ impl<S: Admin> Inspector<S> {
         if !has_waited || first.0.iter().all(|view| view.verdict.state != State::Down) {
             return Ok(first);
         }
-        // A takeover may have finished while we waited for the lost leader's server, so read the groups again.
+        // A failover may have completed while we were waiting for the dead host's store server, so
+        // read the groups again.
         match tokio::time::timeout(checks::TIMEOUT / 3, self.see_all(groups)).await {
             Ok(Ok(seen)) => Ok(views(groups, seen, Some(&servers))),
             Ok(Err(_)) | Err(_) => Ok(first),
@@ -155,10 +158,11 @@ impl<S: Admin> Inspector<S> {
         ))
     }
 
-    /// Reads everything about a group.
+    /// Reads all data about one group.
     ///
     /// # Errors
-    /// When the store does not show the trigger key or the keys below it.
+    ///
+    /// Fails if the trigger key or the keys below it cannot be read.
     pub async fn see(&self, group: &Group) -> Result<GroupData, Failure> {
         let name = group.name();
         let key = self.key(name, PATIENCE).await?;
@@ -181,7 +185,8 @@ impl<S: Admin> Inspector<S> {
             .await
     }
 
-    /// Reads a key again if the leader has written another list of voters before its entries were read.
+    /// Returns `key`, or reads the trigger key again if it refers to a different voter list than
+    /// `entries` contains. That happens if the leader replaced the list between the two reads.
     async fn key_beside(
         &self,
         group: &str,
@@ -196,8 +201,11 @@ impl<S: Admin> Inspector<S> {
         }
     }
 
-    /// Returns each group, and all sessions. Each group has requests of its own, so that a refusal shows
-    /// which right is missing, and hides no other group. The caller checks who owns the keys.
+    /// Reads each group for `doctor`, and also returns all sessions. The caller must check whether
+    /// another program owns the trigger keys.
+    ///
+    /// Each group is read with separate requests, so that a denial shows which permission is
+    /// missing and does not hide the other groups.
     pub(crate) async fn examine(
         &self,
         groups: &[Arc<Group>],
@@ -235,10 +243,11 @@ impl<S: Admin> Inspector<S> {
         (all, common.sessions.unwrap_or_default())
     }
 
-    /// Reads the locks and the entries of several groups.
+    /// Reads the lock and the keys below the trigger key for each of `groups`.
     ///
     /// # Errors
-    /// When the store does not show a trigger key or the keys below it.
+    ///
+    /// Fails if any of these keys cannot be read.
     pub(crate) async fn states(&self, groups: &[&str]) -> Result<Vec<GroupState>, Failure> {
         self.client.read_groups(groups, PATIENCE).await
     }
@@ -247,7 +256,8 @@ impl<S: Admin> Inspector<S> {
         let say = |failure: Failure| failure.message;
         let sessions = self.client.list_sessions(timeout).await;
         let services = self.client.list_daemons(timeout).await;
-        // A token that may not read these drains may belong to hosts that do not know them.
+        // Treat a failed read as "no host-wide drains": if this token may not read them, the
+        // daemons probably cannot either.
         let host_drains = self.client.read_host_drains(timeout).await;
         Common {
             sessions: sessions.map(Arc::new).map_err(say),
@@ -256,8 +266,10 @@ impl<S: Admin> Inspector<S> {
         }
     }
 
-    /// Reads the check of `--check-id` on each node that takes part. Each group may have its own, so all checks of a node are
-    /// read at once. Checks that cannot be read are left out.
+    /// Reads the `--check-id` health check on each host's Consul node. Checks that cannot be read
+    /// are omitted.
+    ///
+    /// Groups can use different checks, so all checks of a node are fetched in one request.
     async fn add_checks(&self, seen: &mut [(&Group, GroupData)]) {
         let checked = seen
             .iter()
@@ -286,7 +298,8 @@ impl<S: Admin> Inspector<S> {
     }
 }
 
-/// Returns whether a look has found a fault where this host's daemon has found none.
+/// Returns whether `health` shows a fault in the store's servers although the local daemon reports
+/// none.
 fn is_news(health: &StoreHealth, seen: &[GroupData]) -> bool {
     let mut reports = seen.iter().flat_map(|seen| &seen.daemon);
     let daemon = reports.find_map(|daemon| daemon.host_report.as_ref()?.server_faults.as_ref());
@@ -331,7 +344,7 @@ fn combine(state: GroupState, common: &Common, daemon: Option<GroupReport>) -> G
     }
 }
 
-/// Returns the nodes whose hosts take part in a group.
+/// Returns the Consul nodes of a group's hosts.
 fn nodes(group: &str, seen: &GroupData) -> BTreeSet<String> {
     let services = seen.known_services();
     let services = services.filter(|service| service.host_of(group).is_some());

@@ -1,4 +1,5 @@
-//! Pure: sentences about a group: what the list of sessions shows to be wrong, and why this host does not lead.
+//! Pure: builds the remarks in `status` about faults that the sessions reveal, and about why this
+//! host is not the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +8,8 @@ use super::view::{GroupView, HostRole};
 use crate::operate::text::{seconds, sentence, since_when};
 use crate::status::verdict::{Kind, Reason, State};
 
-/// Returns what the sessions show to be wrong. `written` is the trigger value that the key contains.
+/// Detects an overwritten trigger key, and several hosts that use the same name. `written` is the
+/// host name currently stored in the trigger key.
 pub(crate) fn of_sessions(
     view: &GroupView,
     written: Option<&str>,
@@ -44,14 +46,16 @@ pub(crate) fn of_sessions(
     reasons
 }
 
-/// Returns why this host does not lead. The best source for this is its own daemon.
+/// Returns a sentence that explains why this host is not the leader, preferably with the reason
+/// that its daemon reports.
 pub(crate) fn why_not_here(view: &GroupView) -> Option<String> {
     let here = view.here()?;
     let why = match &view.daemon {
         Some(daemon) => {
             let why = sentence(daemon.why.as_ref()?);
             match daemon.lock_delay_left_ms {
-                // Where nobody leads, another remark says how to end this wait.
+                // No advice is needed here: if the group has no leader, another remark explains how
+                // to end this wait.
                 Some(left) if daemon.unlisted_wait_left_ms.is_some() => format!(
                     "it is no voter of the last leader, and waits, about {} left",
                     seconds(left)
@@ -68,6 +72,6 @@ pub(crate) fn why_not_here(view: &GroupView) -> Option<String> {
     Some(format!("{}, this host, does not lead: {why}", here.host))
 }
 
-/// What is most likely true of a host that takes part in other groups, and not in this one.
+/// The most likely explanation for a host that appears in other groups but not in this one.
 pub(crate) const TAKES_NO_PART: &str = "it takes no part, most likely because it has no file for this group, or was not \
      reloaded since that came; else status on that host says why";

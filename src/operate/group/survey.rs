@@ -1,4 +1,4 @@
-//! Pure: combines what the store and this host's daemon say about a group.
+//! Pure: combines the data from the store and the local daemon's report into a `GroupView`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,9 +24,10 @@ use crate::status::verdict::{Election, Facts, HostReport, State, Verdict, judge}
 use crate::status::{GroupReport, Role as Own, mistakes};
 use crate::wording;
 
-/// Combines the data about a group into one view. `own` is this host's trigger value.
+/// Builds a group's view from its raw data. `own` is this host's name (trigger value).
 ///
-/// The verdict also depends on the store's `servers`, the session `ttl` and the current time `at`.
+/// The verdict on whether a failover would work also uses the health of the store's `servers`, the
+/// session `ttl` and the current time `at`.
 pub fn survey(
     group: &str,
     own: &str,
@@ -115,8 +116,10 @@ pub fn survey(
     view
 }
 
-/// Returns whether each candidate has reported its settings, and no host reports a health check.
-/// A host whose check fails is no candidate, so all reports count.
+/// Returns true if all candidates have published their settings and no host has a health check.
+///
+/// Reports from non-candidates are included, because a host whose health check fails stops being a
+/// candidate.
 fn lacks_health_check(entries: &GroupRead) -> bool {
     let has_check = |host: &str| Some(HostReport::stored(entries, host)?.settings?.has_check());
     let (mut candidates, mut reports) = (entries.candidates.iter(), entries.reports.iter());
@@ -125,7 +128,7 @@ fn lacks_health_check(entries: &GroupRead) -> bool {
         && !reports.any(|(host, _)| has_check(host) == Some(true))
 }
 
-/// Returns the trigger value of the leader.
+/// Returns the leader's host name (trigger value).
 fn leader(seen: &GroupData, parts: &BTreeMap<String, HostData>) -> Option<String> {
     let holder = seen.lock.holder();
     let hosts = Vec::from_iter(parts.iter().map(|(value, part)| HostSigns {
@@ -136,7 +139,7 @@ fn leader(seen: &GroupData, parts: &BTreeMap<String, HostData>) -> Option<String
     }));
     let asker = Asker::Command(&seen.below, &hosts);
     let name = who_leads(asker, Some(&seen.lock), seen.daemon.as_ref())?;
-    // A name that appears only in the key may contain arbitrary text.
+    // Sanitise a name that appears only in the trigger key, because it may be arbitrary text.
     Some(match parts.contains_key(name) {
         true => name.to_owned(),
         false => one_line(name),
@@ -158,7 +161,7 @@ fn host_views(
         view(value, part, leads, here, check_id, seen)
     }));
     if let Some(leader) = leader.filter(|leader| !parts.contains_key(*leader)) {
-        // Only the value that this leader has written is known.
+        // The leader has no visible session or entry, so only its name in the trigger key is known.
         let health = HEALTH_UNKNOWN.to_owned();
         hosts.push(HostView::new(leader, HostRole::Leader, true, health));
         hosts.sort_by(|a, b| a.host.cmp(&b.host));
@@ -181,7 +184,8 @@ fn set_verdict(view: &mut GroupView, verdict: Verdict) {
     view.remarks = view.faults.iter().cloned().chain(here).collect();
 }
 
-/// Returns what may be wrong with a known host of which there is no sign, and what to do.
+/// Returns the likely causes, with advice, for a host that belongs to the group but shows no sign
+/// of running.
 fn why_missing(host: &str, facts: &Facts<'_>) -> String {
     if facts.hides_illness {
         return format!(
@@ -198,7 +202,8 @@ fn why_missing(host: &str, facts: &Facts<'_>) -> String {
     }
 }
 
-/// Keeps commands from counting on candidates that would hold none of the leader's addresses.
+/// Marks candidates as unfit if they are configured with none of the leader's VIPs, so that
+/// commands do not rely on them to take over.
 fn mark_other_addresses(hosts: &mut [HostView], holder: &SessionId, below: &GroupRead) {
     for candidate in &below.candidates {
         let vips = below.vips.of(&candidate.session);
@@ -216,8 +221,10 @@ fn mark_other_addresses(hosts: &mut [HostView], holder: &SessionId, below: &Grou
     }
 }
 
-/// Adds the hosts that are drained in all their groups to the groups that do not show them. Several groups
-/// of a process share a session, which is named after one of them, and a drained host has no entry in any.
+/// Adds each host with a host-wide drain to the groups whose data does not mention it.
+///
+/// A drained host has no candidate entry, and its session, which several groups share, is named
+/// after only one of them.
 pub(crate) fn show_host_drains(groups: &mut [GroupView], drains: &BTreeMap<String, Note>) {
     for (value, note) in drains {
         let Some(known) = groups.iter().find_map(|group| group.host(value)).cloned() else {
@@ -240,7 +247,7 @@ pub(crate) fn show_host_drains(groups: &mut [GroupView], drains: &BTreeMap<Strin
     }
 }
 
-/// Returns the list of voters beside the lock, if the lock is guarded by it.
+/// Returns the stored voter list if it is the one that the lock refers to.
 fn list_in_force<'a>(state: &LockState, seen: &'a GroupData) -> Option<&'a Voters> {
     let (LockState::Held { list, .. } | LockState::Abandoned { list, .. }) = state else {
         return None;
@@ -249,7 +256,7 @@ fn list_in_force<'a>(state: &LockState, seen: &'a GroupData) -> Option<&'a Voter
     (Some(read.voters.number) == *list).then_some(&read.voters)
 }
 
-/// Returns the hosts that vouch for the leader, as the list says.
+/// Returns the names in the voter list, excluding the leader's.
 fn voters(list: &Voters, leader: Option<&str>) -> Vec<String> {
     let values = list.hosts.iter().map(|host| one_line(&host.value));
     values
@@ -266,7 +273,8 @@ fn view(
     seen: &GroupData,
 ) -> HostView {
     let daemon = seen.daemon.as_ref().filter(|_| here);
-    // A session that groups share is named after one of them, so only the daemon knows it for the others.
+    // Also consult the daemon's report: a shared session is named after one group only, so the
+    // store does not show it for the others.
     let has_session = !part.sessions.is_empty() || daemon.is_some_and(|own| own.session.is_some());
     let role = if leads {
         HostRole::Leader
@@ -285,7 +293,8 @@ fn view(
     let told = daemon.filter(|daemon| (daemon.role == Own::Leader) == leads);
     let since = match told {
         Some(daemon) => Some(daemon.since.clone()),
-        // The service of a process with several groups says since when it leads any of them.
+        // Prefer the time in the voter list. The time in the Consul service is when the process
+        // first led any of its groups.
         None if leads => list_in_force(&seen.lock, seen)
             .and(seen.led_since.clone())
             .or_else(|| part.leads_since.clone()),
@@ -309,7 +318,8 @@ const OFF: &str = "off, or cut off";
 
 const HEALTH_UNKNOWN: &str = "not known: its session is not vip-elector's, or cannot be read";
 
-/// Returns the health of a leader that goes on although its session has ended.
+/// Returns the health text for a leader whose session has ended, but which keeps the VIP with the
+/// support of its voters.
 fn without_session(voters: &[String]) -> String {
     let who = match voters {
         [] => "others vouch".to_owned(),
@@ -318,7 +328,7 @@ fn without_session(voters: &[String]) -> String {
     format!("its session has ended; {who} for it")
 }
 
-/// Returns the hosts with the verb: `web2, web3 vouch`.
+/// Formats `hosts` with the matching verb form: `web2 vouches` or `web2, web3 vouch`.
 pub(crate) fn vouching(hosts: &[String]) -> String {
     let verb = if hosts.len() == 1 { "vouches" } else { "vouch" };
     format!("{} {verb}", named(hosts))
@@ -345,8 +355,8 @@ fn health(
     let check = part.node.as_ref().and_then(|node| seen.checks.get(node));
     match (check_id, check) {
         (Some(id), Some(Some(check))) if check.state == CheckState::Critical => {
-            // Consul does not say since when the check is critical. The host does, if it has no
-            // session because of the check.
+            // Consul does not report when a check became critical. If the check cost the host its
+            // session, use the time that its daemon has published.
             let word = part
                 .why_not_leading
                 .as_ref()
@@ -355,7 +365,8 @@ fn health(
             let state = format!("check {id} is critical{}", since.unwrap_or_default());
             return (false, with(&state, &check.output).into());
         }
-        // A host without its check would not take part, so in one that does, the check is only hidden from this token.
+        // Report an invisible check only for hosts that cannot lead. On a leader or candidate the
+        // check must exist, so it is merely hidden from our token.
         (Some(id), Some(None)) if matches!(role, HostRole::Standby | HostRole::Absent) => {
             return plain(false, &format!("no check {id} is visible on its node"));
         }
@@ -387,7 +398,8 @@ fn health(
     }
 }
 
-/// Returns why a host is no candidate: in its own words if it has given any, or else as a guess.
+/// Returns why a host is not a candidate: the reason that its daemon reports, or else a list of
+/// likely causes.
 fn why_unfit(
     part: &HostData,
     role: HostRole,
@@ -409,7 +421,8 @@ fn why_unfit(
             return Statement::read(&text, &word.codes);
         }
         (_, HostRole::Standby, _) => {
-            // Other groups may still use the session and the service that are named after this one.
+            // The host may have dropped this group, while its other groups still use the session
+            // and service named after it.
             "no standby yet: it has just started, is not healthy, lacks the right to be one, or no longer \
                      has this group"
         }
@@ -439,7 +452,7 @@ fn unseen(seen: &GroupData) -> Vec<String> {
     let sessions = seen.sessions.as_ref().err().cloned();
     let services = seen.services.as_ref().err().cloned();
     let held = seen.lock.holder().is_some();
-    // Consul before 1.11 leaves out what a token may not read, and does not say so.
+    // Consul before 1.11 silently omits the sessions that a token may not read.
     let hidden = held && seen.sessions.as_ref().is_ok_and(|all| all.is_empty());
     let store = wording::store();
     let hidden = store.read_sessions.filter(|_| hidden).map(|right| {

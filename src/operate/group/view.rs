@@ -1,4 +1,4 @@
-//! Pure: the state of a group as operators see it, for people and programs.
+//! Pure: the state of a group as `status` presents it, in text and in JSON.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -31,33 +31,36 @@ pub struct GroupView {
     /// The virtual IPs, as far as the file of the group or this host's daemon names them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<IpAddr>,
-    /// The trigger value of the host that holds the lock.
+    /// The leader's host name (trigger value), if there is a leader.
     pub leader: Option<String>,
     /// Whether a failover would work.
     pub verdict: Verdict,
-    /// What the trigger key says about the lock.
+    /// The state of the lock on the trigger key.
     pub lock: Lock,
-    /// The switchover that was requested and that the leader has not carried out yet: the trigger
-    /// value of the next leader, or an empty text for the best candidate.
+    /// The target host of a pending switchover request. An empty string means the best candidate.
     pub switchover: Option<String>,
-    /// The hosts that vouch for the leader, so that it keeps the address while Consul is silent.
+    /// The hosts that extend the leader's lease, so that it keeps the VIP while the store is
+    /// unreachable.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub voters: Vec<String>,
-    /// How long these hosts wait before one of them takes over from the leader, in milliseconds.
+    /// How long the voters wait before one of them takes over from an unresponsive leader, in
+    /// milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lock_delay_ms: Option<u64>,
-    /// Whether that wait begins with the leader's death, and not when they have noticed it.
+    /// Whether a fast takeover is available: the lock-delay then runs from the leader's last
+    /// heartbeat, not from when its failure is detected.
     #[serde(rename = "direct", skip_serializing_if = "std::ops::Not::not")]
     pub is_direct: bool,
-    /// The move that has made the present or the last leader, if it is on record.
+    /// The leader change that installed the current or most recent leader, if it was recorded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_move: Option<Move>,
     /// The hosts of the group, sorted by trigger value.
     pub hosts: Vec<HostView>,
-    /// The hosts that are no candidates, and can vouch all the same.
+    /// The hosts that cannot lead at present, but can still extend the leader's lease as voters.
     #[serde(skip)]
     pub members: Vec<String>,
-    /// Sentences about why nobody leads, why this host does not lead, and what is unusual.
+    /// Human-readable notes: why there is no leader, why this host is not the leader, and anything
+    /// unusual.
     pub remarks: Vec<String>,
     /// The remarks that report a problem.
     #[serde(skip)]
@@ -65,35 +68,35 @@ pub struct GroupView {
     /// Whether the hosts' reports show that none of them has a health check.
     #[serde(skip)]
     pub lacks_health_check: bool,
-    /// What could not be read, and why.
+    /// Error messages for the data that could not be read.
     pub unseen: Vec<String>,
     /// The report of this host's daemon, if one runs.
     pub daemon: Option<GroupReport>,
     /// The session that holds the lock.
     #[serde(skip)]
     pub session: Option<SessionId>,
-    /// The note of each host that is drained in all its groups, by trigger value. Consul may not show whether
-    /// this is one of them.
+    /// The hosts that are drained in all of their groups, each with who drained it and when. This
+    /// may include hosts that do not belong to this group.
     #[serde(skip)]
     pub host_drains: Arc<BTreeMap<String, Note>>,
 }
 
-/// What the trigger key says about the lock.
+/// The state of the lock on the trigger key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Lock {
     /// A session holds the lock.
     Held,
-    /// The last leader has released the lock, after its address was off.
+    /// The previous leader removed the VIP and then released the lock.
     Released,
-    /// The last leader was lost: nobody has said that its address is off.
+    /// The lock is free, but the previous leader has not confirmed that it removed the VIP.
     Abandoned,
-    /// There is no key: nobody has led yet, or the last leader was lost.
+    /// The trigger key does not exist: either no host has led yet, or the key was deleted.
     Missing,
     /// The trigger key is not a lock: something else uses it.
     #[expect(clippy::enum_variant_names, reason = "its JSON value is `not-a-lock`")]
     NotALock,
-    /// The store does not show the trigger key.
+    /// The trigger key could not be read from the store.
     #[default]
     Unknown,
 }
@@ -102,11 +105,10 @@ pub enum Lock {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct HostView {
-    /// The trigger value of the host.
+    /// The host's name in the group (its trigger value).
     pub host: String,
-    /// The role of the host.
     pub role: HostRole,
-    /// Since when the host leads or takes part, in RFC 3339, as far as that is known.
+    /// When the host became leader or joined the group, in RFC 3339 format, if known.
     pub since: Option<String>,
     /// The Consul node of the host.
     pub node: Option<String>,
@@ -114,9 +116,9 @@ pub struct HostView {
     pub priority: Option<i32>,
     /// Whether the host is fit to lead.
     pub fit: bool,
-    /// The health of the host in words.
+    /// A human-readable description of the host's health.
     pub health: String,
-    /// The states that `health` describes.
+    /// Machine-readable codes for the conditions that the `health` text describes.
     #[serde(skip)]
     pub(crate) states: Vec<Reported>,
     /// Whether an operator has drained the host.
@@ -125,7 +127,7 @@ pub struct HostView {
     pub here: bool,
 }
 
-/// The role of a host in a group, as Consul shows it.
+/// The role of a host in a group, according to the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum HostRole {
@@ -133,11 +135,11 @@ pub enum HostRole {
     Leader,
     /// The host can lead next.
     Candidate,
-    /// The host vouches for a leader, and never leads.
+    /// The host only acts as a voter that extends the leader's lease, and never leads.
     Witness,
-    /// The host takes part, but cannot lead next.
+    /// The host has a session but cannot lead. The text output calls this "unfit".
     Standby,
-    /// The host does not take part at present.
+    /// The host has no session at present.
     Absent,
     /// The host belongs to the group, and its daemon does not run.
     #[serde(rename = "absent")]
@@ -145,7 +147,7 @@ pub enum HostRole {
 }
 
 impl HostRole {
-    /// Returns the role as it is printed for people. JSON has the names of the variants.
+    /// Returns the role's name in the text output, which differs from its name in JSON.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",
@@ -158,7 +160,7 @@ impl HostRole {
 }
 
 impl HostView {
-    /// Returns a host of which only the role and the health are known.
+    /// Creates a view of a host for which only the role and health are known.
     pub(crate) fn new(host: &str, role: HostRole, fit: bool, health: String) -> Self {
         Self {
             host: host.to_owned(),
@@ -180,7 +182,7 @@ impl HostView {
         format!("{}{here}", self.host)
     }
 
-    /// Returns the health of the host, with its states.
+    /// Returns the host's health text together with its machine-readable codes.
     pub(crate) fn statement(&self) -> Statement {
         Statement {
             text: self.health.clone(),
@@ -188,7 +190,8 @@ impl HostView {
         }
     }
 
-    /// Returns whether the host fails a check that only lowers its priority.
+    /// Returns whether the host's priority is lowered because its health check fails
+    /// (`health-mode: prefer`).
     pub(crate) fn is_failing(&self) -> bool {
         self.priority.is_some_and(is_demoted)
     }

@@ -1,4 +1,5 @@
-//! Driver: follows who has a group after its leader has given it up. The lock alone does not tell, because a dead host is handed it too.
+//! Driver: tracks which host takes over a group after its leader steps down. Checking the lock is
+//! not enough, because the lock can also be handed to a host that has just died.
 
 use tokio::time::Instant;
 use vip_core::election::lock::{LockState, VACANT};
@@ -10,51 +11,54 @@ use crate::operate::group::view::GroupView;
 use crate::operate::refuse;
 use crate::operate::text::one_line;
 
-/// A group whose leader is to change, and what has been seen of that.
+/// Tracks the progress of a leader change in one group.
 #[derive(Clone, Debug)]
 pub(crate) struct Succession {
     /// The trigger key.
     pub(crate) group: String,
-    /// The leader.
+    /// The name of the old leader.
     pub(crate) from: String,
-    /// Its session, which holds the lock.
+    /// The session with which the old leader holds the lock.
     pub(super) session: Option<SessionId>,
-    /// The next leader; `None` for the best candidate.
+    /// The requested new leader; `None` for the best candidate.
     pub(super) to: Option<String>,
     pub(crate) successor: Successor,
     signs: Signs,
-    /// Whether another host has seemed able to lead.
+    /// Whether a new leader is expected, because another host seemed able to lead.
     expects_leader: bool,
     began: Instant,
     timer: HandoverTimer,
-    /// The first other session that has held the lock, and when it was seen to.
+    /// The first new session that was seen holding the lock, with the timing of that handover.
     passed: Option<(SessionId, Handover)>,
     pub(crate) removal: Removal,
-    /// Whether the latest read lacked the next leader or its sign; `true` before the first read.
+    /// Whether the latest read did not yet show an active new leader; `true` before the first read.
     pub(super) is_pending: bool,
 }
 
-/// How far the leader has come in having vip-manager remove the VIP, as the trigger key shows it.
+/// The progress of the old leader's wait for vip-manager to remove the VIP, as shown by the trigger
+/// key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Removal {
     /// The leader has not been seen waiting for vip-manager, or no longer holds the lock.
     NotSeen,
-    /// The key says that the leader is leaving.
+    /// The trigger key shows that the leader is stepping down, and waiting for vip-manager.
     Awaited,
-    /// The leader has written its name back, because the VIP has stayed.
+    /// The leader has restored its name in the trigger key, because vip-manager did not remove the
+    /// VIP.
     Failed,
 }
 
-/// Who has a group. Hosts are named as they are printed.
+/// The host that has taken over a group, if any. Host names are already sanitised for printing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Successor {
     Leads(String),
-    /// It has the lock, and has given no sign.
+    /// The host was given the lock, but has not been observed acting as leader.
     Unseen(String),
     Nobody,
 }
 
-/// What the last leader has written, and so can be expected of the next one.
+/// Which records the old leader wrote to the store. The new leader is expected to write the same
+/// kinds, which shows that it is alive.
 #[derive(Clone, Copy, Debug, Default)]
 struct Signs {
     lists_voters: bool,
@@ -69,7 +73,8 @@ impl Signs {
         }
     }
 
-    /// Returns whether the holder of the lock has yet to give a sign.
+    /// Returns whether the lock holder has yet to show that it is active, by writing a voter list
+    /// or a history entry.
     fn are_missing(self, now: &GroupState) -> bool {
         let LockState::Held { value, list, .. } = &now.lock else {
             return false;
@@ -77,7 +82,8 @@ impl Signs {
         list.is_none()
             && match &now.entries.last_move {
                 Some(newest) if newest.to != *value => true,
-                // If the last leader has recorded no move, this may be an old one, and a list is the better sign.
+                // If the old leader wrote no history entry, this entry may be from an earlier
+                // tenure, so wait for a voter list instead.
                 Some(_) => self.lists_voters && !self.records_move,
                 None => self.lists_voters,
             }
@@ -85,7 +91,7 @@ impl Signs {
 }
 
 impl Succession {
-    /// Begins to follow a group whose leader is asked to hand over.
+    /// Starts tracking a group whose leader is being asked to hand over to `to`.
     pub(crate) fn new(view: &GroupView, to: Option<&str>) -> Self {
         Self {
             group: view.group.clone(),
@@ -103,7 +109,7 @@ impl Succession {
         }
     }
 
-    /// Does the same for a group in which a host is drained.
+    /// Starts tracking a group in which `host` is being drained.
     pub(crate) fn without(view: &GroupView, host: &str) -> Self {
         Self {
             expects_leader: refuse::stand_in(view, host).is_some(),
@@ -111,8 +117,11 @@ impl Succession {
         }
     }
 
-    /// Records a read. Returns whether a leader or its sign is still to come. Any leader will do: a host that is drained at
-    /// the same time passes on what it gets.
+    /// Updates the tracking with the group's state `now`. Returns true while an active new leader
+    /// is still expected.
+    ///
+    /// Any new leader is accepted, because a successor that is drained at the same time passes the
+    /// lock on again.
     pub(crate) fn see(&mut self, now: &GroupState) -> bool {
         self.removal = match self.removal {
             _ if now.lock.holder() != self.session.as_ref() => Removal::NotSeen,
@@ -125,11 +134,13 @@ impl Succession {
             self.passed = now.lock.holder().cloned().zip(passed);
         }
         let (is_held, lacks_sign) = (now.lock.holder().is_some(), self.signs.are_missing(now));
-        // Without voters, a host that records no moves has one sign only: its session outlasts the wait.
+        // If a host writes neither a voter list nor history entries, the only evidence that it is
+        // alive is that it keeps the lock throughout the wait.
         let first = self.passed.as_ref().map(|(session, _)| session);
         let may_outlast = !self.signs.lists_voters && first == now.lock.holder();
         self.successor = match leader(&now.lock).map(one_line) {
-            // A successor whose session has ended is more likely dead than going on.
+            // A successor whose session has ended is more likely to be dead than to be leading
+            // without a session.
             Some(host) if !is_held || lacks_sign && !may_outlast => Successor::Unseen(host),
             Some(host) => Successor::Leads(host),
             None => Successor::Nobody,
@@ -139,7 +150,8 @@ impl Succession {
         self.is_pending
     }
 
-    /// Says that a host leads, with the time of the handover if that host was the first to get the lock.
+    /// Returns the message that `host` leads now. Includes the handover's duration if `host` was
+    /// the first to receive the lock.
     pub(crate) fn leads_now(&self, host: &str) -> String {
         match self
             .passed
@@ -164,7 +176,8 @@ pub(crate) fn takes_part(host: &str, state: &GroupState) -> bool {
     leader(&state.lock) == Some(host) || candidates.any(|one| one.value == host)
 }
 
-/// A host may lead after its session has ended, as long as others vouch for it.
+/// Returns the leader that `lock` names. This includes a leader whose session has ended but which
+/// has a voter list, since its voters may still be extending its lease.
 fn leader(lock: &LockState) -> Option<&str> {
     match lock {
         LockState::Abandoned { value, .. } if value == VACANT => None,

@@ -1,26 +1,26 @@
-//! Pure: measures how long the lock takes to get from one holder to the next, as the reads
-//! of a command show it. Times count from the request.
+//! Pure: measures how long a handover of the lock takes, as observed by a command's polling. Times
+//! are relative to the handover request.
 
 use std::time::Duration;
 
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 
-/// Follows the lock from one holder to the next.
+/// Times the handover of the lock from one session to the next.
 #[derive(Clone, Debug)]
 pub(crate) struct HandoverTimer {
     from: Option<SessionId>,
     free_since: Option<Duration>,
 }
 
-/// The result: the lock has a new holder.
+/// A completed handover of the lock, with its timing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Handover {
-    /// The trigger value that the new holder has written.
+    /// The host name that the new holder has written to the trigger key.
     pub(crate) to: String,
     /// The time from the start of the timer until the new holder was first seen.
     pub(crate) after: Duration,
-    /// For how long nobody was seen to hold the lock.
+    /// How long the lock was observed to be free in between.
     pub(crate) free: Duration,
 }
 
@@ -54,7 +54,7 @@ impl HandoverTimer {
 }
 
 impl Handover {
-    /// Returns the times as text that continues "web2 leads now,".
+    /// Formats the timing as a phrase to append to "web2 leads now,".
     pub(crate) fn words(&self) -> String {
         let after = seconds(self.after);
         if self.free.is_zero() {

@@ -1,7 +1,8 @@
-//! Driver: a command that moves leaders ends when others vouch for the new ones.
+//! Driver: makes commands that move leaders wait until the new leaders have voters, the peers that
+//! extend their leases.
 //!
-//! An operator may stop Consul on a host as soon as its groups have been moved. If that is Consul's own leader,
-//! the store is silent for seconds, and only leaders that others vouch for keep their addresses.
+//! An operator may stop Consul on a host as soon as its groups have moved. If that was Consul's
+//! Raft leader, the store is unavailable for seconds, and only leaders with voters keep their VIPs.
 
 use std::sync::Arc;
 
@@ -11,8 +12,11 @@ use crate::operate::wait::UNTIL_READY;
 use crate::operate::{Error, GroupView, HostRole, Operator};
 
 impl<S: Admin> Operator<'_, S> {
-    /// Runs a command that moves leaders. Then waits until the groups that had voters before have
-    /// them again. Fails beforehand if the store is unreachable, to spare the command the same wait.
+    /// Runs `command`, which moves leaders, and then waits until every group that had voters before
+    /// has them again.
+    ///
+    /// If the store is unreachable, fails without running `command`, which would only wait for the
+    /// same timeout again.
     pub(crate) async fn moving_leaders<T>(
         &self,
         command: impl Future<Output = Result<T, Error>>,
@@ -33,8 +37,8 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
-/// Returns whether nobody vouches for a leader yet, although a host could.
-/// The next leader may not know that it leads yet, so none is no reason to stop.
+/// Returns whether a group has no voters yet, although another host could be one. This also holds
+/// while no leader is visible, because the new leader may not have noticed its role yet.
 fn lacks_voters(view: &GroupView) -> bool {
     let vouches = |role| matches!(role, HostRole::Candidate | HostRole::Witness);
     let has_others = view.hosts.iter().any(|host| vouches(host.role));

@@ -1,4 +1,4 @@
-//! Driver: asks a daemon of this host over its control socket.
+//! Driver: sends requests to a local daemon over its control socket.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -9,7 +9,7 @@ use nix::sys::socket::{getsockopt, sockopt};
 
 use crate::runtime::{RuntimeDirectory, control};
 
-/// The longest answer that is read, in bytes: 10,000 files of 6 KiB.
+/// The maximum size of a response, in bytes. It allows for 10,000 config files of 6 KiB each.
 const MAX_ANSWER: u64 = 64 * 1024 * 1024;
 
 /// The control socket of a running daemon.
@@ -28,7 +28,7 @@ impl Control {
         paths.filter_map(Self::at).collect()
     }
 
-    /// Returns that of a process.
+    /// Returns the control socket of the daemon with process ID `pid`.
     pub(crate) fn of(pid: u32) -> Option<Self> {
         Self::all().into_iter().find(|control| control.pid == pid)
     }
@@ -36,7 +36,8 @@ impl Control {
     /// Sends a request, and returns the answer.
     pub(crate) fn ask(&self, request: &str, patience: Duration) -> io::Result<Vec<u8>> {
         let mut stream = UnixStream::connect(&self.path)?;
-        // How far the answer is trusted depends on the user, and the path may lead elsewhere by now.
+        // Verify the peer again. Our trust in the response depends on the daemon's user, and
+        // another process may have replaced the socket.
         if peer(&stream) != Some((self.pid, self.user)) {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
@@ -60,12 +61,12 @@ impl Control {
     }
 }
 
-/// Returns the directories in which daemons are looked for.
+/// Returns the runtime directories in which to search for daemons' sockets.
 pub(crate) fn directories() -> Vec<RuntimeDirectory> {
     RuntimeDirectory::all(RuntimeDirectory::variable().as_deref())
 }
 
-/// Returns the process and the user at the other end.
+/// Returns the process ID and user ID of the socket's peer.
 pub(super) fn peer(stream: &UnixStream) -> Option<(u32, u32)> {
     let peer = getsockopt(stream, sockopt::PeerCredentials).ok()?;
     Some((peer.pid().try_into().ok()?, peer.uid()))

@@ -1,6 +1,8 @@
-//! Applier: gives a command the configuration that a daemon has in force, if its files have been edited since.
+//! Applier: gives a command the configuration that a running daemon has loaded, if the files on
+//! disk have been edited since.
 //!
-//! A mistake may hide the group, the way to Consul or the token, and it may also be valid and name other ones.
+//! An edit may have broken the settings for the group, the store endpoints or the token. It may
+//! also be valid, but specify different ones than the daemon uses.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -21,8 +23,11 @@ use crate::operate::text::one_line;
 use crate::operate::warn;
 use crate::runtime::control::FILES;
 
-/// Returns the configuration that the daemon of these files has in force, and says so. `None` if the files count
-/// as they are. `cli` and `sources` are what they were read with, and `mistakes` what is wrong with them.
+/// Returns the configuration that the running daemon has loaded, and prints a warning, if the files
+/// on disk are invalid or have been edited. Returns `None` if the files on disk should be used.
+///
+/// `cli` and `sources` are the inputs with which the files were read, and `mistakes` lists the
+/// errors found in them.
 pub(crate) fn configuration_in_force(
     settings: &Settings,
     typed: &[OsString],
@@ -32,7 +37,8 @@ pub(crate) fn configuration_in_force(
 ) -> Option<Config> {
     let controls = match settings.pid() {
         Some(pid) => Vec::from_iter(Control::of(pid)),
-        // Who names files that are in order means what they say.
+        // If the operator named the files explicitly, use them as they are unless they contain
+        // errors.
         None => mistakes.map(|_| Control::all())?,
     };
     controls.iter().find_map(|control| {
@@ -48,7 +54,8 @@ pub(crate) fn configuration_in_force(
         let config = if settings.has_daemon() || control.user == nix::unistd::geteuid().as_raw() {
             files.load(settings, &cli, sources)?
         } else {
-            // Another user could have forged the files, so neither our rights nor our variables count.
+            // A daemon of another user could have forged the files, so load them with that daemon's
+            // permissions and environment instead of ours.
             let mut running = Settings::of_running(typed, &cli).into_iter();
             let settings = running.find(|settings| settings.pid() == Some(control.pid))?;
             let named = std::mem::replace(&mut cli.flags, settings.cli.flags.clone());
@@ -62,7 +69,7 @@ pub(crate) fn configuration_in_force(
     })
 }
 
-/// The content of each file in force, by its absolute path.
+/// The contents of the config files that a daemon has loaded, by absolute path.
 struct DaemonFiles(BTreeMap<PathBuf, Vec<u8>>);
 
 impl DaemonFiles {
@@ -75,7 +82,8 @@ impl DaemonFiles {
         Some(Self(files.collect()))
     }
 
-    /// Returns a file that has another content by now.
+    /// Returns the path of a file whose contents on disk differ from what the daemon has loaded, if
+    /// there is one.
     fn edited(&self) -> Option<&Path> {
         let mut files = self.0.iter();
         let edited =
@@ -83,8 +91,8 @@ impl DaemonFiles {
         edited.map(|(path, _)| path.as_path())
     }
 
-    /// Returns the flags with the paths as the daemon writes them; `None` unless they name files of this daemon,
-    /// and no others.
+    /// Returns `cli` with its config paths rewritten to the daemon's spelling. Returns `None` if
+    /// `cli` names no config file, or one that this daemon has not loaded.
     fn named_by(&self, cli: &Cli) -> Option<Cli> {
         let mut cli = cli.clone();
         for named in &mut cli.flags.vip_manager_config {
@@ -98,7 +106,8 @@ impl DaemonFiles {
         Some(cli)
     }
 
-    /// Tokens and certificates in files of their own are read as they are now.
+    /// Loads the configuration from the daemon's copies of its config files. Separate token and
+    /// certificate files are read from disk.
     fn load(&self, settings: &Settings, cli: &Cli, sources: &Sources<'_>) -> Option<Config> {
         let read = |path: &Path| match self.0.get(path) {
             Some(content) => Ok(content.clone()),
@@ -127,7 +136,8 @@ impl DaemonFiles {
     }
 }
 
-/// Returns the known path that leads to the same place as the named one, which may be gone.
+/// Returns the path in `known` that refers to the same file as `named`, which need not exist any
+/// more.
 fn same<'a>(named: &Path, mut known: impl Iterator<Item = &'a Path>) -> Option<PathBuf> {
     let place = |path: &Path| {
         fs::canonicalize(path)

@@ -24,9 +24,9 @@ pub(crate) struct RunningDaemon {
 /// The daemons of this host.
 #[derive(Debug, Default)]
 pub(crate) struct RunningDaemons {
-    /// Those that this user may ask, by process id.
+    /// The daemons whose sockets the current user can connect to, sorted by process ID.
     pub(crate) seen: Vec<RunningDaemon>,
-    /// Whether there is a socket that this user may not use.
+    /// Whether there may be another daemon, whose socket or process the current user cannot access.
     pub(crate) is_one_hidden: bool,
 }
 
@@ -57,18 +57,18 @@ impl RunningDaemon {
     }
 }
 
-/// Finds the daemons that have a socket in one of these directories. A socket that a dead daemon has
-/// left there does not count.
+/// Finds the daemons that have a socket in one of `directories`. Stale sockets of dead daemons are
+/// ignored.
 pub(crate) fn running(directories: &[RuntimeDirectory]) -> RunningDaemons {
     let (mut found, mut known) = (RunningDaemons::default(), BTreeSet::new());
-    // systemd keeps the directory of a dynamic user where only root can look.
+    // With `DynamicUser=yes`, systemd puts the runtime directory where only root can list it.
     let is_closed = |directory: &RuntimeDirectory| {
         fs::read_dir(directory.path())
             .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
     };
     found.is_one_hidden = directories.iter().any(is_closed);
     for socket in directories.iter().flat_map(RuntimeDirectory::sockets) {
-        // All groups of a daemon share one socket, which has a path for each.
+        // Deduplicate by inode, because a daemon has a single socket with one hard link per group.
         let is_new = fs::symlink_metadata(&socket)
             .is_ok_and(|about| known.insert((about.dev(), about.ino())));
         if !is_new {
@@ -76,7 +76,8 @@ pub(crate) fn running(directories: &[RuntimeDirectory]) -> RunningDaemons {
         }
         match UnixStream::connect(&socket) {
             Ok(stream) => {
-                // The kernel says 0 for a process of a container that this one cannot see.
+                // The kernel reports PID 0 for a peer in a PID namespace that is not visible from
+                // ours.
                 match peer(&stream).map(|(pid, _)| pid).filter(|pid| *pid > 0) {
                     Some(pid) if found.seen.iter().any(|other| other.pid == pid) => {}
                     Some(pid) => found.seen.push(RunningDaemon { pid, socket }),

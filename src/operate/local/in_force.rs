@@ -1,5 +1,6 @@
-//! Pure: the groups that a command works on: those of the files, as this host's daemon runs them, and those that it
-//! still runs although their files have mistakes by now, or are gone.
+//! Pure: determines the groups that a command operates on. These are the groups in the config
+//! files, plus any that the local daemon still runs although their files are now invalid or
+//! deleted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,21 +10,23 @@ use crate::operate::pick::listed;
 use crate::operate::{NAMED, text};
 use crate::status::GroupReport;
 
-/// How many problems are shown of files with mistakes.
+/// The maximum number of config file errors that a warning quotes.
 const SHOWN_PROBLEMS: usize = 3;
 
-/// The groups of a command.
+/// The groups that a command operates on.
 pub(crate) struct GroupsInForce {
     pub(crate) groups: Vec<Arc<Group>>,
-    /// How many files have mistakes and describe none of these groups.
+    /// The number of invalid config files whose groups are therefore absent from `groups`.
     pub(crate) missing: usize,
-    /// How these groups differ from the files, for the operator.
+    /// A warning for the operator if `groups` differs from what the config files specify.
     pub(crate) warning: Option<String>,
 }
 
-/// Returns the groups of a configuration that could be read except for the files with these problems. `reports`
-/// is what this host's daemon says about all its groups, by trigger key, and `has_daemon` whether the
-/// configuration is that daemon's.
+/// Merges the groups in `config` with those that the local daemon is running.
+///
+/// - `mistakes` lists the errors in config files that were skipped when `config` was loaded.
+/// - `reports` holds the daemon's status reports, by trigger key.
+/// - `has_daemon` is true if `config` was loaded with that daemon's settings.
 pub(crate) fn groups(
     config: &Config,
     mistakes: Option<&Problems>,
@@ -33,7 +36,8 @@ pub(crate) fn groups(
     let groups = config.groups.iter();
     let mut groups: Vec<Arc<Group>> = groups
         .map(|group| match reports.remove(group.name()) {
-            // The name depends on flags that a command may not have, and on the name that the host had.
+            // Prefer the daemon's name for this host. It can depend on flags that this command
+            // lacks, and on the host name at the daemon's startup.
             Some(report) if report.value != group.trigger_value => Arc::new(Group {
                 trigger_value: report.value,
                 ..Group::clone(group)
@@ -59,7 +63,8 @@ pub(crate) fn groups(
     }
 }
 
-/// Returns a group that the daemon runs. What it does not report is taken from another group.
+/// Builds a `Group` from the daemon's report, for a group without a usable config file. Settings
+/// that the report lacks are copied from `other`.
 fn running(report: GroupReport, other: &Group, config: &Config) -> Group {
     let addresses = report.addresses.iter().map(|one| one.address);
     Group {
@@ -74,7 +79,7 @@ fn running(report: GroupReport, other: &Group, config: &Config) -> Group {
     }
 }
 
-/// Returns what to say if there is no group, or if the daemon runs groups that have no file.
+/// Returns a warning if there are no groups, or if the daemon runs groups that have no config file.
 fn remark(config: &Config, groups: &[Arc<Group>]) -> Option<String> {
     if groups.is_empty() {
         return Some(
@@ -89,7 +94,8 @@ fn remark(config: &Config, groups: &[Arc<Group>]) -> Option<String> {
     })
 }
 
-/// Returns what to say of files with these problems.
+/// Formats the warning about invalid config files. `missing` is the number of groups that are
+/// skipped because of them.
 pub(crate) fn words(mistakes: &Problems, missing: usize) -> String {
     let what = match missing {
         0 => "there are mistakes in files, and the daemon goes on with what it has read before"

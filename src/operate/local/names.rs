@@ -1,4 +1,4 @@
-//! Applier: the names that a shell completes, as the daemons of this host know them.
+//! Applier: provides host and group names for shell completion, by querying the local daemons.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -7,11 +7,11 @@ use std::time::Duration;
 use super::control::directories;
 use super::daemons::running;
 
-/// How long a daemon may take: somebody has pressed the tabulator key.
+/// The timeout for querying a daemon. It is short because the user is waiting for tab completion.
 const COMPLETION_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Returns the names of `hosts` or `groups`, one on each line. There are none where no daemon runs, where
-/// this user may not ask it, and of anything else.
+/// Returns the known host or group names, one per line, if `what` is `hosts` or `groups`. Returns
+/// an empty string for any other argument, or if no daemon can be queried.
 pub fn known_names(what: &OsStr) -> String {
     let daemons = running(&directories()).seen;
     let reports = daemons

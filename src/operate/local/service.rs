@@ -1,4 +1,5 @@
-//! Applier: asks systemd about the service of this host: why it does not run, and which files it uses.
+//! Applier: queries systemd about this host's vip-elector services: why they are not running, and
+//! which config files they use.
 
 use std::path::{Path, PathBuf};
 
@@ -15,11 +16,13 @@ use crate::runtime::RuntimeDirectory;
 use crate::status::verdict::{Kind, Reason, State};
 use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 
-/// Where `vip-elector@.service` has its files.
+/// The directory that holds the config files of `vip-elector@.service`.
 const FILES: &str = "/etc/vip-elector";
 
-/// Returns the files of our units that somebody has filled in. None for who has named a runtime directory: that is about
-/// another daemon.
+/// Returns the config files of vip-elector's systemd units, except unedited templates.
+///
+/// Returns an empty list if the environment specifies a runtime directory, since the command then
+/// targets a different daemon.
 pub(crate) fn installed_files() -> Vec<PathBuf> {
     let folders = [FILES, FOLLOWER_FILES]
         .into_iter()
@@ -29,7 +32,7 @@ pub(crate) fn installed_files() -> Vec<PathBuf> {
             .flat_map(|folder| list_directory(Path::new(folder)))
             .flatten(),
     );
-    // The package's file has these lines only as comments.
+    // The packaged template has these keys only in comments.
     let is_filled = |line: &str| {
         ["ip:", "trigger-key:"]
             .iter()
@@ -44,7 +47,8 @@ pub(crate) fn installed_files() -> Vec<PathBuf> {
     files
 }
 
-/// Begins to look at this machine and at the unit of this configuration, if that is one for the private etcd.
+/// Starts checking this machine and the daemon's systemd unit for local faults. Returns `None`
+/// unless `config` uses the private etcd.
 pub(crate) fn look_at_machine(config: &Config) -> Option<Look> {
     let file = config.groups.first().map(|group| &group.file);
     let file =
@@ -78,12 +82,14 @@ pub(crate) fn failed_starts() -> Vec<String> {
     units().iter().filter_map(failed_start).collect()
 }
 
-/// Returns a reason for each unit that starts at boot and does not run. No daemon speaks for its addresses.
+/// Returns a warning for each systemd unit that is enabled but not running, since no daemon reports
+/// on its VIPs. Returns `None` if systemd cannot be queried.
 pub(super) fn stopped_units() -> Option<Vec<Reason>> {
     if RuntimeDirectory::variable().is_some() || !has_systemd() {
         return Some(Vec::new());
     }
-    // A pattern finds only the units that systemd has in memory.
+    // Also list each config file's unit by name, because a glob pattern matches only the units that
+    // systemd has loaded.
     let of_files = Vec::from_iter(installed_files().iter().filter_map(|file| unit_of(file)));
     let names = DAEMONS
         .into_iter()
@@ -111,7 +117,8 @@ fn stopped(about: &Unit) -> Option<Reason> {
     Some(State::AtRisk.because(Kind::NoStandby, why, remedy))
 }
 
-/// Returns which commands check the files of this host's services; `None` if systemd knows none.
+/// Returns a hint with the `check-config` command for each of this host's systemd services, or
+/// `None` if there are none.
 pub(crate) fn how_to_check() -> Option<String> {
     let units = units();
     let commands = units.iter().filter_map(|about| {
@@ -134,7 +141,8 @@ fn loaded(about: &Unit) -> Option<&str> {
 }
 
 fn failed_start(about: &Unit) -> Option<String> {
-    // The text is from the last time that the daemon said something. Only if it has ended by itself, that is why.
+    // `StatusText` is the daemon's last status message. It explains the failure only if the daemon
+    // exited with an error code.
     let said = Some(about.get("StatusText"));
     let said = said.filter(|text| !text.is_empty() && about.get("Result") == "exit-code")?;
     Some(format!(
@@ -159,16 +167,17 @@ fn why(about: &Unit) -> Option<String> {
         None if about.get("ActiveState") == "activating" => Some(format!(
             "{unit} is starting; if that does not end, see `systemctl status {word}`"
         )),
-        // The package has this unit for everybody.
+        // The package installs this unit on every host, so do not report it as stopped unless its
+        // config file exists.
         None if unit == DAEMONS[0] && !Path::new("/etc/vip-manager.yml").exists() => None,
         None => Some(format!("{unit} is not started: systemctl start {word}")),
     }
 }
 
-/// Returns the command that checks the files of a unit. Its other flags are left out, because there may be
-/// secrets among them.
+/// Returns the `check-config` command for a unit's config files. Most of the unit's other flags are
+/// omitted, because they may contain secrets.
 fn check(about: &Unit) -> Option<String> {
-    // Variables are for systemd to replace.
+    // Skip `$VARIABLE` arguments, which only systemd can expand.
     let words = about.command_line()?.filter(|word| !word.starts_with('$'));
     let flags = cli::parse(words.map(Into::into)).ok()?.flags;
     let word = |path: &PathBuf| shell_word(&path.to_string_lossy());

@@ -1,13 +1,13 @@
-//! Applier: the settings of a command: those that were typed or, if none name a group, those of the
-//! daemon that runs on this host.
+//! Applier: determines a command's settings. These are its own flags or, if those name no group,
+//! the settings of the daemon running on this host.
 //!
-//! The latter are the arguments and the environment that the daemon was started with, as an
-//! administrator would look them up. Only root may read them (proc(5)). They do not come over the
-//! daemon's socket, because there are secrets among them.
+//! The daemon's settings are its command line and environment, read from `/proc`, which requires
+//! root (see proc(5)). They are not sent over the daemon's socket because they may contain secrets.
 //!
-//! The daemon's user could have forged both, and must gain nothing by that. So the files that they name
-//! are read with the rights of that user, and the variables of this process, which may hold another
-//! token, do not count beside them. The exception is a container whose process 1 is a daemon of root.
+//! The daemon's user could have forged both, and must not gain privileges that way. Therefore the
+//! files that they name are read with that user's permissions, and this process's own environment,
+//! which may hold a different token, is ignored. The exception is a container whose PID 1 is a
+//! daemon running as root.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -40,13 +40,13 @@ const LISTED: usize = 20;
 /// The settings of a command.
 #[derive(Debug)]
 pub(crate) struct Settings {
-    /// The flags: those that were typed, after those of the daemon.
+    /// The effective flags: those of the daemon, if any, overridden by this command's own.
     pub cli: Cli,
     /// The daemon whose settings are used, and how it was started.
     daemon: Option<(RunningDaemon, Startup)>,
 }
 
-/// Why there are no settings.
+/// Why a command's settings could not be determined.
 #[derive(Debug, Error)]
 pub(crate) enum SettingsError {
     /// Only root can see how the daemon was started.
@@ -55,19 +55,20 @@ pub(crate) enum SettingsError {
         /// The command that was typed.
         command: String,
     },
-    /// No daemon runs, and there is not exactly one file that could be meant.
+    /// No daemon is running, and there is not exactly one installed config file to fall back on.
     #[error("{0}; name a file with --config, or a group with --trigger-key{1}")]
     NoneRuns(String, String),
-    /// It is not clear which daemon is meant. Contains a line for each daemon.
+    /// Several daemons match the command. Contains one line per daemon.
     #[error("several vip-electors run on this host; choose one by a group that it has:{0}")]
     Several(String),
     /// No daemon has the named groups. Contains a line for each daemon.
     #[error("no vip-elector of this host has the groups that you have named; there are:{0}")]
     NoSuchDaemon(String),
-    /// Two flags name the group.
+    /// `--daemon` was combined with another flag that selects the group.
     #[error("--daemon is for where neither a file nor a group is named: leave one of them out")]
     NotNeeded,
-    /// Another version of the program may have been installed since the daemon was started.
+    /// The running daemon's flags cannot be parsed, probably because a different version has been
+    /// installed since it started.
     #[error(
         "the flags of the running vip-elector (process {pid}) mean nothing to this version: restart it, or name its \
          file with --config"
@@ -76,7 +77,7 @@ pub(crate) enum SettingsError {
         /// The process id of the daemon.
         pid: u32,
     },
-    /// The daemon has ended meanwhile, or the kernel hides it.
+    /// The daemon's `/proc` entry cannot be read, because it has exited or is hidden.
     #[error("looking up how vip-elector (process {pid}) was started")]
     Startup {
         /// The process id of the daemon.
@@ -92,16 +93,19 @@ pub(crate) enum SettingsError {
 struct Startup {
     arguments: Vec<OsString>,
     environment: BTreeMap<OsString, OsString>,
-    /// Where its relative paths begin.
+    /// The daemon's working directory, against which its relative paths are resolved.
     directory: PathBuf,
     rights: FileRights,
 }
 
 impl Settings {
-    /// Returns the settings of a command that was typed like this.
+    /// Returns the settings for the command with the raw arguments `typed`, which were parsed into
+    /// `cli`.
     ///
     /// # Errors
-    /// When a daemon runs whose settings this user may not use, or several do.
+    ///
+    /// Fails if the current user may not read the daemon's settings, or if no single daemon or
+    /// config file can be selected.
     pub(crate) fn of(typed: &[OsString], cli: Cli) -> Result<Self, SettingsError> {
         match names_a_group(&cli) {
             true if cli.daemon.is_some() => return Err(SettingsError::NotNeeded),
@@ -118,7 +122,7 @@ impl Settings {
         Self::of_daemon(daemon, typed, &cli)
     }
 
-    /// Returns the settings of this host's only file, and says that no daemon runs.
+    /// Falls back to this host's only installed config file, and warns that no daemon is running.
     fn of_installed_file(mut cli: Cli) -> Result<Self, SettingsError> {
         let (why, files) = (why_none_runs(), installed_files());
         let [file] = files.as_slice() else {
@@ -133,12 +137,16 @@ impl Settings {
         Ok(Self { cli, daemon: None })
     }
 
-    /// Returns the settings of each daemon of this host that has one of the named groups or hosts,
-    /// or of all if nothing is named. Each gets only the names that it knows. Empty if a flag says
-    /// which daemon or file is meant, or if at most one daemon runs.
+    /// Returns the settings of each local daemon that knows one of the groups or hosts named in
+    /// `cli`, or of all daemons if none is named. Each result keeps only the names that its daemon
+    /// knows.
+    ///
+    /// Returns an empty list if a flag selects the daemon or config file, or if fewer than two
+    /// daemons are running.
     ///
     /// # Errors
-    /// See [`of`](Self::of). Also when no daemon knows one of the names.
+    ///
+    /// Fails like [`of`](Self::of), and also if no daemon knows one of the names.
     pub(crate) fn of_each(typed: &[OsString], cli: &Cli) -> Result<Vec<Self>, SettingsError> {
         let found = running(&directories()).seen;
         if names_a_group(cli) || cli.daemon.is_some() || found.len() < 2 {
@@ -169,9 +177,11 @@ impl Settings {
         all.collect()
     }
 
-    /// Returns the settings of every daemon that a command is about, or else the typed settings.
+    /// Returns the settings of every daemon that the command applies to, or the command's own
+    /// settings if it uses no daemon's.
     ///
     /// # Errors
+    ///
     /// See [`of`](Self::of).
     pub(crate) fn of_all(typed: &[OsString], cli: &Cli) -> Result<Vec<Self>, SettingsError> {
         let each = Self::of_each(typed, cli)?;
@@ -206,12 +216,13 @@ impl Settings {
         })
     }
 
-    /// Returns whether they are those of a daemon.
+    /// Returns whether these settings were taken from a running daemon.
     pub(crate) const fn has_daemon(&self) -> bool {
         self.daemon.is_some()
     }
 
-    /// Returns what the daemon says whose settings these are; nothing if they are not those of a daemon.
+    /// Returns the status reports of the daemon that these settings were taken from, or an empty
+    /// list if there is no such daemon.
     pub(crate) fn reports(&self) -> Vec<GroupReport> {
         let daemon = self.daemon.as_ref();
         daemon.map_or_else(Vec::new, |(daemon, _)| daemon.reports(PATIENCE))
@@ -224,7 +235,8 @@ impl Settings {
             .map(|(_, startup)| startup.rights.user())
     }
 
-    /// Returns a variable of the environment that counts.
+    /// Looks up a variable in the daemon's environment or, if these settings are not a daemon's, in
+    /// this process's environment.
     pub(crate) fn environment(&self, name: &str) -> Option<String> {
         match &self.daemon {
             Some((_, startup)) => {
@@ -235,10 +247,12 @@ impl Settings {
         }
     }
 
-    /// Reads the configuration with the rights that count.
+    /// Runs `read` with the daemon's file permissions or, if these settings are not a daemon's,
+    /// with our own.
     ///
     /// # Errors
-    /// When the kernel does not allow to change the rights of this process.
+    ///
+    /// Fails if the kernel refuses to change this process's credentials.
     pub(crate) fn reading<T>(&self, read: impl FnOnce() -> T) -> Result<T, privileges::Error> {
         match &self.daemon {
             Some((_, startup)) => startup.rights.during(read),
@@ -280,7 +294,8 @@ pub(crate) fn names_a_group(cli: &Cli) -> bool {
         || cli.daemon.is_none() && ["VIP_TRIGGER_KEY", "VIP_KEY"].into_iter().any(is_set)
 }
 
-/// Returns a reason for each enabled service that does not run, if the command is about the whole host; `None` if systemd does not answer.
+/// Returns a warning for each enabled systemd service that is not running, or `None` if systemd
+/// cannot be queried. The list is empty if the command selects specific groups or a daemon.
 pub(crate) fn stopped_services(cli: &Cli) -> Option<Vec<Reason>> {
     match !names_a_group(cli) && cli.daemon.is_none() && cli.groups().is_empty() {
         true => stopped_units(),
@@ -288,7 +303,7 @@ pub(crate) fn stopped_services(cli: &Cli) -> Option<Vec<Reason>> {
     }
 }
 
-/// Returns the daemon that a command is about; `None` if none runs.
+/// Selects the daemon that the command applies to; `None` if no daemon is running.
 pub(crate) fn choose(
     found: Vec<RunningDaemon>,
     cli: &Cli,
@@ -334,7 +349,8 @@ impl Startup {
                 variables.into_iter().filter_map(variable).collect(),
                 fs::read_link(about.join("cwd"))?,
             ),
-            // A container's root lacks CAP_SYS_PTRACE. But a command there gets the surroundings that process 1 has got.
+            // Root in a container lacks `CAP_SYS_PTRACE`, so it cannot read this. But commands
+            // there get the same environment and directory as PID 1, so use our own.
             Err(_) if is_container => (env::vars_os().collect(), env::current_dir()?),
             Err(error) => return Err(error),
         };
@@ -346,18 +362,20 @@ impl Startup {
         })
     }
 
-    /// Returns the flags of the daemon together with what was typed, which counts more. `None` if this
-    /// version does not know them.
+    /// Parses the daemon's flags followed by `typed`, this command's arguments, which take
+    /// precedence. Returns `None` if this version cannot parse them.
     fn with(&self, typed: &[OsString]) -> Option<Cli> {
         let own = cli::parse(self.arguments.iter().cloned()).ok()?;
         let flags = self.arguments.len().checked_sub(own.ignored)?;
         let mut all = self.arguments[..flags].to_vec();
         if own.follows() {
-            // The typed command takes the place of the daemon's.
+            // Turn the daemon's `follow` subcommand into a flag, since only this command's
+            // subcommand may remain.
             *all.iter_mut().skip(1).find(|word| *word == "follow")? = cli::FOLLOW.into();
         }
         let mut cli = cli::parse(all.into_iter().chain(typed.iter().skip(1).cloned())).ok()?;
-        // A typed flag overrides the daemon's on purpose, which does not count as a repetition.
+        // A flag given to this command deliberately overrides the daemon's, so it must not be
+        // reported as a duplicate.
         let typed = cli::parse(typed.iter().cloned()).map(|typed| typed.flags);
         cli.flags.override_with(typed.unwrap_or_default());
         let files = cli
@@ -372,7 +390,7 @@ impl Startup {
     }
 }
 
-/// Splits what proc(5) has between NUL bytes.
+/// Splits the NUL-separated contents of a `/proc` file such as `cmdline` or `environ`.
 fn words(bytes: &[u8]) -> Vec<OsString> {
     let bytes = bytes.strip_suffix(&[0]).unwrap_or(bytes);
     let words = bytes.split(|byte| *byte == 0);

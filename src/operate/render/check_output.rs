@@ -1,7 +1,8 @@
-//! Pure: finds what a health check has printed in a sentence about a host, so that `status` can
-//! show it once and short.
+//! Pure: locates a health check's output within a status message, so that `status` can shorten it
+//! and print it only once.
 //!
-//! Other hosts and the history only pass on the whole sentence.
+//! The message has to be parsed, because other hosts and the history provide only the complete
+//! text.
 
 use vip_store::text::cut;
 
@@ -10,14 +11,14 @@ use super::layout::Layout;
 /// How many characters of a check's output are shown without `--verbose`.
 const SHOWN: usize = 80;
 
-/// A sentence that quotes the output of a check.
+/// A status message, split around the health check output that it quotes.
 struct Quote<'a> {
-    /// The sentence up to the state of the check.
+    /// The start of the message, up to and including the check's state.
     state: &'a str,
     /// What separates the state from the output.
     separator: &'a str,
     output: &'a str,
-    /// The closing quotation mark and any advice behind it.
+    /// The closing quotation mark and any advice that follows it.
     rest: &'a str,
 }
 

@@ -15,7 +15,8 @@ pub(super) fn forecasts(view: &GroupView) -> Vec<String> {
     } else {
         of_other_leader(view)
     };
-    // While this leader relies on its voters, the verdict says so, and no host can take over.
+    // Skip the forecasts if the store is already unreachable and the leader depends on its voters.
+    // The verdict reports that, and no takeover is possible.
     if let Some(daemon) = own.filter(|daemon| daemon.on_voters_since.is_none()) {
         lines.extend(without_store(daemon));
         if view.verdict.replaces_leader || !leads {
@@ -48,7 +49,7 @@ fn of_other_leader(view: &GroupView) -> Vec<String> {
     lines
 }
 
-/// Returns whether this host keeps leading if the store becomes unreachable.
+/// Returns a sentence on whether this host would keep the VIP if the store became unreachable.
 fn without_store(daemon: &GroupReport) -> Option<String> {
     let outcome = match daemon.voters.as_deref() {
         Some([]) => "goes on alone; if it is lost, the others wait for 10 minutes".to_owned(),
@@ -62,7 +63,8 @@ fn without_store(daemon: &GroupReport) -> Option<String> {
     Some(format!("if {store} falls silent, it {outcome}"))
 }
 
-/// Returns how soon another host takes over from this one, and why not sooner.
+/// Returns sentences on how quickly another host would take over if this one died, and on what
+/// prevents a faster takeover.
 fn takeover(daemon: &GroupReport) -> Vec<String> {
     let why = daemon.not_quick.as_deref().map(sentence);
     let Some(delay) = daemon.lock_delay_ms.map(lock_delay) else {
@@ -75,7 +77,7 @@ fn takeover(daemon: &GroupReport) -> Vec<String> {
     let mut lines = vec![format!(
         "if this host dies, another one takes over {delay} {when}"
     )];
-    // The private etcd holds its election during the lock-delay.
+    // Skip this warning for the private etcd, which elects a new Raft leader within the lock-delay.
     if daemon.beside_raft_leader && !wording::store().has_known_timers {
         lines.push(format!(
             "if {0}'s raft leader dies with it, which runs here, too, {0} first elects another one, \
@@ -86,7 +88,7 @@ fn takeover(daemon: &GroupReport) -> Vec<String> {
     lines
 }
 
-/// Shows hundredths of a second only where a lock-delay has them.
+/// Formats a lock-delay in seconds, with a second decimal place only if that digit is not zero.
 fn lock_delay(millis: u64) -> String {
     match millis % 100 / 10 {
         0 => seconds(millis),

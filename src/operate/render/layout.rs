@@ -1,4 +1,5 @@
-//! Pure: fits a report to its reader: ages instead of times, and lines that the terminal shows whole.
+//! Pure: formats reports for the terminal, by replacing timestamps with ages and wrapping long
+//! lines.
 
 use std::time::SystemTime;
 
@@ -7,8 +8,7 @@ use vip_base::calendar;
 use crate::cli::style::Style;
 use crate::status::since::Since;
 
-/// The narrowest column that text is broken into. On a narrower terminal, the text goes on to the
-/// terminal's next line by itself.
+/// The minimum width at which text is word-wrapped. Below this, wrapping is left to the terminal.
 const NARROWEST: usize = 24;
 
 /// How a report is shown.
@@ -18,13 +18,13 @@ pub struct Layout {
     pub style: Style,
     /// How many characters a line may have; `None` if the output is not a terminal.
     pub width: Option<usize>,
-    /// The time from which ages are counted; `None` to show times as they are.
+    /// The current time, used to show timestamps as ages; `None` to print the timestamps unchanged.
     pub now: Option<SystemTime>,
-    /// Whether to include details, and to quote checks in full.
+    /// Whether to include details, such as the complete output of health checks.
     pub verbose: bool,
 }
 
-/// A layout that shows everything as it is.
+/// Creates a verbose layout with no line wrapping and with unchanged timestamps.
 impl From<Style> for Layout {
     fn from(style: Style) -> Self {
         Self {
@@ -37,7 +37,8 @@ impl From<Style> for Layout {
 }
 
 impl Layout {
-    /// Returns how long ago a time was, or the time itself. Any other text is returned unchanged.
+    /// Converts the timestamp `moment` to an age such as `5m`. Returns it unchanged if ages are
+    /// disabled or it cannot be parsed.
     pub(crate) fn age(&self, moment: &str) -> String {
         self.age_of(moment).unwrap_or_else(|| moment.to_owned())
     }
@@ -49,7 +50,8 @@ impl Layout {
 
     fn age_of(&self, moment: &str) -> Option<String> {
         let age = self.now?.duration_since(calendar::parse(moment)?);
-        // The clock of another host may be ahead of this one.
+        // Clamp a negative age to zero, because the timestamp may come from a host whose clock is
+        // ahead.
         Some(match age.unwrap_or_default().as_secs() {
             seconds @ 0..60 => format!("{seconds}s"),
             seconds @ 60..3_600 => format!("{}m", seconds / 60),
@@ -72,7 +74,7 @@ impl Layout {
         done + rest
     }
 
-    /// Breaks lines that are longer than the layout.
+    /// Word-wraps the lines that exceed the layout's width, and indents their continuation lines.
     pub(crate) fn fit(&self, text: &str) -> String {
         let Some(width) = self.width else {
             return text.to_owned();
@@ -105,7 +107,8 @@ impl Layout {
     }
 }
 
-/// Splits a text at the first time in it.
+/// Splits `text` around its first RFC 3339 timestamp, into the text before, the timestamp, and the
+/// text after.
 fn split_at_time(text: &str) -> Option<(&str, &str, &str)> {
     let times = text.match_indices('T').filter_map(|(place, _)| {
         let start = place.checked_sub("2026-11-22".len())?;
@@ -117,8 +120,8 @@ fn split_at_time(text: &str) -> Option<(&str, &str, &str)> {
     times.into_iter().next()
 }
 
-/// Breaks a text at its spaces into lines of at most `width` characters, without counting colours. A
-/// longer word has a line of its own. There is always a line.
+/// Word-wraps `text` into lines of at most `width` characters, not counting colour codes. A longer
+/// word gets its own line. Always returns at least one line.
 fn broken(text: &str, width: usize) -> Vec<String> {
     if width < NARROWEST || visible(text) <= width {
         return vec![text.to_owned()];
@@ -140,7 +143,8 @@ fn broken(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// Returns how many characters of a text are shown: all but the colours of [`Style`].
+/// Returns the number of characters in `text`, not counting the colour escape sequences of
+/// [`Style`].
 fn visible(text: &str) -> usize {
     let mut parts = text.split("\x1b[");
     let first = parts.next().map_or(0, |part| part.chars().count());

@@ -1,4 +1,5 @@
-//! Pure: shows each group on a line of its own: its addresses, who leads it, and its verdict.
+//! Pure: formats the table of `status --list`, with each group's VIPs, leader and failover verdict
+//! on one line.
 
 use super::layout::Layout;
 use super::table::{aligned, colour, refused_reloads, unseen};

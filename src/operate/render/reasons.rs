@@ -1,4 +1,5 @@
-//! Pure: what is wrong with groups, each reason once, with the groups that it concerns.
+//! Pure: deduplicates messages about many groups, so that each is printed once with the groups that
+//! it applies to.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -10,14 +11,15 @@ use crate::operate::text::groups;
 /// How many reasons are shown at most.
 const MAX_REASONS: usize = 20;
 
-/// Something that is said of a group. Its sentence is only written when it is shown.
+/// A message about a group that can be merged with similar messages about other groups.
 pub(crate) trait Reason: Display + Ord {
-    /// Returns the reason without what differs from group to group, such as times and addresses. Reasons of one
-    /// kind are shown once.
+    /// Returns a deduplication key: this message without the details that differ between groups,
+    /// such as times and IP addresses.
     fn kind(&self) -> Self;
 }
 
-/// A reason that is only known as a sentence, because it may quote another daemon, a check or the store.
+/// A message that exists only as free text, for example because it quotes another daemon, a health
+/// check or the store.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Quoted(pub(crate) String);
 
@@ -33,9 +35,10 @@ impl Display for Quoted {
     }
 }
 
-/// The first reason of each kind, in the order in which they were added.
+/// A collection of deduplicated messages in insertion order, each with the groups that it applies
+/// to. Of similar messages, the first is kept.
 pub(crate) struct Reasons<'a, R> {
-    /// The place of each kind in `groups`.
+    /// Maps each deduplication key to its index in `groups`.
     places: BTreeMap<R, usize>,
     groups: Vec<(R, Vec<&'a str>)>,
 }
@@ -61,12 +64,12 @@ impl<'a, R: Reason> Reasons<'a, R> {
         self.groups.is_empty()
     }
 
-    /// Returns how many groups have a reason.
+    /// Returns the total number of groups listed under all messages.
     pub(crate) fn groups(&self) -> usize {
         self.groups.iter().map(|(_, groups)| groups.len()).sum()
     }
 
-    /// Returns two lines for each reason: the reason, and the groups.
+    /// Formats each message as two lines: its text, and the groups that it applies to.
     pub(crate) fn show(&self) -> String {
         let shown = self.groups.iter().take(MAX_REASONS);
         let mut text: String = shown
@@ -81,7 +84,8 @@ impl<'a, R: Reason> Reasons<'a, R> {
     }
 }
 
-/// Returns a quoted text without its numbers, which are times, counts and addresses.
+/// Removes the words that are timestamps, counts or IP addresses from `text`, so that similar
+/// messages compare equal.
 pub(crate) fn without_numbers(text: &str) -> String {
     // An IPv6 address may begin with a letter.
     let is_number =

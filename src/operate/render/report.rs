@@ -1,7 +1,7 @@
-//! Pure: the text of `status` for people.
+//! Pure: formats the human-readable output of `status`.
 //!
-//! Each group shows its verdict, its leader, its hosts, and then each reason with its fix. A check's
-//! output and a fix appear once; `--verbose` adds the details.
+//! Each group shows its failover verdict, its leader, its hosts, and then each problem with its
+//! fix. Health check output and fixes are printed only once; `--verbose` adds the details.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ use crate::wording;
 /// How many of a daemon's latest transitions are shown.
 const TRANSITIONS: usize = 5;
 
-/// Returns the report on the groups of an elector.
+/// Formats the `status` report for groups in election mode.
 pub fn show(survey: &Survey, layout: impl Into<Layout>) -> String {
     let mut report = Report::new(layout.into());
     report.add_groups(&survey.groups, false);
@@ -32,7 +32,8 @@ pub fn show(survey: &Survey, layout: impl Into<Layout>) -> String {
 pub(crate) struct Report {
     layout: Layout,
     paragraphs: Vec<String>,
-    /// The group in which each fix was first shown.
+    /// Maps each piece of advice to the group under which it was first printed, so that later
+    /// groups can refer back to it.
     shown_fixes: BTreeMap<String, String>,
 }
 
@@ -45,7 +46,8 @@ impl Report {
         }
     }
 
-    /// Adds whole lines as a paragraph, unless there are none.
+    /// Appends `text`, which must consist of complete lines, as a paragraph. Does nothing if it is
+    /// empty.
     pub(crate) fn add_paragraph(&mut self, text: &str) {
         if !text.is_empty() {
             self.paragraphs
@@ -88,13 +90,15 @@ impl Report {
             None if wording::store().is_private => {
                 ("no daemon runs on this host".to_owned(), String::new())
             }
-            // The command's error says everything that is known.
+            // With neither the store nor a daemon available, there is nothing to add to the
+            // command's error message.
             None => return,
         };
         let group = layout.style.paint(Colour::Bold, &one_line(&view.group));
         self.add_paragraph(&format!("{}\n{group}  {headline}\n", verdict(view, layout)));
         self.add_paragraph(&table);
-        // The table has quoted these checks.
+        // The host table already shows these health checks' output, so remove it from the messages
+        // below.
         let hosts = view.hosts.iter().filter(|_| has_store && !layout.verbose);
         let quoted = hosts.filter_map(|host| Some((&*host.health, before_output(&host.health)?)));
         let quoted = Vec::from_iter(quoted);
@@ -113,7 +117,8 @@ impl Report {
         }
     }
 
-    /// Returns the reasons of the verdict. Those with the same fix are listed above it together.
+    /// Formats the problems in the group's verdict. Problems with the same fix are listed together,
+    /// followed by that fix.
     fn reasons(&mut self, view: &GroupView) -> String {
         let mut by_fix: BTreeMap<&str, String> = BTreeMap::new();
         for reason in &view.verdict.reasons {
@@ -137,7 +142,8 @@ impl Report {
     }
 }
 
-/// Returns the first line: what a ready group promises, or else how many reasons follow.
+/// Formats a group's first line: the summary if the group is ready for a failover, or else the
+/// number of problems listed below.
 fn verdict(view: &GroupView, layout: Layout) -> String {
     let state = view.verdict.state;
     let paint = |text: &str| layout.style.paint(colour(state), text);
@@ -163,13 +169,15 @@ fn headline(view: &GroupView, layout: Layout) -> String {
                 None => leads,
             }
         }
-        // The last leader may still lead, and only other hosts know that.
+        // Do not claim that there is no leader: the previous one may still be leading without a
+        // session, which only its voters know.
         None if view.lock == Lock::Abandoned => {
             layout.style.paint(Colour::Red, "nobody has the lock")
         }
         None => layout.style.paint(Colour::Red, "nobody leads"),
     };
-    // Otherwise the addresses would be taken for those of the leader.
+    // If this host's VIPs differ from the leader's, say whose are shown, so that they are not
+    // mistaken for the leader's.
     let mut own = view.daemon.iter();
     let differs = own.any(|daemon| daemon.mismatch.is_some() && daemon.role != Role::Leader);
     let whose = if differs { " in this host's file" } else { "" };
@@ -187,7 +195,7 @@ fn follower_headline(view: &GroupView) -> String {
     format!("{} {leader}", addresses.join(", "))
 }
 
-/// Returns the end of a headline.
+/// Formats the group's VIPs as the suffix of its headline.
 fn addresses(view: &GroupView) -> String {
     match Vec::from_iter(view.addresses.iter().map(ToString::to_string)).as_slice() {
         [] => String::new(),
@@ -196,9 +204,10 @@ fn addresses(view: &GroupView) -> String {
     }
 }
 
-/// Returns what is worth knowing besides the reasons. `has_table` says whether the hosts are shown.
+/// Formats the informational notes about a group. `has_table` is true if the host table is printed
+/// too.
 fn notes(view: &GroupView, has_table: bool, layout: Layout) -> String {
-    // The table shows the hosts that are no standbys.
+    // Omit the notes about hosts that cannot take over, which the host table already shows.
     let notes = view
         .verdict
         .notes
@@ -237,7 +246,7 @@ fn is_in_table(view: &GroupView, why: &str) -> bool {
         })
 }
 
-/// Returns the last move and the pending one.
+/// Formats the most recent leader change and any pending switchover request.
 fn moves(view: &GroupView, layout: Layout) -> String {
     let last = view.last_move.as_ref().map(|last| {
         let old_leader = last.from.as_ref().and_then(|from| view.host(from));

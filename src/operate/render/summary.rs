@@ -20,20 +20,20 @@ pub(crate) const FEW: usize = 8;
 
 const HEADINGS: [&str; 5] = ["HOST", "LEADS", "STANDBY", "UNFIT", ""];
 
-/// What a host does in all groups.
+/// One host's roles, summed over all groups.
 #[derive(Default)]
 struct HostSummary<'a> {
     leads: usize,
-    /// In how many groups it could lead next.
+    /// The number of groups in which the host could take over.
     ready: usize,
-    /// In how many groups it only vouches for the leader.
+    /// The number of groups in which the host is a witness.
     vouches: usize,
     here: bool,
-    /// Whether it is drained in any of them.
+    /// Whether the host is drained in any group.
     drained: bool,
-    /// Why it is not ready, in the first group that says so.
+    /// Why the host cannot lead, taken from the first group in which it cannot.
     why_not: Option<&'a str>,
-    /// Why its check fails, if that only prefers.
+    /// Why the host's health check fails, if that only lowers its priority (`health-mode: prefer`).
     failing: Option<&'a str>,
 }
 
@@ -130,7 +130,8 @@ fn hosts(groups: &[GroupView]) -> BTreeMap<&str, HostSummary<'_>> {
 }
 
 impl HostSummary<'_> {
-    /// Returns whether the reason for one group stands for all: the host leads none, and is ready in none.
+    /// Returns whether the host is unavailable in every group, so that a single reason can be shown
+    /// for all of them.
     fn is_out(&self) -> bool {
         self.leads + self.ready + self.vouches == 0
     }
@@ -162,7 +163,7 @@ fn row(
     )
 }
 
-/// Returns what is wrong, without what the table of the hosts says already.
+/// Collects the groups' problems, except those that the host table already shows.
 fn problems<'a>(
     groups: &'a [GroupView],
     hosts: &BTreeMap<&str, HostSummary<'_>>,
@@ -192,7 +193,8 @@ fn problems<'a>(
                 Quoted(format!("{}: {}", host.host, host.health)),
             );
         }
-        // Several groups share a session, and Consul shows its host only where it has an entry.
+        // Report a host that is active in most groups but absent from this one. With shared
+        // sessions, the store shows a host only in the groups where it has an entry.
         for host in expected.iter().filter(|host| group.host(host).is_none()) {
             let is_here = hosts.get(host).is_some_and(|host| host.here);
             let why = match is_here && has_daemon {

@@ -11,7 +11,7 @@ use crate::status::RefusedReload;
 use crate::status::since::Since;
 use crate::status::verdict::State;
 
-/// How many reasons are shown at most why something cannot be read.
+/// The maximum number of distinct read errors to print.
 const UNSEEN: usize = 5;
 
 /// Returns the table of a group's hosts.
@@ -25,7 +25,7 @@ pub(super) fn hosts(view: &GroupView, layout: Layout) -> String {
     aligned(headings, &rows, layout)
 }
 
-/// Returns the table of Patroni's members, with the state of each one's follower.
+/// Formats the table of Patroni's members, with the state of the vip-elector daemon on each.
 pub(super) fn members(view: &GroupView, layout: Layout) -> String {
     let rows = view.hosts.iter().map(|host| {
         let role = if host.may_lead() { "leader" } else { "standby" };
@@ -45,8 +45,7 @@ pub(super) fn members(view: &GroupView, layout: Layout) -> String {
     )
 }
 
-/// Returns why the daemons of this host go on with an earlier configuration: one line for each daemon that has
-/// refused its last reload.
+/// Returns one line for each local daemon that refused its last reload, with the reason.
 pub(crate) fn refused_reloads(groups: &[GroupView], layout: Layout) -> String {
     let daemons = groups.iter().filter_map(|group| group.daemon.as_ref());
     let refused = daemons.filter_map(|daemon| daemon.refused_reload.as_ref());
@@ -64,7 +63,7 @@ pub(crate) fn refused_reloads(groups: &[GroupView], layout: Layout) -> String {
     refused.into_values().map(line).collect()
 }
 
-/// Returns what could not be read about these groups, each reason once.
+/// Formats the errors from reading these groups, without duplicates.
 pub(crate) fn unseen(groups: &[GroupView], layout: Layout) -> String {
     let reasons: BTreeSet<&String> = groups.iter().flat_map(|group| &group.unseen).collect();
     let line = |why| {
@@ -106,7 +105,7 @@ pub(crate) fn aligned<const N: usize>(
             .map(|(cell, width)| format!("{cell:<width$}  "));
         let mut before = padded.collect::<String>();
         let mut lines = String::new();
-        // The last column is the one with sentences.
+        // Only the last column contains long text, so only it is word-wrapped.
         for part in layout.column(last, &cells[N - 1]) {
             let line = format!("{before}{part}");
             let line = line.trim_end();

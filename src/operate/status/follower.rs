@@ -1,4 +1,5 @@
-//! Driver: the state of a follower's group: who leads, and what this host's daemon makes of it.
+//! Driver: builds the `status` view of a group in Patroni mode, from Patroni's leader and the local
+//! daemon's report.
 
 use nix::unistd::geteuid;
 use vip_core::election::call::Failure;
@@ -16,7 +17,7 @@ use crate::runtime::RuntimeDirectory;
 use crate::status::verdict::{Facts, Patroni, judge};
 use crate::status::{GroupReport, Role};
 
-/// Asks Patroni, the store and this host's daemon.
+/// Queries Patroni, the store and the local daemon, and returns the group's view.
 pub(crate) async fn look(
     source: &Source,
     group: &Group,
@@ -37,7 +38,8 @@ pub(crate) async fn look(
     }
     .with_choice(seen.as_ref().ok());
     if patroni.is_for_replicas {
-        // Only the followers know whether an earlier member has been passed over.
+        // Prefer the local daemon's report, because only the daemons know whether the first
+        // matching replica was skipped.
         let holder = view
             .daemon
             .as_ref()
@@ -86,7 +88,8 @@ fn view(
         Err(_) => (Lock::Unknown, view.leader.clone()),
     };
     let mut names: Vec<_> = cluster.members.keys().chain(&cluster.name).collect();
-    // The daemon also remembers hosts that have left, and does not say whether those answer.
+    // Use the daemon's host list only as a fallback, because it also contains departed hosts whose
+    // state is unknown.
     if cluster.members.is_empty() {
         names.extend(daemon.iter().flat_map(|daemon| &daemon.hosts));
     }

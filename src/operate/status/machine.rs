@@ -1,4 +1,5 @@
-//! Applier: what `status` knows only on a machine of the private etcd: its troubles, and how the last machine left can serve alone.
+//! Applier: the parts of `status` that apply only on a machine running the private etcd: local
+//! faults, and instructions for serving the VIP manually on the last surviving machine.
 
 use std::fs;
 use std::net::IpAddr;
@@ -28,7 +29,8 @@ const WAY_BACK: &str = "
   the hosts may wait 10 minutes for it; status then says how to end that.
 ";
 
-/// Adds to a view what has been found on this machine.
+/// Adds this machine's local faults and any manually assigned VIPs to the group's verdict in
+/// `view`.
 pub(super) async fn amend(view: &mut GroupView, config: &Config, troubles: &[Trouble]) {
     let is_store_silent = view.lock == Lock::Unknown;
     let mut troubles = troubles.to_vec();
@@ -65,19 +67,21 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, troubles: &[Tro
     }
 }
 
-/// Returns the commands to serve a group from this host alone, or to stop doing so; `None` if this host must not serve.
-/// `config` has the addresses and routes.
+/// Returns instructions for assigning the group's VIPs manually on this host, or for undoing that.
+/// Returns `None` if this host must not serve them. `config` must include the VIPs and routes.
 pub(super) async fn way_to_serve(view: &mut GroupView, config: &Config) -> Option<String> {
     let group = config
         .groups
         .iter()
         .find(|group| group.name() == view.group && !group.vips.is_empty())?;
     let serves = !hand_made(view).await.is_empty();
-    // A daemon that knows no other machine on the network cannot say that the address is silent.
+    // Probe the VIPs here, because a daemon with no reachable neighbour cannot report whether
+    // another machine answers for them.
     if !(serves || may_be_last(view, config) && is_unanswered(&group.vips).await) {
         return None;
     }
-    // `CONDITION`, printed with the commands, already covers a host that is cut off.
+    // Drop the "cut off" warning: the `CONDITION` text that is printed with the commands already
+    // covers that case.
     view.verdict
         .reasons
         .retain(|reason| !reason.is(Kind::CutOff));
@@ -104,7 +108,8 @@ pub(super) async fn way_to_serve(view: &mut GroupView, config: &Config) -> Optio
     })
 }
 
-/// Returns whether this host is healthy, and knows of no other one that serves.
+/// Returns whether this host may be the last one able to serve the VIP: it is healthy, the store is
+/// unreachable, and no other host is known to have the VIP.
 fn may_be_last(view: &GroupView, config: &Config) -> bool {
     let is_idle_and_fit = view.daemon.as_ref().is_some_and(|daemon| {
         daemon.role != Role::Leader
@@ -120,7 +125,8 @@ fn may_be_last(view: &GroupView, config: &Config) -> bool {
         && !may_be_keepalived(view)
 }
 
-/// A drain does not count, because it can be neither read nor ended without the store.
+/// Returns whether the daemon's health checks pass. A drain is ignored, because it can be neither
+/// read nor removed while the store is down.
 fn passes_checks(daemon: &GroupReport) -> bool {
     daemon.healthy == Some(true)
         || daemon
@@ -130,7 +136,8 @@ fn passes_checks(daemon: &GroupReport) -> bool {
 }
 
 async fn hand_made(view: &GroupView) -> Vec<IpAddr> {
-    // Old kernels do not mark a daemon's addresses.
+    // Do not search on a leader: old kernels cannot tag the daemon's VIPs, so they would appear to
+    // be manually assigned.
     if view
         .daemon
         .as_ref()
@@ -140,7 +147,9 @@ async fn hand_made(view: &GroupView) -> Vec<IpAddr> {
     }
     let present = by_hand::present(&view.addresses).await.ok();
     let present = present.filter(|_| !may_be_keepalived(view));
-    // Without the store, the way back must show even beside a keepalived that only runs virtual servers.
+    // Normally a VIP is attributed to a running keepalived or vip-manager. Not while the store is
+    // down: keepalived may only be running virtual servers, and the undo instructions must still be
+    // shown.
     present
         .filter(|present| {
             !present.is_empty() && (view.lock == Lock::Unknown || !runs_predecessor())
@@ -148,13 +157,15 @@ async fn hand_made(view: &GroupView) -> Vec<IpAddr> {
         .unwrap_or_default()
 }
 
-/// Returns whether a keepalived runs here that may add an address of the group, as on a master that has joined first.
+/// Returns whether keepalived is running here and is configured with one of the group's VIPs, as
+/// during a migration.
 fn may_be_keepalived(view: &GroupView) -> bool {
     let is_named = |address| view.addresses.contains(address);
     keepalived::runs() && keepalived::named_addresses().iter().any(is_named)
 }
 
-/// Returns whether keepalived or vip-manager is running. Either may rightly hold the address until vip-elector replaces it.
+/// Returns whether keepalived or vip-manager is running. Either may legitimately hold the VIP until
+/// vip-elector replaces it.
 fn runs_predecessor() -> bool {
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
     let mut names =
@@ -162,7 +173,8 @@ fn runs_predecessor() -> bool {
     names.any(|name| matches!(name.trim_end(), "keepalived" | "vip-manager"))
 }
 
-/// Returns the line that runs a hook with the variables that the daemon would give it. Without an election, there is no term.
+/// Returns a shell command that runs a hook with the environment that the daemon would provide.
+/// `VIP_ELECTOR_TERM` is empty, because no election took place.
 fn hook(group: &Group, role: HookKind, command: &str) -> String {
     let addresses = Vec::from_iter(group.vips.iter().map(|vip| vip.address.to_string()));
     let variables = [

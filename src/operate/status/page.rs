@@ -1,21 +1,23 @@
-//! Applier: opens the page of this host's daemon in a browser.
+//! Applier: opens the local daemon's status page in a web browser.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::{Command, Stdio};
 
 use crate::operate::{Error, write};
 
-/// Opens the page, or says where it is if there is no browser. `listen` is the daemon's `--listen`.
+/// Opens the status page in a browser, or prints its URL if there is none. `listen` is the daemon's
+/// `--listen` address.
 ///
 /// # Errors
-/// When the daemon does not listen, or nothing can be printed.
+///
+/// Fails if `listen` is not set, or if stdout cannot be written.
 pub(crate) fn open_page(listen: Option<SocketAddr>) -> Result<(), Error> {
     let Some(listen) = listen else {
         let why = "the daemon has no page: set --listen=127.0.0.1:8548, or listen in its file";
         return Err(Error::Refused(why.to_owned()));
     };
     let page = address(listen);
-    // Without a display, xdg-open would start a browser for terminals, or wait for one.
+    // Without a display, xdg-open would start a text-mode browser or block.
     let has_display = ["DISPLAY", "WAYLAND_DISPLAY"]
         .iter()
         .any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
@@ -32,7 +34,7 @@ pub(crate) fn open_page(listen: Option<SocketAddr>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the address at which this host reaches the page.
+/// Returns the status page's URL, with a wildcard address replaced by localhost.
 fn address(mut listen: SocketAddr) -> String {
     match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => listen.set_ip(Ipv4Addr::LOCALHOST.into()),

@@ -32,24 +32,25 @@ const HOST_LACKS_CHECK: &str =
 
 const GROUP_LACKS_CHECK: &str = "no host has a health check, so the leader keeps the VIP even if its service stops: see vip-elector doctor";
 
-/// Reads the groups of one daemon, or of a configuration that was typed.
+/// Reads the groups of one daemon, or of a configuration named on the command line.
 pub(crate) struct StatusReader<'a> {
     source: Source<'a>,
     /// The names of the groups or leaders to show; empty for all groups.
     names: &'a [String],
-    /// Holds the connections to the store between two reads.
+    /// The runtime that keeps the store connections open between reads.
     pub(super) runtime: ManuallyDrop<Runtime>,
 }
 
 enum Source<'a> {
     Store(Box<StoreSource>),
-    /// Only the daemon can be asked. Contains why its configuration cannot be read.
+    /// Only the daemon can be queried, because its configuration cannot be read. Contains the error
+    /// message.
     Daemon(&'a Settings, String),
 }
 
 struct StoreSource {
     inspector: Inspector<AdminClient>,
-    /// `Some` for a follower.
+    /// The source of Patroni's leader; `Some` only in Patroni mode.
     patroni: Option<Patroni>,
     config: Config,
     active: GroupsInForce,
@@ -57,7 +58,7 @@ struct StoreSource {
     lacks_health_check: bool,
 }
 
-/// What a reading is for.
+/// The output format for which the status is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// `--check`, which must not wait long.
@@ -73,24 +74,25 @@ pub(super) struct Reading {
     pub(super) drains: HostDrains,
     pub(super) wording: &'static Wording,
     pub(super) is_follower: bool,
-    /// Whether a host was named, so that the groups are those that it leads.
+    /// Whether the operator named a host, so that `groups` holds the groups led by that host.
     pub(super) is_of_host: bool,
     /// Whether each group has a leader, and none is down.
     pub(super) is_well: bool,
-    /// Why only the daemon was asked, if its configuration cannot be read.
+    /// The error message, if the configuration could not be read and only the daemon was queried.
     pub(super) unreadable_configuration: Option<String>,
     /// How to serve the VIPs manually, or to stop doing so. Usually empty.
     pub(super) commands: String,
-    /// A name that means nothing, or a failure of the store that leaves a leader unknown.
+    /// An unknown group or host name, or a store failure because of which a leader is unknown.
     pub(super) error: Option<Error>,
 }
 
 impl<'a> StatusReader<'a> {
-    /// Returns the reader of a configuration. `mistakes` are the problems of the files that it
-    /// leaves out, and `has_daemon` says whether it is that of this host's daemon.
+    /// Creates a reader for `config`. `mistakes` lists the errors in config files that were
+    /// skipped, and `has_daemon` is true if `config` belongs to this host's running daemon.
     ///
     /// # Errors
-    /// When there is no client for the store.
+    ///
+    /// Fails if the store client could not be created.
     pub(crate) fn new(
         client: Result<AdminClient, AccessError>,
         config: Config,
@@ -110,13 +112,14 @@ impl<'a> StatusReader<'a> {
         Self::of(Source::Store(Box::new(store)), names)
     }
 
-    /// Returns the reader of a daemon whose configuration cannot be read for the reason `why`.
+    /// Creates a reader that queries only the daemon. `why` explains why the daemon's configuration
+    /// cannot be read.
     pub(crate) fn of_daemon(settings: &'a Settings, why: String) -> Result<Self, Error> {
         Self::of(Source::Daemon(settings, why), settings.cli.groups())
     }
 
-    /// Uses `managed`, the same configuration with its VIPs and routes, for the commands that serve
-    /// a VIP manually.
+    /// Replaces the configuration with `managed`, which also includes the VIPs and routes. These
+    /// are needed to print the commands for assigning a VIP manually.
     pub(crate) fn with_managed(mut self, managed: Option<Config>) -> Self {
         if let (Source::Store(store), Some(managed)) = (&mut self.source, managed) {
             store.config = managed;
@@ -133,10 +136,11 @@ impl<'a> StatusReader<'a> {
         })
     }
 
-    /// Returns the verdict of each group within about 3.5 s.
+    /// Returns each group's verdict on whether a failover would work. Takes at most about 3.5 s.
     ///
     /// # Errors
-    /// When no group has one of the names.
+    ///
+    /// Fails if a requested name matches no group.
     pub(crate) fn verdicts(&self) -> Result<Vec<(String, Verdict)>, Error> {
         let reading = self.runtime.block_on(self.read(Purpose::Check));
         if let Some(error @ Error::NoSuchGroup(_)) = reading.error {
@@ -152,7 +156,7 @@ impl<'a> StatusReader<'a> {
         Ok(verdicts)
     }
 
-    /// Returns how the groups differ from their files.
+    /// Returns the warning to print if the groups shown differ from those in the config files.
     pub(super) fn warning(&self) -> Option<&str> {
         self.store()?.active.warning.as_deref()
     }
@@ -187,7 +191,8 @@ impl<'a> StatusReader<'a> {
                     commands.extend(machine::way_to_serve(view, config).await);
                 }
             }
-            // On the private etcd, the verdict has named the cause.
+            // With the private etcd, the verdict already explains the store failure, so do not
+            // report it as an error too.
             failure = None;
         }
         let is_well = groups.iter().all(if is_follower { follows } else { leads });
@@ -213,12 +218,13 @@ impl<'a> StatusReader<'a> {
         }
     }
 
-    /// Returns whether groups are left out because their files have mistakes.
+    /// Returns whether any groups are omitted because their config files are invalid.
     fn lacks_groups(&self) -> bool {
         self.store().is_some_and(|store| store.active.missing > 0)
     }
 
-    /// Returns the error for a name that means nothing, with whatever may have hidden its group.
+    /// Builds the error for an unknown name, and appends the store or config errors that may have
+    /// hidden the group.
     fn no_such_group(&self, why: String, failure: Option<&Failure>) -> Error {
         let of_store = failure.map(|failure| failure.message.as_str());
         let causes = of_store
@@ -272,10 +278,11 @@ impl StoreSource {
     }
 }
 
-/// Returns the groups as a daemon reports them. `why` says why its configuration cannot be read.
+/// Builds the group views from the daemon's reports alone. `why` explains why the daemon's
+/// configuration cannot be read.
 fn ask_daemon(settings: &Settings, why: &str, purpose: Purpose) -> Vec<GroupView> {
     let views = settings.reports().into_iter().map(|mut report| {
-        // A reload was refused for the same reason.
+        // Omit the refused reload from the text output, where it would only repeat `why`.
         report.refused_reload.take_if(|_| purpose == Purpose::Text);
         let mut view = alone::view(&report.group.clone(), why, Some(report));
         add_addresses(&mut view, &[]);
@@ -284,7 +291,8 @@ fn ask_daemon(settings: &Settings, why: &str, purpose: Purpose) -> Vec<GroupView
     views.collect()
 }
 
-/// Gives a view without VIPs those of this host's daemon, or else the `configured` ones.
+/// If `view` lists no VIPs, fills them in from the local daemon's report or, failing that, from
+/// `configured`.
 fn add_addresses(view: &mut GroupView, configured: &[IpAddr]) {
     if view.addresses.is_empty() {
         let vips = view.daemon.iter().flat_map(|daemon| &daemon.addresses);
@@ -300,7 +308,8 @@ pub(in crate::operate) fn leads(view: &GroupView) -> bool {
     view.leader.is_some() && view.verdict.state != State::Down
 }
 
-/// Returns whether Patroni has a leader and, if that is this host, whether it has the VIP.
+/// Returns whether a group in Patroni mode is working: Patroni has a leader, the group is not down,
+/// and this host has the VIP if it is the leader.
 fn follows(view: &GroupView) -> bool {
     let waits = view
         .here()

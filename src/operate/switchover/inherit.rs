@@ -1,7 +1,9 @@
-//! Driver: a switchover to a host from another program on it, such as keepalived.
+//! Driver: a switchover in which a host takes the VIP over from another program on that same host,
+//! such as keepalived.
 //!
-//! The request lets the daemon go through the waits of a first leader while that program still serves the address. It stays
-//! in the store until somebody leads, or the daemon finds that the address has gone to another machine.
+//! The switchover request lets the daemon complete the safety waits of a group's first election
+//! while the other program still serves the VIP. The request stays in the store until a host leads,
+//! or until the daemon detects that the VIP has moved to another machine.
 
 use std::sync::Arc;
 
@@ -16,7 +18,9 @@ use crate::status::Role;
 use crate::status::reported::{Reported, Statement};
 
 impl<S: Admin> Operator<'_, S> {
-    /// Waits until the daemon would add the addresses at once. Returns `false`, and writes nothing, if no group is such a case.
+    /// Prepares the host `to`, and waits until its daemon would add the VIPs as soon as the other
+    /// program removes them. Returns `false`, without writing anything, if no other program holds a
+    /// VIP on `to`.
     pub(crate) async fn inherit(&self, groups: &[Arc<Group>], to: &str) -> Result<bool, Error> {
         let groups = self.held_by_another_program(groups, to).await?;
         if groups.is_empty() {
@@ -49,7 +53,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(true)
     }
 
-    /// Returns the groups that nobody leads, and whose address is on that host. Waits a moment for a daemon that starts.
+    /// Returns the leaderless groups whose VIP is held by another program on the host `to`. Waits
+    /// briefly if the local daemon is still starting.
     async fn held_by_another_program(
         &self,
         groups: &[Arc<Group>],
@@ -68,7 +73,8 @@ impl<S: Admin> Operator<'_, S> {
         Ok(held.map(|(group, _)| Arc::clone(group)).collect())
     }
 
-    /// Returns the index of the request. Without a leader, nobody else would delete an earlier one.
+    /// Writes a switchover request for `to`, and returns its store index. An earlier request for
+    /// another host is deleted first, because there is no leader to consume it.
     async fn name_first_leader(&self, group: &Group, to: &str) -> Result<u64, Error> {
         let (store, name) = (self.store(), group.name());
         let entries = wait::read(async || store.read_entries(name, PATIENCE).await);
@@ -94,7 +100,7 @@ impl<S: Admin> Operator<'_, S> {
         let waits = |view: &&GroupView| {
             !why(view, to).has(Reported::Prepared) && view.leader.as_deref() != Some(to)
         };
-        // If another host leads, nothing is left to wait for.
+        // Stop waiting if another host has become the leader.
         let open = |views: &[GroupView]| {
             views
                 .iter()
@@ -117,7 +123,8 @@ fn is_starting(view: &GroupView) -> bool {
     daemon.is_none_or(|daemon| daemon.role == Role::Joining)
 }
 
-/// Returns why a host does not lead, as its daemon says here or through the store.
+/// Returns the reason why `host` is not leading, from the local daemon's report or else from the
+/// store.
 fn why(view: &GroupView, host: &str) -> Statement {
     match view.daemon.as_ref().filter(|daemon| daemon.value == host) {
         Some(daemon) => daemon.statement(),

@@ -1,4 +1,5 @@
-//! Tests that `drain`, `resume` and `switchover` end alike with one group and with three, also when a read fails.
+//! Tests that `drain`, `resume` and `switchover` have the same outcome with one group as with
+//! three, even if a store read fails.
 
 use std::cell::Cell;
 use std::path::Path;
@@ -11,34 +12,36 @@ use vip_store::servers::{Servers, StoreHealth};
 use super::*;
 use crate::config::{self, Sources};
 
-/// What the daemons do. web1 leads, and web2 is its standby.
+/// How the simulated daemons react to a command. Unless stated otherwise, web1 starts as the leader
+/// and web2 as its standby.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Daemons {
     Follow,
-    /// The leader deletes a request without following it.
+    /// The leader deletes the switchover request without handing over.
     Refuse,
     AreDeaf,
-    /// The standby is handed the lock, and loses it with its session.
+    /// The standby receives the lock, and then loses it when its session ends.
     LoseSuccessor,
-    /// web1 has been drained, and web2 leads.
+    /// At the start, web1 is already drained and web2 leads.
     HaveFollowed,
-    /// web1 has been drained, and is a witness.
+    /// At the start, web1 is a drained witness.
     AreWitness,
 }
 
-/// Which reads get no answer.
+/// Which store reads time out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outage {
     Never,
-    /// The read with this number.
+    /// Only the read with this zero-based index.
     Read(usize),
     /// All reads after the command's write.
     AfterWrite,
-    /// All reads after the first one that shows how the daemons have acted.
+    /// All reads after the first one that shows the daemons' reaction.
     AfterResult,
 }
 
-/// A store in which all groups are alike, and the daemons act 100 ms after a write.
+/// A mock store in which all groups have the same state, and the daemons react 100 ms after a
+/// write.
 struct Store {
     daemons: Daemons,
     written_at: Cell<Option<Instant>>,
@@ -98,7 +101,7 @@ impl Store {
             .borrow()
             .contains(group)
             .then_some(Request { index: 7, to: None });
-        // A leader records its move, unless it is dead.
+        // A new leader writes a history entry, unless it is dead.
         let recorded = leader
             .filter(|_| self.daemons != Daemons::LoseSuccessor)
             .unwrap_or("web1");
@@ -161,7 +164,8 @@ impl Admin for Store {
     }
 
     async fn list_sessions(&self, _: Duration) -> Result<Vec<Session>, Failure> {
-        // Without a session, a drained host counts as off, and `resume` does not wait for it.
+        // Give the drained host a session. Otherwise `resume` would consider it offline and not
+        // wait for it.
         let mut drained = session("web1", "n1");
         drained.name = drained.name.replace(KEY, "vip/0");
         let is_running = self.daemons == Daemons::HaveFollowed;
@@ -344,7 +348,8 @@ fn config(groups: usize) -> Config {
     .unwrap()
 }
 
-/// Returns whether the command has succeeded, for how many seconds it has run, and how often it has read.
+/// Runs `command` against the mock store. Returns whether it succeeded, its duration in seconds,
+/// and the number of store reads.
 async fn play(
     config: &Config,
     command: &OperatorCommand,
@@ -428,7 +433,8 @@ async fn a_command_ends_alike_with_one_group_and_with_three_whichever_read_fails
     ] {
         for config in [config(1), config(3)] {
             let (_, _, reads) = play(&config, &command, daemons, Outage::Never).await;
-            // The reads in the middle of a long wait are all alike.
+            // Inject failures only into the first and last reads, since those in the middle of a
+            // long wait are all equivalent.
             let each = (0..reads).filter(|read| *read < 25 || *read + 12 >= reads);
             for failing in each.map(Outage::Read).chain([Outage::Never]) {
                 let (is_well, took, _) = play(&config, &command, daemons, failing).await;
@@ -440,7 +446,8 @@ async fn a_command_ends_alike_with_one_group_and_with_three_whichever_read_fails
     }
 }
 
-/// Asserts how a command ends in an outage, with one group and with three.
+/// Asserts that `command` succeeds or fails as expected during `outage`, both with one group and
+/// with three.
 async fn assert_ends(command: OperatorCommand, daemons: Daemons, outage: Outage, succeeds: bool) {
     for config in [config(1), config(3)] {
         let (is_well, _, _) = play(&config, &command, daemons, outage).await;

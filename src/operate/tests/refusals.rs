@@ -105,7 +105,7 @@ fn drain_needs_consent_if_only_failing_hosts_remain() {
         (&[0, FAILING, 0], &[], "web5", false),
         (&[0, FAILING, 0], &["web5"], "web1", true),
         (&[0, FAILING, 0], &["web1"], "web5", true),
-        // With no other host at all, the question about a missing leader is asked instead.
+        // With no other host at all, a different check applies (`leaves_nobody`).
         (&[0], &[], "web1", false),
     ] {
         let view = group(priorities, drained);
@@ -116,7 +116,8 @@ fn drain_needs_consent_if_only_failing_hosts_remain() {
             "{case}"
         );
     }
-    // Of two drains at once, each must rely on the other healthy host, so that one is refused.
+    // The healthy host must be chosen as the replacement. Concurrent drains of web1 and web5 then
+    // depend on each other, and one is refused.
     assert_eq!(
         refuse::stand_in(&group(&[0, FAILING, 0], &[]), "web1"),
         Some("web5")

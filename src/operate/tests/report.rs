@@ -1,11 +1,12 @@
-//! Tests that plain `status` shows the verdict first, and everything only once.
+//! Tests that `status` without `--verbose` prints the verdict first, and repeats nothing.
 
 use vip_store::history::Move;
 
 use super::*;
 use crate::status::verdict::{Kind, State};
 
-/// web2 has led until its check began to print a long page. There is no standby.
+/// Returns a group in which web2 lost the leadership because its health check failed with a long
+/// HTML output. There is no standby.
 fn after_failed_check() -> GroupData {
     let page = format!("<html>{}</html>", "<p>Service Unavailable</p>".repeat(7));
     let health = format!("check 'vip-http' is critical: {page}");
@@ -124,7 +125,8 @@ fn group_lacks_health_check_only_if_no_host_has_one() {
 
 #[test]
 fn concurrent_readers_keep_wording_of_their_own_store() {
-    // Two equal copies, because other tests in this process rely on Consul's words.
+    // Both entries use Consul's wording, because the choice also affects other tests in this
+    // process.
     static STORES: [wording::Wording; 2] = [wording::CONSUL, wording::CONSUL];
     let both_have_chosen = std::sync::Barrier::new(2);
     let keeps_own = concurrently(&STORES, |own| {

@@ -1,4 +1,4 @@
-//! Tests of what is said about the time after a leader's death.
+//! Tests the lines in which `status` predicts what happens if the leader dies.
 
 use super::*;
 

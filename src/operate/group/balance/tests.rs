@@ -56,7 +56,7 @@ fn a_group_goes_to_ready_hosts_whose_priority_is_not_lower() {
     assert_eq!(placed.leader, "web1");
     assert_eq!(placed.able, ["web2", "web4"]);
 
-    // A leader that is no vip-elector follows no request.
+    // A leader without a priority is another program, which ignores switchover requests.
     let mut foreign = view;
     foreign.hosts[0].priority = None;
     assert_eq!(placement(&foreign), None);

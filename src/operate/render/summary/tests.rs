@@ -23,7 +23,8 @@ fn host(name: &str, role: HostRole, health: &str) -> HostView {
     }
 }
 
-/// A group that web1 or web2 leads. web3 can lead it, too.
+/// Returns a group led by web1 or web2, depending on `number`. The other of the two and web3 are
+/// standbys.
 fn group(number: usize) -> GroupView {
     let (leader, other) = [("web1", "web2"), ("web2", "web1")][number % 2];
     GroupView {
@@ -96,7 +97,8 @@ fn each_problem_is_said_once_with_its_groups() {
         group.hosts[2] = host("web3", HostRole::Standby, &why);
     }
     groups[25].hosts[2] = host("web3", HostRole::Standby, "drained by ada@desk");
-    // It has a session with the others, and Consul does not show it here.
+    // web3 has no entry in this group and its session is shared with others, so the store does not
+    // show it here.
     groups[30].hosts.pop();
     groups[31].unseen = vec!["cannot list sessions".to_owned()];
     insta::assert_snapshot!("problems", shown(&groups));
@@ -136,7 +138,7 @@ fn a_refused_reload_is_said_once() {
     assert_eq!(text.matches("a.yml has a mistake").count(), 1, "{text}");
 }
 
-/// The host that was restarted last leads nothing.
+/// After a rolling restart, the host that was restarted last (web3) leads no group.
 #[test]
 fn after_a_rolling_restart_a_rebalance_is_recommended() {
     let mut groups = groups();
