@@ -1,4 +1,4 @@
-//! Tests that the code keeps to the dependencies described in ARCHITECTURE.md.
+//! Tests that the code follows the dependency rules in ARCHITECTURE.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::workspace::{Target, cargo, metadata};
 
-/// The code of the program that is shipped.
+/// The source directories of the shipped binary, separated by spaces.
 pub(crate) const PRODUCT: &str = "src base/src core/src netlink/src store/src";
 
 fn has_product_code(folder: &Path) -> bool {
@@ -52,7 +52,8 @@ fn dependencies(package: &str) -> BTreeSet<String> {
     names.map(str::to_owned).collect()
 }
 
-/// Without the standard library and other crates, the compiler keeps out everything that acts.
+/// Being `no_std` with almost no dependencies is what prevents the core crate from doing I/O or
+/// reading a clock.
 #[test]
 fn the_pure_core_imports_nothing_that_acts() {
     assert_eq!(Vec::from_iter(dependencies("vip-core")), ["fastrand"]);
@@ -77,7 +78,8 @@ fn the_store_the_simulator_and_the_lab_do_not_know_the_daemon() {
     }
 }
 
-/// With another feature in any library, `cargo pack` compiles again what `cargo build --release` has built.
+/// If any dependency got different features, `cargo pack` would recompile what
+/// `cargo build --release` has already built.
 #[test]
 fn the_daemon_is_built_alike_whichever_package_is_selected() {
     let libraries = |selection: &[&str]| -> BTreeSet<String> {
@@ -97,8 +99,8 @@ fn the_daemon_is_built_alike_whichever_package_is_selected() {
     }
 }
 
-/// The modules of a folder, and which others of the same folder each one names. `path` is the
-/// folder's module path.
+/// Maps each module in `folder` to the sibling modules that it refers to. `path` is the folder's
+/// module path, such as `crate::config::`.
 fn modules(folder: &Path, path: &str) -> BTreeMap<String, BTreeSet<String>> {
     let mut modules: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (file, text) in sources(&folder.to_string_lossy()) {
@@ -118,7 +120,8 @@ fn modules(folder: &Path, path: &str) -> BTreeMap<String, BTreeSet<String>> {
     modules
 }
 
-/// The first names behind a path, also those of a group in braces.
+/// Returns the path segment that follows each occurrence of the prefix `path` in `code`. For a
+/// `{a, b::c}` group, returns the first segment of each item.
 fn named_after(code: &str, path: &str) -> impl Iterator<Item = String> {
     let mut named = Vec::new();
     for (at, _) in code.match_indices(path) {
@@ -146,8 +149,8 @@ fn named_after(code: &str, path: &str) -> impl Iterator<Item = String> {
     named.into_iter()
 }
 
-/// Takes away every module that names none of the others, until only circles are left, and what
-/// names them.
+/// Repeatedly removes the modules that depend on no remaining module. What is left are import
+/// cycles and the modules that depend on them.
 fn circles(mut modules: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, BTreeSet<String>> {
     loop {
         let known: BTreeSet<_> = modules.keys().cloned().collect();
@@ -183,7 +186,8 @@ fn no_modules_import_each_other_in_a_circle() {
     for (folder, path) in folders {
         let mut modules = modules(&folder, &path);
         if path == "crate::election::machine::roles::" {
-            // Each state of the machine names those that can follow it.
+            // Cycles among the state machine's states are allowed, because each state refers to its
+            // successors.
             let states = ["joining", "leading", "member", "resigning", "standby"];
             for state in states {
                 let named = modules.get_mut(state).unwrap();
@@ -199,7 +203,8 @@ fn no_modules_import_each_other_in_a_circle() {
     }
 }
 
-/// A component that knew the context could change every other component.
+/// A component with access to `MachineContext` could modify every other component of the state
+/// machine.
 #[test]
 fn election_components_do_not_know_the_context() {
     for folder in ["heartbeats", "host", "probes", "store_state", "voters"] {
@@ -238,7 +243,7 @@ fn the_daemon_does_not_import_the_setup() {
     }
 }
 
-/// Checks that only these files name the library.
+/// Asserts that only the files whose paths contain one of `homes` use the crate `library`.
 fn only(library: &str, homes: &[&str]) {
     for (path, text) in sources("src base/src core/src store/src") {
         let at_home = homes
@@ -272,10 +277,10 @@ fn every_library_has_one_home() {
             "src/vip/reach.rs",
             "src/vip/route.rs",
             "src/vip/own_routes.rs",
-            // Only for the type of a route.
+            // These two files use the crate only for its route type.
             "src/config.rs",
             "src/config/route.rs",
-            // Only for whether a network has an address.
+            // This file uses the crate only to test whether a subnet contains an IP address.
             "src/config/network.rs",
             "src/vip/takeover.rs",
             "src/vip/conflict_monitor.rs",
@@ -311,7 +316,8 @@ fn every_library_has_one_home() {
     only("clap", &["src/cli", "src/main.rs"]);
 }
 
-/// Checks that only this file or folder has these words outside comments.
+/// Asserts that each of `words` occurs in the code of the file or directory `home`, and nowhere
+/// else in `src`. Comments are ignored.
 fn only_in(home: &str, words: &[&str]) {
     let mut unused = BTreeSet::from_iter(words);
     for (path, text) in sources("src") {
@@ -352,7 +358,8 @@ fn what_happens_to_an_address_does_not_depend_on_the_verdict() {
     }
 }
 
-/// The words for the store are a global of the process, which a unit test of the verdict could not choose.
+/// The verdict code must not read the process-wide Consul or etcd wording, because its unit tests
+/// could not control that global.
 #[test]
 fn the_verdict_depends_only_on_its_facts() {
     for (path, text) in sources("src/status/verdict.rs src/status/verdict src/status/checks.rs") {
@@ -370,7 +377,7 @@ fn the_verdict_depends_only_on_its_facts() {
     }
 }
 
-/// Returns whether code compares something that is called `remedy`, or searches it.
+/// Returns whether `code` compares or searches the text of a variable or field named `remedy`.
 fn reads_remedy(code: &str) -> bool {
     let searches =
         "== != .eq( .ne( .contains( .starts_with( .ends_with( .find( .matches( .split .strip_";
@@ -385,7 +392,8 @@ fn reads_remedy(code: &str) -> bool {
     })
 }
 
-/// Other code replaces and extends those words, so the order of the calls would matter.
+/// Other code rewrites and extends remedy texts, so matching on them would make the result depend
+/// on the order of calls.
 #[test]
 fn no_reason_is_recognised_by_its_remedy() {
     for code in [

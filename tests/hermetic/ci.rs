@@ -1,4 +1,5 @@
-//! Tests that every suite is run by some part of `.ci/run`, and that a change names the parts that could notice it.
+//! Tests that every test suite is run by some job ("part") of `.ci/run`, and that each changed file
+//! selects the jobs that cover it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -62,7 +63,7 @@ fn files(path: PathBuf) -> Vec<PathBuf> {
     }
 }
 
-/// Returns the parts that `.ci/run parts` prints after a change of these paths.
+/// Returns the CI jobs that `.ci/run parts` selects when `paths` have changed.
 fn needed(paths: &[&str]) -> Vec<String> {
     let mut script = Command::new("bash")
         .arg(root().join(".ci/needs"))
@@ -84,7 +85,8 @@ fn needed(paths: &[&str]) -> Vec<String> {
     printed.lines().map(str::to_owned).collect()
 }
 
-/// Otherwise no command of the README would run it, and neither would CI.
+/// Each test binary must be in the `test-quick` or `test-real` Cargo alias. Otherwise neither the
+/// documented commands nor CI would run it.
 #[test]
 fn every_test_binary_is_in_one_tier() {
     for (alias, is_quick) in [("test-quick", true), ("test-real", false)] {
@@ -115,7 +117,8 @@ fn every_suite_that_cargo_test_leaves_out_is_in_one_part() {
     }
 }
 
-/// The gate runs plain `cargo test`, and the parts run only suites.
+/// Unit tests in a non-default package would never run: the CI gate runs plain `cargo test`, and
+/// the other jobs run only integration suites.
 #[test]
 fn a_package_that_cargo_test_leaves_out_has_no_tests() {
     let Metadata {

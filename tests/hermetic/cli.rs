@@ -26,7 +26,7 @@ fn help_for(arguments: &[&str]) -> String {
     help.to_string()
 }
 
-/// Returns the commands that users are told of.
+/// Returns the subcommands that are not hidden from the help.
 fn listed_commands() -> Vec<clap::Command> {
     let root = command();
     let listed = root
@@ -81,7 +81,8 @@ fn no_arguments_print_help_and_exit_with_64() {
         String::from_utf8(output.stderr).unwrap()
     };
     assert_eq!(run(&[]), help_for(&["--help"]));
-    // A configuration in the environment is read, and its mistakes are reported.
+    // With configuration in the environment, the program reports its errors instead of printing the
+    // help.
     let refusal = run(&[("VIP_TRIGGER_KEY", "web"), ("VIP_DCS_TYPE", "nosuch")]);
     assert!(refusal.contains("VIP_DCS_TYPE"), "{refusal}");
 }
@@ -285,8 +286,8 @@ fn what_is_written_behind_the_flags_of_a_unit_is_ignored_as_in_go() {
         assert_eq!(cli.flags.get("ttl"), None);
     }
     assert_eq!(good(&UNIT).ignored, 0);
-    // If these were accepted, the first would start a daemon by mistake, and the others one without
-    // a file.
+    // These must be rejected. The first would start a daemon by mistake, and the others would start
+    // one without a config file.
     for mistake in [
         &["--vip-manager-config=a", "chek-config"][..],
         &["#", UNIT[0]],

@@ -35,14 +35,16 @@ use vip_elector::status::takeover::outlook;
 
 const FILE: &str = "/etc/vip-manager.yml";
 const MINIMAL: &str = "dcs-type: consul\ntrigger-key: service/db/leader\n";
-/// A certificate with its key, and then other certificates and another key.
+/// Test PEM data. `PEM_KEY` belongs to `PEM_CERTIFICATE`, and `PEM_STRANGERS_KEY` to the unrelated
+/// `PEM_STRANGER`.
 const PEM_CERTIFICATE: &str = include_str!("../pki/client.pem");
 const PEM_KEY: &str = include_str!("../pki/key.pem");
 const PEM_CA: &str = include_str!("../pki/ca.pem");
 const PEM_STRANGER: &str = include_str!("../pki/stranger.pem");
 const PEM_STRANGERS_KEY: &str = include_str!("../pki/key-rsa.pem");
 
-/// The description of a host. Nothing of the machine that runs the test is used.
+/// A simulated host with its own files, interfaces, environment and arguments. Nothing is read from
+/// the machine that runs the test.
 pub(crate) struct Host {
     name: &'static str,
     interfaces: Vec<&'static str>,
@@ -63,7 +65,7 @@ impl Host {
         }
     }
 
-    /// Returns a host with one file, which its arguments name.
+    /// Returns a host with one config file containing `text`, and the flag that selects that file.
     pub(crate) fn with_file(text: impl AsRef<[u8]>) -> Self {
         Self::new()
             .file(FILE, text)
@@ -75,7 +77,8 @@ impl Host {
         Self::with_file(format!("{MINIMAL}{more}"))
     }
 
-    /// Returns a host with two files, each with the minimal content followed by the given text.
+    /// Returns a host with two config files, each containing `dcs-type: consul` followed by the
+    /// given text.
     fn with_two_files(first: &str, second: &str) -> Self {
         Self::new()
             .file("/etc/a.yml", format!("dcs-type: consul\n{first}"))
@@ -108,7 +111,7 @@ impl Host {
         self.with(load)
     }
 
-    /// Loads the configuration as commands of operators do.
+    /// Loads the configuration as operator commands do, skipping invalid files.
     fn usable(&self) -> Result<(Config, Option<Problems>), Problems> {
         self.with(load_usable)
     }

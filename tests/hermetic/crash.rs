@@ -1,4 +1,4 @@
-//! Tests a panic in a separate process, which runs this test again.
+//! Tests the panic handler, by running the test again in a child process that panics.
 
 use std::os::unix::process::ExitStatusExt;
 

@@ -184,8 +184,9 @@ fn the_commands_of_the_manual_are_there() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// Returns the fields and variants that the lab's sources declare, as they are typed: clap makes
-/// its flags and commands from them.
+/// Returns the identifiers that start a line in the test lab's sources, in kebab-case. These
+/// include the fields and variants from which clap derives the flags and subcommands of
+/// `cargo lab`.
 fn words_of_the_lab() -> BTreeSet<String> {
     fn walk(path: &Path, words: &mut BTreeSet<String>) {
         if path.is_dir() {
@@ -234,7 +235,8 @@ fn the_commands_of_the_lab_are_there() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// The sections whose readers run `vip-elector.service`. All others have an instance of a template.
+/// The manual's sections that may refer to the plain `vip-elector.service`. All other sections must
+/// use a template instance, such as `vip-elector@NAME`.
 const WITH_THE_PLAIN_UNIT: [&str; 7] = [
     "1. Swap the program",
     "2. Run beside vip-manager",
@@ -254,7 +256,8 @@ fn texts_below(path: PathBuf) -> Vec<(PathBuf, String)> {
     }
 }
 
-/// Returns our units in the commands of a text, which may go on in the next line.
+/// Returns the vip-elector units named in the `systemctl` and `journalctl` commands in `text`.
+/// Commands may span several lines.
 fn units_in_commands(text: &str) -> Vec<String> {
     let text = text.replace("\\-", "-").replace("\\\n", " ");
     let commands = ["systemctl", "journalctl"]
@@ -297,7 +300,8 @@ fn every_command_of_systemd_names_a_unit_that_its_reader_has() {
         .flat_map(|it| texts_below(root().join(it)));
     let (mut seen, mut wrong) = (0, Vec::new());
     for (path, text) in pages().into_iter().chain(others) {
-        // These are read on electors and on followers, whatever their names.
+        // The monitoring docs apply to both election mode and Patroni mode, so they must use the
+        // wildcard `vip-elector*`.
         let is_for_all = path
             .strip_prefix(root())
             .unwrap()
@@ -329,14 +333,15 @@ fn every_command_of_systemd_names_a_unit_that_its_reader_has() {
     assert!(seen > 40 && wrong.is_empty(), "of {seen}: {wrong:#?}");
 }
 
-/// Returns whether a line of a script would destroy what a file of the owner's has.
+/// Returns whether a shell command could overwrite or delete one of the user's existing files.
 fn replaces_a_file(line: &str) -> bool {
-    // What follows a test for the file runs only where there is none of the owner's.
+    // A write is safe if the line first tests whether the user already has such a file.
     let is_guarded = line.contains("[ -e ") || line.contains("grep '^trigger-key:'");
     let has = |words: &[&str]| words.iter().any(|it| line.contains(it));
     let writes = has(&["tee /", "tee $", "> /etc", ">/etc", "sudo rm "]) && !has(&[">>"]);
     let copies = has(&["install -", "ln -s", "sudo mv ", "sudo cp "]) && !has(&["--backup"]);
-    // An installation without the package replaces our own files, and a token is given to replace the one before.
+    // These overwrites are intended: a manual installation replaces vip-elector's own files, and a
+    // new token replaces the old one.
     let is_meant = has(&[
         "cargo install",
         "systemd/vip-elector-renew",

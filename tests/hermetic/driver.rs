@@ -1,4 +1,4 @@
-//! Tests of the driver with an in-memory Consul, while time is paused.
+//! Tests the election driver against an in-memory Consul, with Tokio's clock paused.
 
 pub(crate) mod memory;
 
@@ -29,10 +29,11 @@ use crate::lines::{self, Lines};
 const D: Duration = Duration::from_secs(3);
 const T: Duration = Duration::from_secs(10);
 
-/// A time limit, in paused time.
+/// The timeout for waits in these tests, measured on Tokio's paused clock.
 const LIMIT: Duration = Duration::from_secs(3600);
 
-/// A running driver. The test takes the place of its VIP task.
+/// A running election driver. The test stands in for its VIP task, by reading the desired VIP state
+/// and sending reports.
 struct Host {
     driver: JoinHandle<Outcome>,
     orders: watch::Receiver<VipOrder>,
@@ -191,7 +192,8 @@ async fn a_stop_takes_the_address_off_before_the_lock_is_given_up() {
     assert_eq!(consul.sessions(), 0);
 }
 
-/// A group that waits for its turn to give up its lock leads as long as it has to wait.
+/// A stopping group keeps the VIP and renews its lease until it gets a handover permit from the
+/// semaphore.
 #[tokio::test(start_paused = true)]
 async fn a_group_leads_until_it_is_its_turn_to_give_up_its_lock() {
     let consul = Arc::new(MemoryConsul::default());
@@ -277,7 +279,7 @@ async fn a_consul_that_was_silent_is_found_again() {
     consul.speak_again();
     let asked = tokio::time::Instant::now();
     host.until_held().await;
-    // This covers the longest pause between attempts and the longest timeout.
+    // The 14 s limit covers the maximum retry delay plus the maximum request timeout.
     assert!(
         elapsed(asked) < Duration::from_secs(14),
         "{:?}",
@@ -375,7 +377,8 @@ async fn what_a_driver_says_of_itself_follows_what_it_does() {
     assert_eq!(leader.why(), None);
     assert_eq!(standby.why().as_deref(), Some("web1 leads"));
     assert!(leader.held && !standby.held);
-    // Index 5 is the released key, 6 the session, and 7 the lock.
+    // The term is the lock's Consul index: the released key has index 5, the session 6, and the
+    // acquired lock 7.
     assert_eq!((leader.term, standby.term), (Some(7), None));
     let confirms = leader.counters.confirms.cumulative().last();
     assert!(
@@ -422,7 +425,8 @@ async fn a_driver_wakes_others_for_news_alone_and_goes_round_all_the_same() {
     let still = |host: &Host| PausedClock::new().now() - host.told.borrow().loop_ran_at;
     assert!(still(&host) <= MAX_LOOP_INTERVAL, "{:?}", still(&host));
 
-    // A driver that waits for the kernel's report has nothing to do, and its loop must still run.
+    // Even a driver that is idle, waiting for the VIP task's first report, must keep running its
+    // loop.
     let idle = Host::start("web2", &consul);
     idle.reports.send_replace(None);
     tokio::time::sleep(Duration::from_secs(60)).await;
@@ -477,8 +481,8 @@ async fn no_release_goes_out_before_it_is_written_down() {
         }
         assert_eq!(host.driver.await.unwrap(), Outcome::Stopped);
         assert_eq!(consul.sessions(), 0);
-        // Where the release could not be written down, the lock is not released, and the other
-        // hosts wait for the lock-delay after the session's end.
+        // If the release could not be recorded on disk, the lock is not released. The other hosts
+        // then wait for the lock-delay after the session ends.
         assert_eq!(consul.is_released(), thaws);
     }
 }

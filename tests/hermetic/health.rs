@@ -1,5 +1,4 @@
-//! Tests of how a host finds out whether it is fit to lead, with a real web server, real commands,
-//! and a Consul whose answers the test sets.
+//! Tests the health checks, using a real web server, real commands and a mock Consul.
 
 mod agent;
 mod orphans;
@@ -213,8 +212,8 @@ fn holding(pipe: &Path) -> Probe {
     ))
 }
 
-/// Returns two receivers: one fires when something was written to the pipe, and the other when no
-/// process has it open any more.
+/// Returns two receivers for the FIFO `pipe`. The first fires when data is written to it, and the
+/// second when all writers have closed it.
 fn ends_of(pipe: &Path) -> (oneshot::Receiver<()>, oneshot::Receiver<()>) {
     let (hearing, heard) = oneshot::channel();
     let (ending, ended) = oneshot::channel();
@@ -425,7 +424,8 @@ async fn another_probe_goes_on_from_what_is_believed() {
     let (consul, web) = (Server::consul(), Server::of_one_page());
     let mut host = Host::start(Some(url(&web)), None, &consul);
     host.is_good().await;
-    // If nothing were known about the host, the first answer of the new probe would be enough.
+    // The new check inherits the healthy state, so it must fail three times. From an unknown state,
+    // one failure would be enough.
     let probe = Probe {
         fall: 3,
         ..command("exit 7")
@@ -476,7 +476,8 @@ async fn every_part_of_a_probe_must_pass() {
 #[tokio::test]
 async fn what_a_command_starts_in_the_background_may_print() {
     let (consul, directory) = (Server::consul(), tempfile::tempdir().unwrap());
-    // The first run starts the service, which prints after the second run has begun.
+    // The health command's first run starts a background process, which prints only after the
+    // second run has begun.
     let service = "for _ in $(seq 300); do [ -e again ] || sleep .1; done; seq 100000 && touch up";
     let check = format!(
         "cd {}; if mkdir once; then ({service}) & else touch again; fi; test -e up",

@@ -34,7 +34,7 @@ impl Group {
         Self::start_after(None, command, timeout)
     }
 
-    /// Starts the hooks of a group after `told` was already reported.
+    /// Like `start`, but as if the hooks had already been run for the state `told`.
     fn start_after(told: Option<HookState>, command: &str, timeout: Duration) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let command = format!("d={}; {command}", directory.path().display());
@@ -91,8 +91,8 @@ impl Group {
         assert!(shown, "{expected:?} is awaited: {:?}", self.text(name));
     }
 
-    /// Drops the sender, as a driver that ends does, and waits until the last state has been
-    /// reported.
+    /// Closes the state channel, as a stopping driver does, and waits until the hook for the last
+    /// state has finished.
     async fn end(mut self) -> TempDir {
         self.standing = None;
         let ended = tokio::time::timeout(GENEROUS, self.running).await;
@@ -199,8 +199,8 @@ async fn a_leader_in_trouble_is_told_that_it_leads_no_longer_first() {
 
 #[tokio::test(start_paused = true)]
 async fn a_fault_that_passes_is_none() {
-    // No process may run here, because it would not follow the paused clock. A hook without a
-    // command is counted all the same.
+    // Remove the hooks that would run here, because a real process would not follow the paused
+    // clock.
     let group = Group::start(WRITE, GENEROUS);
     let lines = Lines::default();
     let capturing = capture(&lines);
@@ -260,7 +260,8 @@ async fn what_a_hook_leaves_in_the_background_delays_nobody() {
     group.shows("told", "leader 1\n").await;
     let (end, told) = (group.path("end"), group.path("told"));
     let directory = group.end().await;
-    // The background process lives on, and may print more than a pipe holds.
+    // The hook's background process must survive, and be able to print more than a pipe buffer
+    // holds.
     tokio::task::spawn_blocking(move || std::fs::write(end, "\n").unwrap())
         .await
         .unwrap();

@@ -1,8 +1,8 @@
-//! Tests of the daemon with a malicious Consul: the memory that this costs is bounded, and the
-//! daemon tries again.
+//! Tests that the daemon's memory use stays bounded, and that it keeps retrying, when Consul sends
+//! malicious responses.
 //!
-//! The server answers requests about sessions correctly, so that the daemon gets as far as reading
-//! keys. It answers every read of a key with one trick.
+//! The mock server handles session requests correctly, so that the daemon gets as far as reading
+//! keys. It answers every key read with one kind of malicious response.
 
 mod server;
 
@@ -13,16 +13,15 @@ use std::time::{Duration, Instant};
 
 use server::{Server, Trick};
 
-/// How much more memory a daemon may use than with a server that only refuses, in KiB. This allows
-/// for four requests at once, each with an answer of one mebibyte that is received, read and
-/// parsed.
+/// How much memory the daemon may use beyond the baseline with a server that only returns errors,
+/// in KiB. This allows for receiving and parsing four concurrent responses of 1 MiB each.
 const BOUND: u64 = 16 * 1024;
 
-/// The smallest number of times that the daemon must read keys: once for each request that does so,
-/// and again after each has failed.
+/// The number of key reads that the test waits for: one for each kind of read that the daemon
+/// sends, plus a retry of each.
 const READS: usize = 8;
 
-/// A time limit that allows for answers that the daemon waits for until they time out.
+/// The test's time limit. It is long enough for requests that only end by timing out.
 const LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
@@ -43,7 +42,8 @@ fn a_hostile_consul_costs_a_bounded_amount_of_memory_and_a_retry() {
     assert!(most <= Some(calm + BOUND), "{measured:#?}");
 }
 
-/// Returns the daemon's peak memory in KiB, measured after it has read keys often enough.
+/// Runs a daemon against a server that responds with `trick`, and returns the daemon's peak memory
+/// in KiB after `READS` key reads.
 fn peak_beside(trick: Trick) -> u64 {
     let server = Server::start(trick);
     let directory = tempfile::tempdir().unwrap();
@@ -62,7 +62,7 @@ fn peak_beside(trick: Trick) -> u64 {
     peak
 }
 
-/// A daemon that manages no address and does not receive heartbeats.
+/// A daemon process that manages no VIP and does not listen for heartbeats.
 struct Daemon(Child);
 
 impl Daemon {

@@ -1,6 +1,7 @@
-//! An HTTP server for tests, which answers each request with what a function returns.
+//! An HTTP server for tests, which answers each request by calling a handler function.
 //!
-//! Answers are plain text, so that they can also be wrong. The tests of `store/` use this file, too.
+//! Handlers return raw text, so they can also send malformed responses. The tests in `store/` use
+//! this file too.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -21,7 +22,7 @@ pub(crate) struct Server {
 /// What a client has sent.
 #[derive(Default)]
 pub(crate) struct Request {
-    /// The first line and the headers, with the empty line behind them.
+    /// The request line and the headers, including the terminating empty line.
     pub(crate) head: String,
     pub(crate) body: Vec<u8>,
     /// Whether the client has begun a TLS handshake instead. Head and body are empty then.
@@ -34,7 +35,8 @@ pub(crate) enum Answer {
     Text(String),
     /// Sends this text, and closes the connection.
     Last(String),
-    /// Sends what the function writes, which need not end, and waits for the next request.
+    /// Lets the function write the response, possibly without end, and then waits for the next
+    /// request.
     Stream(Box<Writer>),
 }
 
@@ -88,7 +90,7 @@ impl Answer {
     pub(crate) const CLOSE: Self = Self::Last(String::new());
 }
 
-/// Returns a complete HTTP answer. Each of `headers` is a line without its end.
+/// Returns a complete HTTP response. Each of `headers` is a header line without its CRLF.
 pub(crate) fn response(status: u16, headers: &[&str], body: &str) -> String {
     let headers: String = headers.iter().flat_map(|line| [line, "\r\n"]).collect();
     let length = body.len();

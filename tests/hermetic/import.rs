@@ -9,7 +9,8 @@ const GATEWAY: &str = include_str!("../../fuzz/corpus/keepalived/gateway");
 const CHECKS: &str = include_str!("../../fuzz/corpus/keepalived/checks");
 const TEMPLATE: &str = include_str!("../../fuzz/corpus/keepalived/template");
 
-/// Returns the output, or else the error. Neither has the password of these tests.
+/// Runs vip-elector in `folder`, and returns its stdout on success or its stderr on failure.
+/// Asserts that neither contains the test password.
 pub(crate) fn run_in(folder: &Path, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
     let (is_ok, out, error) = output(command.env_clear().current_dir(folder).args(arguments));

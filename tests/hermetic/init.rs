@@ -1,4 +1,4 @@
-//! Tests of `init`, and of the files that `join` makes of its result.
+//! Tests `vip-elector init`, and the files that `join` installs from its output.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -172,7 +172,7 @@ fn addresses_keep_their_ports_through_all_changes() {
         groups[0]["options"][0],
         json!(["addresses", ["192.0.2.23/24"]])
     );
-    // Later versions have to read this.
+    // Pin the file format, which later versions must be able to read.
     assert_eq!(file["site"]["format"], 3);
     assert_eq!(
         file["site"]["changes"],
@@ -184,7 +184,7 @@ fn addresses_keep_their_ports_through_all_changes() {
     );
 }
 
-/// Also pins the format of the file, which later versions have to read.
+/// Also pins format 1 of the `.join` file, which later versions must be able to read.
 #[test]
 fn a_file_of_the_first_format_gives_a_configuration() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! Tests that `status --check` answers a monitoring system, whatever goes wrong.
+//! Tests that `status --check` always gives a monitoring system a valid result, whatever goes
+//! wrong.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -47,6 +48,7 @@ fn a_file_that_hangs_is_unknown_in_time() {
     nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
     let began = Instant::now();
     is_unknown(&["--config", file.to_str().unwrap()], "within 4.5s");
-    // A busy machine takes seconds to start the program.
+    // Allow more than the 4.5 s limit, because a busy machine can take seconds to start the
+    // program.
     assert!(began.elapsed() < Duration::from_secs(10));
 }

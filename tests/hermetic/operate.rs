@@ -1,4 +1,4 @@
-//! Tests of the operators' commands with many groups, each in a file of a folder.
+//! Tests the operator commands with a config directory that has one file per group.
 
 mod consul;
 mod edited;
@@ -17,7 +17,7 @@ use self::consul::{Consul, Content};
 
 const GROUPS: usize = 200;
 
-/// A folder with a file for each of these groups.
+/// Creates a temporary config directory with one file for each of `groups`.
 fn folder<'a>(groups: impl IntoIterator<Item = &'a str>) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     for group in groups {
@@ -39,7 +39,8 @@ fn said(output: &Output) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(text).unwrap())
 }
 
-/// A daemon that can do nothing in Consul, but says which groups it has.
+/// A daemon process. It cannot write to the mock Consul, but reports its groups on its status
+/// socket.
 struct Daemon(Child);
 
 impl Daemon {
@@ -110,13 +111,14 @@ fn the_doctor_reads_each_group_once() {
     }
 }
 
-/// Returns groups that web1 leads, and web2 or web3 could.
+/// Returns Consul data in which web1 leads each of `groups`, with web2 and web3 as standbys.
 fn led(groups: &[&str]) -> Content {
     let three = |content: Content, name: &&str| content.group(name, &["web1", "web2", "web3"]);
     groups.iter().fold(Content::default(), three)
 }
 
-/// A script, or a command over SSH, has no terminal to be asked on.
+/// Scripts and SSH commands have no terminal for a confirmation prompt, so they use `--unless-last`
+/// instead.
 #[test]
 fn a_drain_that_leaves_nobody_is_refused_if_the_script_wants_that() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
@@ -128,7 +130,8 @@ fn a_drain_that_leaves_nobody_is_refused_if_the_script_wants_that() {
         assert!(text.contains("nobody else is fit to lead"), "{text}");
         assert_eq!(consul.changes(), [""; 0]);
 
-        // This Consul lets nobody change a key.
+        // Without the flag the drain is attempted. The mock Consul records the write but rejects
+        // it.
         let (_, text) = said(&consul.run(folder.path(), &["drain", "web1"]));
         assert!(text.contains("nobody else is fit to lead"), "{text}");
         assert_ne!(consul.changes(), [""; 0], "{text}");
@@ -199,7 +202,8 @@ fn a_host_that_is_drained_in_all_groups_is_known_in_each() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder(groups);
     let consul = Consul::with(led(&groups).drained("web3"));
-    // Its session is named after the first group.
+    // The drain must be detected in both groups, although web3's session is named after the first
+    // one.
     for group in ["a", "b"] {
         let (status, text) = said(&consul.run(folder.path(), &["switchover", "web3", group]));
         assert_eq!(status, Some(1), "{text}");
@@ -279,7 +283,8 @@ fn history_accepts_vip_as_group_name() {
     assert!(text.contains("vip/b") && !text.contains("vip/a"), "{text}");
 }
 
-/// A transaction wraps each key, so its answer is longer than that of a plain read.
+/// Several groups are read in one transaction, whose response is larger than that of a plain read
+/// because it wraps each key.
 #[test]
 fn groups_with_thousands_of_stale_hosts_are_readable() {
     let groups = ["vip/a", "vip/b"];
@@ -318,7 +323,8 @@ fn a_group_whose_file_has_a_mistake_by_now_is_still_operated() {
     assert!(unknown(&text) && text.contains("--trigger-key"), "{text}");
 }
 
-/// A command has other flags than the daemon, which may have given the host another name.
+/// The daemon was started with `--hostname=web2`. A command without that flag must still use the
+/// daemon's name for this host.
 #[test]
 fn this_host_is_the_one_that_its_daemon_calls_so() {
     let groups = ["vip/a", "vip/b"];

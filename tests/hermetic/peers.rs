@@ -85,8 +85,7 @@ async fn soon<T>(awaited: impl Future<Output = T>) -> T {
     tokio::time::timeout(LIMIT, awaited).await.unwrap()
 }
 
-/// Lets other tasks run until this many datagrams have been refused. Returns how often they had a
-/// turn.
+/// Yields until `expected` datagrams have been rejected, and returns the number of yields.
 async fn refused(counts: &Counts, expected: u64) -> u64 {
     soon(async {
         let mut turns = 0;

@@ -27,7 +27,8 @@ const KEY: &str = "service/db/leader";
 /// The timeout of requests to the mock store, and of hooks.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Asserts that `now` has every field of the object `then`, with the same value. It may have more.
+/// Asserts that the JSON object `now` has every field of the sample `then`, with the same value.
+/// Additional fields are allowed.
 fn assert_has(now: &Value, then: &Value) {
     assert!(then.is_object());
     assert_has_at(now, then, "");

@@ -69,7 +69,7 @@ fn group(key: &str, managed: bool) -> Snapshot {
     Snapshot::new(about, begin(), NOW)
 }
 
-/// Changes the status of a group one second later.
+/// Applies `change` to a group's status, timestamped one second after its last role change.
 fn then(group: &mut Snapshot, change: impl FnOnce(&mut Status)) {
     let mut status = group.status.clone();
     change(&mut status);

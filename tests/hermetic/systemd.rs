@@ -15,7 +15,7 @@ use vip_elector::status::snapshot::{About, Snapshot};
 use vip_elector::status::takeover::Obstacles;
 use vip_elector::systemd::{Notification, Systemd};
 
-/// A service manager, and the environment variables that lead to it.
+/// A mock systemd: a notification socket, and the environment variables that point to it.
 struct Manager {
     socket: UnixDatagram,
     variables: Vec<(&'static str, OsString)>,
@@ -194,7 +194,7 @@ async fn the_watchdog_is_fed_only_while_every_group_turns() {
             turning.len()
         );
     }
-    // A group that has failed takes no part, and the watchdog does not wait for it.
+    // The watchdog is still fed if a failed group stops running its loop.
     other.send_modify(|group| group.fail("no lock".to_owned(), SystemTime::UNIX_EPOCH));
     turn(&one);
     one_look().await;

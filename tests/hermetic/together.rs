@@ -1,5 +1,5 @@
-//! Tests of a group with several addresses, on in-memory kernels and with paused time: the host
-//! holds all of them or none.
+//! Tests that a host holds either all of a group's VIPs or none, using in-memory kernels and a
+//! paused clock.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -17,7 +17,7 @@ use vip_elector::vip::task::{self, Kernel};
 
 use crate::driver::memory::PausedClock;
 
-/// The state of one address.
+/// The simulated kernel state for one VIP.
 #[derive(Default)]
 struct State {
     held: bool,
@@ -98,7 +98,7 @@ impl Kernel for FickleKernel {
     }
 }
 
-/// A group with three addresses and its VIP task.
+/// A group with three VIPs, and the task that manages them.
 struct Group {
     kernels: [FickleKernel; 3],
     orders: watch::Sender<VipOrder>,
@@ -141,7 +141,7 @@ impl Group {
         }
     }
 
-    /// Orders the addresses to be held for longer than any test takes.
+    /// Tells the task to hold the VIPs, with a lease that outlasts the test.
     fn hold(&self) {
         let ten = Duration::from_secs(10);
         let terms = LeaseTerms::managed(ten, ten).without_kernel_lease();
@@ -211,7 +211,7 @@ async fn whatever_keeps_one_from_being_held_keeps_all() {
             assert_eq!(report.blocker, Some(blocker.clone()), "{number}");
             assert!(!report.held, "{number}: {blocker}");
             assert_eq!(group.held(), [false; 3], "{number}: {blocker}");
-            // When the obstacle is gone, the addresses are added without a new order.
+            // Once the blocker is gone, the VIPs are added without a new request.
             group.kernels[number].set(|state| change(state, false));
             group
                 .told(|report| report.held && report.blocker.is_none())

@@ -18,10 +18,11 @@ use crate::driver::memory::{self, MemoryKernel, PausedClock};
 const D: Duration = Duration::from_secs(3);
 const T: Duration = Duration::from_secs(10);
 
-/// A time limit, in paused time.
+/// The timeout for waits in these tests, measured on Tokio's paused clock.
 const LIMIT: Duration = Duration::from_secs(3600);
 
-/// A running VIP task. The test takes the place of its driver.
+/// A running VIP task. The test stands in for the election driver, by sending the desired VIP state
+/// and reading reports.
 struct Hand {
     kernel: MemoryKernel,
     orders: watch::Sender<VipOrder>,
@@ -120,7 +121,7 @@ async fn the_vip_task_ends_a_lease_that_nobody_prolongs() {
     hand.task.await.unwrap();
 }
 
-/// Starts a thousand groups of one process, all of which are to add their addresses now.
+/// Starts the VIP tasks of 1000 groups in one process, which all try to add their VIPs at once.
 fn thousand_new_leaders() -> Vec<Hand> {
     let (turns, lease) = (AddPermits::default(), memory::lease_from_now(D, T));
     let start = |_| Hand::among(turns.clone(), VipTarget::HeldUntil(lease));
@@ -159,7 +160,7 @@ async fn a_group_that_waits_for_its_turn_follows_a_new_order_and_holds_nobody_up
     }
 }
 
-/// A kernel whose steps never end, as when another program keeps nftables locked.
+/// A mock kernel whose operations never complete, as when another program keeps nftables locked.
 struct StalledKernel(MemoryKernel);
 
 impl Kernel for StalledKernel {

@@ -6,7 +6,7 @@ use std::process::Command;
 #[derive(serde::Deserialize)]
 pub(crate) struct Metadata {
     pub(crate) packages: Vec<Package>,
-    /// The ids of the packages that plain `cargo test` takes.
+    /// The IDs of the packages that plain `cargo test` includes.
     pub(crate) workspace_default_members: Vec<String>,
 }
 
@@ -22,7 +22,7 @@ pub(crate) struct Target {
     pub(crate) name: String,
     pub(crate) kind: Vec<String>,
     pub(crate) src_path: PathBuf,
-    /// Whether plain `cargo test` runs it.
+    /// Whether plain `cargo test` runs this target.
     pub(crate) test: bool,
 }
 

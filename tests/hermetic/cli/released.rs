@@ -1,12 +1,12 @@
-//! Tests that the command lines of 0.8 keep their meaning: those of its manual, README, help, units,
-//! playbook and scripts.
+//! Tests that the command lines in version 0.8's manual, README, help, units, playbook and scripts
+//! keep their meaning.
 
 use vip_elector::cli::{Cli, Command};
 use vip_elector::config::options;
 
 use super::good;
 
-/// Command lines, each with what it means in the words of [`meaning`].
+/// Command lines, each followed by `=>` and the expected output of [`meaning`].
 const LINES: &str = "
 --config-dir=/etc/vip-elector/groups                 => daemon dir=/etc/vip-elector/groups
 --config-dir=/etc/vip-elector/groups --manage-vip    => daemon dir=/etc/vip-elector/groups manage-vip=true
@@ -73,7 +73,7 @@ switchover --to web2                                 => switchover to=web2
 --config=v.yml -- drain web1                         => drain web1 file=v.yml
 ";
 
-/// The command lines that set machines up.
+/// Command lines of the setup commands, such as `init` and `join`.
 const SETUP: &str = "
 announce 192.0.2.10 192.0.2.11
 before-etcd-stops
@@ -95,7 +95,8 @@ leave
 leave --force
 ";
 
-/// Returns the command, its names, and everything else that is set.
+/// Summarises a parsed command line: the subcommand, its positional arguments, and every flag that
+/// is set.
 fn meaning(cli: &Cli) -> String {
     let flags = &cli.flags;
     let mut words = vec![cli.command.map_or("daemon", Command::name).to_owned()];
@@ -144,11 +145,11 @@ fn setup_lines_are_accepted_and_start_no_daemon() {
     }
 }
 
-/// `vip-elector-renew` puts a command before a unit's flags, and a command that asks a running
-/// daemon puts that daemon's flags before its own.
+/// Both orders occur: `vip-elector-renew` puts a subcommand before a unit's flags, and a command
+/// that reuses a running daemon's flags puts them first.
 #[test]
 fn every_command_accepts_flags_of_daemon_on_either_side() {
-    // Other rules say how these combine.
+    // Skip the flags that select the config source, which have their own rules for being combined.
     let apart = ["Configuration files", "Instead of a file"].map(Some);
     let flags = vip_elector::cli::daemon_flags();
     let flags = flags

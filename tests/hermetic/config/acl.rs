@@ -32,7 +32,8 @@ fn of_the_barest_configuration() {
 fn manual_lists_every_rule_that_go_tools_token_lacks() {
     let page = include_str!("../../../docs/vip-manager.md");
     let policy = policy(Host::minimal("").argument("--check-id=vip-http"));
-    // The Go tool's token may write sessions and the keys of its group.
+    // A token made for the Go version of vip-elector can already write sessions and its group's
+    // keys.
     let is_granted = |rule: &str| rule.starts_with("session") || rule.contains("service/db/leader");
     let rules = policy.lines().filter(|line| line.ends_with('}'));
     let lacking = Vec::from_iter(rules.filter(|rule| !is_granted(rule)));

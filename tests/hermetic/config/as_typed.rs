@@ -30,7 +30,8 @@ fn check(file: &str, flags: &[&str]) -> (Verdict, String) {
     }
 }
 
-/// Each case is an option, and a part of what is said about it.
+/// Asserts that `check-config` gives the `expected` result for each case. A case is a config line
+/// and a substring of the expected output.
 fn all_are(expected: Verdict, cases: &[(&str, &str)]) {
     let wrong = cases.iter().filter_map(|(option, part)| {
         let (verdict, said) = check(&format!("{HEAD}  {option}\n"), &[]);

@@ -10,8 +10,8 @@ fn managed(more: &str) -> Host {
     Host::minimal(&format!("{MANAGED}{more}")).argument("--manage-vip")
 }
 
-/// Returns the messages of a reload from one configuration to another, about the process and about
-/// its first group.
+/// Lists the changes between two configurations that need a restart of the process or of its first
+/// group.
 fn refused(from: &Config, to: &Config) -> String {
     let process = from.restart_for(to).into_iter();
     let group = from.groups[0].starts_over_for(&to.groups[0]).into_iter();

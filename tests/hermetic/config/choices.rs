@@ -1,4 +1,4 @@
-//! Tests that the completions of the shells offer the words that the configuration takes.
+//! Tests that shell completion offers exactly the keywords that the config parser accepts.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,8 @@ use vip_elector::config::options;
 
 use super::Host;
 
-/// Returns the words that an option takes, as the message for a wrong one lists them.
+/// Returns the keywords that `option` accepts, extracted from the error message for an invalid
+/// value.
 fn taken(option: &str) -> Option<BTreeSet<String>> {
     let host = Host::minimal("").argument(format!("--{option}=?"));
     let refusal = host.load().err()?.to_string();
@@ -22,7 +23,8 @@ fn every_option_with_a_few_words_has_them_in_the_completions() {
     let mut seen = 0;
     for flag in daemon_flags() {
         let is_switch = |names: &[clap::builder::Str]| names.iter().any(|name| name == "BOOL");
-        // The values of these flags are not checked against a row.
+        // Skip the flags that select the config source, whose values are not validated against the
+        // option table.
         let others = ["Configuration files", "Instead of a file"].map(Some);
         let is_option = !others.contains(&flag.get_help_heading());
         let Some(long) = flag.get_long().filter(|_| is_option) else {

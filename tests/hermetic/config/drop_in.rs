@@ -180,7 +180,8 @@ fn numbers_and_texts_are_taken_alike() {
     assert_eq!(config.hooks.on_leader.as_deref(), Some("1e3"));
 }
 
-/// vip-manager would compare the leader's name with another value, and never take the address.
+/// vip-manager would convert the unquoted value, so it would never match the leader's name and the
+/// host would never get the VIP.
 #[test]
 fn a_value_that_vip_manager_reads_as_another_is_refused_beside_it() {
     for (written, read) in [
@@ -299,7 +300,7 @@ fn without_manage_vip_the_interface_is_not_looked_at() {
     assert!(Host::minimal("manager-type: hetzner\n").load().is_ok());
 }
 
-/// A witness never has the address, and may be on another network.
+/// A witness never holds the VIP, and may be on a different network.
 #[test]
 fn a_witness_needs_no_interface() {
     let managed = Host::minimal("ip: 192.168.0.9\ninterface: eth7\n").argument("--manage-vip");

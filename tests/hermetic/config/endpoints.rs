@@ -1,4 +1,4 @@
-//! Tests of Consul's addresses: what each text means, or why it is refused.
+//! Tests how Consul endpoint addresses are parsed, and the error messages for invalid ones.
 
 use super::Host;
 
@@ -11,7 +11,8 @@ fn address(host: &Host) -> String {
     address.expect("an address is shown").to_owned()
 }
 
-/// Returns two hosts that are given this address: one by the flag, and one by the variable.
+/// Returns two hosts with `text` as their Consul address: one sets it with `--addr`, the other with
+/// `CONSUL_HTTP_ADDR`.
 fn told(text: &str) -> [Host; 2] {
     [
         Host::minimal("").argument(format!("--addr={text}")),
@@ -85,7 +86,8 @@ fn what_is_no_address_is_refused_with_what_to_write() {
     }
 }
 
-/// vip-manager does the same, because it does not support a proxy in front of Consul.
+/// A URL path in `dcs-endpoints` is ignored to match vip-manager, which does not support a proxy in
+/// front of Consul.
 #[test]
 fn a_path_is_left_out_of_dcs_endpoints_alone() {
     let (proxy, plain) = ("http://127.0.0.1:8500/v1/kv", "http://127.0.0.1:8500");

@@ -1,11 +1,11 @@
-//! Tests of the choice of the store, and of the way to etcd.
+//! Tests how the store is selected, and the settings for connecting to etcd.
 
 use secrecy::ExposeSecret;
 use vip_store::access::{Endpoint, StoreKind};
 
 use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_STRANGER, warnings};
 
-/// Returns a host whose file has the least that etcd needs, followed by `more`.
+/// Returns a host with a minimal config file for etcd, followed by `more`.
 pub(super) fn etcd(more: &str) -> Host {
     Host::with_file(format!(
         "dcs-type: etcd\ntrigger-key: /service/db/leader\n{more}"
@@ -88,7 +88,8 @@ fn a_process_has_one_store_and_keeps_it() {
     );
 }
 
-/// A unit of the Go tool may have such a TTL.
+/// A TTL below 10 s must be accepted, because a systemd unit written for the Go version of
+/// vip-elector may set one.
 #[test]
 fn a_ttl_that_only_etcd_would_take_is_raised_with_a_warning() {
     for (ttl, is_raised) in [("1s", true), ("9s", true), ("10s", false)] {
@@ -230,7 +231,7 @@ fn the_options_of_the_other_store_are_refused_together() {
         "etcd-ca-file etcd-cert-file etcd-endpoints etcd-key-file etcd-password etcd-password-file etcd-user",
     );
     insta::assert_snapshot!(format!("{on_etcd}\n\n{on_consul}"));
-    // A unit may pass a variable that is not set.
+    // An empty Consul flag is accepted, because a systemd unit may pass an unset variable.
     etcd("").argument("--check-id=").good();
 }
 

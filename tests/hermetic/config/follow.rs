@@ -1,4 +1,5 @@
-//! Tests of a follower's configuration: vip-manager's files, flags and variables in the shapes that they come in.
+//! Tests the configuration of Patroni mode, which accepts vip-manager's files, flags and
+//! environment variables in all their formats.
 
 use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, warnings};
 
@@ -13,7 +14,8 @@ fn with_keys(keys: &str) -> Host {
     follower("/etc/pg.yml", &format!("{ADDRESS}{keys}"))
 }
 
-/// Returns the settings in force, without their origins.
+/// Returns the effective settings as `check-config` prints them, without the comments that name
+/// their sources.
 fn settings(host: &Host) -> Vec<String> {
     let described = host.good().describe();
     let value = |line: &str| line.split("  #").next().unwrap().trim().to_owned();
@@ -58,7 +60,8 @@ fn every_form_says_the_same() {
             "/pg.toml",
             &lines(&|key, value| format!("{key} = \"{value}\"\n")),
         ),
-        // The unit reads NAME.yml, which may be a link to any of them.
+        // The systemd unit always reads `NAME.yml`, which may be a symlink to a file in another
+        // format.
         follower(
             "/pg.yml",
             &lines(&|key, value| format!("{key} = \"{value}\"\n")),

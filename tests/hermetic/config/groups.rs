@@ -274,8 +274,8 @@ fn a_mistake_in_one_file_keeps_no_operator_from_the_other_groups() {
     );
 }
 
-/// A link that leads nowhere, or to where this user may not look, must not count as a removed
-/// group.
+/// A dangling or inaccessible symlink must still be listed, or its group would appear to have been
+/// removed.
 #[test]
 fn a_file_that_cannot_be_looked_at_is_there() {
     let directory = tempfile::tempdir().expect("a directory");

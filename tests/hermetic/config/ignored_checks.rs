@@ -67,7 +67,7 @@ fn other_tags_warn_and_are_not_quoted() {
             "tag",
         );
     }
-    // YAML takes the only word for a tag, which leaves no command.
+    // YAML parses the whole value as a tag, which leaves the command empty.
     let refusal = own("health-command: !/bin/check").refusal();
     assert!(refusal.contains("has an empty value"), "{refusal}");
     assert_warns(&own("health-unit: [a, !x b]"), "health-unit", "tag");

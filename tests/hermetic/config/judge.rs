@@ -9,7 +9,7 @@ use vip_store::renewal::Renewal;
 
 use super::Host;
 
-/// Options of vip-manager and of vip-elector in the file, with valid values.
+/// Config file options of vip-manager and vip-elector, each with plausible values to try.
 const OPTIONS: &[(&str, &[&str])] = &[
     (
         "trigger-key",
@@ -209,7 +209,8 @@ fn file(options: &[(&str, &str)]) -> String {
     format!("{}vip-elector:\n{}", lines(false), lines(true))
 }
 
-/// Checks everything that the daemon does with a configuration and that can fail.
+/// Returns an error if the daemon would fail at runtime with `config`, for example when creating
+/// the store client or running a hook.
 fn usable(config: &Config) -> Result<(), String> {
     let is_consul = config.store == StoreKind::Consul;
     if is_consul {
@@ -240,7 +241,7 @@ fn usable(config: &Config) -> Result<(), String> {
             .map_err(|_| format!("{command:?} cannot be run"))?;
     }
     for group in &config.groups {
-        // Go's server redirects to the cleaned path.
+        // Consul's HTTP server redirects a path with such segments to its normalised form.
         let parts = group.trigger_key.split('/');
         if is_consul
             && parts

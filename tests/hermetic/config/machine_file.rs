@@ -1,4 +1,5 @@
-//! Tests of a file that is the same on all machines.
+//! Tests config files that are shared by all machines, and completed by a per-machine
+//! `machine-file`.
 
 use super::Host;
 

@@ -1,5 +1,5 @@
-//! Tests of PEM files as editors, shells and other systems leave them: they are either read
-//! completely, or refused with the line number.
+//! Tests PEM files with unusual encodings and formatting. Each must be either read completely, or
+//! rejected with a line number.
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -90,8 +90,8 @@ fn what_would_be_passed_over_is_refused_with_its_line() {
     };
     let refusal = directory(&glued).refusal();
     assert!(refusal.contains("\"/ca/2.pem\""), "{refusal}");
-    // In a directory, certificates in OpenSSL's own form are skipped: in /etc/pki/tls/certs, for
-    // example, the same ones also exist in the standard form.
+    // In a CA directory, OpenSSL's `TRUSTED CERTIFICATE` files are skipped. Directories such as
+    // /etc/pki/tls/certs also contain them in the standard format.
     assert_eq!(directory(&trusted).good().access.tls.roots.len(), 1);
 }
 

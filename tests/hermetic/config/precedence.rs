@@ -10,7 +10,8 @@ use super::{Host, warnings};
 /// The value that a source sets, and a function that adds this source to a host.
 type Layer = (&'static str, fn(Host) -> Host);
 
-/// Starts with a host where every source sets the address, and removes one source after the other.
+/// Starts with a host on which every config source sets the Consul address, and removes the sources
+/// one by one in order of precedence.
 #[test]
 fn the_address() {
     let layers: [Layer; 5] = [
@@ -25,8 +26,8 @@ fn the_address() {
         ("variable", |host| host.file(super::FILE, super::MINIMAL)),
     ];
     for (number, (winner, _)) in layers.iter().enumerate() {
-        // A file replaces the one before it, so the source with the highest precedence is written
-        // last.
+        // Apply the sources in reverse, because several of them write the same file and the last
+        // write wins.
         let base = Host::minimal("").variable("CONSUL_HTTP_ADDR", "variable");
         let host = layers[number..]
             .iter()

@@ -53,7 +53,8 @@ fn a_token_stands_in_its_file_alone() {
     }
 }
 
-/// Basic authentication can send any text (RFC 7617), unlike a header.
+/// Basic authentication is base64-encoded (RFC 7617), so a password may contain characters that a
+/// plain HTTP header cannot.
 #[test]
 fn a_password_may_hold_any_letter() {
     let no_line =
@@ -72,6 +73,6 @@ fn a_password_may_hold_any_letter() {
     let variable = |value| Host::minimal("").variable("CONSUL_HTTP_AUTH", value);
     let auth = variable("user:päss").good().access.http_auth;
     assert_eq!(auth.expect("a password").expose_secret(), "user:päss");
-    // This value was not valid text when the process received it.
+    // U+FFFD means that the environment variable contained invalid UTF-8, so the value is rejected.
     variable("user:p\u{fffd}ss").refusal();
 }

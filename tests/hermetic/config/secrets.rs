@@ -45,7 +45,7 @@ fn hosts() -> Vec<Host> {
             .file("/key", key)
             .variable("CONSUL_CLIENT_CERT", "/cert")
             .variable("CONSUL_CLIENT_KEY", "/key"),
-        // These are refused.
+        // The remaining configurations are invalid, and test the error messages.
         etcd("").argument(format!("--etcd-password={MARK}")),
         etcd("").argument(format!("--etcd-user=:{MARK}")),
         etcd("").argument(format!("--token={MARK}")),
@@ -161,7 +161,8 @@ fn with_option(line: &str) -> Host {
     Host::minimal(&file).argument("--manage-vip")
 }
 
-/// The daemon logs both.
+/// Commands and URLs may contain secrets, and the daemon writes config errors and warnings to its
+/// log.
 #[test]
 fn problems_and_warnings_quote_no_command_or_url() {
     let urls = ["http://192.168.0.9/@", "http://h:99999/@", "ftp://h/@", "@"];

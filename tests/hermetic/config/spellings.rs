@@ -55,7 +55,7 @@ fn ambiguous_value_is_refused() {
     for line in ["vouch: yes", "listen: on", "lock-delay: 1 0s", "preempt: 2"] {
         with_own(line).refusal();
     }
-    // vip-manager would take this for basic.
+    // vip-manager would treat this capitalised value as `basic`, so it is rejected.
     Host::minimal("manager-type: Hetzner\n").refusal();
 }
 

@@ -123,8 +123,8 @@ fn the_liveness_ttl_the_session_and_the_kernel() {
         let file = format!("ip: 192.168.0.9\ninterface: bond0\nvip-elector: {{{more}}}\n");
         Host::minimal(&file).argument(format!("--liveness-ttl={ttl}"))
     };
-    // No address can be removed too late where none is managed, or where the kernel has enough time
-    // to remove it.
+    // No warning is needed if the daemon manages no VIP, or if the kernel has enough time to remove
+    // the VIP before a takeover.
     for enough in [
         host("lock-delay: 1s", "1s"),
         host("lock-delay: 1s, manage-vip: true", "2s"),

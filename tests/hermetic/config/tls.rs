@@ -37,7 +37,7 @@ fn certificates_and_names() {
 /// resulting value.
 type Setting = (&'static str, &'static str, fn(&Access) -> Option<String>);
 
-/// Each setting has three levels, and the highest one counts.
+/// For each setting, a flag overrides the environment variable, which overrides the config file.
 #[test]
 fn what_consuls_tools_read_is_a_flag_and_an_option_too() {
     let settings: [Setting; 3] = [
@@ -87,8 +87,8 @@ fn the_password_comes_from_a_file_or_a_variable() {
     assert_eq!(auth(&all).as_deref(), Some("user:flag"));
 }
 
-/// At the same level, a file takes precedence over a directory. A higher level takes precedence
-/// over both.
+/// Within one source, a CA file overrides a CA directory. Flags override the environment, which
+/// overrides the config file.
 #[test]
 fn whom_to_trust_is_said_at_three_levels() {
     let host = || {
@@ -236,7 +236,8 @@ fn certificates_for_plain_http_are_worth_a_warning() {
     assert_eq!(warnings(&one_of_two.good()), "");
 }
 
-/// The same test with real files; the other tests read from a map and never open a file.
+/// Loads the token and the CA directory from real files. The other tests use an in-memory file
+/// system.
 #[test]
 fn real_files_are_read() {
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -1,4 +1,4 @@
-//! A Consul with one key, a kernel with one address, and a clock, all controlled by the tests.
+//! In-memory test doubles: a Consul with one key, a kernel with one VIP, and a paused clock.
 
 use std::collections::BTreeMap;
 use std::future::{Future, pending, ready};
@@ -52,7 +52,7 @@ impl Clock for PausedClock {
     }
 }
 
-/// A runtime directory that keeps nothing.
+/// A session recorder that reports success but stores nothing.
 pub(crate) struct Forgetful;
 
 impl SessionRecorder for Forgetful {
@@ -64,7 +64,7 @@ impl SessionRecorder for Forgetful {
     }
 }
 
-/// A runtime directory whose disk can stop responding.
+/// A session recorder that simulates a stalled disk: its writes block while it is frozen.
 #[derive(Clone, Default)]
 pub(crate) struct Freezing(watch::Sender<bool>);
 
@@ -98,7 +98,7 @@ pub(crate) fn lease_from_now(lock_delay: Duration, ttl: Duration) -> Lease {
     )
 }
 
-/// A Consul with one key and its sessions, which can stop answering.
+/// An in-memory Consul with one key and its sessions, which can be made unresponsive.
 #[derive(Default)]
 pub(crate) struct MemoryConsul {
     state: Mutex<State>,
@@ -309,7 +309,7 @@ fn failure(kind: FailureKind) -> Failure {
     Failure::new(kind, format!("{kind:?}"))
 }
 
-/// A kernel with one interface that is up, and room for one address.
+/// An in-memory kernel with one interface, which is up and can hold one VIP.
 #[derive(Clone, Default)]
 pub(crate) struct MemoryKernel(Arc<Mutex<(bool, Vec<String>)>>);
 
@@ -363,10 +363,11 @@ impl Kernel for MemoryKernel {
     }
 }
 
-/// A network without other hosts.
+/// A `Peers` test double for a network with no other hosts.
 #[derive(Default)]
 pub(crate) struct Nobody {
-    /// Until when the socket says that it has vouched for the group.
+    /// The time until which the simulated peer socket claims to be answering a leader's heartbeats
+    /// on the group's behalf.
     pub(crate) vouches_until: Option<Instant>,
 }
 

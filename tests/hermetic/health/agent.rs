@@ -1,4 +1,5 @@
-//! Tests of a check as the agent has it, beside a catalog that always has it passing.
+//! Tests reading a health check directly from the Consul agent, while Consul's catalog always shows
+//! the check as passing.
 
 use vip_store::access::{Access, Endpoint};
 

@@ -1,5 +1,5 @@
-//! Tests that processes left behind by health commands are collected. The test runs itself again in
-//! a process that inherits them, as process 1 of a container does.
+//! Tests that processes orphaned by health commands are reaped. The test reruns itself as a child
+//! subreaper, which inherits orphans like PID 1 of a container.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -44,7 +44,7 @@ fn inherit() {
         assert_eq!(*host.health.borrow(), Health::Good);
         host.running.abort();
     });
-    // This also drops the task that waited for the command that is running just now.
+    // Dropping the runtime also cancels the task that waits for the currently running command.
     drop(runtime);
     let started = Instant::now();
     while ended() > 0 {
@@ -53,13 +53,14 @@ fn inherit() {
     }
 }
 
-/// Returns how many children of this process have ended and have not been collected.
+/// Returns the number of zombie children of this process.
 fn ended() -> usize {
     let ours = std::process::id().to_string();
     let processes = fs::read_dir("/proc").unwrap().flatten();
     let stats = processes.filter_map(|entry| fs::read_to_string(entry.path().join("stat")).ok());
     let ended = stats.filter(|stat| {
-        // The fields after the name are the state and the parent.
+        // In `/proc/PID/stat`, the fields after the process name are the state and the parent's
+        // PID.
         let mut words = stat.rsplit(')').next().unwrap().split_whitespace();
         words.next() == Some("Z") && words.next() == Some(&ours)
     });

@@ -1,4 +1,4 @@
-//! A small web server whose answers can be changed, and which can keep a request waiting.
+//! A mock web server and Consul agent whose responses tests can change or delay.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -15,7 +15,8 @@ use crate::http::{self, Answer, response};
 /// The status that makes [`Server::agent`] close the connection instead of answering.
 pub(super) const BREAK: u16 = 0;
 
-/// The current answer. `index` is the one for blocking queries.
+/// The response that the server currently gives. `index` is the `X-Consul-Index` for blocking
+/// queries.
 #[derive(Clone)]
 pub(super) struct Page {
     pub(super) status: u16,
@@ -48,7 +49,8 @@ impl Server {
         Self::start(|_, _| std::future::pending())
     }
 
-    /// Starts a Consul whose agent belongs to node `n`. The page holds the checks of that node.
+    /// Starts a mock Consul for the node `n`. The body set with `show` is served as that node's
+    /// health checks.
     pub(super) fn consul() -> Self {
         let server = Self::start(|path, mut page| async move {
             if path.starts_with("/v1/agent/checks") {
@@ -72,8 +74,8 @@ impl Server {
         server
     }
 
-    /// Starts an agent that shows the page as its own checks, after `delay`. In its catalog, check `web`
-    /// passes for ever.
+    /// Starts a mock Consul agent that serves the body set with `show` as its local checks, after
+    /// `delay`. Its catalog always shows the check `web` as passing.
     pub(super) fn agent(delay: Duration) -> Self {
         Self::start(move |path, page| async move {
             if path.starts_with("/v1/agent/checks") {
@@ -108,8 +110,8 @@ impl Server {
             if request.is_tls {
                 return Answer::Text("HTTP/1.1 400 x\r\n\r\n".to_owned());
             }
-            // On the thread of the test, which thus cannot change the page between the count and the
-            // answer.
+            // Run on the test's own runtime, so that the test cannot change the response between
+            // counting and answering a request.
             let (respond, seen, counted) = (respond.clone(), seen.clone(), counted.clone());
             let (answered, answer) = mpsc::channel();
             runtime.spawn(async move {
@@ -127,7 +129,7 @@ impl Server {
         }
     }
 
-    /// Changes the page.
+    /// Sets the status and body of future responses, and wakes any blocking queries.
     pub(super) fn show(&self, status: u16, body: &str) {
         self.page.send_modify(|page| {
             *page = Page {
@@ -156,7 +158,7 @@ impl Server {
     }
 }
 
-/// Returns a check of node `n` as Consul writes it.
+/// Returns the JSON of a Consul health check on the node `n`.
 pub(super) fn check(id: &str, service: &str, status: &str, said: &str) -> String {
     format!(
         r#"{{"Node":"n","CheckID":"{id}","Status":"{status}","Notes":"{said}","Output":"{said}","ServiceID":"{service}"}}"#

@@ -1,4 +1,4 @@
-//! A Consul that plays one trick.
+//! A mock Consul that answers every key read with one kind of malicious response.
 
 use std::io::Write;
 use std::sync::mpsc::{Receiver, channel};
@@ -11,29 +11,29 @@ use crate::http::{self, Answer, response};
 /// How the server answers when a key is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trick {
-    /// An error, as any Consul may answer.
+    /// An ordinary HTTP 500 error, used as the baseline.
     Refusal,
     /// A chunked body that never ends.
     EndlessBody,
-    /// A body with the greatest possible length.
+    /// A `Content-Length` near `u64::MAX`, followed by an endless body.
     PromisedBody,
     /// Headers that never end.
     EndlessHead,
     /// A single header that never ends.
     EndlessHeader,
-    /// Endless promises that an answer will follow.
+    /// An endless series of `100 Continue` responses.
     Continue,
-    /// A million candidates.
+    /// A list of a million candidate keys.
     Candidates,
-    /// A mebibyte of the smallest JSON values, where a key should be.
+    /// A 1 MiB JSON array of single digits, in place of the list of keys.
     Values,
-    /// A mebibyte of the smallest JSON values, inside a key.
+    /// A valid key entry with an extra field that holds a 1 MiB JSON array of single digits.
     ValuesInside,
     /// A mebibyte of nested brackets.
     Depth,
     /// One byte per second.
     Trickle,
-    /// An index that is too large for any integer.
+    /// An `X-Consul-Index` header that overflows `u64`.
     Index,
 }
 
@@ -162,7 +162,7 @@ impl Server {
             if !request.head.starts_with("GET /v1/kv/") {
                 return Answer::Text(polite(request.path()));
             }
-            // When the test is over, nothing receives this any more.
+            // Ignore the error that occurs once the test has dropped the receiver.
             let _ = read.send(());
             Answer::Stream(Box::new(move |stream| trick.play(stream)))
         });
@@ -180,7 +180,7 @@ impl Server {
     }
 }
 
-/// Returns a correct answer to any other request.
+/// Returns a well-formed response to any request other than a key read.
 fn polite(path: &str) -> String {
     const SESSION: &str = "11111111-1111-4111-8111-111111111111";
     let session =

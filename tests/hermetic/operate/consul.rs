@@ -1,5 +1,5 @@
-//! A Consul of a few lines: it has the keys, sessions and services that a test gives it, and refuses to
-//! change anything.
+//! A minimal mock Consul. It serves the keys, sessions and services that a test provides, and
+//! records but rejects all writes.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +14,7 @@ use vip_store::consul::lock::LOCK_FLAG;
 
 use crate::http::{Answer, Request, Server, response};
 
-/// What Consul has.
+/// The data that the mock Consul serves.
 #[derive(Default)]
 pub(super) struct Content {
     keys: BTreeMap<String, Value>,
@@ -23,9 +23,10 @@ pub(super) struct Content {
 }
 
 impl Content {
-    /// Adds a group that the first of these hosts leads, and that the others can lead next. Each host has one
-    /// A host named `failing` is a candidate that fails its health check.
-    /// session for all its groups, which is named after the first one.
+    /// Adds a group led by the first of `hosts`, with the others as standbys. A host named
+    /// `failing` is a candidate whose health check fails.
+    ///
+    /// Each host has one session for all of its groups, which is named after the first group.
     pub(super) fn group(mut self, group: &str, hosts: &[&str]) -> Self {
         self.keys.insert(group.to_owned(), free_lock(group));
         for (number, host) in hosts.iter().enumerate() {
@@ -42,7 +43,7 @@ impl Content {
         self
     }
 
-    /// Adds the keys of this many hosts that are gone.
+    /// Adds `count` known-host keys for hosts that no longer exist.
     pub(super) fn stale_hosts(mut self, group: &str, count: usize) -> Self {
         for number in 0..count {
             let key = format!("{group}/hosts/old-{number}");
@@ -92,7 +93,7 @@ impl Content {
         found.map(|(_, entry)| entry).collect()
     }
 
-    /// Returns the answer to a request, or the key that it wants to change.
+    /// Returns the response to a read request. For a write, returns the affected key as the error.
     fn answer(&self, path: &str, body: &[u8]) -> Result<Value, String> {
         Ok(match path.strip_prefix("/v1/kv/") {
             Some(prefix) if prefix.ends_with('/') => json!(self.below(prefix)),
@@ -117,7 +118,8 @@ impl Content {
             match operation["Verb"].as_str().unwrap_or_default() {
                 "get" => found.extend(self.keys.get(key)),
                 "get-tree" => found.extend(self.below(key)),
-                // This note accompanies a request, and tests look for the request.
+                // Ignore the key that records who requested a switchover, so that the request's own
+                // key is reported.
                 _ if key.ends_with("/switchover-by") => {}
                 _ => return Err(key.to_owned()),
             }
@@ -161,7 +163,7 @@ impl Consul {
         self.log().paths
     }
 
-    /// Returns the keys that somebody wanted to change.
+    /// Returns the keys that clients have tried to write.
     pub(super) fn changes(&self) -> Vec<String> {
         self.log().changes
     }
@@ -170,7 +172,8 @@ impl Consul {
         lock(&self.log).clone()
     }
 
-    /// Prepares a command that uses the files of a folder, and finds no daemon.
+    /// Builds a vip-elector command that uses this mock Consul, with `folder` as both its config
+    /// directory and its runtime directory.
     pub(super) fn command(&self, folder: &Path, words: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
         command

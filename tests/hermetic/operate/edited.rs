@@ -87,7 +87,7 @@ fn a_reload_says_how_it_has_ended_also_without_a_group() {
             "{status:?}: {text}"
         );
     }
-    // The files in force are those of the last reload that was not refused.
+    // With the file now invalid, `status` uses the configuration from the last successful reload.
     write(folder, "a", "[");
     let (_, text) = said(&consul.run(folder, &["status"]));
     assert!(text.contains("vip/a  web1 leads"), "{text}");
@@ -121,7 +121,7 @@ fn a_hangup_while_the_first_file_is_read_is_neither_deadly_nor_lost() {
 
     let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
     let (folder, file) = (folder.path(), folder.path().join("a.yml"));
-    // A pipe holds the daemon at the moment of reading.
+    // Make the config file a FIFO, so that the daemon blocks while reading it.
     nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
     let daemon = spawn(command(
         folder,
@@ -161,7 +161,7 @@ fn a_typo_in_the_only_file_blocks_no_command() {
         let _daemon = spawn(command(folder, &[flag]));
         until_it_says(folder, &["status", "--json", flag], "\"daemon\": {");
         let mut cases = vec![(good.replace(']', ""), vec![flag])];
-        // Only root may use the flags of a daemon.
+        // Only root can read a running daemon's flags from `/proc`.
         if geteuid().is_root() {
             cases.extend([
                 (good.replace(']', ""), vec![]),
@@ -234,7 +234,7 @@ fn check_config_names_the_files_that_it_skips() {
 
 #[test]
 fn doctor_names_a_broken_file_beside_every_daemon_of_the_host() {
-    // Only root may use the flags of a daemon.
+    // Only root can read a running daemon's flags from `/proc`.
     if !geteuid().is_root() {
         return;
     }
@@ -249,7 +249,7 @@ fn doctor_names_a_broken_file_beside_every_daemon_of_the_host() {
 
 #[test]
 fn doctor_json_covers_every_daemon() {
-    // Only root may use the flags of a daemon.
+    // Only root can read a running daemon's flags from `/proc`.
     if !geteuid().is_root() {
         return;
     }
@@ -273,7 +273,7 @@ fn doctor_json_covers_every_daemon() {
 
 #[test]
 fn doctor_checks_active_settings_after_refused_reload() {
-    // Only root may use the flags of a daemon.
+    // Only root can read a running daemon's flags from `/proc`.
     if !geteuid().is_root() {
         return;
     }
@@ -305,7 +305,7 @@ fn doctor_checks_active_settings_after_refused_reload() {
 
 #[test]
 fn check_config_uses_flags_of_running_daemons() {
-    // Only root may use the flags of a daemon.
+    // Only root can read a running daemon's flags from `/proc`.
     if !geteuid().is_root() {
         return;
     }

@@ -1,6 +1,7 @@
-//! Tests of commands on a host with one daemon for each VIP.
+//! Tests commands on a host that runs one daemon per VIP.
 //!
-//! Only root may use the settings of a running daemon. Any other user is told so.
+//! Only root can read a running daemon's settings. For other users, the tests only check the error
+//! message.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -37,7 +38,8 @@ fn start(folder: &Path, number: u8, store: &str, url: &str) -> Daemon {
     daemon
 }
 
-/// Returns whether this user may go on. If not, asserts that `status` asks for root.
+/// Returns whether the test runs as root. If not, asserts that `status` tells the user to run it as
+/// root.
 fn is_root(folder: &Path) -> bool {
     let is_root = geteuid().is_root();
     assert!(is_root || run(folder, &["status"]).1.contains("only root may ask"));
@@ -117,7 +119,7 @@ fn unreachable_stores_are_awaited_concurrently() {
     }
     let began = Instant::now();
     let (status, text) = run(folder, &["status"]);
-    // One after the other, the four timeouts would take 20 s.
+    // Run sequentially, the four timeouts would take 20 s.
     assert!(began.elapsed() < Duration::from_secs(15), "{text}");
     assert_eq!(status, Some(1), "{text}");
     assert_eq!(text.matches(", this host, is ").count(), 4, "{text}");

@@ -1,4 +1,5 @@
-//! Tests of groups that share a secret, and so their heartbeats.
+//! Tests groups of one process that use the same signing secret, and therefore share their
+//! heartbeats.
 
 use super::*;
 
@@ -63,7 +64,8 @@ async fn groups_that_share_a_secret_say_a_heartbeat_once_and_hear_every_one() {
     repeating.abort();
 }
 
-/// A voter that stops waits until the heartbeats say that no lease is short any more.
+/// A stopping voter waits until the heartbeats show that no group still has a short lease, so a
+/// shared heartbeat must carry the shortest timeout.
 #[tokio::test]
 async fn a_shared_heartbeat_has_the_shortest_patience_that_a_group_has_said_lately() {
     let interval = Duration::from_millis(200);
@@ -143,9 +145,10 @@ async fn groups_that_share_a_secret_ask_once_and_all_have_the_answer() {
         },
         ..heartbeat(2)
     };
-    // An answer to a question that nobody asked is ignored.
+    // Send a reply with an unknown request number, which must be ignored.
     asked[50].send(&us, &answer(77));
-    // The first group does not know the host that asks. Of the others, only one answers.
+    // Group 50 sends no valid reply, as if it did not know the requester. The remaining groups all
+    // reply, but only one datagram is sent.
     for asked in &mut asked[51..] {
         asked.send(&us, &answer(1_000));
     }
@@ -154,7 +157,7 @@ async fn groups_that_share_a_secret_ask_once_and_all_have_the_answer() {
         let Heard { said: heard, .. } = soon(heard(asker, Some(leader.clone()))).await;
         assert_eq!(heard, answer(1_000 + number));
     }
-    // A group that asks a little later also gets the answer, which is then a little older.
+    // A group that asks slightly later gets the cached reply, with its age increased accordingly.
     let late = &mut askers[99];
     assert_eq!(heard(late, Some(leader.clone())).now_or_never(), None);
     late.send(&them, &question(2_000));
@@ -194,9 +197,10 @@ async fn of_the_groups_that_share_a_secret_one_hears_that_the_lock_is_its_own() 
 #[tokio::test]
 async fn who_is_asked_about_a_leader_hears_its_newest_heartbeat_first() {
     let Host { contact, post, .. } = Host::new().await;
-    // Of the large process, it is this group's turn.
+    // In a process with many groups, only a few receive each request. Group 13 is one of those
+    // chosen for this one.
     let mut asked = post.open_sparse(&contact.secret, Duration::from_secs(60), GroupId(13));
-    // To the socket, each of these looks like a process of its own.
+    // Each of these inboxes has its own secret, so the socket treats it as a separate process.
     let mut others: Vec<_> = (0..3)
         .map(|_| post.open(&own::fresh_secret().unwrap(), GroupId(1)))
         .collect();
@@ -293,7 +297,8 @@ async fn a_crowd_is_told_when_its_leader_falls_silent() {
     let Heard { at, .. } = soon(heard(&mut crowd, Some(session.clone()))).await;
     assert!(crowd.reports_silence_of(&session));
     assert_eq!(soon(crowd.news(Some(session.clone()))).await, News::Silence);
-    // It may be silent for 300 ms. The others are asked two intervals before that.
+    // The heartbeat timeout is 300 ms, and the silence is reported two intervals (100 ms) early, to
+    // leave time for asking the other hosts.
     assert!(clock::now().since(at) >= Duration::from_millis(200));
     assert!(
         !crowd.reports_silence_of(&session),

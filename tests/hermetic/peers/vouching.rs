@@ -1,8 +1,10 @@
-//! Tests of asking other hosts to vouch, and of their answers.
+//! Tests vouching, in which a peer replies to the leader's heartbeat with a promise not to take the
+//! lock for one lock-delay.
 
 use super::*;
 
-/// Returns a heartbeat that asks its receiver to vouch.
+/// Returns a heartbeat with the request number `question`, which asks the receiver to extend the
+/// leader's lease.
 fn asking(sequence: u64, question: u64) -> Datagram {
     Datagram {
         message: Message::Heartbeat {
@@ -65,7 +67,7 @@ async fn groups_that_share_a_secret_vouch_together() {
         voter.vouch(leader.address, question);
     }
     for leader in &mut leaders {
-        // One of many groups is not woken for this: it finds it when something else wakes it.
+        // Poll for the reply, because it does not wake a group in a process with many groups.
         let vouched = soon(async {
             loop {
                 if let Some(news) = leader.news(None).now_or_never() {
@@ -106,7 +108,8 @@ async fn the_socket_vouches_for_a_group_only_while_it_may_and_the_group_learns_o
     assert!(voter.reports_silence_of(&session));
     assert!(voter.take_proxy_back());
 
-    // The group finds the heartbeat later. To vouch again then would put a takeover off.
+    // The group later sees the heartbeat without its request number, because replying a second time
+    // would delay a takeover.
     let Heard { said, .. } = voter.unheard(&session).unwrap();
     assert!(
         matches!(said.message, Message::Heartbeat { question: 0, .. }),

@@ -102,8 +102,8 @@ fn load_installed(release: Release, root: &str, join: &str, group: &str) -> Conf
     host.good()
 }
 
-/// Each row has the machine's directory and `.join` file, a group with its number of VIPs, and
-/// settings that `check-config` must show.
+/// Each row lists a release, the machine's sample directory, its `.join` file, a group, that
+/// group's number of VIPs, and settings that `check-config` must show.
 #[test]
 fn files_installed_by_join_keep_their_meaning() {
     let (witness, reclaims) = ("witness: true", "reclaim-after: 5s");
@@ -137,7 +137,7 @@ fn files_installed_by_join_keep_their_meaning() {
                 "{release:?} {root}: {setting} in {lines:#?}"
             );
         }
-        // A witness ignores the health checks of a shared file.
+        // A witness ignores the health checks in a config file that all machines share.
         let has_check = lines.iter().any(|line| line.starts_with("health-"));
         assert!(!(has_check && settings.contains(&witness)), "{lines:#?}");
     }

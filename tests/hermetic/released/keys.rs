@@ -12,7 +12,7 @@ use super::consul::Consul;
 use super::release::{Release, V0_1, V0_2, V0_3, V0_5};
 use super::stores::Keys;
 
-/// Returns the keys of the full group of each release that has one.
+/// Returns each release's sample of a fully populated group, once for each store that has one.
 fn full_groups() -> impl Iterator<Item = (Release, Keys)> {
     let releases = Release::all_with("consul.json").into_iter();
     releases.flat_map(|release| {
@@ -21,7 +21,7 @@ fn full_groups() -> impl Iterator<Item = (Release, Keys)> {
     })
 }
 
-/// Returns the keys at a moment in `later.json` of each release that has one.
+/// Returns the keys that each release's `later.json` has recorded for the scenario `moment`.
 fn later(moment: &str) -> impl Iterator<Item = Keys> {
     let releases = Release::all_with("later.json").into_iter();
     releases.flat_map(move |release| Keys::later(release, moment))
@@ -76,7 +76,8 @@ fn voter_list_has_machine_and_address_of_each_host() {
     }
 }
 
-/// Such a list still guards the lock, so its number and its times must be read.
+/// Version 0.2 wrote voter lists without addresses. Such a list still restricts who may take the
+/// lock, so its number and timings must be parsed.
 #[test]
 fn voter_list_without_addresses_is_parsed() {
     let voters = voters(&Keys::load(V0_2, "consul.json"));

@@ -22,7 +22,7 @@ fn held_and_retired_vips_are_read() {
     assert_eq!(marks(&keys, 100), (Some(true), false));
     assert_eq!(marks(&keys, 101), (None, true));
 
-    // Only hosts with a shared file, as on a site of `init`, write `held/`.
+    // The `held/` keys are written only by hosts with a shared config file, as set up by `init`.
     let site = Keys::load(V0_8, "etcd-site.json");
     assert_eq!(marks(&site, 100), (Some(true), false));
     for keys in Keys::of_release(V0_8) {

@@ -27,7 +27,8 @@ fn json_output(command: &str) -> Value {
 fn status_command_prints_same_json_for_same_keys() {
     let now = json_output("status --json");
     let mut then = PREVIOUS.json("status-command.json");
-    // These two also depend on Consul's servers, which the mock lacks, and on the time.
+    // Compare only the types of `remarks` and `verdict`. Their values depend on the current time,
+    // and on Consul's servers, which the mock lacks.
     let fields = then["groups"][0].as_object_mut().unwrap();
     assert!(fields.remove("remarks").is_some() && now["groups"][0]["remarks"].is_array());
     assert_read_whole::<Verdict>(&fields.remove("verdict").unwrap());

@@ -26,8 +26,11 @@ fn path(directory: &Path, extension: &str) -> PathBuf {
     )
 }
 
-/// Overwrites a record that this version has written with a sample, and returns both. The sample
-/// gets the record's boot ID and network namespace, or the reader would ignore it.
+/// Overwrites the runtime file at `path` with the previous release's `sample`, and returns the
+/// file's old and new contents.
+///
+/// The sample's boot ID and network namespace are replaced with the current ones, because the
+/// reader would otherwise ignore the file.
 fn replace(path: &Path, sample: &str) -> (Value, Value) {
     let now: Value = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
     let mut then = PREVIOUS.json(sample);

@@ -80,7 +80,8 @@ fn update_keeps_site_and_ca_of_every_release() {
             assert_issued(&renewed, &certificate(&then["certificate"]));
             assert_issued(&ca, &certificate(&now["certificate"]));
 
-            // `--update` always sets this, but some samples come from the first `init`.
+            // `init --update` always sets `has_cluster`, but some samples were written by the
+            // initial `init`.
             then["has_cluster"] = true.into();
             assert_same(&now, then, &RENEWED);
         }

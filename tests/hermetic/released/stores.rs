@@ -27,14 +27,15 @@ pub(super) enum Keys {
 }
 
 impl Keys {
-    /// Reads a sample of keys. Those of a site of `init` are moved to the trigger key [`KEY`].
+    /// Loads a sample of store keys. The trigger keys that `init` generates are replaced with
+    /// [`KEY`].
     pub(super) fn load(release: Release, file: &str) -> Self {
         let text = release.text(file);
         let text = text.replace("vip/vip", KEY).replace("vip/api", KEY);
         Self::parse(file, &text.parse().unwrap())
     }
 
-    /// Returns the keys of a release's full group, on each store for which it has a sample.
+    /// Returns a release's sample of a fully populated group, once for each store that has one.
     pub(super) fn of_release(release: Release) -> Vec<Self> {
         let files = match release {
             V0_1 | V0_2 => &["consul.json"][..],
@@ -43,7 +44,8 @@ impl Keys {
         Vec::from_iter(files.iter().map(|file| Self::load(release, file)))
     }
 
-    /// Returns the keys of both stores at a moment in `later.json`.
+    /// Returns the Consul and etcd keys that a release's `later.json` has recorded for the scenario
+    /// `moment`.
     pub(super) fn later(release: Release, moment: &str) -> [Self; 2] {
         let later = release.json("later.json");
         ["consul", "etcd"].map(|store| Self::parse(store, &later[store][moment]))

@@ -109,8 +109,8 @@ async fn member_entries_are_unchanged() {
     }
 }
 
-/// Both stores get the names and contents of these keys from the same code, so only Consul's
-/// client is tested, against the samples of both.
+/// The same code builds these keys for both stores, so it is enough to test the Consul client
+/// against the samples of both.
 #[tokio::test]
 async fn drains_known_hosts_and_reports_are_unchanged() {
     for keys in Keys::of_release(PREVIOUS) {

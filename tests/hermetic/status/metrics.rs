@@ -15,7 +15,8 @@ use vip_elector::status::{http, routes};
 
 use super::{NOW, ask, leader, standby, then, view};
 
-/// Returns the metrics in the older format, and checks that OpenMetrics says the same.
+/// Returns the metrics in the Prometheus text format, and asserts that the OpenMetrics output has
+/// the same samples.
 fn metrics(view: &View) -> String {
     let plain = ask(view, NOW, "/metrics");
     assert_eq!(
@@ -54,7 +55,7 @@ fn summary(groups: Vec<Snapshot>) -> View {
     }
 }
 
-/// Returns the number behind a name with its labels.
+/// Returns the value of the series `name`, which includes its labels.
 fn sample(metrics: &str, name: &str) -> f64 {
     let lines = metrics.lines();
     let mut samples = lines.filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));

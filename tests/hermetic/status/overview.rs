@@ -1,4 +1,4 @@
-//! Tests of the page for people, and of the data that it asks for.
+//! Tests the HTML status page, and the `/overview` data that it fetches.
 
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ fn overview(board: &Board, query: &str) -> Value {
     serde_json::from_str(&answer.body).unwrap()
 }
 
-/// The group has seen the answer to a request.
+/// Updates `group` as if it had received `answer` from the store.
 fn hears(group: &mut Snapshot, answer: Answer) {
     let said = group.record_loop_run(NOW, Some(&completed(Ok(answer))));
     let (at, status) = (group.since + Duration::from_secs(1), group.status.clone());
@@ -85,7 +85,7 @@ fn entries(ready: &[&str], drained: &[&str]) -> GroupRead {
     }
 }
 
-/// A group that web1 leads, with these other hosts.
+/// Returns a group led by web1, with the candidates `ready` and the `drained` hosts.
 fn led(key: &str, ready: &[&str], drained: &[&str]) -> Snapshot {
     let mut group = leader(key);
     hears(&mut group, Answer::Group(entries(ready, drained)));
@@ -111,7 +111,7 @@ fn only_browsers_get_the_page() {
     for path in ["/status", "/livez", "/readyz", "/leader"] {
         let [browser, program] = [accepts, "*/*"].map(|accept| {
             let mut answer = get(&board, path, accept);
-            // The lease runs down between the two.
+            // Remove the digits, because the remaining lease time differs between the two requests.
             answer.body.retain(|it| !it.is_ascii_digit());
             answer
         });
@@ -343,7 +343,8 @@ fn a_leader_that_was_there_before_the_daemon_says_since_when_it_leads() {
         since(Some(number)),
         ("2025-12-24T00:00:00.000Z".into(), false.into())
     );
-    // Another leader has written this list.
+    // The lock does not refer to the voter list, so the list's time belongs to an earlier leader
+    // and is not used.
     assert_eq!(
         since(None),
         ("2026-01-02T03:04:06.678Z".into(), true.into())

@@ -1,4 +1,4 @@
-//! Tests of the report, as people and programs read it.
+//! Tests the JSON report that `/status` returns.
 
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ fn of_many_transitions_the_last_are_told() {
     assert_eq!(group.counters.transitions.values().sum::<u64>(), 100);
 }
 
-/// Changes the status of a group this many seconds after the beginning.
+/// Applies `change` to a group's status, timestamped `second` seconds after `begin()`.
 fn at(group: &mut Snapshot, second: u64, change: impl FnOnce(&mut Status)) {
     let mut status = group.status.clone();
     change(&mut status);
@@ -85,8 +85,8 @@ fn at(group: &mut Snapshot, second: u64, change: impl FnOnce(&mut Status)) {
     );
 }
 
-/// Returns why the host does not lead, since which second of the minute, and what the other hosts
-/// are told about it.
+/// Returns the reason why the host is not leading, the seconds field of that reason's timestamp,
+/// and the reason published to other hosts.
 fn said(group: &Snapshot) -> (String, Option<String>, Option<String>) {
     let report = group.report(NOW);
     let word = group.public_reason();
@@ -204,7 +204,8 @@ fn a_lock_delay_is_said_with_what_is_left_of_it() {
     let report = group.report(NOW);
     assert_eq!(report.lock_delay_left_ms, None);
     assert!(report.why.unwrap().contains("consul refuses the lock"));
-    // An unhealthy host is waiting for something else.
+    // An unhealthy host reports no lock-delay countdown, because its health is what keeps it from
+    // leading.
     at(&mut group, 3, |status| {
         status.health = Health::Bad("it answers 500".into());
         status.lock_delay = Some(LockDelay::Until(until));

@@ -1,4 +1,4 @@
-//! Tests of the answer for each path.
+//! Tests the response of each HTTP status endpoint.
 
 use std::time::Duration;
 

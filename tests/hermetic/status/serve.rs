@@ -20,7 +20,7 @@ use super::{begin, leader, then};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// The Unix socket and the TCP port of a daemon.
+/// A running status server, with a Unix socket and an optional TCP listener.
 struct Served {
     directory: tempfile::TempDir,
     listen: watch::Sender<Option<SocketAddr>>,
@@ -130,7 +130,7 @@ async fn a_thousand_groups_share_one_open_file() {
         .collect();
     // Other tests of this process may open files, too.
     assert!(open() < before + 500, "{} after {before}", open());
-    // The socket goes on when the path is gone that it had first.
+    // The socket must keep working after its original path has been removed.
     drop(served.first);
     for name in [0, 999] {
         let answer = over_unix(&path(name), QUESTION).await;
@@ -218,7 +218,8 @@ async fn a_flood_of_questions_is_answered_at_a_pace() {
         });
     }
     let answered: usize = asking.join_all().await.into_iter().sum();
-    // 16 are accepted in each tenth of a second, including the first and the last one.
+    // The server accepts at most 16 connections per 100 ms window. Partial windows at the start and
+    // end also count.
     let windows = begun.elapsed().as_millis() as usize / 100 + 1;
     assert!(answered <= windows * 16, "{answered} in {windows} windows");
 }

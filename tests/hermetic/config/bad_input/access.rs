@@ -82,7 +82,7 @@ fn identities() -> Vec<(&'static str, Host)> {
     ]
 }
 
-/// Bad keys beside a good certificate.
+/// Returns cases that combine a valid client certificate with an invalid key.
 fn keys() -> Vec<(&'static str, Host)> {
     let key = |text: &str| {
         Host::minimal("")
