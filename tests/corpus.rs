@@ -1,4 +1,4 @@
-//! Runs every input of the corpus through the same functions that the fuzzer calls.
+//! Runs every input of the fuzzing corpus through the same functions that the fuzzer calls.
 
 use std::path::{Path, PathBuf};
 use std::{fs, panic};
@@ -9,8 +9,8 @@ use vip_fuzz::{TARGETS, etcd};
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
-/// This is one test for all inputs, because the memory of an input can be measured only while
-/// nothing else runs.
+/// All inputs share one test, because the memory that an input allocates can be measured only while
+/// no other test runs.
 #[test]
 fn every_kept_input_does_nothing_but_what_it_may() {
     the_client_of_etcd_reads_what_an_input_says();
@@ -18,7 +18,7 @@ fn every_kept_input_does_nothing_but_what_it_may() {
     for target in TARGETS {
         let inputs = inputs(target.name);
         assert!(!inputs.is_empty(), "no inputs for {}", target.name);
-        // Otherwise the first input would be charged for what is created only once.
+        // Warm up, so that one-time allocations are not attributed to the first input.
         (target.take)(b"");
         for input in inputs {
             let bytes = fs::read(&input).expect("an input");
@@ -40,7 +40,8 @@ fn every_directory_of_inputs_is_of_a_target() {
     }
 }
 
-/// If no answer got through, every input would pass.
+/// Checks that the fuzz input reaches the etcd client as a server response. If it did not, every
+/// input of that target would pass trivially.
 fn the_client_of_etcd_reads_what_an_input_says() {
     let input = include_bytes!("../fuzz/corpus/etcd/read-held");
     assert_eq!(etcd::run(input[0], &input[1..]), Ok(()));

@@ -1,5 +1,5 @@
-//! Tests on one host with the virtual IP while others change addresses: the host's own addresses,
-//! and the virtual IP itself.
+//! Single-host tests in which another program changes the host's own IP addresses or the VIP while
+//! the daemon holds the VIP.
 
 use std::error::Error;
 
@@ -35,8 +35,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         .into()
 }
 
-/// Returns the configuration of one group with both virtual IPs on `eth9`, each with the netmask of
-/// its network.
+/// Returns the configuration of one group with an IPv4 and an IPv6 VIP on `eth9`, each with the
+/// netmask of its subnet.
 fn both() -> String {
     format!(
         "ip: {V4}\nnetmask: 24\ninterface: eth9\ntrigger-key: own/leader\ndcs-type: consul\nvip-elector:\n  \
@@ -44,7 +44,7 @@ fn both() -> String {
     )
 }
 
-/// The host's own addresses on `eth9`, with the options for adding them.
+/// The host's own IP addresses on `eth9`, each with its options for `ip address add`.
 const OWN: [&[&str]; 2] = [&["192.0.2.1/24"], &["2001:db8::1/64", "nodad"]];
 
 fn own(host: &Host, verb: &str) -> Tried<()> {
@@ -55,8 +55,8 @@ fn own(host: &Host, verb: &str) -> Tried<()> {
     Ok(())
 }
 
-/// Waits until the host uses its own address as the source, for packets to a neighbour and for
-/// multicasts.
+/// Waits until the kernel picks the host's own address, not the VIP, as the source of unicast and
+/// multicast packets.
 fn until_speaks_as_itself(host: &Host) -> Tried<()> {
     for (to, own) in [
         ("192.0.2.2", "src 192.0.2.1 "),
@@ -74,8 +74,9 @@ fn until_speaks_as_itself(host: &Host) -> Tried<()> {
     Ok(())
 }
 
-/// Removes and adds the host's own addresses again, as dhclient, ifup, netplan and others do. The
-/// kernel is set to remove secondary addresses together with their primary address.
+/// Deletes and re-adds the host's own addresses, as dhclient, ifup and netplan do.
+/// `promote_secondaries` is off, so the kernel deletes secondary addresses together with their
+/// primary address.
 fn configured_anew(cluster: &Cluster, host: &Host) -> Tried<()> {
     let cable = Cable::lay(cluster, host)?;
     for which in ["all", "eth9"] {
@@ -91,7 +92,8 @@ fn configured_anew(cluster: &Cluster, host: &Host) -> Tried<()> {
         let delete = ["address", "delete", vip, "dev", "eth9"];
         host.namespace().ip(&delete)?;
     }
-    // The only host adds the virtual IPs again after some seconds, before its own addresses are back.
+    // With no other host to take over, the daemon re-adds the VIPs after a few seconds. They are
+    // thus back before the host's own addresses.
     cable.until_has(V4)?;
     cable.until_has(V6)?;
     own(host, "add")?;
@@ -141,7 +143,7 @@ fn moved_away(cluster: &Cluster, host: &Host) -> Tried<()> {
     own(host, "delete")?;
     answered()?;
     assert_ne!(routes()?, before);
-    // Undo the change: the routes must be as before.
+    // Undoing the renumbering must restore the original routes.
     own(host, "add")?;
     for other in ["198.51.100.1/24", "fd00:9::1/64"] {
         let delete = ["address", "delete", other, "dev", "eth9"];
@@ -154,8 +156,8 @@ fn moved_away(cluster: &Cluster, host: &Host) -> Tried<()> {
     answered()
 }
 
-/// Tests a host as some clouds configure it: it is alone in its network, and reaches the others
-/// through a gateway.
+/// Checks that adding the VIPs does not change the routing of a host that has a /32 and a /128
+/// address and reaches its neighbours through a gateway, as in some clouds.
 fn single(cluster: &Cluster, host: &Host) -> Tried<()> {
     let cable = Cable::lay(cluster, host)?;
     own(host, "delete")?;
@@ -204,7 +206,7 @@ fn single(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-/// Returns the sorted lines of what `ip` shows, without the times that change by themselves.
+/// Returns the sorted lines of `ip route` output, without the expiry countdowns.
 fn sorted(routes: &str) -> Vec<String> {
     let without_time = |line: &str| {
         let words = line.split_whitespace();
@@ -218,8 +220,8 @@ fn sorted(routes: &str) -> Vec<String> {
     lines
 }
 
-/// Tests an address on loopback. If it were added with its whole network, the host would treat
-/// every address of that network as its own.
+/// Tests a VIP on the loopback interface. If the VIP were added there with its subnet's netmask,
+/// the host would treat every address of that subnet as local.
 fn loopback(cluster: &Cluster, host: &Host) -> Tried<()> {
     let cable = Cable::lay(cluster, host)?;
     let daemon = cable.start(V4, "lo", &[])?;
@@ -230,8 +232,8 @@ fn loopback(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-/// Removes the lifetime of the address, as `ip address change` does, and any other program that
-/// changes an address without naming a lifetime.
+/// Makes the VIP permanent, as `ip address change` does when it is given no lifetime. The daemon
+/// must restore the lifetime, and still remove the VIP when its lease ends.
 fn made_to_last(cluster: &Cluster, host: &Host) -> Tried<()> {
     let daemon = lead(host, &["--lock-delay=3s"])?;
     let make_last = || -> Tried<()> {
@@ -246,8 +248,8 @@ fn made_to_last(cluster: &Cluster, host: &Host) -> Tried<()> {
             other => Err(format!("{other:?}")),
         }
     })?;
-    // With another prefix length, the kernel creates a copy of the address. The daemon must not
-    // touch that copy.
+    // With a different prefix length, `ip address change` creates a second copy of the VIP. The
+    // daemon must not touch that copy.
     let mark = daemon.log.len();
     let copy = |verb| ["address", verb, "10.77.0.200/24", "dev", "eth0"];
     host.namespace().ip(&copy("change"))?;
@@ -258,8 +260,8 @@ fn made_to_last(cluster: &Cluster, host: &Host) -> Tried<()> {
     let lost = |line: &vip_lab::process::Line| line.text.contains("LOCK LOST");
     assert!(!daemon.log.read(|lines| lines.iter().any(lost)));
 
-    // Now nobody can correct the lifetime at once. The address must go as soon as the daemon runs
-    // again.
+    // The frozen daemon cannot restore the lifetime, so the VIP outlives the session. The daemon
+    // must remove the VIP as soon as it resumes.
     let mark = daemon.log.len();
     daemon.process.signal(Signal::SIGSTOP)?;
     make_last()?;

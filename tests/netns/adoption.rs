@@ -1,6 +1,6 @@
-//! Tests of a daemon that dies or is frozen while its host keeps running: what the next process
-//! continues with, what the kernel does without a daemon, and what a frozen daemon finds when it
-//! wakes up.
+//! Tests in which the daemon is killed or frozen while its host keeps running. They cover how a
+//! restarted daemon adopts the old session, how the kernel expires the VIP without a daemon, and
+//! how a frozen daemon recovers.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -16,28 +16,29 @@ use crate::alone::LIMIT;
 
 type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
-/// The longest delay with which the kernel removes an address.
+/// The longest delay between the end of an address's lifetime and its removal by the kernel.
 const KERNEL_LATENESS: Duration = Duration::from_millis(1300);
 
-/// How soon a killed daemon must be back to keep an address that has a short lease.
+/// The time within which a killed daemon must be running again to keep the VIP under the short
+/// lease (0.85 s).
 const RESTART: Duration = Duration::from_millis(400);
 
-/// Shorter than Consul keeps a session that is not renewed any more.
+/// A timeout that ends before Consul would expire a session that is no longer renewed.
 const SOONER_THAN_TTL: Duration = Duration::from_secs(12);
 
-/// Longer than the lock-delay of 3 s plus the time that a session without renewals lives, which is
-/// twice its TTL of 10 s.
+/// How long the daemon stays frozen. This exceeds the lock-delay (3 s) plus the time until Consul
+/// expires an unrenewed session (twice the TTL of 10 s).
 const FREEZE: Duration = Duration::from_secs(25);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let beating = |interval| Program::manager(DAEMON).args(["--log-level=debug", interval]);
-    // With this interval the other hosts wait three times as long for a restart as by default,
-    // because processes start slowly on a busy machine. It rules out the short lease.
+    // Processes start slowly on a busy machine, so triple the default heartbeat interval to make
+    // the other hosts wait longer for a restart. This interval is too long for the short lease.
     let program = || beating("--peer-interval=300ms");
     let plain = || Setup::new().daemon(program());
-    // The longest interval that allows the short lease, of which it is a fifth.
+    // The longest heartbeat interval that still allows the short lease: one fifth of 850 ms.
     let short = Setup::new().daemon(beating("--peer-interval=170ms"));
-    // With this lock-delay the kernel keeps the address for at least 3 s without a daemon.
+    // With this lock-delay, the kernel keeps the VIP for at least 3 s after the daemon dies.
     let patient = Setup::new().daemon(program().args(["--lock-delay=6s"]));
     let quiet = Setup::new().daemon(program().args(["--lock-delay=6s", "--address-lifetime=15s"]));
     let tests: [(&str, Setup, Test); 6] = [
@@ -78,7 +79,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     tests.map(trial).into()
 }
 
-/// A ping for an address that this host still has would show no other holder.
+/// With `--address-lifetime`, a restarted daemon must remove the VIP before adding it again. While
+/// the VIP is on this host, a ping could not reveal another holder.
 fn restarted_with_a_lifetime(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let (from, start) = (cluster.host(leader)?.log().len(), Instant::now());
     cluster.kill_supervised_daemon(leader)?;
@@ -99,13 +101,13 @@ pub(crate) fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<d
     const ROUNDS: u32 = 2;
     let (events, start) = (cluster.addresses().events()?.len(), Instant::now());
     for _ in 0..ROUNDS {
-        // Longer than the kernel keeps an address that the killed process has prolonged.
+        // Wait longer than the VIP would last if only the killed process had refreshed it.
         restart(cluster, leader, Duration::from_secs(4) + KERNEL_LATENESS)?;
     }
     assert_eq!(cluster.host(leader)?.daemon().restarts(), ROUNDS);
     let news = cluster.addresses().events()?.split_off(events);
     assert_eq!(news, [], "the address has moved");
-    // Shorter outages come from the machine.
+    // A busy test machine can cause shorter outages by itself.
     let outage = cluster.outage(start..Instant::now());
     assert!(
         outage < Duration::from_secs(1),
@@ -114,8 +116,8 @@ pub(crate) fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<d
     Ok(())
 }
 
-/// Such a lease may end before a busy machine has started a process.
-/// So the address may go, but only by the kernel or because a lease has run out.
+/// The short lease may expire before a busy machine has restarted the daemon. The VIP may therefore
+/// disappear, but only because the kernel expired it or the lease ran out.
 fn restarted_with_a_short_lease(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let log = cluster.host(leader)?.log().clone();
     for _ in 0..2 {
@@ -136,8 +138,8 @@ fn restarted_with_a_short_lease(cluster: &mut Cluster, leader: &str) -> Result<(
     Ok(cluster.wait_for_answers(Instant::now(), LIMIT)?)
 }
 
-/// Kills the leader's daemon, lets the next process lead for `rest`, and checks that the lock is as it
-/// was. Returns how long it took until that process prolonged or added the address.
+/// Kills the leader's daemon, lets the restarted process lead for `rest`, and checks that the lock
+/// is unchanged. Returns the time from the kill until the new process refreshed or added the VIP.
 fn restart(
     cluster: &mut Cluster,
     leader: &str,
@@ -155,13 +157,15 @@ fn restart(
         leading.find(is_up).map(|line| line.at)
     })?;
     std::thread::sleep(rest);
-    // Each process writes its own list of voters, and nothing else.
+    // The new process rewrites the voter list, but the lock's session and value must not change.
     let after = lock(cluster, leader)?;
     assert_eq!((before.session, before.value), (after.session, after.value));
     Ok(up_at - killed)
 }
 
-/// The new process passes the liveness check of the old session, which could so get the lock for twice its TTL.
+/// Restarts a standby that has lost the record of its old session. The new process keeps that
+/// session's liveness check passing, so unless it is ended, the orphaned session could be handed
+/// the lock for up to twice its TTL.
 fn forgetful(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let standby = cluster.others(leader).next().ok_or("no standby")?;
     let (name, agent) = (standby.name().to_owned(), standby.agent());
@@ -184,7 +188,8 @@ fn forgetful(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> 
 
 fn not_restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let refreshes = Refreshes::of(cluster.host(leader)?)?;
-    // Wait for one refresh, which shows that the monitor works and will also see the last one.
+    // Wait for one refresh of the VIP, to be sure that `ip monitor` is running and will see the
+    // last one.
     refreshes.wait()?;
     let events = cluster.addresses().events()?.len();
     cluster.kill_daemon(leader)?;
@@ -223,7 +228,7 @@ fn frozen(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Returns the trigger key, and fails if nobody holds it.
+/// Returns the trigger key, or an error if no session holds its lock.
 pub(crate) fn lock(cluster: &Cluster, leader: &str) -> Result<Key, Box<dyn Error>> {
     let key = cluster.host(leader)?.store_client().key(cluster.key())?;
     let key = key.ok_or("the trigger key is gone")?;
@@ -233,7 +238,7 @@ pub(crate) fn lock(cluster: &Cluster, leader: &str) -> Result<Key, Box<dyn Error
     Ok(key)
 }
 
-/// Waits for the first change of this kind to the virtual IP after the event number `from`.
+/// Waits for the first `change` of the VIP on any host, skipping the first `from` events.
 fn first(cluster: &Cluster, from: usize, change: Change) -> Result<AddressEvent, Box<dyn Error>> {
     let vip = cluster.vip();
     let what = format!("{change:?}");
@@ -244,7 +249,7 @@ fn first(cluster: &Cluster, from: usize, change: Change) -> Result<AddressEvent,
     })?)
 }
 
-/// Records every refresh of an address on a host, as `ip monitor` reports it.
+/// Records every refresh of an address's lifetime on a host, as reported by `ip monitor`.
 struct Refreshes {
     log: Log,
     _monitor: Process,
@@ -267,7 +272,8 @@ impl Refreshes {
         Ok(())
     }
 
-    /// Returns when the removed address was last refreshed, and for how long.
+    /// Returns when the address in `gone` was last refreshed, and the lifetime that this refresh
+    /// set.
     fn last(&self, gone: &AddressEvent) -> Result<(Instant, Duration), Box<dyn Error>> {
         let address = gone.address.to_string();
         // Wait until this monitor has reported the removal as well.

@@ -1,5 +1,5 @@
-//! Helpers for tests on one host with a real Consul and a real kernel, where a test starts the
-//! daemons itself.
+//! Helpers for single-host tests that start the daemon themselves, against a real Consul and a real
+//! kernel.
 
 use std::error::Error;
 use std::process::Command;
@@ -14,7 +14,7 @@ use crate::{DAEMON, LOCK_FLAG};
 
 pub(crate) type Test = fn(&Cluster, &Host) -> Result<(), Box<dyn Error>>;
 
-/// A time limit that is long enough for a busy machine; no test waits that long if all goes well.
+/// The timeout for waits. It is generous enough for a busy machine; passing tests do not reach it.
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 
 const VIP: &str = "10.77.0.200";
@@ -23,7 +23,7 @@ pub(crate) fn run(test: Test) -> Result<(), Failed> {
     run_on(Setup::new(), test)
 }
 
-/// Runs a test on the only host of a cluster with a special setup.
+/// Runs `test` on the only host of a cluster built from `setup`.
 pub(crate) fn run_on(setup: Setup, test: Test) -> Result<(), Failed> {
     let on_host = |cluster: &mut Cluster| test(cluster, cluster.host("web1")?);
     setup.hosts(1).run_unsettled(on_host).map_err(Failed::from)
@@ -54,19 +54,21 @@ pub(crate) fn start(host: &Host, arguments: &[&str]) -> Result<Daemon, Box<dyn E
     Ok(Daemon { process, log })
 }
 
-/// Leaves the lock as a clean stop does, so that the next leader waits for nothing.
+/// Writes the trigger key as a cleanly stopped leader leaves it, so that the next daemon can take
+/// the lock without waiting.
 pub(crate) fn release_lock(host: &Host) -> Result<(), Box<dyn Error>> {
     let free = format!("/v1/kv/service/demo/leader?flags={LOCK_FLAG}");
     host.agent().put(&free, "")?;
     Ok(())
 }
 
-/// Starts a daemon on a released lock, and waits until it has the address.
+/// Releases the lock, starts a daemon, and waits until the daemon has added the VIP.
 pub(crate) fn lead(host: &Host, arguments: &[&str]) -> Result<Daemon, Box<dyn Error>> {
     release_lock(host)?;
     let daemon = start(host, &[&["--manage-vip"], arguments].concat())?;
     until_up(host, true)?;
-    // The kernel shows the address before the log does, and tests count log lines from here on.
+    // The VIP appears in the kernel before it is logged. Wait for the log line too, because callers
+    // use the log's current length as an offset.
     daemon.log.wait_for("address added", 0, LIMIT)?;
     Ok(daemon)
 }
@@ -77,7 +79,7 @@ pub(crate) fn ends_with(daemon: &mut Daemon, code: i32) -> Result<(), Box<dyn Er
     Ok(())
 }
 
-/// Returns the lines of `ip -o address` that show the virtual IP.
+/// Returns the lines of `ip -o address` that contain the VIP.
 pub(crate) fn shown(host: &Host) -> Result<Vec<String>, Box<dyn Error>> {
     let all = host.namespace().ip(&["-o", "address", "show"])?;
     Ok(all

@@ -1,5 +1,5 @@
-//! Tests of what real daemons answer over HTTP: who leads, while the leadership moves. Requests are
-//! sent by curl, and promtool checks the metrics, the alerts and the dashboard.
+//! Tests the HTTP endpoints of real daemons. curl checks that they report the right leader across a
+//! handover, and promtool validates the metrics, the alert rules and the dashboard.
 
 use std::error::Error;
 use std::fs;
@@ -22,8 +22,8 @@ type Tried<T> = Result<T, Box<dyn Error>>;
 
 const OPENMETRICS: &str = "Accept: application/openmetrics-text;version=1.0.0";
 
-/// How much a daemon's memory may grow while it answers 200 requests, in KiB. It allows for what
-/// the first requests allocate.
+/// How much a daemon's resident memory may grow over 200 HTTP requests, in KiB. This allows for the
+/// one-time allocations of the first requests.
 const GROWTH: u64 = 1024;
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -44,13 +44,14 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 /// An HTTP response.
 pub(crate) struct Answer {
-    /// The status code; 0 if there was no answer.
+    /// The HTTP status code, or 0 if there was no response.
     pub(crate) code: u16,
     kind: String,
     pub(crate) body: String,
 }
 
-/// Runs `curl`, in whatever namespace the given command runs.
+/// Runs the prepared `curl` command with `arguments`, and parses the response. The caller chooses
+/// the network namespace when it creates the command.
 pub(crate) fn curl(mut curl: Command, arguments: &[&str]) -> Tried<Answer> {
     curl.args([
         "--silent",
@@ -77,7 +78,7 @@ pub(crate) fn asked(host: &Host, path: &str) -> Tried<Answer> {
     )
 }
 
-/// Requests `path` through the Unix socket of the group `key`.
+/// Sends a GET request for `path` to the daemon's Unix socket for the trigger key `key`.
 pub(crate) fn get_from_socket(host: &Host, key: &str, path: &str) -> Tried<Answer> {
     let name = format!("{}.sock", key.replace('/', "_2f"));
     let socket = host.directory().join("run").join(name);
@@ -88,7 +89,7 @@ pub(crate) fn get_from_socket(host: &Host, key: &str, path: &str) -> Tried<Answe
     )
 }
 
-/// Asks for the report through the Unix socket, as `vip-elector status` does.
+/// Fetches `/status` through the daemon's Unix socket, as `vip-elector status` does.
 pub(crate) fn report(host: &Host, key: &str) -> Tried<Report> {
     let answer = get_from_socket(host, key, "/status")?;
     assert_eq!(
@@ -98,7 +99,7 @@ pub(crate) fn report(host: &Host, key: &str) -> Tried<Report> {
     Ok(serde_json::from_str(&answer.body)?)
 }
 
-/// Waits until only this host answers that it leads, and all hosts answer that they could lead.
+/// Waits until `/leader` returns 200 on `leader` only, and `/readyz` returns 200 on every host.
 fn until_alone(cluster: &Cluster, leader: &str) -> Tried<()> {
     Ok(until("one host to answer that it leads", LIMIT, || {
         for host in cluster.hosts() {
@@ -155,7 +156,8 @@ fn moves(cluster: &mut Cluster, leader: &str) -> Tried<()> {
                 .count(),
             usize::from(leads)
         );
-        // The term is the index at which the lock was taken. The list of voters was written since.
+        // The term is the store index at which the lock was acquired. The key's modify index may be
+        // higher, because the leader has since published its voter list.
         assert_eq!(group.term.is_some(), leads);
         assert!(group.term <= Some(entry.modify_index), "{:?}", group.term);
         assert_eq!(group.why, (!leads).then(|| format!("{next} leads")));
@@ -285,7 +287,8 @@ fn judge(promtool: &Path, arguments: &[&str], input: &str) -> Tried<()> {
     Err(format!("promtool {arguments:?}: {}", words.concat()).into())
 }
 
-/// Turns every query of a dashboard into a rule, with values in place of Grafana's own variables.
+/// Converts each query of a Grafana dashboard into a Prometheus recording rule, so that promtool
+/// can validate it. Grafana's variables are replaced with fixed values.
 fn as_rules(dashboard: &Value) -> Value {
     let panels = dashboard["panels"].as_array().into_iter().flatten();
     let queries = panels.flat_map(|panel| panel["targets"].as_array().into_iter().flatten());

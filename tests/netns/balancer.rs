@@ -1,4 +1,5 @@
-//! Tests a real HAProxy with the configuration from the manual: its clients follow the leader.
+//! Tests that a real HAProxy, configured as the manual describes, sends its clients to the current
+//! leader.
 
 use std::error::Error;
 use std::fs;
@@ -16,7 +17,7 @@ use crate::alone::LIMIT;
 use crate::answers::curl;
 use crate::site_daemon;
 
-/// Where HAProxy is not installed, the test is listed as ignored, with the reason as its kind.
+/// Returns the HAProxy test, which is marked as ignored if HAProxy is not installed.
 pub(crate) fn trials() -> Vec<Trial> {
     let follows = Trial::test("clients_of_haproxy_follow_the_leader", || {
         let program = site_daemon().args(["--listen=0.0.0.0:8548"]);
@@ -50,9 +51,9 @@ fn follows(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     until_led(cluster, &next, &log)
 }
 
-/// Returns an HAProxy configuration with the health check lines from the manual and one server for
-/// each host. The servers are the daemons themselves, because their answer shows which host it
-/// comes from.
+/// Returns an HAProxy configuration with the manual's health check lines and one backend server per
+/// host. The backends are the daemons' own status ports, because `/status` shows which host
+/// responded.
 fn configuration(cluster: &Cluster) -> Result<String, Box<dyn Error>> {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/monitoring.md");
     let page = fs::read_to_string(page)?;
@@ -74,7 +75,7 @@ fn configuration(cluster: &Cluster) -> Result<String, Box<dyn Error>> {
     Ok(text)
 }
 
-/// Waits until a client of the balancer reaches this host.
+/// Waits until a request through HAProxy reaches `leader`.
 fn until_led(cluster: &Cluster, leader: &str, log: &Log) -> Result<(), Box<dyn Error>> {
     let waited = until("a client to get to the leader", LIMIT, || {
         let answer = curl(

@@ -1,5 +1,6 @@
-//! Tests of a daemon whose addresses wait for the kernel, and of what a dead one leaves in the fence. A long
-//! `address-lifetime` stands for a kernel that lets nothing expire.
+//! Tests in which the kernel stalls the daemon's requests to add or remove the VIP, and tests of
+//! the nftables fence entries that a dead daemon leaves behind. A long `address-lifetime` simulates
+//! a kernel that is too busy to expire addresses.
 
 use std::error::Error;
 use std::thread::sleep;
@@ -20,7 +21,7 @@ use crate::takeover::until_all_stand;
 type Tried<T = ()> = Result<T, Box<dyn Error>>;
 type Test = fn(&mut Cluster, &str) -> Tried;
 
-/// Longer than a lease.
+/// A wait that outlasts the leader's lease in every test of this file.
 const WHILE: Duration = Duration::from_secs(4);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -28,7 +29,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .arg("--version")
         .output()
         .is_err();
-    // Each with its lock-delay, and whether it needs nft.
+    // Columns: test name, lock-delay, whether the test needs `nft`, test function.
     let tests: [(&str, &str, bool, Test); 10] = [
         ("a_healthy_leader_stays", "2s", false, stays),
         (
@@ -217,7 +218,8 @@ fn taken_out(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(())
 }
 
-/// The frozen daemon could be about to add the address again.
+/// A second daemon on the host must leave a frozen daemon's VIP in the nftables fence, because the
+/// frozen daemon could be about to add the VIP again.
 fn neighbour(cluster: &mut Cluster, leader: &str) -> Tried {
     until_renewed(cluster.host(leader)?)?;
     cluster.freeze_daemon(leader)?;
@@ -235,12 +237,13 @@ fn neighbour(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(())
 }
 
-/// Whether it first hears the successor or removes its own copy is a race, so this tries several times.
+/// A thawed ex-leader may see its successor's announcement either before or after it removes its
+/// own copy of the VIP. The test repeats to cover both orders.
 fn wakes_up(cluster: &mut Cluster, leader: &str) -> Tried {
     let mut leader = leader.to_owned();
     for _ in 0..3 {
         until_renewed(cluster.host(&leader)?)?;
-        // The first second of a tenure knows no conflicts.
+        // A leader ignores address conflicts during its first second, so wait that out.
         sleep(WHILE / 2);
         let start = Instant::now();
         cluster.freeze_daemon(&leader)?;
@@ -258,7 +261,8 @@ fn lost_fence(cluster: &mut Cluster, leader: &str) -> Tried {
     let host = cluster.host(leader)?;
     until_renewed(host)?;
     let start = Instant::now();
-    // The daemon cannot use this set, and leaves it alone.
+    // Replace the fence's nftables set with one of the wrong type, which the daemon can neither use
+    // nor repair.
     nft(
         host,
         "flush ruleset; table ip vip-elector { set held { type ether_addr; }; }",
@@ -280,7 +284,7 @@ fn stall(leader: &Host) -> Tried<StalledAddresses> {
     )?)
 }
 
-/// Returns a host's configuration with another address and another key.
+/// Returns the host's configuration, changed to a different VIP and trigger key.
 fn other_group(host: &Host) -> Tried<String> {
     let text = std::fs::read_to_string(host.directory().join("vip-manager.yml"))?;
     Ok(text
@@ -299,7 +303,7 @@ fn wait(what: &str, is_there: impl Fn() -> Tried<bool>) -> Tried {
     })?)
 }
 
-/// Returns the seconds that are left of the address, if the host has it.
+/// Returns the VIP's remaining lifetime in seconds, or `None` if the host does not have the VIP.
 fn lifetime(host: &Host) -> Tried<Option<u64>> {
     let shown: Value =
         serde_json::from_str(&host.namespace().ip(&["-j", "address", "show", "eth0"])?)?;
@@ -315,7 +319,8 @@ fn is_in_fence(host: &Host) -> Tried<bool> {
 fn nft(host: &Host, commands: &str) -> Tried<String> {
     let output = host.command("nft").arg(commands).output()?;
     if !output.status.success() {
-        // A listing may fail while the daemon changes its tables, and a wait tries again.
+        // Listing can fail while the daemon is changing its tables. Return an error instead of
+        // panicking, so that a polling caller can retry.
         return Err(format!("{output:?}").into());
     }
     Ok(String::from_utf8(output.stdout)?)

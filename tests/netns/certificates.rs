@@ -1,4 +1,5 @@
-//! Tests of which certificates the daemon accepts, and of their renewal, with each kind of server that it speaks TLS to.
+//! Tests which TLS certificates the daemon accepts, and that it picks up renewed ones, against each
+//! kind of server that it connects to.
 
 mod site;
 
@@ -8,7 +9,7 @@ use vip_lab::parts::Part;
 use self::site::{Outcome, Server, Site};
 
 const SERVERS: [(&str, Server); 5] = [
-    // It speaks only TLS 1.2.
+    // etcd 3.4 supports only TLS 1.2.
     ("etcd_3_4", Server::Etcd(Part::Etcd34)),
     ("etcd", Server::Etcd(Part::Etcd)),
     ("consul", Server::Consul),
@@ -16,7 +17,8 @@ const SERVERS: [(&str, Server); 5] = [
     ("health_url", Server::Health),
 ];
 
-/// What Go's clients accept of a server, with the commands of `make.sh` that make it.
+/// Server certificates that Go's TLS client accepts, and that the daemon must accept too. Each
+/// comes with the `make.sh` commands that create it.
 const OF_SERVERS: [(&str, &str); 11] = [
     ("a_usual_certificate", ""),
     ("a_self_signed_certificate", "key=rsa:2048; self_signed"),
@@ -40,14 +42,15 @@ const OF_SERVERS: [(&str, &str); 11] = [
         "a_leaf_with_the_subject_of_its_ca",
         "subject=ca; signed server ca",
     ),
-    // As OpenSSL 1.1 makes it. Only its signature shows that it is not self-signed.
+    // OpenSSL 1.1 omits the key identifiers like this. Only the signature then shows that the
+    // certificate is not self-signed.
     (
         "a_leaf_with_the_subject_of_its_ca_and_no_key_ids",
         "subject=ca extensions='authorityKeyIdentifier=none subjectKeyIdentifier=none'; signed server ca",
     ),
 ];
 
-/// What Go's clients can show to a server.
+/// Client certificates that Go's TLS client can present, and that the daemon must support too.
 const OF_CLIENTS: [(&str, &str); 3] = [
     ("a_client_of_version_1", "client_of_version_1"),
     ("a_client_with_p521", "key=P-521; signed client clients-ca"),
@@ -61,7 +64,8 @@ const OTHER_NAME: &str = "is for another name";
 const EXPIRED: &str = "has expired";
 const NOT_TRUSTED: &str = "is not trusted";
 
-/// What is refused, and in which words. A stranger has the same subject as what is trusted, and another key.
+/// Server certificates that the daemon must reject: name, `make.sh` commands, expected error text.
+/// In the names, `stranger` means a certificate with the trusted subject but a different key.
 const REFUSED: [(&str, &str, &str); 8] = [
     (
         "a_wrong_name",
@@ -97,7 +101,8 @@ const REFUSED: [(&str, &str, &str); 8] = [
     ),
 ];
 
-/// CAs, and the words in which Go's rules refuse them, if they do. All servers share that code, so one is asked.
+/// CA certificates to test: name, `make.sh` commands, and the expected error text if Go's rules
+/// reject the CA. The validation code is the same for all servers, so only one server is used.
 const AUTHORITIES: [(&str, &str, Option<&str>); 8] = [
     ("a_ca_of_version_1", "ca_of_version_1", None),
     (
@@ -233,7 +238,8 @@ fn renewed(site: &Site, file: &str, renewal: &str) -> Outcome {
     let _daemon = site.daemon("")?;
     site.wait_until_leads(true)?;
 
-    // A failed handshake makes the daemon read its files while they are being written.
+    // Simulate a half-written file. The failed handshake with the new server makes the daemon
+    // reload it in that state.
     site.make(&format!("head --bytes=300 new/{file} >{file}"))?;
     drop(server);
     let server = serve("new")?;
@@ -244,7 +250,7 @@ fn renewed(site: &Site, file: &str, renewal: &str) -> Outcome {
     }
     site.wait_until_leads(false)?;
 
-    // It has kept what it had.
+    // The daemon must have kept its old certificates, so the old server must still work.
     drop(server);
     let server = serve("old")?;
     site.wait_until_leads(true)?;

@@ -1,4 +1,5 @@
-//! Tests of a health check that a reload changes, and of one whose reason changes.
+//! Tests of reloads that change the health check, and of how a changing failure reason reaches the
+//! other hosts.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -18,11 +19,11 @@ type Outcome = Result<(), Box<dyn Error>>;
 
 const FAILS: &str = "the new health check fails";
 
-/// Fails while the file `ill` holds a number. It then prints `@` and that number, and exits with
-/// the number plus 0 to 9, so that the reason differs from run to run.
+/// A health command that fails while the file `ill` contains a number. It then prints `@` and the
+/// number, and exits with the number plus 0 to 9, so that the failure reason differs between runs.
 const CHATTY: &str = "--health-command=n=$(cat {directory}/ill) || exit 0; echo @$n; exit $((n + $(date +%s%N) / 1000000 % 10))";
 
-/// Part of every command and URL in [`secrets_stay_in_configuration`].
+/// A fake secret that [`secrets_stay_in_configuration`] puts into every command and URL.
 const SECRET: &str = "hunter2";
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -83,7 +84,8 @@ pub(crate) fn configure(host: &Host, options: &str) -> Outcome {
     )?)
 }
 
-/// Returns whether a command has succeeded, and all that it has printed.
+/// Runs `vip-elector` with the arguments `words`. Returns whether it succeeded, and its stdout and
+/// stderr.
 fn ask(host: &Host, words: &[&str]) -> Result<(bool, String), String> {
     let output = host
         .command(DAEMON)
@@ -135,7 +137,8 @@ fn every_kind(_: &Cluster, host: &Host) -> Outcome {
             (true, "the new configuration is in force\n".to_owned())
         );
     }
-    // By force; and then there is nothing left to lose.
+    // `--force` applies a failing check. The second reload needs no `--force`, because the host is
+    // already unhealthy.
     for (options, words) in [
         ("health-port: 1", &["reload", "--force"][..]),
         ("health-port: 2", &["reload"]),
@@ -144,7 +147,8 @@ fn every_kind(_: &Cluster, host: &Host) -> Outcome {
         let (is_done, said) = ask(host, words)?;
         assert!(is_done && said.contains(FAILS), "{said}");
         daemon.log.wait_for("this host is not healthy", 0, LIMIT)?;
-        // The reload has started the group anew, which may learn that later than the log.
+        // The reload restarts the group's election, which may learn of the failed check only after
+        // that is logged.
         until("the group to be unfit", LIMIT, || {
             let (_, said) = ask(host, &["status", "--verbose"])?;
             said.contains("is not healthy").then_some(()).ok_or(said)
@@ -180,7 +184,8 @@ fn hangs(_: &Cluster, host: &Host) -> Outcome {
     Ok(())
 }
 
-/// A daemon judges a reload by what it has seen, and that comes later than the keys in the store.
+/// Waits until every daemon reports a leader and a standby. A daemon accepts or refuses a reload
+/// based on its own view, which lags behind the store.
 fn until_all_know_each_other(cluster: &Cluster) -> Outcome {
     Ok(until(
         "each daemon to know the leader and a standby",
@@ -244,7 +249,7 @@ fn present_reason(cluster: &mut Cluster, leader: &str) -> Outcome {
     let (leader, mut wordings) = (cluster.host(leader)?, BTreeSet::new());
     let since = Instant::now();
     for tens in [11, 12] {
-        // The check must never find the file empty.
+        // Replace the file atomically, so that the health command never reads it empty.
         fs::write(ill.directory().join("new"), format!("{tens}0"))?;
         fs::rename(ill.directory().join("new"), ill.directory().join("ill"))?;
         until("the output on the failing host", LIMIT, || {
@@ -256,7 +261,8 @@ fn present_reason(cluster: &mut Cluster, leader: &str) -> Outcome {
         until("the present reason on the leader", 2 * LIMIT, || {
             std::thread::sleep(Duration::from_millis(300));
             let (_, said) = ask(leader, &["status", "--json"])?;
-            // The leader reads the reason from the service metadata or `vip-elector/daemons/`.
+            // The command's output must not reach the leader, which reads the failure reason from
+            // Consul's service metadata or from `vip-elector/daemons/`.
             assert!(!said.contains(&format!("@{tens}0")), "{said}");
             if let Some((_, words)) = said.split_once("exited with status ") {
                 wordings.extend(words.lines().next().map(str::to_owned));
@@ -266,7 +272,7 @@ fn present_reason(cluster: &mut Cluster, leader: &str) -> Outcome {
                 .ok_or(said)
         })?;
     }
-    // The store gets new words only every 10 s.
+    // A changed failure reason is written to the store at most once every 10 s.
     assert!(
         (2..=2 + since.elapsed().as_secs() / 10).contains(&(wordings.len() as u64)),
         "{wordings:?}"
@@ -276,7 +282,8 @@ fn present_reason(cluster: &mut Cluster, leader: &str) -> Outcome {
     Ok(())
 }
 
-/// Makes each check and hook fail, and searches everything that the hosts log and publish.
+/// Makes each health check and hook fail, and checks that `SECRET` appears in nothing that the
+/// hosts log or publish.
 fn secrets_stay_in_configuration(cluster: &mut Cluster, first: &str) -> Outcome {
     let second = cluster.others(first).next().ok_or("no standby")?;
     let first = cluster.host(first)?;

@@ -1,5 +1,5 @@
-//! Tests of daemons without `machine-file` whose VIPs are changed, by a reload or a restart. The
-//! client's machine plays the other server, and answers no pings.
+//! Tests of changing a group's VIPs by a reload or a restart, on daemons without `machine-file`.
+//! The client's machine acts as an unrelated server that already uses the new IP and ignores pings.
 
 use std::fs;
 use std::time::Instant;
@@ -71,7 +71,8 @@ fn replace_with_used_ip(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> 
     }
     assert_eq!(cluster.removals(began..Instant::now())?, 0);
 
-    // A restart applies the file: first while a leader serves the old VIP, and then with none.
+    // Unlike a reload, a restart cannot refuse the file. Restart the standby while the leader still
+    // serves the old VIP, and then the leader, with no other daemon running.
     let waits = format!("{used} is new to the group, and the machine with the MAC {mac}");
     for host in [standby, leader] {
         cluster.stop_daemon(host)?;
@@ -102,7 +103,8 @@ fn add_used_and_free_ip(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> 
     };
     until_has(cluster, leader, "02")?;
 
-    // The new process finds the used IP in the leader's entry, and must still probe it.
+    // The restarted standby sees the conflicting IP listed in the leader's store entry, but must
+    // still probe it.
     cluster.stop_daemon(standby)?;
     cluster.start_daemon(standby)?;
     until_said(
@@ -122,7 +124,8 @@ fn add_used_and_free_ip(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> 
 }
 
 fn replace_behind_proxy(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> Outcome {
-    // The client answers ARP, but no pings, for the new VIP and the two IPs that reveal a proxy.
+    // Simulate proxy ARP: the client answers ARP but not pings, both for the new VIP and for the
+    // two unused IPs that the daemon probes to detect a proxy.
     let client = cluster.client();
     client.sysctl("net/ipv4/icmp_echo_ignore_all", "1")?;
     for network in ["10.77.0.24/29", "10.77.0.112/29", "10.77.0.201/32"] {
@@ -137,7 +140,8 @@ fn replace_behind_proxy(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> 
     until_recorded(cluster, "10.77.0.201")
 }
 
-/// Gives the client's machine an IP, and returns its MAC address.
+/// Assigns `address` to the client's machine, disables its ping replies, and returns its MAC
+/// address.
 fn start_server(cluster: &Cluster, address: &str) -> Outcome<String> {
     let client = cluster.client();
     client.sysctl("net/ipv4/icmp_echo_ignore_all", "1")?;
@@ -176,7 +180,7 @@ fn until_added(cluster: &Cluster, host: &str, address: &str) -> Outcome {
     })?)
 }
 
-/// Waits until the store says that the group serves a VIP.
+/// Waits until the store has the `held/` key which records that the group serves `address`.
 pub(crate) fn until_recorded(cluster: &Cluster, address: &str) -> Outcome {
     let store = cluster.hosts()[0].store_client();
     let key = format!("{}/held/{address}", cluster.key());

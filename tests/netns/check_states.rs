@@ -1,4 +1,5 @@
-//! Tests of what each state of `--check-id` does to the address, and of what the commands say of it on another host.
+//! Tests how each state of the Consul check named by `--check-id` affects the VIP, and how the
+//! commands report that state on other hosts.
 
 use std::error::Error;
 use std::thread::sleep;
@@ -18,7 +19,8 @@ type Test = fn(&mut Cluster, &str, &str) -> Outcome;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Longer than a failing leader waits for a better host, and than a liveness check lasts without a sign of life.
+/// A wait that exceeds both the time before a failing leader hands over to a healthier host and the
+/// TTL of the liveness check.
 const A_WHILE: Duration = Duration::from_secs(6);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -104,7 +106,7 @@ fn script(status: u8) -> Value {
     json!({ "enable_local_script_checks": true, "service": { "check": { "http": "", "args": args } } })
 }
 
-/// A check whose state the test sets.
+/// Returns the Consul configuration of a TTL check, whose state the test sets manually.
 fn by_hand() -> Value {
     json!({ "service": { "check": { "http": "", "interval": "0s", "ttl": "24h", "status": "passing" } } })
 }
@@ -119,7 +121,8 @@ fn exit_with(cluster: &mut Cluster, host: &str, status: u8) -> Outcome {
     Ok(cluster.reload_consul(host)?)
 }
 
-/// Waits until a command prints all these words, whatever its exit status. Returns all that it has printed.
+/// Reruns `command` until its output contains all of `words`, whatever its exit status. Returns
+/// that output.
 fn until_said(
     cluster: &Cluster,
     host: &str,
@@ -163,7 +166,7 @@ fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     )?;
     assert!(!said.contains("does not lead until"), "{said}");
 
-    // Where all hosts warn, the address stays.
+    // If the check warns on every host, the VIP does not move.
     let all_warn = Instant::now();
     exit_with(cluster, standby, 1)?;
     until_said(
@@ -175,8 +178,9 @@ fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     sleep(A_WHILE);
     assert_eq!(cluster.removals(all_warn..Instant::now())?, 0);
 
-    // The first host may only have noticed a shared recovery sooner, so the successor waits for
-    // longer than 2 s. It does hand over if its own script keeps failing.
+    // When the old leader recovers, the hosts may be recovering from a shared fault at different
+    // speeds. The new leader therefore waits longer than the usual 2 s, and hands over only if its
+    // own script keeps failing.
     exit_with(cluster, leader, 0)?;
     sleep(A_WHILE);
     assert_eq!(cluster.removals(all_warn..Instant::now())?, 0);
@@ -218,7 +222,7 @@ fn ill_leader(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
         &["status", "--verbose"],
         &["does not lead", &why],
     )?;
-    // The last changes of role are quoted as the log has them.
+    // Ignore the list of recent role changes, which quotes old log messages verbatim.
     let present = said.split("this host lately").next().unwrap_or_default();
     assert!(!present.contains("cannot create session"), "{said}");
     Ok(())
@@ -266,7 +270,7 @@ fn ill_standby(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     )?;
     assert!(!(row + &verdict).contains("retire"));
 
-    // A daemon that dies while its check fails is missing again.
+    // If the unfit host's daemon dies, `status` must show the host as missing.
     cluster.kill_daemon(standby)?;
     until_said(
         cluster,

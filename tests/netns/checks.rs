@@ -1,5 +1,5 @@
-//! Tests of a leader whose service dies while other hosts vouch for it. The address must leave a dead
-//! service, and stay when only the Consul agent restarts or reloads.
+//! Tests in which the leader's service fails while the other hosts still extend its lease. The VIP
+//! must move away from a failed service, but stay if only the Consul agent restarts or reloads.
 
 use std::error::Error;
 use std::thread::sleep;
@@ -16,22 +16,25 @@ use crate::takeover::until_all_stand;
 type Outcome = Result<(), Box<dyn Error>>;
 type Test = fn(&mut Cluster) -> Outcome;
 
-/// A host whose agent is no server, so that Consul works without it.
+/// The host that leads in these tests. Its Consul agent is not a server, so the cluster survives
+/// the agent's loss.
 const LEADER: &str = "web2";
 
-/// Shorter than the 16 s after which a leader gives way that merely knows nothing about its check.
+/// The time allowed for the VIP to leave a leader that knows its check has failed. It is below the
+/// 16 s after which a leader also steps down if the check's state is merely unknown.
 const KNOWN_ILL: Duration = Duration::from_secs(12);
 
-/// Far shorter than the time for which voters vouch.
+/// The general timeout. It is far below the 10 minutes for which peers may extend the leader's
+/// lease.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// The token of the agents and of the test.
+/// The ACL management token, used by the Consul agents and by the test itself.
 const ROOT_TOKEN: &str = "11111111-1111-1111-1111-111111111111";
 
 /// The daemons' token in the tests with ACLs.
 const DAEMON_TOKEN: &str = "22222222-2222-2222-2222-222222222222";
 
-/// A policy with which the daemons cannot read the check.
+/// An ACL policy that does not let the daemons read the service's health check.
 const NARROW_POLICY: &str = r#"
 key_prefix "" { policy = "write" }
 session_prefix "" { policy = "write" }
@@ -119,7 +122,7 @@ fn run(setup: &Setup, test: Test) -> Result<(), Failed> {
     Ok(setup.run(|cluster, first| run_with_leader(cluster, first, test))?)
 }
 
-/// Runs `test` with a token that has [`NARROW_POLICY`] and `more_rules`.
+/// Runs `test` with ACLs enabled. The daemons' token has [`NARROW_POLICY`] plus `more_rules`.
 fn run_with_acl(more_rules: &str, test: Test) -> Result<(), Failed> {
     let acl = json!({ "acl": {
         "enabled": true,
@@ -142,7 +145,8 @@ fn run_with_acl(more_rules: &str, test: Test) -> Result<(), Failed> {
     })?)
 }
 
-/// Moves the VIP from `first` to [`LEADER`], and runs `test` once voters vouch for that host.
+/// Moves the VIP from `first` to [`LEADER`], waits until the other hosts extend that leader's
+/// lease, and then runs `test`.
 fn run_with_leader(cluster: &mut Cluster, first: &str, test: Test) -> Outcome {
     if first != LEADER {
         until_all_stand(cluster, first)?;
@@ -158,7 +162,8 @@ fn run_with_leader(cluster: &mut Cluster, first: &str, test: Test) -> Outcome {
     Ok(())
 }
 
-/// Waits until the leader has chosen the short lock-delay, which it does when its voters answer.
+/// Waits until the leader has published a voter list that enables the fast takeover, which it does
+/// once its peers reply to heartbeats.
 fn until_vouched_for(cluster: &Cluster) -> Outcome {
     let agent = cluster.host(LEADER)?.agent();
     let lock = agent.key(cluster.key())?.ok_or("there is no lock")?;
@@ -178,7 +183,7 @@ fn moves_within(cluster: &Cluster, limit: Duration) -> Outcome {
 }
 
 fn fails_silently(cluster: &mut Cluster) -> Outcome {
-    // To Consul, status 1 is only a warning.
+    // Use exit status 2, because Consul treats status 1 as only a warning.
     cluster.configure_consul(LEADER, silent_check(2))?;
     cluster.reload_consul(LEADER)?;
     moves_within(cluster, KNOWN_ILL)
@@ -200,14 +205,15 @@ fn check_becomes_hidden(cluster: &mut Cluster) -> Outcome {
     let id = policy["ID"].as_str().ok_or("the policy has no ID")?;
     let narrow = json!({ "Name": "daemons", "Rules": NARROW_POLICY });
     agent.put(&format!("/v1/acl/policy/{id}"), &narrow.to_string())?;
-    // Covers the agent's cache of the policy and several polls of the check.
+    // Wait for the agent's cached policy to expire, and for the daemon to poll the check several
+    // times.
     sleep(Duration::from_secs(6));
     assert_eq!(cluster.removals(since..Instant::now())?, 0);
     fails(cluster)
 }
 
-/// Removes the leader's node from the catalog, and adds it again without its checks, as Consul's
-/// servers do for a node that is still a member.
+/// Removes the leader's node from the catalog, and registers it again without its service checks,
+/// as Consul's servers do for a node that is still a gossip member.
 fn servers_lose_node(cluster: &mut Cluster) -> Outcome {
     let (since, server) = (Instant::now(), cluster.hosts()[0].agent());
     let entry: Value = server.get(&format!("/v1/catalog/node/{LEADER}"))?;
@@ -230,7 +236,7 @@ fn servers_lose_node(cluster: &mut Cluster) -> Outcome {
 
 fn probe_fails(cluster: &mut Cluster) -> Outcome {
     cluster.make_consul_leave(LEADER)?;
-    // By then the leader has learnt that its session is gone.
+    // Give the leader time to learn that its session is gone.
     sleep(Duration::from_secs(2));
     cluster.fail_local_health(LEADER)?;
     moves_within(cluster, KNOWN_ILL)
@@ -242,12 +248,14 @@ fn agent_gone(cluster: &mut Cluster) -> Outcome {
     moves_within(cluster, LIMIT)
 }
 
-/// Tests an agent that leaves, comes back, and runs the check only some seconds later.
+/// Checks that the VIP stays while the leader's Consul agent leaves, rejoins, and first runs the
+/// health check only several seconds later.
 fn agent_back(cluster: &mut Cluster) -> Outcome {
     let every = |interval| json!({ "service": { "check": { "interval": interval } } });
     let since = Instant::now();
     cluster.make_consul_leave(LEADER)?;
-    // The first run is at a random time within the interval.
+    // Consul first runs a check at a random time within its interval, so a huge interval keeps it
+    // from running.
     cluster.configure_consul(LEADER, every("1000h"))?;
     cluster.start_store(LEADER)?;
     let agent = cluster.host(LEADER)?.agent();

@@ -1,4 +1,5 @@
-//! Tests that clients come back from another machine that has had the address.
+//! Tests that clients return to the leader after another machine has claimed the VIP and then
+//! silently dropped it.
 
 use std::error::Error;
 
@@ -17,7 +18,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![Trial::test(name, || run(come_back))]
 }
 
-/// The neighbour is the other machine first, and then a client that has gone to one.
+/// The neighbour plays two roles: first the machine that claims the VIP, and then a client whose
+/// ARP and NDP entries point to the wrong MAC address.
 fn come_back(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let cable = Cable::lay(cluster, host)?;
     let text = format!(
@@ -35,7 +37,8 @@ fn come_back(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     for vip in [V4, V6] {
         announcer.announce(&cable.far_end()?, vip.parse()?, NodeKind::Host)?;
     }
-    // The answer to that claim must not be what brings the client back.
+    // Let the leader's immediate reply to the conflicting announcement pass, so that only a later
+    // announcement can correct the client's entry.
     std::thread::sleep(std::time::Duration::from_secs(1));
     for vip in [V4, V6] {
         ip(format!("address flush dev eth8 to {vip}"))?;

@@ -1,5 +1,5 @@
-//! Tests with clients that are connected to the address: a third of them is idle, a third waits for
-//! an answer, and a third is busy.
+//! Tests of what happens to TCP connections to the VIP when it moves. A third of the clients are
+//! idle, a third wait for a response, and a third are busy.
 
 use std::error::Error;
 use std::io::{ErrorKind, Read};
@@ -16,8 +16,8 @@ use crate::takeover::until_all_stand;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// How soon clients must be connected to the new host. A client that is not told about the move
-/// would wait for a quarter of an hour.
+/// The time within which clients must reconnect to the new leader. A client whose connection is not
+/// reset would hang for about 15 minutes.
 const SOON: Duration = Duration::from_secs(5);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -52,7 +52,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![follow, stay, forwarded, newest]
 }
 
-/// The clients connect just before the fault, so that hardly a regular list has them.
+/// The clients connect just before the fault, so they are unlikely to be in the connection list
+/// that the leader periodically sends to its standbys.
 fn newest(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let mut leader = leader.to_owned();
     for fault in [Fault::Partition, Fault::CheckFailure, Fault::Freeze] {
@@ -68,7 +69,8 @@ fn newest(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The server is in a container, so the host has no socket of the connection.
+/// Tests a port that is forwarded to a container with DNAT, so that the host itself has no socket
+/// for the connection.
 fn published(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     until_all_stand(cluster, leader)?;
     let (host, container) = (
@@ -138,8 +140,9 @@ fn follow(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Tests a host that also has the address on loopback, like a server behind a load balancer. The
-/// balancer sends it packets for the address, wherever the virtual IP is.
+/// Tests a host that also has the VIP on its loopback interface, like a server behind a load
+/// balancer. The balancer keeps sending it packets for the VIP after a handover, so its connections
+/// must stay open.
 fn stay(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let vip = cluster.vip().to_string();
     let host = cluster.host(leader)?.namespace().clone();
@@ -151,12 +154,12 @@ fn stay(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let start = Instant::now();
     cluster.switch_over(&next)?;
     cluster.wait_for_successor(start, leader, LIMIT)?;
-    // Both hosts have had enough time to close the connections.
+    // Give both hosts enough time to reset the connections, if they were going to.
     sleep(Cluster::LISTED);
     let sockets = host.command("ss").args(["-Htn", "src", &vip]).output()?;
     let sockets = String::from_utf8_lossy(&sockets.stdout).into_owned();
-    // These are the connections of clients that send nothing. The busy clients have already reached
-    // the new host.
+    // Only the 20 clients that send nothing remain. The busy clients have already reconnected to
+    // the new leader.
     assert!(sockets.lines().count() >= 20, "{sockets}");
     drop(clients);
     Ok(())

@@ -1,5 +1,5 @@
-//! Tests without `--manage-vip`: the daemon elects a leader, and a real vip-manager moves the
-//! address.
+//! Tests without `--manage-vip`: the daemon only elects a leader, and a real vip-manager moves the
+//! VIP.
 
 mod stalled_manager;
 
@@ -51,26 +51,29 @@ fn follows(cluster: &mut Cluster, leader: &str, fault: Fault) -> Result<(), Box<
     }
 }
 
-/// The leader's vip-manager reads the key later than its successor's, and within its interval.
+/// Checks that a handover waits for the old leader's vip-manager, which reads the trigger key later
+/// than the successor's does, but still within its polling interval.
 fn waits(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let file = cluster
         .host(leader)?
         .directory()
         .join(cluster.group().file());
     let slow = std::fs::read_to_string(&file)?.replace("interval: 1000", "interval: 9000");
-    // The lock-delay is set, so the reload does not start the group over.
+    // `--lock-delay` is set explicitly, so reloading the new interval does not restart the
+    // election.
     std::fs::write(&file, slow)?;
     cluster.reload_daemon(leader)?;
     cluster
         .host(leader)?
         .log()
         .wait_for("reloaded", 0, SETTLE_LIMIT)?;
-    // The group's own task learns of a reload after that line, and a stop may overtake it.
+    // The group's task applies the reload only after it is logged. Wait, so that the stop cannot
+    // arrive first.
     std::thread::sleep(Duration::from_secs(1));
     let start = Instant::now();
     cluster.freeze_companion(leader)?;
     cluster.begin_to_stop_daemon(leader)?;
-    // Longer than the liveness check lasts, and than a stop may otherwise take.
+    // Wait longer than both the liveness check's TTL and the usual time limit for a shutdown.
     std::thread::sleep(Duration::from_secs(6));
     cluster.thaw_companion(leader)?;
     assert!(cluster.wait_for_daemon(leader)?.success());
@@ -83,7 +86,7 @@ fn waits(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Freezes every vip-manager: the lock moves, and the address does not.
+/// Freezes every vip-manager, and checks that the lock moves while the VIP stays where it is.
 fn touches_nothing(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let names: Vec<String> = cluster
         .hosts()
@@ -108,7 +111,8 @@ fn touches_nothing(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Er
     let log = cluster.host(&successor)?.log();
     log.wait_for("LOCK ACQUIRED", 0, Duration::from_secs(10))?;
     assert_eq!(cluster.addresses().events()?[mark..], []);
-    // The old address is still there, and its vip-manager races with the successor's.
+    // The old leader still has the VIP, and its vip-manager races with the successor's, so an
+    // overlap is expected.
     cluster.provoke_overlap(leader);
     for name in &names {
         cluster.thaw_companion(name)?;

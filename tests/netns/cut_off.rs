@@ -1,5 +1,5 @@
-//! Tests of a host that is cut off from the clients, but not from the store. A standby takes nothing from the
-//! leader then, and a leader gives way.
+//! Tests in which a host loses the clients' network but still reaches the store. Such a standby
+//! must not take over, and such a leader must step down.
 
 use std::error::Error;
 use std::net::Ipv4Addr;
@@ -16,16 +16,18 @@ type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Longer than six heartbeat intervals and a lock-delay together.
+/// A wait that exceeds six heartbeat intervals plus one lock-delay, which is the time a takeover
+/// would need.
 const WHILE: Duration = Duration::from_secs(5);
 
-/// What a candidate logs when it has ended the leader's session.
+/// The message that a standby logs after ending an unresponsive leader's session.
 const SILENT: &str = "the leader is silent";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let with = |daemon: Program| Setup::new().store_apart().daemon(daemon.proxied());
     let site = || with(site_daemon());
-    // A longer lease would hide what these short disturbances do.
+    // Use the default short lease, because a longer one would hide the effect of these brief
+    // faults.
     let short = || with(Program::manager(DAEMON));
     let tests: [(&str, Setup, Test); 11] = [
         (
@@ -92,7 +94,8 @@ fn another(cluster: &Cluster, leader: &str) -> Result<String, Box<dyn Error>> {
     Ok(other.name().to_owned())
 }
 
-/// Checks that the leader has led all the time.
+/// Checks that `leader` still holds the lock, that no standby has declared it dead, and that there
+/// was no split brain after `since`.
 fn it_led(cluster: &Cluster, leader: &str, since: Instant) -> Result<(), Box<dyn Error>> {
     let key = cluster.host(leader)?.store_client().key(cluster.key())?;
     assert_eq!(key.and_then(|key| key.value).as_deref(), Some(leader));
@@ -102,10 +105,12 @@ fn it_led(cluster: &Cluster, leader: &str, since: Instant) -> Result<(), Box<dyn
     Ok(())
 }
 
-/// Checks that the leader has led all the time, and that clients were answered.
+/// Checks that `leader` has led without interruption, and that clients saw no outage of a second or
+/// more.
 fn nothing_happened(cluster: &Cluster, leader: &str, since: Instant) -> Result<(), Box<dyn Error>> {
     it_led(cluster, leader, since)?;
-    // Losing the lock would cost a whole lock-delay; a busy machine costs less.
+    // Losing the lock would cause an outage of a whole lock-delay. A busy test machine causes only
+    // shorter ones.
     let outage = cluster.outage(since..Instant::now());
     assert!(outage < Duration::from_secs(1), "{outage:?}");
     Ok(())
@@ -128,8 +133,8 @@ fn cut_off(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     nothing_happened(cluster, leader, since)
 }
 
-/// Tests a switchover to a host that is cut off from the clients. Consul is in another network, and
-/// would give that host the lock.
+/// Tests a switchover to a host that is cut off from the clients. Consul is on a separate network,
+/// so it would still grant that host the lock.
 fn asked_for(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     until_all_stand(cluster, leader)?;
     let other = another(cluster, leader)?;
@@ -157,7 +162,8 @@ fn never_heard(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
     cluster.cut_off(leader, Network::Clients)?;
     let since = Instant::now();
     for other in &others {
-        // They know no machine but each other, and that only from the store.
+        // With empty neighbour tables, the restarted hosts know only of each other, and only
+        // through the store.
         cluster
             .host(other)?
             .namespace()
@@ -229,8 +235,8 @@ fn renumbered(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>>
     nothing_happened(cluster, leader, since)
 }
 
-/// Tests a Consul that answers every request, but each time only after more than a tenth of the
-/// lease.
+/// Tests a Consul that responds to every request, but always takes more than a tenth of the lease
+/// to do so.
 fn always_late(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     until_all_stand(cluster, leader)?;
     let since = Instant::now();
@@ -255,8 +261,8 @@ fn flickers(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     it_led(cluster, leader, since)
 }
 
-/// Tests a crash of the leader when only one other host is left. That host cannot ask a third one,
-/// but an answer from any machine shows that the network works.
+/// Crashes the leader when only one other host is left. The survivor has no third host to test its
+/// connectivity against, but a reply from any machine shows that its network works.
 fn one_of_two(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     until_all_stand(cluster, leader)?;
     let third = another(cluster, leader)?;

@@ -1,5 +1,5 @@
-//! Tests on one host with a real Consul and a real kernel: what the daemon does to the address and
-//! to the key, and what its operator sees.
+//! Single-host tests with a real Consul and a real kernel. They check what the daemon does to the
+//! VIP and the trigger key, and what it reports to the operator.
 
 use std::error::Error;
 use std::process::{Command, Output};
@@ -167,7 +167,7 @@ fn foreign_address(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>>
         .log
         .wait_for("remove it, or stop what adds it", 0, LIMIT)?;
     daemon.log.wait_for("standing by", 0, LIMIT)?;
-    // There is no other host, so the lock stays free, and the daemon takes it when the address is
+    // With no other host, the lock stays free. The daemon takes it once the manually added VIP is
     // gone.
     let shown_before = shown(host)?;
     assert!(shown_before[0].contains("10.77.0.200/24") && shown_before[0].contains("forever"));
@@ -185,12 +185,12 @@ fn foreign_address(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>>
 }
 
 fn leftover(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
-    // The kernel would keep the address for 15 s.
+    // With this lock-delay, the kernel alone would keep the VIP for 15 s.
     let mut daemon = lead(host, &["--lock-delay=20s", "--ttl=20s"])?;
     daemon.process.signal(Signal::SIGKILL)?;
     let _ = daemon.process.wait(LIMIT)?;
     assert_eq!(shown(host)?.len(), 1, "the kernel keeps it for a while");
-    // Cut the connection to Consul: removing the address must not wait for it.
+    // Make Consul unreachable: the new daemon must remove the leftover VIP without waiting for it.
     host.namespace().ip(&["link", "set", "lo", "down"])?;
     let killed = Instant::now();
     let next = start(host, &["--manage-vip"])?;
@@ -206,8 +206,9 @@ fn leftover(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 fn put_back(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     configure(host, "announce-count: 1")?;
     let daemon = lead(host, &["--lock-delay=20s", "--ttl=20s"])?;
-    // An announcement or a confirm would also notice the missing address. Without them, only the kernel's events can
-    // bring it back several times before the lease ends.
+    // A gratuitous ARP or a lock confirmation would also make the daemon notice the missing VIP.
+    // With Consul frozen and announcements over, only netlink events can restore the VIP several
+    // times within one lease.
     host.store().signal(Signal::SIGSTOP)?;
     for _ in 0..4 {
         let mark = daemon.log.len();
@@ -222,7 +223,8 @@ fn put_back(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 fn last_address(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     host.namespace().ip(&["address", "flush", "dev", "eth0"])?;
     let mut daemon = lead(host, &[])?;
-    // No other address on this interface belongs to the same network.
+    // The interface has no other address in the VIP's subnet, so the subnet route must come and go
+    // with the VIP.
     let network = ["route", "show", "10.77.0.0/24"];
     let route = host.namespace().ip(&network)?;
     assert!(route.contains("dev eth0"), "{route}");
@@ -282,8 +284,8 @@ fn interface_gone(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 fn interface_renamed(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let daemon = lead(host, &["--lock-delay=20s", "--ttl=20s"])?;
     let mark = daemon.log.len();
-    // The kernel would keep the address for 15 s; the daemon removes it and then gives up the lock
-    // cleanly.
+    // The kernel alone would keep the VIP for 15 s, so the daemon must remove it before releasing
+    // the lock.
     host.namespace().ip(&["link", "set", "eth0", "down"])?;
     daemon.log.wait_for("address removed", mark, LIMIT)?;
     let mark = daemon.log.len();
@@ -350,8 +352,9 @@ fn deleted(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 }
 
 fn silent_consul(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
-    // The liveness check is off because it would end the session that the daemon is to continue
-    // with. Without it, the first leader of a key would wait for twice the TTL.
+    // Disable the liveness check, because it would end the session that must survive the outage.
+    // Without that check, a key's first leader waits for twice the TTL, so mark the lock as
+    // released first.
     let released = format!(
         "/v1/kv/{}?flags={}",
         cluster.key(),
@@ -375,7 +378,7 @@ fn silent_consul(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         session, now,
         "the session outlived the silence, so the same one leads on"
     );
-    // The lease is 3 s minus its margin; the rest allows for a slow machine.
+    // The lease is 3 s minus a safety margin. The extra 2 s allow for a slow machine.
     assert!(
         gone < Duration::from_secs(5),
         "the address went after {gone:?}"
@@ -396,7 +399,7 @@ fn silent_consul(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 
 fn second_signal(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let mut daemon = lead(host, &["--lock-delay=20s", "--ttl=20s"])?;
-    // Consul answers nothing now, so giving up the session takes its time.
+    // Freeze Consul, so that the shutdown blocks on releasing the session.
     let consul = host.store();
     consul.signal(Signal::SIGSTOP)?;
     daemon.process.signal(Signal::SIGTERM)?;

@@ -1,5 +1,5 @@
-//! Tests of faults on the clients' network that the heartbeats do not show, because they take the store's network. The hosts
-//! have the times that `init` writes.
+//! Tests of faults on the clients' network that heartbeats cannot reveal, because the heartbeats
+//! use the store's network. The hosts use the timing options that `init` writes.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -52,7 +52,7 @@ fn run(test: Test) -> Result<(), Failed> {
         {
             let listen = format!("--peer-listen={address}:8547");
             cluster.install_daemon(&host, program.clone().args([listen]))?;
-            // So many announcements that one arrives during each question for the address.
+            // Announce so often that a gratuitous ARP arrives during every probe of the VIP.
             configure(
                 cluster.host(&host)?,
                 "announce-count: 100, announce-interval: 100ms",
@@ -66,7 +66,8 @@ fn run(test: Test) -> Result<(), Failed> {
     })?)
 }
 
-/// Waits until the address has answered each standby, and the leader has voters.
+/// Waits until every standby's verdict is `ready`, which means that its probe of the VIP was
+/// answered and that the leader has voters.
 fn until_ready(cluster: &Cluster, leader: &str) -> Outcome {
     for host in cluster.others(leader) {
         until("the verdict to be ready", LIMIT, || {
@@ -87,7 +88,8 @@ fn mute(cluster: &mut Cluster, leader: &str) -> Outcome {
     cluster.wait_for_successor(Instant::now(), leader, LIMIT)?;
     let log = cluster.host(leader)?.log();
     log.wait_for("nobody answers this host", from, LIMIT)?;
-    // It receives its successor's heartbeats and announcements. Neither shows that anybody hears it.
+    // The old leader still receives its successor's heartbeats and announcements. They do not prove
+    // that it can transmit, so it must not become a candidate again.
     let again = log.wait_for("of the address again", from, Duration::from_secs(8));
     assert!(again.is_err(), "it has stood again");
     Ok(())
@@ -110,7 +112,7 @@ fn mute_standby(cluster: &mut Cluster, leader: &str) -> Outcome {
         .to_owned();
     cluster.trouble(leader, Trouble::Silence)?;
     cluster.degrade_in(&standby, Network::Clients, Losses::MUTE)?;
-    // A leader with a dead port would have lost the address after 10 s.
+    // A leader whose own switch port was dead would have lost the VIP after 10 s.
     std::thread::sleep(Duration::from_secs(15));
     assert!(!cluster.has_lost_an_address(since..Instant::now())?);
     Ok(())

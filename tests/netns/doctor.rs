@@ -1,5 +1,5 @@
-//! Tests of `vip-elector doctor` on a host with a real Consul and a real kernel, without a daemon
-//! and beside a running one.
+//! Tests of `vip-elector doctor` on a host with a real Consul and a real kernel, both with and
+//! without a running daemon.
 
 use std::error::Error;
 use std::fs;
@@ -158,7 +158,8 @@ fn examined(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     assert_eq!(code, Some(0), "{found:#?}");
     assert_eq!(state(cluster, host)?, before);
 
-    // The kernel's neighbour table still has an entry of the address's last holder.
+    // A leftover neighbour table entry for the VIP's previous holder must not make the VIP look in
+    // use.
     let before = ["lladdr", "02:00:00:00:00:09", "dev", "eth0", "nud"];
     for state in ["stale", "reachable"] {
         let neighbour = ["neighbour", "replace", "10.77.0.200"];
@@ -249,8 +250,7 @@ fn probed(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Tests that the doctor never advises to remove the host's own address, which would cut the host
-/// off.
+/// Tests that `doctor` never advises removing the host's own address, which would cut the host off.
 fn spared(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let ip = |arguments: &[&str]| host.namespace().ip(arguments);
     let shown = ip(&["-4", "-o", "address", "show", "dev", "eth0"])?;
@@ -283,7 +283,8 @@ fn spared(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Returns the state of the kernel and of Consul.
+/// Returns a snapshot of the host's addresses and routes, and of Consul's trigger key, sessions and
+/// services.
 fn state(cluster: &Cluster, host: &Host) -> Result<String, Box<dyn Error>> {
     let addresses = host.namespace().ip(&["-o", "address", "show"])?;
     let routes = host
@@ -311,7 +312,7 @@ fn doctor_with(
     run_doctor(command.envs(variables.iter().copied()))
 }
 
-/// Runs the doctor with a copy of the host's file that has another trigger key.
+/// Runs `doctor` on a copy of the host's config file that has a different trigger key.
 fn doctor_of_another_group(host: &Host) -> Result<Found, Box<dyn Error>> {
     let file = host.directory().join("vip-manager.yml");
     let text = fs::read_to_string(file)?.replace("service/demo/", "service/other/");

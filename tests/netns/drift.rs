@@ -1,4 +1,5 @@
-//! Tests of mistakes in the hosts' files that would otherwise show only at the next fault.
+//! Tests that mistakes in the hosts' config files are reported right away, instead of surfacing
+//! only at the next fault.
 
 use std::error::Error;
 use std::fs::{self, Permissions};
@@ -15,7 +16,7 @@ use crate::{DAEMON, site_daemon};
 
 type Tried = Result<(), Box<dyn Error>>;
 
-/// It gets the leader and a standby.
+/// A test function. Its arguments are the cluster and the names of the leader and of one standby.
 type Test = fn(&mut Cluster, &str, &str) -> Tried;
 
 const LIMIT: Duration = Duration::from_secs(45);
@@ -91,7 +92,8 @@ fn typo(cluster: &mut Cluster, _: &str, standby: &str) -> Tried {
     until_ready(cluster)
 }
 
-/// The reload is refused because its health check fails on the only host that could lead.
+/// Tests the advice after a refused reload. The daemon refuses because the new health check fails
+/// on the only host that could lead.
 fn refused_edit(cluster: &mut Cluster, leader: &str, _: &str) -> Tried {
     let others = Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
     for host in others {
@@ -125,14 +127,15 @@ fn edit(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
     let (_, said) = cluster.host(leader)?.output(&["status"])?;
     assert!(!said.contains("SECRET"), "{said}");
     reload(cluster, standby, "health-command: true SECRET")?;
-    // The leader has looked at its own file by then.
+    // Wait until the leader has reread its own file, where only a comment has changed.
     std::thread::sleep(Duration::from_secs(16));
     assert_check(cluster, leader, 0, "READY")
 }
 
-/// The copy has the leader's `peer-listen`, too, and so no port for heartbeats.
+/// Simulates a host cloned from the leader. The clone also has the leader's `peer-listen`, so it
+/// cannot bind its heartbeat port.
 fn copied_name(cluster: &mut Cluster, leader: &str, copy: &str) -> Tried {
-    // All hosts of the lab have one machine id.
+    // All test hosts share one `/etc/machine-id`, so bind-mount a different one for the clone.
     let directory = cluster.host(copy)?.directory().to_owned();
     let (id, program) = (directory.join("machine-id"), directory.join("elsewhere"));
     fs::write(&id, "0123456789abcdef0123456789abcdef\n")?;
@@ -191,7 +194,8 @@ fn until_ready(cluster: &Cluster) -> Tried {
     until_all(cluster, |it| it.state == "ready" && it.notes.is_empty())
 }
 
-/// Waits until each daemon, and `status` beside it, gives such a verdict.
+/// Waits until, on every host, both the daemon and the `status` command give a verdict that
+/// satisfies `is_right`.
 fn until_all(cluster: &Cluster, is_right: impl Fn(&Verdict) -> bool) -> Tried {
     Ok(until("the verdict", LIMIT, || {
         std::thread::sleep(Duration::from_millis(500));

@@ -1,4 +1,5 @@
-//! Tests of a group of more addresses than a question covers, of which another machine has some.
+//! Tests in which another machine (the "printer") uses some of a group's VIPs. The group has more
+//! VIPs than the probe before a takeover covers.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -70,7 +71,8 @@ fn rolled_out(cluster: &mut Cluster, leader: &str) -> Outcome {
 fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
     let others = Vec::from_iter(cluster.others(first).map(|host| host.name().to_owned()));
     let (second, printer) = (&others[0], &others[1]);
-    // A VIP without a record would be new, and would wait for another reason.
+    // Wait until the store records the VIPs as served. Otherwise they would be held back as newly
+    // configured, not as duplicates.
     until_recorded(cluster, "10.77.0.208")?;
     for host in [printer, second, first] {
         cluster.stop_daemon(host)?;
@@ -88,7 +90,8 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
         until_says(cluster, host, "--check", &named)?;
     }
     until_says(cluster, first, "--json", "\"lock-delay-ms\": 2000")?;
-    // The printer has no such service, which the standby must not hold against the leader.
+    // The printer does not listen on the service port. The standby must not report that as a fault
+    // of the leader.
     until(|| {
         let key = format!("service/demo/leader/reports/{second}");
         let report = cluster.host(first)?.store_client().key(&key)?;
@@ -96,7 +99,7 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
         Ok((report.contains("\"answered-by\":\"host\""), report))
     })?;
 
-    // A handover, and then the restart of a leader.
+    // The duplicates must stay excluded across a handover, and then across a restart of the leader.
     cluster.stop_daemon(first)?;
     until_has(cluster, second, "0234567")?;
     cluster.kill_daemon(second)?;
@@ -110,7 +113,8 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
     until_has(cluster, second, "01234567")?;
     assert!(removed.elapsed() >= Duration::from_secs(3));
 
-    // With all that is asked, it may be an old holder, even if only one address replies to pings.
+    // A machine that has every probed VIP may be a previous leader, even if only one of the VIPs
+    // replies to pings. The daemon must then add none of them.
     cluster.stop_daemon(second)?;
     set(cluster, printer, "add", "01234567")?;
     ip(
@@ -128,7 +132,8 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
     until_has(cluster, second, "")
 }
 
-/// Asked at the pace of a withheld address, the last one would take over 20 s.
+/// Checks that one duplicate does not delay the other VIPs. If they were all probed at the slow
+/// rate used for a duplicate, the last one would take over 20 s to come up.
 fn among_many(cluster: &mut Cluster, first: &str) -> Outcome {
     let others = Vec::from_iter(cluster.others(first).map(|host| host.name().to_owned()));
     let (second, printer) = (&others[0], &others[1]);
@@ -155,7 +160,8 @@ fn among_many(cluster: &mut Cluster, first: &str) -> Outcome {
     Ok(())
 }
 
-/// Adds or deletes the addresses with these last digits.
+/// Adds or deletes (as `verb` says) the address `10.77.0.20N` on `host` for each digit N in
+/// `digits`.
 fn set(cluster: &Cluster, host: &str, verb: &str, digits: &str) -> Outcome {
     for digit in digits.chars() {
         ip(
@@ -167,7 +173,8 @@ fn set(cluster: &Cluster, host: &str, verb: &str, digits: &str) -> Outcome {
     Ok(())
 }
 
-/// Waits until a host has the addresses with these last digits. It must have no other meanwhile.
+/// Waits until `host` has the address `10.77.0.20N` for each digit N in `digits`. Panics if it has
+/// any other address of that range in the meantime.
 pub(crate) fn until_has(cluster: &Cluster, host: &str, digits: &str) -> Outcome {
     until(|| {
         let shown = ip(cluster, host, "-brief address show eth0")?;

@@ -1,5 +1,5 @@
-//! Tests of a lock that is lost without any action of its holder: no host may have the address
-//! again before the lock-delay is over, whatever else happens in between.
+//! Tests in which the leader loses the lock without releasing it. No host may add the VIP until the
+//! lock-delay has passed, whatever else happens in the meantime.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -48,7 +48,8 @@ fn run(delay: u64, test: Test) -> Result<(), Failed> {
     Setup::new().daemon(program).run(test).map_err(Failed::from)
 }
 
-/// Ends the session, and in the middle of the lock-delay stops the server that measures it.
+/// Destroys the leader's session, and then sends `signal` to Consul's raft leader while that server
+/// is timing the lock-delay.
 fn raft_leader(cluster: &mut Cluster, signal: Signal) -> Result<(), Box<dyn Error>> {
     let raft = cluster.raft_leader()?;
     let watch = Watch::start(cluster)?;
@@ -72,7 +73,7 @@ fn deleted(cluster: &mut Cluster, _: &str) -> Result<(), Box<dyn Error>> {
     watch.settle(cluster)
 }
 
-/// Leaves the key as another tool may leave it: with the lock's flag and a value, but without a
+/// Leaves the trigger key as another tool might: with the lock flag and a value, but without a
 /// session.
 fn abandoned(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let watch = Watch::start(cluster)?;
@@ -83,7 +84,7 @@ fn abandoned(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> 
     watch.settle(cluster)
 }
 
-/// Watches the kernels' address events from a moment at which the lock is still held.
+/// Observes the hosts' address events, starting while the lock is still held.
 struct Watch {
     start: Instant,
     seen: usize,
@@ -97,7 +98,8 @@ impl Watch {
         })
     }
 
-    /// Waits until another host has the address, or the old one has it again.
+    /// Waits until any host adds the VIP, and fails if that happens less than `delay` after the
+    /// watch started.
     fn expect_nobody_before(
         &self,
         cluster: &Cluster,

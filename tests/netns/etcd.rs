@@ -1,4 +1,5 @@
-//! Tests on etcd, of what depends on the store: how the lock moves, and what a leader rides out.
+//! Runs the store-dependent scenarios on etcd: handovers, failovers, and the store faults that a
+//! leader must survive.
 
 use std::error::Error;
 use std::thread::sleep;
@@ -21,13 +22,15 @@ type Test = fn(&mut Cluster, &str) -> Tried;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Longer than a leader's lease, and than a session lives that nobody keeps alive.
+/// A wait that outlasts both the leader's lease on the VIP and an etcd lease that is not kept
+/// alive.
 const WHILE: Duration = Duration::from_secs(6);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let on_etcd = |program| Setup::new().store(Store::Etcd).daemon(program);
     let plain = || on_etcd(site_daemon());
-    // The kernel keeps the address, and the others wait, until a busy machine has started a process.
+    // With these timings, the kernel keeps the VIP and the standbys wait for long enough that even
+    // a busy machine can restart the daemon.
     let patient = Program::manager(DAEMON).args([
         "--log-level=debug",
         "--peer-interval=300ms",
@@ -96,7 +99,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, setup, test): (&str, Setup, Test)| {
         Trial::test(name, move || setup.run(test).map_err(Failed::from))
     };
-    // Three members need most of a core, and a leader gets no short lease while their answers are late.
+    // Run these tests with no others in parallel. Three etcd members use most of a CPU core, and a
+    // leader does not switch to the short lease while etcd responds slowly.
     let alone = of_the_lease.map(|test| trial(test).with_kind(ALONE));
     let beside = Trial::test("on_etcd_vip_manager_follows_the_elector", move || {
         let vip_manager = parts::vip_manager2().map_err(|error| chain(&error))?;
@@ -125,21 +129,22 @@ fn handed_over(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(())
 }
 
-/// Returns the host that leads after the fault.
+/// Injects `fault` on the leader, checks the failover, and returns the new leader's name.
 fn replaced(cluster: &mut Cluster, leader: &str, fault: Fault) -> Tried<String> {
     let outcome = drill::run(cluster, fault, leader, |_| {})?;
     assert!(outcome.is_good(), "{outcome:?}");
     Ok(outcome.settled?)
 }
 
-/// Asserts nothing about overlap, because vip-manager makes no promise about it.
+/// Checks that vip-manager moves the VIP after the leader stops. Overlap is not checked, because
+/// vip-manager does not guarantee its absence.
 fn followed(cluster: &mut Cluster, leader: &str) -> Tried {
     let outcome = drill::run(cluster, Fault::Stop, leader, |_| {})?;
     assert!(outcome.after.is_some(), "{outcome:?}");
     Ok(outcome.settled.map(drop)?)
 }
 
-/// Checks that the leader has its address, and answers for it, all through `trouble`.
+/// Checks that the leader keeps the VIP and keeps answering on it while `trouble` runs.
 fn ridden_out(cluster: &mut Cluster, leader: &str, trouble: Test) -> Tried {
     until_direct(cluster)?;
     until_backed(cluster, leader)?;
@@ -149,7 +154,7 @@ fn ridden_out(cluster: &mut Cluster, leader: &str, trouble: Test) -> Tried {
     let window = start..Instant::now();
     assert_eq!(cluster.removals(window.clone())?, 0);
     assert_eq!(cluster.breach(window.clone())?, Duration::ZERO);
-    // Shorter outages come from the machine.
+    // A busy test machine can cause shorter outages by itself.
     let outage = cluster.outage(window);
     assert!(
         outage < Duration::from_secs(1),

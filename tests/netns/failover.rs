@@ -1,4 +1,5 @@
-//! Tests of the long wait after a leader and all its voters were lost, and of the command that ends it.
+//! Tests of the long wait (up to 10 minutes) that follows the loss of a leader and all its voters,
+//! and of `failover --force`, which ends that wait.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader};
@@ -176,7 +177,8 @@ fn routed(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     set_address(cluster, leader, "add")?;
     refused(cluster, other, &FORCE, "still answers, on another machine")?;
     set_address(cluster, leader, "del")?;
-    // Either host may lead. An address on loopback is not announced, so the client may not find it for a minute.
+    // Do not wait for the client to get replies. Either host may win, and a VIP on loopback is not
+    // announced, so the client may need a minute to find it.
     let (is_done, said) = run(cluster, other, &FORCE)?;
     assert!(is_done && said.contains("leads now"), "{said}");
     Ok(())
@@ -202,13 +204,14 @@ fn gateway(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
 
 fn proxy_arp(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     replace(cluster, &[leader, other])?;
-    // Without a delay, the proxy answers within every wait.
+    // Disable the kernel's random proxy ARP delay, so that the proxy answers every probe in time.
     let proxy = cluster.client();
     proxy.sysctl("net/ipv4/neigh/eth0/proxy_delay", "0")?;
     for setting in ["forwarding", "proxy_arp_pvlan"] {
         proxy.sysctl(&format!("net/ipv4/conf/eth0/{setting}"), "1")?;
     }
-    // What the doctor says about the address: as root, and without the right to send ARP.
+    // Returns the severity of `doctor`'s finding about the VIP, first with and then without
+    // `CAP_NET_RAW`, which sending ARP requires.
     let levels = |cluster: &Cluster| -> Outcome<Vec<String>> {
         let host = cluster.host(other)?;
         let mut levels = Vec::new();
@@ -255,7 +258,8 @@ fn overtaken(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()?;
-    // The first line comes between reading the key and asking the network.
+    // The command prints its first line after reading the trigger key and before probing the VIP.
+    // Change the key at that point.
     BufReader::new(running.stdout.as_mut().ok_or("no output")?).read_line(&mut String::new())?;
     host.agent()
         .put(&format!("/v1/kv/{key}?flags={flags}"), other)?;
@@ -283,7 +287,8 @@ fn several(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     Ok(())
 }
 
-/// Ends the daemons so that none of them sees another one go, and waits until Consul has noticed.
+/// Kills the daemons on `hosts`, and waits until Consul has freed the locks. They are all frozen
+/// first, so that none notices the death of another.
 fn lose(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
     hosts
         .iter()
@@ -302,7 +307,8 @@ fn lose(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
     Ok(())
 }
 
-/// Boots the hosts with another machine id, and waits until `status` counts down on each.
+/// Simulates replacing `hosts` by rebooting them with a different machine ID. Waits until `status`
+/// on each shows the countdown of the failover wait.
 fn replace(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
     lose(cluster, hosts)?;
     for host in hosts {
@@ -357,7 +363,8 @@ fn refused(cluster: &Cluster, host: &str, words: &[&str], why: &str) -> Outcome 
     Ok(())
 }
 
-/// Runs a command with the settings of the host's daemon. Returns whether it has succeeded, and all that it has printed.
+/// Runs `vip-elector` with the arguments `words` and the settings of the host's daemon. Returns
+/// whether it succeeded, and its stdout and stderr.
 pub(crate) fn run(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome<(bool, String)> {
     let output = cluster.host(host)?.command(DAEMON).args(words).output()?;
     let said = String::from_utf8([output.stdout, output.stderr].concat())?;

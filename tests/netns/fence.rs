@@ -1,4 +1,4 @@
-//! Tests of a leader that answers for the address on a second interface.
+//! Tests that the nftables fence also mutes the VIP on a second interface in the VIP's subnet.
 
 use std::error::Error;
 use std::net::UdpSocket;
@@ -39,14 +39,16 @@ fn second_interface(cluster: &mut Cluster, leader: &str) -> Tried<()> {
         )
     };
     until_found(true)?;
-    // A daemon that minded the interface would have noticed it by then.
+    // Give the daemon time to notice the second interface, which must not disable the fast
+    // takeover.
     std::thread::sleep(Duration::from_secs(2));
     until("a direct list", LIMIT, || match cluster.direct_lists() {
         Ok(1) => Ok(()),
         other => Err(format!("{other:?}")),
     })?;
     cluster.freeze_daemon(leader)?;
-    // From now on, only the fence can silence the address, until it forgets it after 3 s.
+    // With this permanent copy of the VIP, only the nftables fence can stop the ARP replies. The
+    // fence's entry expires after 3 s.
     let (host, address) = (cluster.host(leader)?.namespace(), format!("{VIP}/32"));
     host.ip(&["address", "add", &address, "dev", "lo"])?;
     until_found(false)?;
@@ -54,8 +56,8 @@ fn second_interface(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     Ok(cluster.thaw_daemon(leader)?)
 }
 
-/// Gives a host `eth1`, in a part of the network that has the virtual IP and no other host. Returns
-/// the switch, and a neighbour on it.
+/// Connects `host` through a new `eth1` to a separate switch, in a subnet that contains the VIP but
+/// no other cluster host. Returns the switch and a neighbour attached to it.
 fn plug_in(host: &Host) -> Tried<(Switch, Namespace)> {
     let (switch, neighbour) = (Switch::new("second")?, Namespace::new("neighbour")?);
     switch.plug(&neighbour, "10.77.0.194".parse()?)?;
@@ -63,7 +65,7 @@ fn plug_in(host: &Host) -> Tried<(Switch, Namespace)> {
     Ok((switch, neighbour))
 }
 
-/// Returns whether a neighbour's ARP request for the virtual IP is answered.
+/// Returns whether `neighbour` gets a reply to an ARP request for the VIP.
 fn finds_address(neighbour: &Namespace) -> Tried<bool> {
     neighbour.ip(&["neighbour", "flush", "all"])?;
     neighbour.enter(|| UdpSocket::bind("0.0.0.0:0")?.send_to(&[], (VIP, 9)))??;

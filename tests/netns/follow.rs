@@ -18,7 +18,8 @@ use crate::DAEMON;
 
 type Tried = Result<(), Box<dyn Error>>;
 
-/// Less than the lock-delay of 4 s, for which the address would be nowhere without a handover.
+/// The longest outage allowed for a handover. Without a handover, no host would have the VIP for
+/// the whole lock-delay of 4 s.
 const HANDED_OVER: Duration = Duration::from_secs(2);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -119,7 +120,7 @@ fn replica(cluster: &mut Cluster) -> Tried {
     let first = settled_beside(&primary)?;
     cluster.switch_primary(&primary, first)?;
     settled_beside(first)?;
-    // Every address is gone before the next one appears.
+    // Additions and removals must alternate: each host removes the VIP before the next one adds it.
     let changes = addresses
         .events()?
         .into_iter()

@@ -1,5 +1,6 @@
-//! Tests of one follower with a real kernel, whose key the test writes in place of Patroni: which addresses it takes over,
-//! and Hetzner.
+//! Tests of a single `vip-elector follow` daemon on a real kernel, with the test writing the leader
+//! key in place of Patroni. They cover which existing addresses the daemon takes over, and Hetzner
+//! failover IPs.
 
 use std::error::Error;
 use std::fs;
@@ -63,7 +64,8 @@ pub(crate) fn choose(host: &Host, leader: &str) -> Tried {
     Ok(())
 }
 
-/// Starts a follower. `variables` come after those that all tests have.
+/// Starts `vip-elector follow`. The environment `variables` are added to the defaults, and override
+/// them.
 pub(crate) fn follow(host: &Host, variables: &[(&str, &str)]) -> Result<Daemon, Box<dyn Error>> {
     let mut command = host.command(DAEMON);
     command.arg("follow").envs([
@@ -80,7 +82,7 @@ pub(crate) fn follow(host: &Host, variables: &[(&str, &str)]) -> Result<Daemon, 
     Ok(Daemon { process, log })
 }
 
-/// Runs commands of ip(8), which are separated by semicolons.
+/// Runs the semicolon-separated ip(8) `commands` on `host`, and returns their output.
 fn ip(host: &Host, commands: &str) -> Result<String, Box<dyn Error>> {
     let run = |command: &str| {
         host.namespace()
@@ -101,7 +103,8 @@ fn guards(_: &Cluster, host: &Host) -> Tried {
     choose(host, "web2")?;
     let member = r#"{"conn_url": "postgres://10.88.0.7:5432/postgres"}"#;
     host.agent().put("/v1/kv/service/pg/members/web1", member)?;
-    // The kernel stamps an address in hundredths of a second.
+    // The kernel records an address's creation time in hundredths of a second, so pause to give
+    // each address a distinct time.
     let later = |command: &str| {
         std::thread::sleep(Duration::from_millis(30));
         ip(host, &format!("address add {command} dev lan0"))
@@ -176,11 +179,12 @@ fn taken_over(cluster: &Cluster, host: &Host) -> Tried {
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     let daemon = follow(host, &[])?;
     daemon.log.wait_for("takes the address", 0, LIMIT)?;
-    // Longer than any lifetime that it has been given so far.
+    // Wait longer than any lifetime that the daemon has set on the VIP so far.
     std::thread::sleep(Duration::from_secs(6));
     assert_eq!(removals(cluster.addresses())?, 0, "{}", daemon.log.tail(20));
     assert!(!shown(host)?.concat().contains("forever"));
-    // The kernel now removes it, which it would not have done for vip-manager.
+    // The VIP now has a lifetime, so the kernel removes it when the daemon dies. A VIP left by
+    // vip-manager would have stayed.
     daemon.process.signal(Signal::SIGSTOP)?;
     until_up(host, false)
 }
@@ -190,12 +194,14 @@ fn left_behind(_: &Cluster, host: &Host) -> Tried {
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     let _daemon = follow(host, &[])?;
     until_up(host, false)?;
-    // A vip-manager that still runs may add it at any time.
+    // A vip-manager that is still running may add the VIP again at any time, so the daemon must
+    // keep removing it.
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     until_up(host, false)
 }
 
-/// vip-manager still runs then, and may well know better.
+/// A daemon that cannot tell who the primary is must leave an existing VIP alone, because
+/// vip-manager may still be running and may have added it correctly.
 fn unknown(cluster: &Cluster, host: &Host) -> Tried {
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     let mut daemon = follow(host, &[])?;
@@ -229,14 +235,15 @@ fn copied(_: &Cluster, host: &Host) -> Tried {
         daemon
             .log
             .wait_for("10.77.0.99, which is not this host", 0, LIMIT)?;
-        // Longer than the wait.
+        // Wait longer than the daemon would before adding the VIP.
         std::thread::sleep(Duration::from_secs(5));
         assert_eq!(shown(host)?, [""; 0], "{}", daemon.log.tail(20));
     }
     Ok(())
 }
 
-/// Before Linux 6.4, this is what a killed follower leaves of an address that it has taken over.
+/// Starts with a VIP that has a short lifetime but no protocol ID. Before Linux 6.4, a killed
+/// daemon leaves a VIP that it had taken over in this state.
 fn unmarked(cluster: &Cluster, host: &Host) -> Tried {
     choose(host, "web1")?;
     ip(
@@ -268,7 +275,8 @@ fn route_kept(_: &Cluster, host: &Host) -> Tried {
 fn inherited(cluster: &Cluster, host: &Host) -> Tried {
     choose(host, "web1")?;
     let lock_delay = host.directory().join("follow.yml");
-    // With the default, a busy machine might not start the next process in time.
+    // With the default lock-delay, a busy machine might not start the second daemon before the VIP
+    // expires.
     fs::write(&lock_delay, "vip-elector:\n  lock-delay: 8s\n")?;
     let variables = [("VIP_CONFIG", &*lock_delay.to_string_lossy())];
     let mut first = follow(host, &variables)?;

@@ -1,4 +1,5 @@
-//! Tests of what a follower on a replica makes of the primary's host, which the test plays.
+//! Tests how `vip-elector follow` on a Patroni replica reacts to the primary's host, which the test
+//! simulates.
 
 use std::error::Error;
 use std::fs;
@@ -96,7 +97,8 @@ fn other_port(replica: &Host, primary: &Host, _: &Log) -> Tried {
     };
     let (followers, other) = (bind(PORT)??, bind(0)??);
     followers.set_nonblocking(true)?;
-    // The replica's own hello with another number is that of another follower.
+    // Capture the replica's own hello datagram and change its sender ID, so that it appears to come
+    // from another daemon.
     let mut hello = vec![0; 34];
     until("a hello", LIMIT, || match followers.recv(&mut hello) {
         Ok(_) if hello.starts_with(b"vipf\x01\x01") => Ok(()),

@@ -1,6 +1,7 @@
-//! Tests of several followers with a real kernel, a real etcd and a stand-in for Patroni: who has the address on a bad day.
+//! Tests which host has the VIP after various faults, with several followers (daemons in Patroni
+//! mode), a real kernel, a real etcd and a mock Patroni.
 //!
-//! web1 is the primary at first. Every test also fails if two hosts have answered for the address.
+//! web1 starts as the primary. Every test also fails if two hosts ever answer for the VIP at once.
 
 mod replicas;
 mod site;
@@ -27,16 +28,19 @@ type Test = fn(&mut Cluster, &mut Patroni) -> Tried;
 
 const HOSTS: [&str; 3] = ["web1", "web2", "web3"];
 
-/// Longer than the usual lease of 4 s.
+/// A wait that outlasts a follower's default lease of 4 s.
 const LEASE: Duration = Duration::from_secs(5);
 
-/// Longer than a follower takes to read the members and the key `config` again.
+/// A wait that outlasts the interval at which a follower rereads Patroni's member list and `config`
+/// key.
 const LOOK: Duration = Duration::from_secs(7);
 
-/// Shorter than the usual wait of 4 s.
+/// The time limit for an early takeover. It is below the 4 s that a follower normally waits before
+/// adding the VIP.
 const EARLY: Duration = Duration::from_millis(3500);
 
-/// The shortest `ttl` whose promises cover a lease with time to spare, in seconds.
+/// The shortest Patroni `ttl`, in seconds, at which a replica's promise not to take the VIP
+/// comfortably outlasts the primary's lease.
 const SHORT_TTL: u64 = 8;
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -266,7 +270,8 @@ fn silence_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     until_only(cluster, "web1")
 }
 
-/// web1 loses the store while it is the only member, and never steps down.
+/// Creates two primaries: web1 loses the store while it is the only Patroni member, and is never
+/// demoted when web2 is promoted.
 fn two_primaries(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     patroni.end("web2")?;
     sleep(LOOK);
@@ -284,7 +289,8 @@ fn deleted_key(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     patroni.set_key("leader", None)?;
     patroni.choose("web2")?;
     until_only(cluster, "web2")?;
-    // Otherwise the usual wait would have been enough, and this would prove nothing.
+    // web1 must have kept the VIP beyond its normal lease, relying on web2's promise. Otherwise
+    // web2's default wait would have sufficed, and the test would prove nothing.
     assert_eq!(
         cluster.removals(start..start + LEASE)?,
         0,
@@ -301,7 +307,8 @@ fn death(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     crate::history::moved(cluster, Some("web1"), "web2", "Patroni").map(drop)
 }
 
-/// web2's promises outlast this test, so only the word of web1's follower can end its wait.
+/// web2's promises not to take the VIP last longer than this test. web2 can therefore take over
+/// early only if web1's daemon reports that it has given the VIP up.
 fn killed(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     patroni.end("web1")?;
     sleep(LEASE);
@@ -309,13 +316,15 @@ fn killed(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
 }
 
 fn muted(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
-    // The address has to outlast the start of the next process, also on a busy machine.
+    // Use a long lifetime, so that the VIP is still there when the next daemon starts, even on a
+    // busy machine.
     let follower = Program::follower(DAEMON.as_ref()).args(["--address-lifetime=15s"]);
     cluster.install_daemon("web1", follower)?;
     cluster.upgrade_daemon("web1")?;
     sleep(LEASE);
     until_only(cluster, "web1")?;
-    // Without promises, the leases become short ones, which the fence ends.
+    // Without web2's promises, web1 falls back to short leases, and the nftables fence mutes the
+    // VIP when one expires.
     cluster.cut_all_heartbeats("web2")?;
     sleep(LEASE);
     let start = Instant::now();
@@ -340,7 +349,7 @@ fn muted(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
 }
 
 fn short_pause(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
-    // Without promises, the leases become short ones.
+    // Without web2's promises, web1 falls back to short leases.
     cluster.crash("web2")?;
     sleep(LEASE);
     let from = cluster.host("web1")?.log().len();
@@ -349,12 +358,14 @@ fn short_pause(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     cluster.thaw_daemon("web1")?;
     let log = cluster.host("web1")?.log();
     log.wait_for("gives the address up", from, LIMIT)?;
-    // No wait is shorter than a second.
+    // Every wait before adding the VIP lasts at least a second, so this timeout shows that the
+    // daemon did not wait.
     log.wait_for("takes the address", from, Duration::from_millis(900))?;
     until_only(cluster, "web1")
 }
 
-/// Kills etcd, and waits until web1 does without. Returns when that began.
+/// Kills etcd, and waits until web1 logs that it keeps the VIP without the store. Returns the time
+/// just before the kill.
 fn lose_store(cluster: &mut Cluster) -> Result<Instant, Box<dyn Error>> {
     let (start, from) = (Instant::now(), cluster.host("web1")?.log().len());
     cluster.kill_every_store()?;
@@ -365,7 +376,8 @@ fn lose_store(cluster: &mut Cluster) -> Result<Instant, Box<dyn Error>> {
     Ok(start)
 }
 
-/// Ends Patroni on both members, and gives the followers time to miss its keys. Returns when that began.
+/// Stops Patroni on both members, and gives the daemons time to notice that its keys are gone.
+/// Returns the time just before the first stop.
 fn stop_patroni(patroni: &mut Patroni) -> Result<Instant, Box<dyn Error>> {
     let start = Instant::now();
     patroni.end("web2")?;
@@ -383,7 +395,8 @@ fn ip(cluster: &Cluster, host: &str, command: &str) -> Tried {
     Ok(())
 }
 
-/// Waits for `time`, and checks that the address has been neither removed nor muted since `start`.
+/// Sleeps for `time`, and then checks that the VIP has been neither removed nor muted since
+/// `start`.
 fn stays(cluster: &Cluster, start: Instant, time: Duration) -> Tried {
     sleep(time);
     let window = start..Instant::now();
@@ -405,7 +418,7 @@ fn moves_early(cluster: &Cluster, patroni: &Patroni) -> Tried {
     Ok(())
 }
 
-/// Waits until only this host has the address, and the client reaches it.
+/// Waits until `host` is the only one with the VIP, and the client gets its replies from that host.
 fn until_only(cluster: &Cluster, host: &str) -> Tried {
     Ok(until(
         &format!("only {host} to have the address"),

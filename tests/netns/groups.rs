@@ -1,5 +1,5 @@
-//! Tests of many groups of one daemon on one host: groups are added, changed and removed while it
-//! runs, and none disturbs another.
+//! Tests one daemon that runs several VIP groups. Groups are added, changed and removed while it
+//! runs, without disturbing the other groups.
 
 use std::error::Error;
 use std::fs;
@@ -51,8 +51,8 @@ fn come_and_go(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     site.write("c", &["10.77.0.203"], "")?;
     site.reload(&daemon)?;
     site.holds(&["10.77.0.203"])?;
-    // Change a group: first its addresses, then its session. One of its addresses moves to another
-    // group.
+    // Change group `a`: first its VIPs, then options that need a new session. One of its VIPs moves
+    // to group `c`.
     site.write("a", &["10.77.0.201", "10.77.0.211", "10.77.0.221"], "")?;
     site.reload(&daemon)?;
     site.holds(&["10.77.0.201", "10.77.0.211", "10.77.0.221"])?;
@@ -72,7 +72,7 @@ fn come_and_go(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let shown = site.status(host)?;
     assert_eq!(names(&shown), ["a", "b", "c"]);
     assert_eq!(shown["groups"][0]["priority"], 7);
-    // Remove a group. It gives up the lock cleanly, and leaves nothing behind.
+    // Remove a group. It must release its lock, and leave no VIP, socket or status entry behind.
     let sockets = site.sockets()?;
     site.remove("a")?;
     site.reload(&daemon)?;
@@ -94,14 +94,14 @@ fn come_and_go(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         gone.then_some(())
             .ok_or_else(|| format!("{left} of {sockets}, {shown}"))
     })?;
-    // A configuration with an error changes nothing at all.
+    // A reload with an invalid configuration (a VIP in two groups) must change nothing.
     site.write("d", &["10.77.0.202"], "")?;
     let mark = daemon.log.len();
     daemon.process.signal(Signal::SIGHUP)?;
     daemon.log.wait_for("not reloaded", mark, LIMIT)?;
     site.holds(&["10.77.0.202", "fd77::202", "10.77.0.203"])?;
 
-    // The other group has not been affected.
+    // Group `b` must have kept its session and its VIPs throughout.
     assert_eq!(site.session("b")?, before);
     for address in ["10.77.0.202", "fd77::202"] {
         let address: IpAddr = address.parse()?;
@@ -141,7 +141,7 @@ fn failing(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
             .as_deref(),
         Some("settings")
     );
-    // The group takes part as soon as it can.
+    // Once its key is a valid lock, the failed group must join the election by itself.
     host.agent()
         .put(&format!("/v1/kv/vips/bad?flags={LOCK_FLAG}"), "")?;
     site.holds(&["10.77.0.201", "10.77.0.202"])?;
@@ -167,12 +167,14 @@ fn all_or_none(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         .log
         .wait_for("remove it, or stop what adds it", 0, LIMIT)?;
     daemon.log.wait_for("standing by", 0, LIMIT)?;
-    // There is no other host, so the lock stays free.
+    // One of the group's VIPs was added manually, so this host must not lead. With no other host,
+    // the lock stays free.
     assert_eq!(site.session("a")?, None);
     site.holds_no(&["10.77.0.201", "10.77.0.211"])?;
     ip(&["-6", "address", "del", "fd77::201/64", "dev", "eth0"])?;
     site.holds(&["10.77.0.201", "fd77::201", "10.77.0.211"])?;
-    // An address that is removed comes back, and the others stay.
+    // If one VIP is deleted externally, the daemon restores it and keeps the lock and the other
+    // VIPs.
     let mark = daemon.log.len();
     ip(&["-6", "address", "del", "fd77::201/128", "dev", "eth0"])?;
     daemon.log.wait_for("the address is gone", mark, LIMIT)?;
@@ -239,7 +241,8 @@ fn announced(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
             lines.iter().filter(said).count()
         })
     };
-    // Four refreshes take longer than all announcements of the other addresses.
+    // By the fourth periodic announcement of `always`, the other VIPs have sent all of their
+    // announcements.
     until("the refreshes", LIMIT, || match times(always) {
         4.. => Ok(()),
         count => Err(format!("{count}")),
@@ -253,7 +256,7 @@ fn announced(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A host with a directory of groups.
+/// A host whose daemon reads one config file per group from a directory.
 struct Site<'a> {
     host: &'a Host,
 }
@@ -269,7 +272,8 @@ impl<'a> Site<'a> {
         self.host.directory().join("groups")
     }
 
-    /// Writes the file of a group with its addresses and its own options. Its lock is free at once.
+    /// Writes the config file of the group `name`, with its VIPs and the extra YAML options in
+    /// `more`. A new group's lock is created as released, so that the daemon can take it at once.
     fn write(&self, name: &str, addresses: &[&str], more: &str) -> Result<(), Box<dyn Error>> {
         let (first, others) = addresses.split_first().ok_or("no address")?;
         let own = [format!("addresses: [{}]", quoted(others)), more.to_owned()];
@@ -356,7 +360,7 @@ impl<'a> Site<'a> {
         Ok(serde_json::from_str(&answer.body)?)
     }
 
-    /// Returns how many groups have a socket of their own.
+    /// Returns the number of per-group Unix sockets in the runtime directory.
     fn sockets(&self) -> Result<usize, Box<dyn Error>> {
         let mut count = 0;
         for entry in fs::read_dir(self.host.directory().join("run"))? {

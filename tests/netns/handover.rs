@@ -1,5 +1,5 @@
-//! Counts the store's answers and the kernel's commits that a handover waits for. Clients get no answer meanwhile. The benchmark
-//! measures the time.
+//! Counts the store round trips and nftables commits that a handover waits for, during which no
+//! host serves the VIP. The actual duration is measured by the benchmark.
 
 use std::error::Error;
 use std::os::fd::AsRawFd;
@@ -17,7 +17,8 @@ use crate::takeover::{until_all_stand, until_backed};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// How late every answer of the store comes. That is far longer than all other work, so the time without an address is a count.
+/// The delay added to every store response. It dwarfs all other work, so the time without a VIP
+/// divided by this delay is the number of round trips.
 const ANSWER: Duration = Duration::from_millis(400);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -27,13 +28,15 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test(name, move || setup.run(test).map_err(Failed::from))
     };
     let stores = [
-        // The old leader's transaction, and the successor's proof.
+        // One round trip for the old leader's handover transaction, and one for the successor's
+        // confirmation of the lock.
         (
             "a_handover_takes_two_requests_and_two_commits",
             Store::Consul,
             2,
         ),
-        // A successor that learns of the lock by etcd's stream reads it first.
+        // One more than on Consul: a successor that learns of the handover from etcd's watch stream
+        // first reads the lock.
         (
             "on_etcd_a_handover_takes_at_most_three_requests_and_two_commits",
             Store::Etcd,
@@ -48,7 +51,8 @@ fn counted(cluster: &mut Cluster, leader: &str, most: u128) -> Result<(), Box<dy
     for host in cluster.hosts() {
         host.proxy().set(Trouble::LateAnswers(ANSWER));
     }
-    // Watches that were open before are not late.
+    // Do one unmeasured switchover first, because the delay does not apply to watches that were
+    // already open.
     let (leader, _) = switch_over(cluster, leader)?;
     let commits_before = commits(cluster)?;
     let (_, gap) = switch_over(cluster, &leader)?;
@@ -57,12 +61,12 @@ fn counted(cluster: &mut Cluster, leader: &str, most: u128) -> Result<(), Box<dy
         (2..=most).contains(&answers),
         "{answers} answers in {gap:?}"
     );
-    // One takes the address out of the old leader's fence, and one pins it in the successor's.
+    // One commit removes the VIP from the old leader's fence, and one adds it to the successor's.
     assert_eq!(commits(cluster)? - commits_before, 2, "commits to nftables");
     Ok(())
 }
 
-/// Returns the next leader, and for how long no host had the address.
+/// Performs a switchover. Returns the new leader, and the time for which no host had the VIP.
 fn switch_over(cluster: &mut Cluster, leader: &str) -> Result<(String, Duration), Box<dyn Error>> {
     until_all_stand(cluster, leader)?;
     until_backed(cluster, leader)?;
@@ -84,9 +88,10 @@ fn commits(cluster: &Cluster) -> Result<u32, Box<dyn Error>> {
     cluster.hosts().iter().map(generation).sum()
 }
 
-/// Returns the number that the host's kernel raises with each commit to nftables.
+/// Returns the host's nftables generation ID, which the kernel increments with each commit.
 fn generation(host: &Host) -> Result<u32, Box<dyn Error>> {
-    // The header of netlink with NFT_MSG_GETGEN and NLM_F_REQUEST, and an empty one of netfilter.
+    // A netlink header with NFT_MSG_GETGEN and NLM_F_REQUEST, followed by a zeroed netfilter
+    // header.
     let request = [
         &20_u32.to_ne_bytes()[..],
         &0x0a10_u16.to_ne_bytes(),
@@ -106,6 +111,6 @@ fn generation(host: &Host) -> Result<u32, Box<dyn Error>> {
         send(socket.as_raw_fd(), &request, MsgFlags::empty())?;
         recv(socket.as_raw_fd(), &mut answer, MsgFlags::empty())
     })??;
-    // The first attribute follows the same two headers.
+    // The generation ID is the first attribute after the netlink and netfilter headers.
     Ok(u32::from_be_bytes(answer[24..28].try_into()?))
 }

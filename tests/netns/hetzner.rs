@@ -1,4 +1,5 @@
-//! Tests of what a follower makes of Hetzner's answers. A stand-in on the host's loopback gives them.
+//! Tests how `vip-elector follow` handles responses from Hetzner's failover IP API, using a mock
+//! server on loopback.
 
 use std::error::Error;
 use std::fs;
@@ -37,7 +38,8 @@ struct Robot {
     refused: usize,
 }
 
-/// Makes this host the leader, and starts a stand-in that takes the password `p`.
+/// Makes this host the leader, and starts a mock of Hetzner's Robot API. The mock accepts the
+/// password `p`, and initially routes the VIP to `active`.
 fn robot(host: &Host, active: &str) -> Tried<Arc<Mutex<Robot>>> {
     choose(host, "web1")?;
     let network = host.namespace();

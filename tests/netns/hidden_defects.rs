@@ -1,4 +1,5 @@
-//! Tests of defects that the store and the heartbeats do not show, because those have a network of their own.
+//! Tests that the failover-readiness verdict reports faults which neither the store nor the
+//! heartbeats reveal, because both run on a network separate from the clients'.
 
 use std::error::Error;
 use std::fs::{self, Permissions};
@@ -17,7 +18,7 @@ use crate::unanswered::silence_service;
 
 type Tried<T = ()> = Result<T, Box<dyn Error>>;
 
-/// It gets the leader and the two standbys.
+/// A test function. Its arguments are the cluster and the names of the leader and the two standbys.
 type Test = fn(&mut Cluster, [&str; 3]) -> Tried;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -106,7 +107,7 @@ fn until_verdict(cluster: &Cluster, hosts: &[&str], is_right: impl Fn(&Verdict) 
     for name in hosts {
         let host = cluster.host(name)?;
         until("the verdict", LIMIT, || {
-            // Each question starts curl.
+            // Each poll spawns curl, so limit the rate.
             std::thread::sleep(Duration::from_millis(200));
             let mut report = report(host, cluster.key()).map_err(|error| error.to_string())?;
             match report.groups.pop().and_then(|group| group.verdict) {
@@ -124,7 +125,8 @@ fn until_reason(cluster: &Cluster, hosts: &[&str], state: State, code: &str) -> 
     })
 }
 
-/// Waits until all is checked that concerns one of the hosts.
+/// Waits until the verdict on all `hosts` is `ready`, with no notes and no outstanding check about
+/// any of them.
 fn until_ready(cluster: &Cluster, hosts: [&str; 3]) -> Tried {
     until_verdict(cluster, &hosts, |verdict| {
         let unchecked = verdict.unchecked.concat();
@@ -210,7 +212,8 @@ fn link() -> Result<(), Failed> {
                 .arg(format!("add table ip link; delete table ip link; {rules}"))
                 .status()
         };
-        // In the second case, new connections work and the old ones do not, as after a repair.
+        // The second rule lets new TCP connections open but stalls the existing ones, as just after
+        // a firewall has been fixed.
         for (packets, advice) in [
             ("", "let TCP through"),
             ("tcp flags & (syn|rst) == 0", "the old ones recover"),

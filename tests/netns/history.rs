@@ -1,4 +1,4 @@
-//! Tests that every host can say why the address has moved.
+//! Tests that `vip-elector history` on any host reports why the VIP moved.
 
 use std::error::Error;
 use std::thread::sleep;
@@ -80,7 +80,8 @@ fn ready(cluster: &Cluster) -> Tried {
     Ok(())
 }
 
-/// Waits until this is the last move, and returns all.
+/// Waits until the latest move in the history is from `from` to `to`, with a cause that contains
+/// `cause`. Returns all recorded moves.
 pub(crate) fn moved(
     cluster: &Cluster,
     from: Option<&str>,
@@ -125,7 +126,8 @@ fn causes(cluster: &mut Cluster, a: &str) -> Tried {
     moved(cluster, Some(b), a, "a switchover was asked for by ")?;
     ready(cluster)?;
 
-    // These requests name no author, and the note of the previous request is still there.
+    // Write switchover requests directly, without an author. They must not be attributed to the
+    // previous request's author, who is still recorded in the store.
     let request = format!("{}/switchover", cluster.key());
     for (from, to) in [(a, b.as_str()), (b.as_str(), a)] {
         cluster.host(a)?.store_client().write(&request, to)?;
@@ -186,7 +188,7 @@ fn adoption(cluster: &mut Cluster, a: &str) -> Tried {
     let mark = log.len();
     cluster.kill_supervised_daemon(a)?;
     log.wait_for("LOCK ACQUIRED", mark, LIMIT)?;
-    // A move is written after half a second.
+    // A move would be recorded after half a second, so wait well beyond that.
     sleep(Duration::from_secs(3));
     assert_eq!(moved(cluster, None, a, "first leader")?, before);
     Ok(())

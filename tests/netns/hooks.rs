@@ -23,7 +23,8 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 fn told(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let path = |name: &str| host.directory().join(name);
-    // The hook writes down what it sees, moves the finished file into place, and then hangs.
+    // The `on-leader` hook saves its environment, the host's addresses and its process status to a
+    // file, renames the finished file into place, and then hangs.
     let leader = format!(
         "{{ env; ip -o address show; cat /proc/self/status; }} >{0}.new; mv {0}.new {0}; exec sleep 600",
         path("leader").display()

@@ -1,4 +1,5 @@
-//! Tests that imported pairs behave as they do under keepalived. `cargo lab imports` plays many more.
+//! Tests that host pairs behave the same under keepalived and under the configuration imported from
+//! it. `cargo lab imports` runs many more random configurations.
 
 use std::path::Path;
 
@@ -7,7 +8,8 @@ use vip_lab::pair::{self, Outcome};
 
 use crate::DAEMON;
 
-/// `nopreempt` on one host; a sync group with a long `preempt_delay`; a weight with every notify script.
+/// Seeds for three generated keepalived configurations: `nopreempt` on one host; a sync group with
+/// a long `preempt_delay`; and a `weight` together with every notify script.
 const SEEDS: [u32; 3] = [3, 14, 45];
 
 pub(crate) fn trials() -> Vec<Trial> {

@@ -1,4 +1,5 @@
-//! Tests of a leader whose interface another program changes: it adds a copy of the address, or empties the interface.
+//! Tests in which another program changes the leader's interface, by adding a copy of the VIP or by
+//! flushing all addresses.
 
 use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +15,7 @@ use crate::failover::{LIMIT, Outcome, run};
 use crate::site_daemon;
 use crate::takeover::until_voter;
 
-/// A test gets the leader and the standby.
+/// A test function. Its arguments are the cluster and the names of the leader and the standby.
 type Test = fn(&mut Cluster, [&str; 2]) -> Outcome;
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -42,7 +43,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     ];
     let trial = |(name, test): (&str, Test)| {
         Trial::test(name, move || {
-            // This leaves the test the time to give the host its own address back.
+            // The longer delay gives the test time to restore the host's own address before the
+            // leader steps down.
             let daemon = site_daemon().args(["--carrier-delay=3s"]);
             let setup = Setup::new()
                 .hosts(2)
@@ -124,7 +126,9 @@ fn emptied(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> Outcome {
     Ok(())
 }
 
-/// NetworkManager looks for conflicts before it adds the host's address again, and takes another machine's probe for one.
+/// Checks that no host sends an ARP probe (sender 0.0.0.0) for the leader's own address.
+/// NetworkManager checks for conflicts before re-adding that address, and treats such a probe as
+/// one.
 fn unprobed(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> Outcome {
     let host = cluster.host(leader)?;
     let senders = arp_requests_for(host, || {
@@ -143,7 +147,8 @@ fn unprobed(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> Outcome {
     Ok(())
 }
 
-/// Returns in whose names a host's own address is asked for while `act` runs.
+/// Runs `act`, and returns the sender IPs of all ARP requests for the host's own address in that
+/// time.
 fn arp_requests_for(host: &Host, act: impl FnOnce() -> Outcome) -> Outcome<Vec<[u8; 4]>> {
     let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
     let open = || {

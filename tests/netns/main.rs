@@ -1,7 +1,7 @@
-//! Tests of the daemon on virtual hosts with a real Consul or etcd: one virtual IP, and one fault
-//! after another.
+//! Fault-injection tests of the daemon on virtual hosts (network namespaces) with a real Consul or
+//! etcd.
 //!
-//! The assertions rely on observers that know nothing about the daemon: the kernel's own address
+//! The assertions rely on observers that are independent of the daemon: the kernel's address
 //! events, a client, and the store's HTTP API.
 
 mod addresses;
@@ -83,7 +83,8 @@ const DAEMON: &str = env!("CARGO_BIN_EXE_vip-elector");
 /// `LockFlagValue` of Consul's `api/lock.go`.
 const LOCK_FLAG: u64 = 3_304_740_253_564_472_344;
 
-/// Returns the daemon for a test of several hosts whose subject is not the lease.
+/// Returns the daemon command with the longer timings that `init` configures. Multi-host tests use
+/// it unless they test the lease itself.
 fn site_daemon() -> Program {
     Program::manager(DAEMON).with_site_times()
 }

@@ -1,5 +1,5 @@
-//! Tests of `--manage-vip`: after every fault another host takes over, and two hosts never have the
-//! address at once.
+//! Tests of `--manage-vip`: after each kind of fault another host takes over, and two hosts never
+//! have the VIP at once.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -95,7 +95,8 @@ fn clean_stop(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>>
     );
     let status = cluster.stop_daemon(leader)?;
     assert!(status.success(), "the daemon ended with {status}");
-    // The daemon has ended, so waiting longer would not help.
+    // The daemon has exited, so the VIP must already be gone; the timeout only covers event
+    // delivery.
     cluster.wait_for_removal(leader, Duration::from_secs(1))?;
     let left = agent.key(&key)?.ok_or("the key is gone")?;
     assert_eq!(left.session, None);

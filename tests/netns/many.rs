@@ -1,6 +1,6 @@
-//! Tests of many groups in one process. Whatever goes wrong for a host or for one of its groups,
-//! each address is on one host at most, and every group gets a leader again. They also measure the
-//! load that many groups put on Consul.
+//! Tests of many VIP groups in one process. After any fault of a host or a group, each VIP must be
+//! on at most one host, and every group must get a leader again. The load that many groups put on
+//! Consul is also measured.
 
 use std::error::Error;
 use std::net::IpAddr;
@@ -18,13 +18,13 @@ use vip_lab::usage::{self, all_requests, connections};
 
 use crate::{DAEMON, site_daemon};
 
-/// How long it may take until a group has a leader, or has given it up cleanly.
+/// The timeout for a group to get a leader, or for its leader to stop cleanly.
 const LIMIT: Duration = Duration::from_secs(20);
-/// How many connections a process may have to its agent.
+/// The most connections that one daemon may have open to its Consul agent.
 const CONNECTIONS: usize = 32;
 /// The number of groups in the test of the load on Consul.
 const MANY: u16 = 20;
-/// How long requests are counted.
+/// The length of the idle period over which requests to Consul are counted.
 const REST: Duration = Duration::from_secs(3);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -53,7 +53,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// Without that voter the leader needs Consul, whose answers take longer than a short lease lasts.
+/// Checks that the leader keeps the VIP when a peer that extends its lease (a voter) stops. The
+/// leader then depends on Consul, which here responds too slowly for the short lease.
 fn notice() -> Result<(), Box<dyn Error>> {
     let program = Program::manager(DAEMON).proxied();
     Ok(Setup::new()
@@ -69,7 +70,7 @@ fn notice() -> Result<(), Box<dyn Error>> {
                 let voter = hosts.find(|host| is_quick && host != leader && list.contains(host));
                 voter.ok_or(list)
             })?;
-            // The voter has to see the list, too.
+            // Give the voter time to read the voter list too.
             std::thread::sleep(Duration::from_secs(1));
             let start = Instant::now();
             assert!(cluster.stop_daemon(&voter)?.success());
@@ -87,9 +88,11 @@ fn notice() -> Result<(), Box<dyn Error>> {
         })?)
 }
 
-/// The next process has so many groups that its leases are longer, as may those of another version be.
+/// Restarts the leader with so many groups that the default lease is longer, as it might also be
+/// after an upgrade. The new process must still adopt the old session.
 fn restarted_with_more() -> Result<(), Box<dyn Error>> {
-    // Nobody ends the session meanwhile, however long the start takes.
+    // Without heartbeats and the liveness check, nothing ends the session early, however long the
+    // restart takes.
     let program = Program::manager(DAEMON).args(["--peer-watch=off", "--liveness-ttl=0s"]);
     let setup = Setup::new().groups(2).daemon(program);
     Ok(setup.run(|cluster, leader| {
@@ -129,7 +132,8 @@ fn borne(store: Store) -> Result<(), Box<dyn Error>> {
     Ok(setup.run(|cluster, _| {
         let start = Instant::now();
         for (number, (kind, target)) in faults.into_iter().enumerate() {
-            // Use another group each time, with an address of the other family.
+            // Target a different group for each fault. Consecutive groups alternate between IPv4
+            // and IPv6.
             cluster.select_group(number);
             let leader = cluster.settle(SETTLE_LIMIT)?;
             let fault = Fault {
@@ -148,7 +152,8 @@ fn borne(store: Store) -> Result<(), Box<dyn Error>> {
     })?)
 }
 
-/// Adds a file to every daemon's directory and sends SIGHUP, then removes the file again.
+/// Adds a group's file on every host and reloads, then removes the file and reloads again. The
+/// other groups must not be affected.
 fn reloaded() -> Result<(), Box<dyn Error>> {
     let setup = Setup::new().groups(4).daemon(site_daemon());
     Ok(setup.run(|cluster, _| {
@@ -176,7 +181,7 @@ fn reloaded() -> Result<(), Box<dyn Error>> {
             [] => Ok(()),
             holders => Err(format!("its address is on {holders:?}")),
         })?;
-        // Allow a moment for late effects on the other groups.
+        // Allow time for any delayed effect on the other groups to show.
         std::thread::sleep(Duration::from_secs(1));
         assert_eq!(cluster.outage(start..Instant::now()), Duration::ZERO);
         let others: Vec<IpAddr> = cluster.groups().iter().map(Group::address).collect();
@@ -194,11 +199,12 @@ fn hang_up(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// A small version of `cargo lab bench --groups`; the benchmark measures how long a move takes.
+/// Compares the load on Consul from one group and from many. This is a small version of
+/// `cargo lab bench --groups`, which also measures how long moves take.
 fn cost() -> Result<(), Box<dyn Error>> {
     let (one, many) = (costs_of(1)?, costs_of(MANY)?);
-    // Long reads, renewals and proofs are shared. Otherwise each group would cost as much as a
-    // single one.
+    // Groups share blocking queries, session renewals and lock confirmations. Otherwise the request
+    // rate would grow in proportion to the number of groups.
     assert!(
         many.asked < f64::from(MANY) * one.asked / 3.0,
         "{} requests a second, and {} with {MANY} groups",
@@ -211,7 +217,7 @@ fn cost() -> Result<(), Box<dyn Error>> {
 
 struct Costs {
     connections: usize,
-    /// Requests to all agents per second.
+    /// The total number of requests per second to all Consul agents.
     asked: f64,
 }
 

@@ -1,4 +1,4 @@
-//! Tests of who counts in a group: hosts that are ill, renamed, or copies of another.
+//! Tests of group membership with hosts that are unhealthy, renamed, or clones of another host.
 
 use std::error::Error;
 use std::thread::sleep;
@@ -16,13 +16,15 @@ use crate::{DAEMON, site_daemon};
 type Tried<T = ()> = Result<T, Box<dyn Error>>;
 type Test = fn(&mut Cluster) -> Tried;
 
-/// Far less than a host waits that is not on the list of voters.
+/// The general timeout. It is far below the 10 minutes that a host outside the leader's voter list
+/// must wait before taking over.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Longer than any lease, and than a voter waits for a lock that was lost.
+/// A wait that outlasts both any lease and the time that a voter waits before taking a lost lock.
 const WHILE: Duration = Duration::from_secs(6);
 
-/// The host of the only Consul server. It is no voter while there are others.
+/// The host that runs the only Consul server. The leader does not choose it as a voter while other
+/// hosts are available.
 const SERVER: &str = "web1";
 const LEADER: &str = "web2";
 const VOTER: &str = "web3";
@@ -80,18 +82,21 @@ pub(crate) fn trials() -> Vec<Trial> {
     trials.into()
 }
 
-/// All hosts of the lab have one machine id, so the same name makes a clone.
+/// Starts a clone of the host `twin`, and checks that no split brain results. All test hosts share
+/// one machine ID, so using the same name is enough to make a clone.
 fn cloned(cluster: &mut Cluster, twin: &str) -> Tried {
     cluster.stop_daemon(SERVER)?;
     cluster.stop_daemon(CLONE)?;
     until_listed(cluster, &[LEADER, VOTER])?;
     let start = Instant::now();
-    // With its old secret, this host would still get the leader's heartbeats.
+    // Use a fresh runtime directory. With its old signing secret, this host would still get the
+    // leader's heartbeats.
     let clone = named(twin).env("RUNTIME_DIRECTORY", "{directory}/clone");
     cluster.install_daemon(CLONE, clone)?;
     cluster.start_daemon(CLONE)?;
     until_session(cluster, CLONE, true)?;
-    // The leader loses the lock, and goes on by the word of its voter.
+    // The leader loses its session and the lock, but keeps the VIP because its voter still extends
+    // its lease.
     cluster.make_consul_leave(LEADER)?;
     until_session(cluster, LEADER, false)?;
     sleep(WHILE);
@@ -104,7 +109,8 @@ fn only_voter_is_ill(cluster: &mut Cluster) -> Tried {
     until_listed(cluster, &[LEADER, VOTER])?;
     cluster.fail_check(VOTER)?;
     until_session(cluster, VOTER, false)?;
-    // The voter notices that, and the leader may write another list.
+    // Give the voter time to notice that its session is gone, and the leader time to rewrite the
+    // voter list.
     sleep(WHILE);
     is_replaced_by(cluster, SERVER)
 }
@@ -112,7 +118,8 @@ fn only_voter_is_ill(cluster: &mut Cluster) -> Tried {
 fn renamed(cluster: &mut Cluster) -> Tried {
     cluster.stop_daemon(SERVER)?;
     until_listed(cluster, &[LEADER, VOTER])?;
-    // The runtime directory stays, and with it the secret that the voter signs with.
+    // The runtime directory is kept, so the renamed voter still signs its datagrams with the same
+    // secret.
     cluster.stop_daemon(VOTER)?;
     cluster.install_daemon(VOTER, named("renamed"))?;
     cluster.start_daemon(VOTER)?;
@@ -140,30 +147,33 @@ fn promoted(cluster: &mut Cluster) -> Tried {
     until_session(cluster, LEADER, false)?;
     std::fs::write(cluster.host(VOTER)?.directory().join("promoted"), "")?;
     cluster.wait_for_successor(start, LEADER, LIMIT)?;
-    // Those that are idle or wait for an answer come only if they are told.
+    // Clients that are idle or waiting for a response reconnect only if the new leader resets their
+    // connections.
     clients.wait_for(VOTER, WHILE)?;
     Ok(())
 }
 
-/// Returns a daemon whose host is always healthy.
+/// Returns the daemon command without a health check, so that its host is always healthy.
 fn unchecked() -> Program {
     Program::new(DAEMON)
         .args(["--vip-manager-config={config}", "--manage-vip"])
         .with_site_times()
 }
 
-/// Returns such a daemon with another name than its host's.
+/// Returns the `unchecked` daemon command, with `name` as its trigger value instead of the host
+/// name.
 fn named(name: &str) -> Program {
     unchecked().env("VIP_TRIGGER_VALUE", name)
 }
 
-/// Returns a daemon beside a database, of which only the primary is healthy.
+/// Returns a daemon command whose health check simulates a database: only `LEADER`, or a host with
+/// the file `promoted`, is healthy.
 fn database() -> Program {
     let is_primary = format!("test {{host}} = {LEADER} || test -e {{directory}}/promoted");
     unchecked().args([format!("--health-command={is_primary}")])
 }
 
-/// Moves the address from the host that led first to [`LEADER`].
+/// Moves the VIP from the initial leader `first` to [`LEADER`].
 fn make_lead(cluster: &mut Cluster, first: &str) -> Tried {
     if first != LEADER {
         until_all_stand(cluster, first)?;
@@ -175,7 +185,7 @@ fn make_lead(cluster: &mut Cluster, first: &str) -> Tried {
     Ok(())
 }
 
-/// Crashes the leader's host, and checks who answers next.
+/// Crashes the leader's host, and checks that `next` takes over without a split brain.
 fn is_replaced_by(cluster: &mut Cluster, next: &str) -> Tried {
     let start = Instant::now();
     cluster.crash(LEADER)?;
@@ -184,7 +194,7 @@ fn is_replaced_by(cluster: &mut Cluster, next: &str) -> Tried {
     Ok(())
 }
 
-/// Waits until the list of voters has exactly these names, which are sorted.
+/// Waits until the voter list contains exactly `names`, which must be sorted.
 fn until_listed(cluster: &Cluster, names: &[&str]) -> Tried {
     let agent = cluster.host(SERVER)?.agent();
     let path = format!("/v1/kv/{}/voters?raw", cluster.key());
@@ -197,7 +207,7 @@ fn until_listed(cluster: &Cluster, names: &[&str]) -> Tried {
     })?)
 }
 
-/// Waits until a host has a session, or has none.
+/// Waits until `host` has a Consul session or, if `exists` is false, until it has none.
 fn until_session(cluster: &Cluster, host: &str, exists: bool) -> Tried {
     let agent = cluster.host(SERVER)?.agent();
     let what = format!("{host} to have {} session", if exists { "a" } else { "no" });

@@ -1,4 +1,5 @@
-//! Tests that a host takes the address over from another program on it, such as keepalived.
+//! Tests that the daemon takes over the VIP from another program on the same host, such as
+//! keepalived.
 
 use std::time::{Duration, Instant};
 
@@ -44,7 +45,7 @@ fn migrate(cluster: &mut Cluster) -> Outcome {
     assert!(said.contains("Now stop keepalived"), "{said}");
 
     set_address(cluster, "web1", "del")?;
-    // Every wait for a lock is longer.
+    // Every lock-delay wait takes at least 3 s, so this timeout shows that the daemon did not wait.
     until("the address", Duration::from_millis(2_900), || {
         let host = cluster.host("web1").map_err(|it| it.to_string())?;
         let shown = host
@@ -65,7 +66,9 @@ fn migrate(cluster: &mut Cluster) -> Outcome {
     Ok(())
 }
 
-/// The backup on web3 runs no daemon and ignores pings, so only its announcement tells. web2 could lead.
+/// Simulates a forgotten keepalived backup on web3, which claims the VIP after web1's daemon has
+/// added it. web3 runs no daemon and ignores pings, so only its gratuitous ARP reveals it. web1
+/// must step down, and web2 must not take over.
 fn give_way(cluster: &mut Cluster) -> Outcome {
     cluster.wait_for_store(LIMIT)?;
     set_address(cluster, "web1", "add")?;
@@ -81,7 +84,7 @@ fn give_way(cluster: &mut Cluster) -> Outcome {
     log.wait_for("address added", 0, LIMIT)?;
     cluster.provoke_overlap("web3");
     set_address(cluster, "web3", "add")?;
-    // This makes the kernel announce its addresses.
+    // With `arp_notify` set, changing the MAC address makes the kernel send gratuitous ARP.
     backup.ip(&["link", "set", "eth0", "address", "02:00:00:00:99:99"])?;
     log.wait_for("its address is in use", 0, LIMIT)?;
     for host in ["web1", "web2"] {

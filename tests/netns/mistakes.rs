@@ -1,4 +1,4 @@
-//! Tests of a mistake in the file of one host: another address, or another key.
+//! Tests in which one host's config file has the wrong VIP or the wrong trigger key.
 
 use std::net::IpAddr;
 use std::thread::sleep;
@@ -12,7 +12,8 @@ use crate::failover::{FORCE, LIMIT, Outcome, run, set_address};
 use crate::takeover::{until_agent_syncs, until_voter};
 use crate::{DAEMON, site_daemon};
 
-/// A test gets the leader, the host with the mistake, and the third one.
+/// A test function. Its arguments are the cluster and the names of the leader, the misconfigured
+/// host and the third host.
 type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
 
 const IN_USE: &str = "its address is in use";
@@ -72,7 +73,8 @@ fn wrong_address(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Ou
     start_with(cluster, wrong, &vip, &typo.to_string())?;
     let log = cluster.host(wrong)?.log();
     log.wait_for("other virtual IPs than the last leader", 0, LIMIT)?;
-    // Longer than it would take to preempt.
+    // Wait longer than the misconfigured host, with its higher priority, would need to preempt the
+    // leader.
     sleep(Duration::from_secs(3));
     for said in [log.tail(20), run(cluster, right, &["status"])?.1] {
         assert!(
@@ -96,7 +98,8 @@ fn wrong_key(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcom
     until_voter(cluster, right)?;
     let began = start_with_key(cluster, wrong, "typo")?;
     wait_until_named(cluster, wrong, leader)?;
-    // This failover takes longer than the first wait of a new key.
+    // Stall the failover for longer than a host with a new trigger key initially waits for the VIP
+    // to stay silent.
     cluster.freeze_daemon(right)?;
     die(cluster, leader)?;
     sleep(Duration::from_secs(8));
@@ -107,7 +110,7 @@ fn wrong_key(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcom
 }
 
 fn starts_in_failover(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
-    // The standby must be a voter, and have heard its leader.
+    // Give the standby time to receive the leader's heartbeats and become a voter.
     sleep(Duration::from_secs(3));
     die(cluster, leader)?;
     let began = start_with_key(cluster, wrong, "typo")?;
@@ -119,7 +122,7 @@ fn starts_in_failover(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) 
 fn starts_in_slow_failover(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
     until_agent_syncs(cluster.host(leader)?)?;
     cluster.kill_daemon(leader)?;
-    // Otherwise the address would answer for the rest of its lifetime.
+    // Remove the VIP now; otherwise it would keep answering probes until its lifetime ends.
     let vip = cluster.vip().to_string();
     let flush = ["address", "flush", "dev", "eth0", "to", &vip];
     cluster.host(leader)?.namespace().ip(&flush)?;
@@ -130,7 +133,8 @@ fn starts_in_slow_failover(cluster: &mut Cluster, [leader, wrong, right]: [&str;
 }
 
 fn gateway(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
-    // It spares the addresses of the hosts.
+    // Make the client's machine answer ARP for most of the subnet, but not for the hosts' own
+    // addresses.
     for network in ["10.77.0.24/29", "10.77.0.96/27", "10.77.0.128/25"] {
         cluster
             .client()
@@ -167,7 +171,8 @@ fn forced(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
     wait_until_added(cluster, wrong, began)
 }
 
-/// Spares the Consul server that may run on the host. The carrier stays, or the lab could not see the address fall mute.
+/// Simulates the death of `host` without stopping the Consul server that may run there. The link
+/// keeps its carrier, because the test harness could not otherwise observe that the VIP is muted.
 fn die(cluster: &mut Cluster, host: &str) -> Outcome {
     cluster.kill_daemon(host)?;
     Ok(cluster.cut_off(host, Network::Clients)?)
@@ -184,7 +189,8 @@ fn start_with(cluster: &mut Cluster, host: &str, right: &str, wrong: &str) -> Ou
     Ok(cluster.start_daemon(host)?)
 }
 
-/// Waits until a host's log gives the holder's MAC address as the reason why it waits, and returns that address.
+/// Waits until `host` logs that it is waiting because the MAC address of `holder` answered for the
+/// VIP. Returns that MAC address.
 fn wait_until_named(cluster: &Cluster, host: &str, holder: &str) -> Outcome<String> {
     let link = cluster
         .host(holder)?

@@ -1,4 +1,5 @@
-//! Tests of a follower whose Patroni does not have its keys where they were, or where the follower looks.
+//! Tests of `vip-elector follow` when Patroni's keys have moved to a rebuilt store, or are not in
+//! the configured store at all.
 
 use std::error::Error;
 use std::io::Write;
@@ -30,7 +31,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// Starts a new cluster, whose key names this leader.
+/// Starts a new single-member etcd cluster in which Patroni's leader key names `leader`.
 fn etcd(host: &Host, leader: &str) -> Tried<Process> {
     let (mut command, log) = (host.command(parts::etcd()?), Log::default());
     command

@@ -1,5 +1,5 @@
-//! Tests on one host whose virtual IP is on a separate interface, with a neighbour at the other end
-//! of the cable: lost carriers, address conflicts, and a host without IPv4.
+//! Single-host tests with the VIP on a separate interface that is connected directly to a
+//! neighbour. They cover carrier loss, address conflicts, and a host without IPv4.
 
 use std::error::Error;
 use std::io::ErrorKind;
@@ -65,7 +65,8 @@ pub(crate) const V4: &str = "192.0.2.9";
 pub(crate) const V6: &str = "2001:db8::9";
 const NEIGHBOUR: [u8; 6] = [2, 0, 0, 0, 0, 0x99];
 
-/// A cable between `eth9` of the host and `eth8` of the client.
+/// A veth pair that connects the host's `eth9` to `eth8` in the client's namespace, which acts as
+/// the neighbour.
 pub(crate) struct Cable<'a> {
     host: &'a Host,
     pub(crate) neighbour: &'a Namespace,
@@ -118,13 +119,13 @@ impl<'a> Cable<'a> {
         })?)
     }
 
-    /// Waits until the neighbour gets an answer from an address.
+    /// Waits until the neighbour gets a reply from `vip`.
     pub(crate) fn until_answered(&self, vip: &str) -> Tried<()> {
         let closed = match vip.parse()? {
             IpAddr::V4(v4) => SocketAddr::from((v4, 9)),
             IpAddr::V6(v6) => SocketAddrV6::new(v6, 9, 0, self.index()?).into(),
         };
-        // A refused connection shows that a host has the address.
+        // Nothing listens on port 9, so a refused connection shows that a host has the VIP.
         Ok(until("the neighbour to be answered", LIMIT, || {
             let asked = || TcpStream::connect_timeout(&closed, Duration::from_secs(1));
             match self.neighbour.enter(asked) {
@@ -134,7 +135,7 @@ impl<'a> Cable<'a> {
         })?)
     }
 
-    /// Returns `eth8`.
+    /// Returns a description of the neighbour's interface, `eth8`.
     pub(crate) fn far_end(&self) -> Tried<Link> {
         Ok(Link {
             index: self.index()?,
@@ -195,7 +196,7 @@ fn carrier(cluster: &Cluster, host: &Host) -> Tried<()> {
     eth8("down")?;
     eth8("up")?;
     if lost.elapsed() < Duration::from_secs(2) {
-        // The daemon announces the address again, and nothing else happens.
+        // After a brief carrier loss, the daemon announces the VIP again and keeps the lock.
         daemon.log.wait_for("Announce", mark, LIMIT)?;
         assert!(!lost_the_lock(&daemon, mark), "{}", daemon.log.tail(20));
     }
@@ -230,8 +231,8 @@ fn parent(cluster: &Cluster, host: &Host) -> Tried<()> {
     let mark = daemon.log.len();
     cable.neighbour.ip(&["link", "set", "eth8", "up"])?;
     daemon.log.wait_for("address added", mark, LIMIT)?;
-    // Create the interface again with the same name. To the kernel it is a new interface, and to
-    // the operator it is the same one.
+    // Recreate the interface under the same name. It gets a new index, but the daemon must treat it
+    // as the configured interface.
     ip(&["link", "delete", "child0"])?;
     daemon
         .log
@@ -250,8 +251,8 @@ fn conflict(cluster: &Cluster, host: &Host) -> Tried<()> {
     let eth8 = cable.far_end()?;
     let announcer = cable.neighbour.enter(Announcer::open)??;
     let address = V4.parse()?;
-    // Announce repeatedly: the daemon ignores the first second, because what it hears then may date
-    // from before it had the address.
+    // Announce repeatedly, because the daemon ignores claims during its first second with the VIP:
+    // they may have been sent before it took over.
     until("the conflict to be told", LIMIT, || {
         let said = announcer.announce(&eth8, address, NodeKind::Host);
         said.map_err(|error| error.to_string())?;
@@ -269,13 +270,13 @@ fn conflict(cluster: &Cluster, host: &Host) -> Tried<()> {
         })
     })?;
     assert!(conflicts(host)? > 0);
-    // A conflict is no reason to give up the address.
+    // The leader must keep the VIP despite the conflict.
     assert!(cable.has(V4)?);
     assert!(!lost_the_lock(&daemon, 0), "{}", daemon.log.tail(20));
     Ok(())
 }
 
-/// Returns how many conflicts the daemon has counted.
+/// Returns the value of the daemon's `vip_elector_address_conflicts_total` metric.
 fn conflicts(host: &Host) -> Tried<u64> {
     let metrics = curl(host.command("curl"), &["http://127.0.0.1:8548/metrics"])?;
     let counted = metrics.body.lines().find_map(|line| {
@@ -285,7 +286,7 @@ fn conflicts(host: &Host) -> Tried<u64> {
     Ok(counted.ok_or(metrics.body)?)
 }
 
-/// Tests a machine that has the address and says nothing by itself.
+/// Checks that the daemon detects another machine that has the VIP but never announces it.
 fn quiet(cluster: &Cluster, host: &Host, vip: &str) -> Tried<()> {
     let cable = Cable::lay(cluster, host)?;
     let daemon = cable.start(vip, "eth9", &["--listen=127.0.0.1:8548"])?;
@@ -325,7 +326,8 @@ fn stays_and_goes(cluster: &Cluster, host: &Host) -> Tried<()> {
     };
     change("add")?;
     daemon.log.wait_for("another machine says", 0, LIMIT)?;
-    // It says nothing unasked, for longer than a silence may last.
+    // The other machine never announces the VIP. The conflict must stay reported for longer than an
+    // unconfirmed one would take to expire.
     for _ in 0..50 {
         assert!(is_reported()?);
         std::thread::sleep(Duration::from_millis(500));
@@ -346,7 +348,8 @@ fn stays_and_goes(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-/// Tests a network in which a gateway answers whatever address is asked for.
+/// Tests a network whose gateway answers ARP for every address, which must not be counted as a
+/// conflict.
 fn answers_for_all(cluster: &Cluster, host: &Host) -> Tried<()> {
     let cable = Cable::lay(cluster, host)?;
     let all = ["route", "add", "local", "192.0.2.0/24", "dev", "lo"];
@@ -385,7 +388,8 @@ fn detected(cluster: &Cluster, host: &Host) -> Tried<()> {
     release_lock(host)?;
     let cable = Cable::lay(cluster, host)?;
     cable.neighbour_takes("add", V6)?;
-    // While its own detection runs, the neighbour would give the address up instead of defending it.
+    // Wait for the neighbour's duplicate address detection to finish. Until then it would give up
+    // the address instead of defending it.
     until("the neighbour to use the address", LIMIT, || {
         match cable
             .neighbour
@@ -416,7 +420,7 @@ fn detected(cluster: &Cluster, host: &Host) -> Tried<()> {
         other => Err(format!("{other:?}")),
     })?;
     cable.neighbour_takes("delete", V6)?;
-    // The daemon announces the address as soon as it can be used, and not before.
+    // The daemon announces the VIP only once duplicate address detection has passed.
     daemon.log.wait_for("Announce", 0, LIMIT)?;
     let shown = host
         .namespace()
@@ -427,8 +431,8 @@ fn detected(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-/// Tests a host that uses only IPv6 for Consul, heartbeats and the address. Its interface has only
-/// one other address.
+/// Tests a host that uses only IPv6 for Consul, heartbeats and the VIP. Its interface has just one
+/// address apart from the VIP.
 fn without_ipv4(cluster: &Cluster, _: &Host) -> Tried<()> {
     let six = Namespace::new("six")?;
     let directory = cluster.host("web1")?.directory().join("six");
@@ -472,8 +476,8 @@ fn without_ipv4(cluster: &Cluster, _: &Host) -> Tried<()> {
     Ok(())
 }
 
-/// Tests an interface that has only a link-local address, with one link-local and one global
-/// virtual IP.
+/// Tests one link-local and one global IPv6 VIP on an interface whose only own address is
+/// link-local.
 fn link_local(cluster: &Cluster, host: &Host) -> Tried<()> {
     let cable = Cable::lay(cluster, host)?;
     for [family, address] in [["-4", "192.0.2.1/24"], ["-6", "2001:db8::1/64"]] {
@@ -493,8 +497,8 @@ fn link_local(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-/// The daemon must notice that the kernel would refuse the address before it asks for the lock, and
-/// must also notice when that changes.
+/// With IPv6 disabled on the interface, the daemon must not take the lock for an IPv6 VIP. It must
+/// take the lock once IPv6 is enabled.
 fn disabled(cluster: &Cluster, host: &Host) -> Tried<()> {
     let cable = Cable::lay(cluster, host)?;
     let setting = |value| {

@@ -1,4 +1,4 @@
-//! Tests of daemons with a machine's file, whose group gets an address that is new to it.
+//! Tests of adding a VIP to an existing group, on daemons that use `machine-file`.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -86,7 +86,7 @@ fn reverted(cluster: &mut Cluster, leader: &str) -> Outcome {
     let (is_done, said) = run(cluster, leader, &force)?;
     assert!(is_done, "{said}");
     until_has(cluster, leader, "01")?;
-    // Otherwise the wait would go on for 20 s or more.
+    // Without `failover --force`, the wait would have lasted at least another 20 s.
     assert!(since.elapsed() < Duration::from_secs(12));
     assert_eq!(cluster.removals(since..Instant::now())?, 0);
     Ok(())
@@ -130,14 +130,15 @@ fn added(cluster: &mut Cluster, first: &str) -> Outcome {
     silence_pings(cluster, server)?;
     ip(cluster, server, "address add 10.77.0.201/32 dev eth0")?;
 
-    // The leader's file has no such line, so its standby keeps the record.
+    // Only the standby gets `machine-file` and the new VIP. The leader keeps its old config file.
     share(cluster, second)?;
     until_says(cluster, second, "AT RISK", IS_TAKEN)?;
     cluster.stop_daemon(first)?;
     until_has(cluster, second, "0")?;
     until_says(cluster, second, "AT RISK", IS_TAKEN)?;
 
-    // A new process has not heard that server, and waits for the shorter time.
+    // A daemon that starts after the other server has dropped the IP has never seen it answer, so
+    // the shorter wait applies.
     share(cluster, first)?;
     cluster.start_daemon(first)?;
     until_says(cluster, first, "AT RISK", IS_TAKEN)?;
@@ -148,7 +149,8 @@ fn added(cluster: &mut Cluster, first: &str) -> Outcome {
     until_has(cluster, first, "01")?;
     until_record(cluster, "held")?;
 
-    // Now it is not new, not even to a process that has just started.
+    // The store now records the VIP as served, so even a freshly started daemon must add it without
+    // waiting.
     cluster.stop_daemon(first)?;
     let log = cluster.host(second)?.log().clone();
     let from = log.len();
@@ -159,7 +161,8 @@ fn added(cluster: &mut Cluster, first: &str) -> Outcome {
             .is_err()
     );
 
-    // It is removed and given away. When the mark is lifted, it is new again.
+    // Retire the VIP and give it to another server. After `resume` deletes its tombstone, the VIP
+    // must be treated as new again.
     order(cluster, second, "retire")?;
     cluster.stop_daemon(second)?;
     ip(cluster, server, "address add 10.77.0.201/32 dev eth0")?;
@@ -173,7 +176,8 @@ fn added(cluster: &mut Cluster, first: &str) -> Outcome {
     Ok(())
 }
 
-/// Gives a host a machine's file and a second address, and reloads its daemon if that runs.
+/// Changes the config of `host` to use `machine-file` and a second VIP, and reloads its daemon if
+/// one is running.
 fn share(cluster: &Cluster, host: &str) -> Outcome {
     let folder = cluster.host(host)?.directory();
     let (file, name) = (

@@ -1,4 +1,5 @@
-//! Tests of the question before a takeover: a host of the group that still has the address holds it up, and nothing else does.
+//! Tests the probe that a standby sends to the VIP before taking over. A host of the group that
+//! still has the VIP must delay the takeover, and nothing else may.
 
 use std::net::IpAddr;
 use std::os::fd::AsRawFd;
@@ -15,14 +16,15 @@ use crate::failover::{LIMIT, Outcome, run};
 use crate::takeover::until_voter;
 use crate::{DAEMON, site_daemon};
 
-/// A test gets the leader, the standby, and a machine at an address that the standby has never met.
+/// A test function. Its arguments are the cluster and the names of the leader, the standby, and a
+/// machine whose IP the standby has never seen.
 type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
 
 const WAITS: &str = "the address is still in use";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let with = |daemon| Setup::new().servers(1).store_apart().daemon(daemon);
-    // The address of a dead daemon then stays.
+    // With `--kernel-lease=off`, the VIP stays up after the daemon is killed.
     let lasting = || with(Program::manager(DAEMON).args(["--kernel-lease=off"]));
     let tests: [(&str, Setup, Test); 5] = [
         (
@@ -109,7 +111,8 @@ fn on_loopback(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> Outcom
         .sysctl("net/ipv4/conf/all/arp_ignore", "1")?;
     cluster.provoke_overlap(leader);
     add_address(cluster, leader, "lo")?;
-    // After a kill, the fence would mute the copy as well.
+    // Stop the leader cleanly. After a kill, the nftables fence would also mute the copy of the VIP
+    // on loopback.
     cluster.stop_daemon(standby)?;
     cluster.stop_daemon(leader)?;
     let from = cluster.host(standby)?.log().len();

@@ -1,5 +1,5 @@
-//! Tests of operators' commands on a cluster: a drain that outlives the daemon and the agent, and a
-//! switchover that is requested on a host without a daemon.
+//! Tests of operator commands on a cluster, such as a drain that survives restarts of the daemon
+//! and the Consul agent, and a switchover requested from a host without a daemon.
 
 use std::error::Error;
 use std::process::{Output, Stdio};
@@ -24,7 +24,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             switched_over,
         ),
     ];
-    // Heartbeats are off, because on a busy machine they could move the lock as well.
+    // Disable heartbeats, because on a busy machine a late heartbeat could also move the lock.
     let calm = || Program::manager(DAEMON).args(["--peer-watch=off"]);
     let mut trials: Vec<_> = tests
         .map(|(name, test)| Trial::test(name, move || run(calm(), test)))
@@ -65,7 +65,8 @@ pub(crate) fn trials() -> Vec<Trial> {
             words[0]
         );
         trials.push(Trial::test(name, move || {
-            // The frozen host must still be a standby when the command looks.
+            // Lengthen the liveness TTL, so that the frozen host is still listed as a standby when
+            // the command reads the store.
             let program = calm().args(["--liveness-ttl=6s"]);
             let setup = Setup::new().servers(1).groups(groups).daemon(program);
             Ok(setup.run(|cluster, _| successor_frozen(cluster, &words))?)
@@ -78,7 +79,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     trials
 }
 
-/// Waits until `status --json` on web1 shows every group as wanted.
+/// Waits until every group in the output of `status --json` on web1 satisfies `is_wanted`.
 fn until_all_groups(
     cluster: &Cluster,
     what: &str,
@@ -101,12 +102,14 @@ fn second_successor(
     leader: &str,
     [first, second]: [&str; 2],
 ) -> Result<(), Box<dyn Error>> {
-    // After these moves, `first` is the newest standby, and so is handed the lock.
+    // After these two switchovers, `first` is the most recently registered standby, so the next
+    // handover goes to it.
     for host in [first, leader] {
         until("every host to stand ready", LIMIT, || cluster.ready())?;
         let (is_done, said) = failover::run(cluster, leader, &["switchover", host])?;
         assert!(is_done, "{said}");
-        // Without heartbeats, only the history tells a leader from a host that was handed the lock.
+        // Wait for the move to appear in the history. Without heartbeats, only the history shows
+        // that a host which was handed the lock has actually started leading.
         until_all_groups(cluster, "the move to be on record", |group| {
             group["last-move"]["to"] == host
         })?;
@@ -122,10 +125,11 @@ fn second_successor(
     Ok(())
 }
 
-/// Without heartbeats, the leader cannot know that its successor is frozen, and hands it the lock.
+/// Without heartbeats, the leader cannot tell that its successor is frozen, and hands it the lock.
+/// The command must not report that as a success.
 fn successor_frozen(cluster: &mut Cluster, words: &[&str]) -> Result<(), Box<dyn Error>> {
     until("every host to stand ready", LIMIT, || cluster.ready())?;
-    // After these moves, web1 leads every group, and has that on record.
+    // After these switchovers, web1 leads every group, and each group's history records that.
     for host in ["web2", "web1"] {
         let (is_done, said) = failover::run(cluster, "web1", &["switchover", host])?;
         assert!(is_done || said.contains("already"), "{said}");
@@ -144,7 +148,7 @@ fn successor_frozen(cluster: &mut Cluster, words: &[&str]) -> Result<(), Box<dyn
     Ok(())
 }
 
-/// As a tool does it that runs the same command on every host.
+/// Runs `drain` on all hosts at the same time, as an orchestration tool would.
 fn drained_at_once(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     let successes = |words: &[&str]| -> std::io::Result<usize> {
         let start = |host: &Host| {
@@ -170,7 +174,8 @@ fn drained_at_once(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     }
     until("every host to stand ready", LIMIT, || cluster.ready())?;
     assert_eq!(successes(&["drain"])?, 3, "no leader is wanted");
-    // It runs the only server.
+    // web1 runs the only Consul server, so `--unless-last` must fail even though the host is
+    // already drained.
     let (is_done, said) = failover::run(cluster, "web1", &["drain", "--unless-last"])?;
     assert!(
         !is_done && said.contains("web1 was drained before"),
@@ -220,7 +225,8 @@ fn run(program: Program, test: Test) -> Result<(), Failed> {
     Setup::new().daemon(program).run(test).map_err(Failed::from)
 }
 
-/// Runs a command on a host; it knows nothing about the group except its trigger key.
+/// Runs `vip-elector` on the host `on`, with the arguments `words` and the trigger key as its only
+/// configuration.
 fn command(cluster: &Cluster, on: &str, words: &[&str]) -> Result<Output, Box<dyn Error>> {
     let mut command = cluster.host(on)?.command(DAEMON);
     let key = format!("--trigger-key={}", cluster.key());
@@ -235,7 +241,8 @@ fn done(cluster: &Cluster, on: &str, words: &[&str]) -> Result<String, Box<dyn E
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Runs a command that must be refused before it prints or does anything.
+/// Runs a command, and checks that it fails with `why` on stderr, prints nothing on stdout, and
+/// leaves no switchover request.
 fn refused(cluster: &Cluster, on: &str, words: &[&str], why: &str) -> Result<(), Box<dyn Error>> {
     let output = command(cluster, on, words)?;
     assert_eq!(output.status.code(), Some(1), "{words:?}: {output:?}");
@@ -247,7 +254,7 @@ fn refused(cluster: &Cluster, on: &str, words: &[&str], why: &str) -> Result<(),
     Ok(())
 }
 
-/// Returns what `status --json` on one host reports about another.
+/// Returns the entry for the host `of` in the output of `status --json` on the host `on`.
 fn status(cluster: &Cluster, on: &str, of: &str) -> Result<Value, String> {
     let output = command(cluster, on, &["status", "--json"]).map_err(|error| error.to_string())?;
     let shown: Value =
@@ -287,7 +294,7 @@ fn drained(
 
     cluster.stop_store(leader)?;
     cluster.start_store(leader)?;
-    // The host may have a new session now, and must not be a candidate with it.
+    // The restarts may have given the host a new session, but it must still be drained.
     until("the drained host to stand by", LIMIT, || {
         let seen = status(cluster, leader, leader)?;
         let stands_by = seen["role"] == "standby" && seen["drained"] == true;
@@ -309,7 +316,8 @@ fn drained(
     Ok(())
 }
 
-/// The operator may stop Consul as soon as the command has ended.
+/// Checks that `switchover` returns only once the new leader has voters (peers that extend its
+/// lease), because the operator may stop Consul right afterwards.
 fn moved(
     cluster: &mut Cluster,
     leader: &str,
@@ -323,7 +331,7 @@ fn moved(
     Ok(())
 }
 
-/// Checks that other hosts vouch for the leader, as the keys in Consul say.
+/// Succeeds if `status` on the host `on` finds at least one voter for the leader in Consul.
 fn is_vouched(cluster: &Cluster, on: &str) -> Result<(), String> {
     let output = command(cluster, on, &["status", "--json"]).map_err(|it| it.to_string())?;
     let survey: Value = serde_json::from_slice(&output.stdout).map_err(|it| it.to_string())?;
@@ -331,7 +339,8 @@ fn is_vouched(cluster: &Cluster, on: &str) -> Result<(), String> {
     (voters > 0).then_some(()).ok_or_else(|| survey.to_string())
 }
 
-/// The agent of the leader is away, and the other hosts vouch for the leader.
+/// Stops the leader's Consul agent while the other hosts extend its lease, and checks how `status`
+/// and `doctor` explain that state.
 fn explained(
     cluster: &mut Cluster,
     leader: &str,
@@ -383,7 +392,8 @@ fn switched_over(
     refused(cluster, idle, &["switchover"], no_candidate)?;
     let is_drained = format!("{third} is drained; end that first with: vip-elector resume {third}");
     refused(cluster, idle, &["switchover", third], &is_drained)?;
-    // The stopped host is named, too, if the leader has had a second to note it.
+    // Match only the start of the host list. The list includes the stopped host only if the leader
+    // has had a second to record it.
     let unknown = format!(
         "no host web9 takes part in {}; there are: web",
         cluster.key()

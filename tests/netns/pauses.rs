@@ -1,4 +1,5 @@
-//! Tests of the one number: what is shorter than the lock-delay moves nothing, and a dead host is replaced after it.
+//! Tests of the lock-delay: a pause shorter than it must not move the VIP, and a dead leader must
+//! be replaced once it has passed.
 
 use std::error::Error;
 use std::net::UdpSocket;
@@ -17,10 +18,11 @@ use crate::takeover::until_all_stand;
 
 type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
-/// The longest lock-delay of a direct list, which leaves a busy machine most room.
+/// The longest lock-delay that still allows the fast takeover. It gives a busy test machine the
+/// most slack.
 const LONG: Duration = Duration::from_secs(2);
 
-/// The lock-delay where the list is not direct.
+/// The lock-delay that applies when the fast takeover is unavailable.
 const WITHOUT_VOTERS: Duration = Duration::from_secs(3);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -73,7 +75,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     tests.map(trial).into()
 }
 
-/// Waits until the list of voters is direct.
+/// Waits until the leader has published a voter list that enables the fast takeover.
 pub(crate) fn until_direct(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     Ok(until("a direct list", LIMIT, || {
         match cluster.direct_lists() {
@@ -83,7 +85,8 @@ pub(crate) fn until_direct(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     })?)
 }
 
-/// Returns a leader whose host does not run Consul's only server.
+/// Returns the leader's name, after moving the lock to another host if the leader runs Consul's
+/// only server.
 fn apart_from_server(cluster: &mut Cluster, leader: &str) -> Result<String, Box<dyn Error>> {
     let server = cluster.raft_leader()?;
     if leader != server {
@@ -99,7 +102,7 @@ fn pause_and_death(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Er
     let leader = apart_from_server(cluster, leader)?;
     let clients = cluster.connect_clients(3, &leader)?;
     let (start, contacts) = (Instant::now(), clients.contacts());
-    // Longer than the shortest lifetime of an address.
+    // Each pause lasts at least as long as the shortest address lifetime (1 s).
     for pause in [LONG / 2, LONG * 7 / 10] {
         until_direct(cluster)?;
         cluster.stun(&leader, pause)?;
@@ -130,9 +133,10 @@ fn pause_and_death(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Er
     Ok(())
 }
 
-/// On a busy machine the store may need longer than the new leader lives, so one quick round is enough.
+/// Kills a new leader just after a handover, and expects a fast takeover. On a busy machine the
+/// leader may die before the store has its voter list, so one success in six attempts is enough.
 fn early_death(cluster: &mut Cluster, _: &str) -> Result<(), Box<dyn Error>> {
-    // Less than the time between two confirms.
+    // How long the new leader lives. This is less than the interval between two lock confirmations.
     const LIVES: Duration = Duration::from_millis(200);
     let mut slow = Vec::new();
     for _ in 0..6 {
@@ -159,7 +163,8 @@ fn early_death(cluster: &mut Cluster, _: &str) -> Result<(), Box<dyn Error>> {
     Err(format!("each takeover has waited for the long lock-delay: {slow:?}").into())
 }
 
-/// Suspends the voter and every agent at the worst moment: while the leader's agent runs its check.
+/// Suspends the standby's daemon and every Consul agent at the worst moment: while the leader's
+/// agent is running its health check.
 fn pause_during_check(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let voter = cluster.others(leader).next().ok_or("no voter")?;
     let voter = voter.name().to_owned();
@@ -170,17 +175,20 @@ fn pause_during_check(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn
     sleep(Duration::from_millis(1900));
     cluster.signal_every_store(Signal::SIGCONT)?;
     cluster.thaw_daemon(&voter)?;
-    // An agent that replies, even with an error, has seen its timers before the check gets its answer.
+    // Wait for any response from the agent. It shows that the agent has processed its expired
+    // timers before the health check is allowed to complete.
     let _ = cluster.host(leader)?.agent().key(cluster.key());
     Ok(())
 }
 
-/// Consul counts its own pause against the service, and no lock-delay keeps an unhealthy leader.
+/// A paused Consul agent times out its health check and marks the service critical. The leader must
+/// then step down, however long the lock-delay is.
 fn check_times_out(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let log = cluster.host(leader)?.log().clone();
     let (mark, start) = (log.len(), Instant::now());
     pause_during_check(cluster, leader)?;
-    // A busy agent may need longer than one interval to report the failure.
+    // Delay the next check too, because a busy agent may take more than one interval to report the
+    // failure.
     let _unanswered = cluster.host(leader)?.delay_check(LIMIT);
     for words in ["*** LOCK LOST ***", "critical"] {
         log.wait_for(words, mark, LIMIT)?;
@@ -221,7 +229,8 @@ fn firewall(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     until_direct(cluster)
 }
 
-/// This is what an upgrade of the package does. The lease outlasts the restart unless the machine is busy.
+/// Kills and immediately restarts the leader's daemon, as a package upgrade does. The lease
+/// outlasts the restart unless the machine is busy.
 fn restart(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     until_direct(cluster)?;
     let log = cluster.host(leader)?.log().clone();

@@ -1,4 +1,4 @@
-//! Tests of `health-port` with a service that listens in one family only.
+//! Tests of `health-port` with a service that listens on only IPv4 or only IPv6.
 
 use std::error::Error;
 use std::net::TcpListener;

@@ -1,5 +1,5 @@
-//! Tests with a real PostgreSQL on each host: clients notice a move of the address, and do not wait
-//! for the old host.
+//! Tests with a real PostgreSQL on each host. When the VIP moves, a client's pending query must
+//! fail at once instead of waiting for the old host.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,10 @@ use vip_lab::time::until;
 use crate::alone::LIMIT;
 use crate::site_daemon;
 
-/// How long a client may go on waiting for the old host after the new host's first answer.
+/// How long a client may keep waiting for the old host once the new leader has started answering.
 const AT_ONCE: Duration = Duration::from_secs(1);
 
-/// Longer than a host takes to acknowledge the data that it has received.
+/// A wait that outlasts TCP's delayed acknowledgement.
 const ACKNOWLEDGED: Duration = Duration::from_millis(300);
 
 const WHO: &str = "show cluster_name";
@@ -46,8 +46,8 @@ fn follows(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let busy = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'";
     postgres.wait_for_answer(cluster, &vip, busy, "1")?;
 
-    // Unacknowledged data is sent again, and the client would notice the move by that alone. So
-    // wait until everything is acknowledged.
+    // Wait until the query is acknowledged. Otherwise the client would retransmit it, and notice
+    // the move without the daemon's help.
     std::thread::sleep(ACKNOWLEDGED);
 
     let next = cluster.others(leader).next().ok_or("one host")?;
@@ -98,7 +98,8 @@ impl Postgres {
         )?)
     }
 
-    /// Returns a command with which the cluster's client sends a query to a server.
+    /// Returns a `psql` command that sends `query` from the cluster's client to the server at
+    /// `address`.
     fn ask(&self, cluster: &Cluster, address: &str, query: &str) -> Command {
         let mut psql = self.command("psql", |program| cluster.client().command(program));
         psql.args([

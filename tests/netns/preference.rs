@@ -37,7 +37,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// Both hosts fail from their start.
+/// Starts with the health check failing on both hosts, and checks that the VIP moves to a healthy
+/// host when there is one, and otherwise stays up.
 fn prefers(cluster: &mut Cluster, a: &str) -> Outcome {
     let began = Instant::now();
     let b = if a == "web1" { "web2" } else { "web1" };
@@ -73,7 +74,7 @@ fn prefers(cluster: &mut Cluster, a: &str) -> Outcome {
     let all_fail = Instant::now();
     fs::remove_file(&a_is_well)?;
     until_status(cluster, b, &format!("{a} leads, and is not healthy"))?;
-    // Longer than a leader waits before it hands over.
+    // Wait longer than an unhealthy leader would before handing over.
     sleep(Duration::from_secs(3));
     assert_eq!(cluster.removals(all_fail..Instant::now())?, 0);
 

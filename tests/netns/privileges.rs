@@ -1,5 +1,4 @@
-//! Tests of the daemon's privileges, and of what it passes on to other programs, as the kernel
-//! shows them.
+//! Uses `/proc` to check which privileges the daemon keeps, and what its child processes inherit.
 
 use std::error::Error;
 use std::fs;
@@ -42,7 +41,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         .into()
 }
 
-/// Root has only the two capabilities there, so the kernel hides the daemon's environment from it.
+/// Runs `status` in a container where the daemon is PID 1. Root has only CAP_NET_ADMIN and
+/// CAP_NET_RAW there, so it cannot read the daemon's environment.
 fn in_container(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let script = r#"for _ in $(seq 40); do sleep 0.5; "$0" status; done & exec "$0" "$@""#;
     let container = "--pid --fork --kill-child --mount-proc setpriv --bounding-set=-all,+net_admin,+net_raw --inh-caps=-all sh -c";
@@ -54,8 +54,8 @@ fn in_container(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Consul is replaced by a socket that accepts a connection and never answers. So the daemon has
-/// not received anything from the network yet.
+/// Checks that the daemon drops its privileges before it receives any network input. Consul is
+/// replaced by a socket that accepts a connection and never responds.
 fn little_from_the_start(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let elector = Asking::start(host, &[])?;
     elector.has(0)?;
@@ -109,7 +109,7 @@ fn locked(status: &str) -> Option<&str> {
     status.split_once("VmLck:")?.1.split_whitespace().next()
 }
 
-/// A daemon that is waiting for Consul's first answer.
+/// A daemon that is blocked on its first request to a mock Consul that never responds.
 struct Asking {
     process: Process,
     _consul: std::os::unix::net::UnixStream,
@@ -170,7 +170,7 @@ impl Asking {
     }
 }
 
-/// Reads a hexadecimal line of `/proc/PID/status`.
+/// Parses the hexadecimal field `name` from the contents of `/proc/PID/status`.
 fn bits(status: &str, name: &str) -> Result<u64, Box<dyn Error>> {
     let line = status
         .lines()

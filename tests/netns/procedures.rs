@@ -1,4 +1,5 @@
-//! Follows the steps of docs/stores.md for a restore, and for a move to another store.
+//! Tests the procedures in docs/stores.md for restoring the store from a snapshot and for migrating
+//! to another store.
 
 use std::error::Error;
 use std::path::Path;
@@ -39,7 +40,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     tests.map(trial).into()
 }
 
-/// The snapshot has another leader than the last one.
+/// Restores a snapshot that was taken before a switchover, and so names an outdated leader.
 fn restore(cluster: &mut Cluster, first: &str) -> Tried {
     let (start, store) = (Instant::now(), cluster.store());
     let (tool, part) = match store {
@@ -83,7 +84,8 @@ fn restore(cluster: &mut Cluster, first: &str) -> Tried {
     Ok(())
 }
 
-/// With another token, the members make another cluster.
+/// Restores the snapshot on every etcd member. The new cluster token gives the restored cluster a
+/// different ID.
 fn restore_members(cluster: &mut Cluster, restore: &str) -> Tried {
     cluster.kill_every_store()?;
     let url = |host: &Host| format!("http://{}:2380", host.store_address());
@@ -105,7 +107,7 @@ fn restore_members(cluster: &mut Cluster, restore: &str) -> Tried {
     Ok(cluster.start_every_store()?)
 }
 
-/// Consul keeps running.
+/// Migrates the daemons from Consul to a new etcd, while Consul keeps running.
 fn move_to_etcd(cluster: &mut Cluster, leader: &str) -> Tried {
     let (start, log, host) = (Instant::now(), Log::default(), cluster.host(leader)?);
     let url = format!("http://{}:2379", host.store_address());

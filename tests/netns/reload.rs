@@ -1,5 +1,5 @@
-//! Tests of SIGHUP to a daemon that leads: what changes, and what stays as it is when the reload is
-//! refused.
+//! Tests of reloading a leader's configuration with SIGHUP: which changes take effect, and that a
+//! refused reload changes nothing.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -21,7 +21,8 @@ use crate::answers::curl;
 use crate::takeover::until_all_stand;
 use crate::{DAEMON, LOCK_FLAG};
 
-/// The port at which the agents of [`Setup::tls`] accept TLS, as `/proc/net/tcp` writes it.
+/// The TLS port (8443) of the Consul agents of [`Setup::tls`], in the hexadecimal notation of
+/// `/proc/net/tcp`.
 const HTTPS: &str = ":20FB";
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -63,7 +64,8 @@ fn certificates(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let mut daemon = lead(cluster, host)?;
     let before = State::of(cluster, host)?;
 
-    // Proceed as an operator would: first make everybody trust both CAs.
+    // Rotate the CA as an operator would: first make both the daemon and Consul trust the old and
+    // the new CA.
     let both = [
         read(&pki, "consul-agent-ca.pem")?,
         read(&pki, "other-agent-ca.pem")?,
@@ -90,8 +92,8 @@ fn certificates(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let old = connections(host)?;
     assert!(!old.is_empty(), "the leader talks to consul");
     hang_up(&daemon, "was reloaded")?;
-    // Reads that are still waiting use the old connections until they end. Change something for
-    // each of them, so that they end.
+    // Pending blocking queries keep the old connections open. Change a key and a check, so that
+    // those queries return.
     let news = format!("/v1/kv/{}/news", cluster.key());
     host.agent().put(&news, "")?;
     let check = json!({ "Name": "news", "TTL": "1h", "Status": "passing" });
@@ -134,7 +136,7 @@ fn refused(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     for why in ["is not YAML", "cert.pem"] {
         daemon.log.wait_for(why, mark, LIMIT)?;
     }
-    // Every reload request gets an answer, however many there are.
+    // Every SIGHUP must be processed and logged, however many there are.
     for _ in 0..6 {
         hang_up(&daemon, "not reloaded")?;
     }
@@ -179,7 +181,7 @@ fn listens(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
             }
         })
     };
-    // The status code that curl reports for no answer.
+    // The status code that curl reports when there is no response.
     const NONE: u16 = 0;
     listen("127.0.0.1:8548")?;
     let daemon = alone::lead(host, &[])?;
@@ -197,11 +199,11 @@ fn listens(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// What must be the same before and after a reload.
+/// The state that a reload must not change.
 #[derive(Debug, PartialEq, Eq)]
 struct State {
     session: Option<String>,
-    /// How often any address was added or removed.
+    /// The number of address additions and removals seen so far, on all hosts.
     moves: usize,
 }
 
@@ -214,7 +216,8 @@ impl State {
     }
 }
 
-/// Starts a daemon that uses TLS with a client certificate, and waits until it has the address.
+/// Starts a daemon that connects to Consul over TLS with a client certificate, and waits until it
+/// has the VIP.
 fn lead(cluster: &Cluster, host: &Host) -> Result<Daemon, Box<dyn Error>> {
     let pki = pki(host);
     tool(host, &["ca", "create", "-domain", "other"])?;
@@ -251,7 +254,7 @@ fn lead(cluster: &Cluster, host: &Host) -> Result<Daemon, Box<dyn Error>> {
     Ok(Daemon { process, log })
 }
 
-/// Sends SIGHUP, and waits for the log line that ends the reload.
+/// Sends SIGHUP, and waits for a new log line that contains `said`.
 fn hang_up(daemon: &Daemon, said: &str) -> Result<(), Box<dyn Error>> {
     let mark = daemon.log.len();
     daemon.process.signal(Signal::SIGHUP)?;
@@ -259,8 +262,8 @@ fn hang_up(daemon: &Daemon, said: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Checks that the daemon still leads, by making it do something that only a leader does through
-/// Consul.
+/// Checks that the daemon has never lost the lock and can still write to Consul. The test
+/// overwrites the trigger key's value, which only a working leader restores.
 fn still_leads(cluster: &Cluster, host: &Host, daemon: &Daemon) -> Result<(), Box<dyn Error>> {
     host.agent()
         .put(&format!("/v1/kv/{}", cluster.key()), "vandal")?;
@@ -279,7 +282,8 @@ fn still_leads(cluster: &Cluster, host: &Host, daemon: &Daemon) -> Result<(), Bo
     Ok(())
 }
 
-/// Gives the daemon the client certificate of one CA.
+/// Installs the client certificate and key issued by the CA of `domain` as the daemon's `cert.pem`
+/// and `key.pem`.
 fn identify(host: &Host, domain: &str) -> Result<(), Box<dyn Error>> {
     for (from, to) in [("", "cert.pem"), ("-key", "key.pem")] {
         let from = format!("dc1-client-{domain}-0{from}.pem");
@@ -343,7 +347,7 @@ fn log_stands_still(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>
     let (process, disk) = Process::start_on_disk(command, &log, &file)?;
     until_up(host, true)?;
     let start = Instant::now();
-    // Longer than any lease.
+    // Stall the disk for longer than any lease.
     disk.stand_still(Duration::from_secs(5));
     process.signal(Signal::SIGHUP)?;
     log.wait_for("the configuration was reloaded", 0, LIMIT)?;
@@ -360,8 +364,8 @@ fn log_stands_still(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>
     Ok(())
 }
 
-/// Tests a SIGHUP as early as possible: as soon as the process handles or blocks the signal. Before
-/// that, a SIGHUP would end it.
+/// Sends SIGHUP at the earliest safe moment: as soon as the process handles or blocks the signal.
+/// Any earlier, SIGHUP would terminate it.
 fn early(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let daemon = alone::start(host, &["--manage-vip", "--lock-delay=1s"])?;
     let status = format!("/proc/{}/status", daemon.process.id());
@@ -383,8 +387,8 @@ fn early(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     until_up(host, true)
 }
 
-/// Tests a change of the lock-delay on all hosts at the same time. Each of them gives its session up
-/// for it, the leader last, so that a host is ready which has already done so.
+/// Reloads all hosts at once with a new lock-delay, which requires new sessions. The leader must
+/// replace its session last, so that a standby is already ready to take over.
 fn all_at_once(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let mut leader = leader.to_owned();
     for round in 0..2 {

@@ -1,4 +1,5 @@
-//! Tests of what a daemon leaves in the runtime directory, and how the next process uses it.
+//! Tests of the session record that a daemon leaves in its runtime directory, and of how the next
+//! process uses it.
 
 use std::error::Error;
 use std::fs;
@@ -19,8 +20,8 @@ use vip_lab::time::until;
 use crate::alone::{Daemon, LIMIT, Test, ends_with, lead, run, shown, start, until_up};
 use crate::{DAEMON, LOCK_FLAG};
 
-/// Settings with which the session lives for at least its TTL, and the address for 15 s. No test
-/// here waits for either to end.
+/// Options with which a killed daemon's session survives for at least 20 s and its VIP for 15 s. No
+/// test in this file waits for either to expire.
 const LONG: [&str; 3] = ["--manage-vip", "--lock-delay=20s", "--ttl=20s"];
 
 const SHORT: [&str; 3] = ["--manage-vip", "--lock-delay=3s", "--ttl=20s"];
@@ -73,7 +74,7 @@ fn kill(daemon: &mut Daemon) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Changes a part of the session record.
+/// Applies `change` to the JSON of the session record on disk.
 fn rewrite(host: &Host, change: fn(&mut Value)) -> Result<(), Box<dyn Error>> {
     let mut value: Value = serde_json::from_slice(&fs::read(record(host))?)?;
     change(&mut value);
@@ -101,21 +102,21 @@ fn only_session(host: &Host) -> Result<String, Box<dyn Error>> {
     })?)
 }
 
-/// Returns all changes of the address, according to the kernel's events.
+/// Returns every addition and removal of the VIP that the kernel has reported.
 fn changes(cluster: &Cluster) -> Result<Vec<Change>, Box<dyn Error>> {
     let events = cluster.addresses().events()?;
     let ours = events.iter().filter(|event| event.address == cluster.vip());
     Ok(ours.map(|event| event.change).collect())
 }
 
-/// Creates a session that no daemon knows.
+/// Creates a Consul session that belongs to no daemon, and returns its ID.
 fn somebody_else(host: &Host) -> Result<String, Box<dyn Error>> {
     let body = r#"{"Name":"somebody else"}"#;
     let made: Value = serde_json::from_str(&host.agent().put("/v1/session/create", body)?)?;
     Ok(made["ID"].as_str().ok_or("no id")?.to_owned())
 }
 
-/// Returns the path of a request that takes the lock with a session.
+/// Returns the Consul API path that acquires the lock for `session`.
 fn acquire(cluster: &Cluster, session: &str) -> String {
     let key = cluster.key();
     format!("/v1/kv/{key}?acquire={session}&flags={LOCK_FLAG}")
@@ -186,7 +187,7 @@ fn foreign(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     kill(&mut daemon)?;
     let text = fs::read_to_string(record(host))?;
     fs::write(record(host), text.replace(&own, other))?;
-    // Give the lock to somebody else, who also owns the session that the record names now.
+    // Give the lock to the unrelated session, which the edited session record now names.
     host.agent()
         .put(&format!("/v1/session/destroy/{own}"), "")?;
     let free = format!("/v1/kv/{}?flags={LOCK_FLAG}", cluster.key());
@@ -247,8 +248,9 @@ fn other_interface(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Checks that the next process destroys the old session at once, long before its TTL, and removes
-/// its address. Neither must be left.
+/// Kills the leader, applies `change` to its session record, and restarts it with the options
+/// `terms`. The new process must destroy the old session long before its TTL ends, and remove the
+/// VIP.
 fn destroyed(
     cluster: &Cluster,
     host: &Host,
@@ -301,7 +303,8 @@ fn second(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
          this host; stop that one first"
     );
     assert!(said.contains(&expected), "{said}");
-    // This also holds while the first daemon is frozen, because it may continue at any time.
+    // Another daemon must also be refused while the first is frozen, because the first may resume
+    // at any time.
     first.process.signal(Signal::SIGSTOP)?;
     let mut third = start(host, &LONG)?;
     ends_with(&mut third, 1)?;
@@ -314,8 +317,9 @@ fn second(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The first process has the fence, and creates a session with the configured lock-delay. The
-/// second process cannot open the fence, because `lo` is down while it starts.
+/// The first process can use the nftables fence, and creates a session with the configured
+/// lock-delay. The second cannot, because `lo` is down while it starts, so it must raise the
+/// lock-delay but still adopt the session.
 fn unfenced(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let flags = ["--manage-vip", "--lock-delay=2s", "--liveness-ttl=0s"];
     let mut first = lead(host, &flags)?;
@@ -342,14 +346,15 @@ fn no_kernel_lease(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let cut = Instant::now();
     daemon.log.wait_for("address removed", 0, LIMIT)?;
     assert_eq!(shown(host)?, Vec::<String>::new());
-    // The lease is 3 s minus its margin; the rest allows for a slow machine.
+    // The lease is 3 s minus a safety margin. The extra 2 s allow for a slow machine.
     let gone = cut.elapsed();
     assert!(gone < Duration::from_secs(5), "{gone:?}");
     Ok(())
 }
 
-/// Tests a second daemon that uses another runtime directory, as a second systemd unit does: with
-/// another trigger key, with the same one, and without `--manage-vip` beside vip-manager.
+/// Checks that a second daemon is refused even if it has its own runtime directory, as a second
+/// systemd unit would. The cases are: another trigger key with the same VIP, the same trigger key,
+/// and the same key without `--manage-vip`.
 fn elsewhere(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let mut first = lead(host, &SHORT)?;
     let session = holder(cluster, host)?;
@@ -391,7 +396,8 @@ fn elsewhere(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     }
     assert_eq!(changes(cluster)?, [Change::Appeared]);
     assert_eq!(holder(cluster, host)?, session);
-    // However the first daemon ends, the next one can have the address at once.
+    // Even after a SIGKILL, the first daemon leaves nothing that keeps the next one from taking the
+    // VIP.
     kill(&mut first)?;
     let next = start(host, &SHORT)?;
     next.log.wait_for("LOCK ACQUIRED", 0, LIMIT)?;
@@ -415,9 +421,12 @@ fn lock_namespace(host: &Host, start: i64, length: i64) -> Result<fs::File, Box<
     Ok(file)
 }
 
-/// A lock of length 1 names the first socket, which is the daemon's own.
+/// Takes the per-host file lock for the VIP from a process that is not a daemon. A lock's length
+/// identifies its owner's socket, and length 1 refers to the daemon's own socket, so the daemon
+/// must ignore the lock.
 fn stray_lock(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
-    /// The start of the range for the VIP 10.77.0.200 (`src/daemon/host/names.rs`).
+    /// The file offset at which the lock range for the VIP 10.77.0.200 starts (see
+    /// `src/daemon/host/names.rs`).
     const VIP_RANGE: i64 = 3_748_625_672_757_116_928;
     let _lock = lock_namespace(host, VIP_RANGE, 1)?;
     let daemon = lead(host, &SHORT)?;
@@ -425,7 +434,8 @@ fn stray_lock(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The kernel reports the oldest of several overlapping locks, which here covers the whole file.
+/// Checks that an unrelated lock on the whole namespace file does not hide a running daemon's lock.
+/// Of several overlapping locks, the kernel reports only the oldest.
 fn covered_lock(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let _lock = lock_namespace(host, 0, 0)?;
     elsewhere(cluster, host)

@@ -1,4 +1,5 @@
-//! Tests of daemons whose files have addresses that the store marks as removed.
+//! Tests of daemons whose config files still list VIPs that a tombstone in the store marks as
+//! removed.
 
 use std::fs;
 
@@ -12,11 +13,13 @@ use crate::duplicates::until_has;
 use crate::failover::{LIMIT, Outcome, run};
 use crate::interference::ip;
 
-/// The token of the agents and of the test, and that of the daemons.
+/// The ACL management token, used by the Consul agents and the test. `TOKEN` below is the daemons'
+/// token.
 const ROOT: &str = "11111111-1111-1111-1111-111111111111";
 const TOKEN: &str = "22222222-2222-2222-2222-222222222222";
 
-/// The policy that `acl-policy` of 0.6 printed. Sites keep it in Consul after an upgrade.
+/// The ACL policy that `acl-policy` printed in version 0.6. Existing sites still have it in Consul
+/// after an upgrade.
 const POLICY: &str = r#"
 key "service/demo/leader" { policy = "write" }
 key_prefix "service/demo/leader/" { policy = "write" }
@@ -27,7 +30,8 @@ service "vip-elector" { policy = "write" }"#;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let of = |store: Store| {
-        // The kernel keeps the address, and the other host waits, until a busy machine has started a process.
+        // With these timings, the kernel keeps the VIP and the standby waits for long enough that
+        // even a busy machine can restart the daemon.
         let daemon = Program::new(DAEMON).args([
             "--config={config}",
             "--manage-vip",
@@ -64,13 +68,14 @@ fn marked(cluster: &mut Cluster, first: &str) -> Outcome {
     let store = cluster.hosts()[0].store_client();
     let mark = |digit| format!("service/demo/leader/removed/10.77.0.20{digit}");
 
-    // A leader keeps what it has, also over a restart.
+    // A tombstone does not take a VIP from the current leader, even across a restart of its daemon.
     let events = cluster.addresses().events()?.len();
     store.write(&mark(1), "")?;
     restart(cluster, first)?;
     assert_eq!(cluster.addresses().events()?.len(), events);
 
-    // Its successor serves the rest, also after a restart, and does not mind the address's new owner.
+    // The next leader adds only the remaining VIP, also after a restart. It does not treat the
+    // removed VIP's new owner as a conflict.
     cluster.start_daemon(second)?;
     cluster.stop_daemon(first)?;
     until_has(cluster, second, "0")?;
@@ -87,7 +92,8 @@ fn marked(cluster: &mut Cluster, first: &str) -> Outcome {
         "10.77.0.201, which this host does not add",
     )?;
 
-    // With no address left, nobody leads, whatever is resumed or retired.
+    // Once every VIP has a tombstone, no new leader is elected. Resuming or retiring a host must
+    // not delete the tombstones.
     store.write(&mark(0), "")?;
     until_says(cluster, first, "AT RISK", "which this leader still holds")?;
     store.write(&format!("service/demo/leader/hosts/{server}"), "")?;
@@ -119,7 +125,8 @@ fn marked(cluster: &mut Cluster, first: &str) -> Outcome {
     Ok(())
 }
 
-/// Makes the daemons' token, and returns its line for their files.
+/// Creates the daemons' Consul token, and returns the config line that sets it. On etcd, returns an
+/// empty string.
 fn token(cluster: &Cluster) -> Outcome<String> {
     if cluster.store() == Store::Etcd {
         return Ok(String::new());
@@ -132,7 +139,8 @@ fn token(cluster: &Cluster) -> Outcome<String> {
     Ok(format!("consul-token: {TOKEN}\n"))
 }
 
-/// Kills a leader's daemon, and waits until the next one leads with its session.
+/// Kills and restarts the leader's daemon, and waits until the new process has adopted the old
+/// session.
 fn restart(cluster: &mut Cluster, host: &str) -> Outcome {
     cluster.kill_daemon(host)?;
     let log = cluster.host(host)?.log().clone();

@@ -1,4 +1,5 @@
-//! Tests of the keys that say which hosts belong to a group: a host that is off is missed, and a named one ends its pause.
+//! Tests of the store's list of a group's hosts. A host that is off must be shown as missing, and a
+//! switchover to a host must end its hold-down (the penalty for repeatedly losing the VIP).
 
 use std::error::Error;
 use std::io::{Read, Write};
@@ -42,7 +43,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     trials.into()
 }
 
-/// Returns what a command prints on a host, with single spaces: as an error if it fails.
+/// Runs `vip-elector` on `host`, and returns its output with whitespace collapsed to single spaces.
+/// The result is `Err` if the command fails.
 pub(crate) fn run(cluster: &Cluster, host: &str, words: &[&str]) -> Result<String, String> {
     let host = cluster.host(host).map_err(|error| error.to_string())?;
     let output = host
@@ -96,7 +98,7 @@ fn missing(cluster: &mut Cluster, leader: &str) -> Tried {
                 .is_err_and(|it| it.contains("is not missing")),
             "{refused:?}"
         );
-        // The leader looks for new hosts once a second.
+        // Give the leader time to record the host; it checks for new hosts once a second.
         std::thread::sleep(Duration::from_secs(3));
         cluster.inject(fault, &other)?;
         until_status(cluster, leader, |said| {
@@ -115,7 +117,8 @@ fn missing(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(())
 }
 
-/// From the second loss on, the pause is longer than the command waits.
+/// Makes the leader lose the VIP three times, switching back to it each time. From the second loss
+/// on, its hold-down would outlast the `switchover` command's timeout unless the command ends it.
 fn paused(cluster: &mut Cluster, leader: &str) -> Tried {
     for _ in 0..3 {
         until("every host to be a standby", LIMIT, || cluster.ready())?;

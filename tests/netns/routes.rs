@@ -1,4 +1,5 @@
-//! Tests of what comes and goes with an address: its routes, and the hook `on-address`.
+//! Tests of the routes that are added and removed together with a VIP, and of the `on-address`
+//! hook.
 
 use std::error::Error;
 use std::fs;
@@ -69,7 +70,8 @@ fn attributes(_: &Cluster, host: &Host) -> Tried {
                 .ok_or(all)
         })
     };
-    // The host's own routes differ from ours in the metric, or in nothing that ip(8) shows.
+    // Pre-existing routes that the daemon must leave alone. They differ from the daemon's routes
+    // only in the metric, or in nothing that ip(8) shows.
     let others = [
         "198.51.100.0/24 via 10.77.0.1 dev eth0 proto static metric 100",
         "198.51.103.0/24 via 10.77.0.1 dev eth0 proto static",
@@ -125,7 +127,7 @@ fn routes(_: &Cluster, host: &Host) -> Tried {
                 .ok_or(shown)
         })
     };
-    // Somebody else's route to the same network stays.
+    // A manually added route to the same network must survive the daemon's cleanup.
     ip("route add 203.0.113.0/24 via 10.77.0.1 metric 7 table 9")?;
     release_lock(host)?;
     let mut daemon = start(&[])?;
@@ -145,7 +147,7 @@ fn routes(_: &Cluster, host: &Host) -> Tried {
     until_there(0)?;
     assert_eq!(ip("route show table 9")?.lines().count(), 1);
 
-    // The next process removes what a killed one has left.
+    // A new daemon must remove the routes that a killed one has left behind.
     let daemon = start(&[])?;
     until_there(3)?;
     daemon.process.signal(Signal::SIGKILL)?;
@@ -173,7 +175,8 @@ fn hook(_: &Cluster, host: &Host) -> Tried {
     };
     let _daemon = lead(host, &[&note("leader"), &note("address")])?;
     until_noted("leader;address;")?;
-    // `flush` repeats until it finds nothing, so it may also delete the address that the daemon has put back.
+    // Use `del`, because `ip address flush` loops until no address is left, and could also delete
+    // the VIP that the daemon has just restored.
     host.namespace()
         .ip(&["address", "del", "10.77.0.200/32", "dev", "eth0"])?;
     Ok(until_noted("leader;address;address;")?)

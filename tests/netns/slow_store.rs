@@ -1,4 +1,5 @@
-//! Tests beside a store that takes 2 s for every answer: it is asked no more often than a quick one, and the address stays.
+//! Tests with a store that takes 2 s for every response. The daemons must send it no more requests
+//! than a fast store, and the VIP must stay up.
 
 use std::error::Error;
 use std::thread::sleep;
@@ -10,10 +11,12 @@ use vip_lab::cluster::{Cluster, Setup, Store, Trouble};
 use crate::site_daemon;
 use crate::takeover::until_all_stand;
 
-/// For how long requests are counted. Each daemon looks at the store's servers once in this time.
+/// The period over which requests are counted. Each daemon checks the health of the store's servers
+/// once in this period.
 const COUNTED: Duration = Duration::from_secs(15);
 
-/// How long a daemon may take to notice the change.
+/// The time that the daemons get to adapt to a change in the store's latency before counting
+/// starts.
 const NOTICED: Duration = Duration::from_secs(10);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -32,7 +35,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     stores.map(trial).into()
 }
 
-/// Makes the store slow for daemons that reach it through their proxies.
+/// Delays all store responses through the hosts' proxies, and checks that the request rate does not
+/// rise and that the VIP stays up.
 pub(crate) fn is_spared(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     let proxies = || cluster.hosts().iter().map(|host| host.proxy());
     let count = || {

@@ -1,4 +1,5 @@
-//! Tests that an elector and a follower stop in the same way.
+//! Tests that the daemon shuts down in the same way in election mode and in Patroni mode
+//! (`follow`).
 
 use std::error::Error;
 use std::fs;
@@ -41,7 +42,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         .into()
 }
 
-/// Returns a daemon that has the address, and the socket that it takes for systemd's.
+/// Starts a daemon, and waits until it has the VIP. Returns the daemon, and the socket that
+/// receives its systemd notifications.
 fn holder(host: &Host, role: Role, options: &str) -> Tried<(Daemon, UnixDatagram)> {
     let [file, socket] = ["stops.yml", "notify"].map(|it| host.directory().join(it));
     let group = "ip: 10.77.0.200/24\ninterface: eth0\ndcs-type: consul\ndcs-endpoints: [http://127.0.0.1:8500]\n\
@@ -97,7 +99,8 @@ fn slow_hook(host: &Host, role: Role) -> Tried {
 
 fn told_twice(host: &Host, role: Role) -> Tried {
     let (mut daemon, _systemd) = holder(host, role, "")?;
-    // So the second signal is there before the stop can be over.
+    // Send both signals while the daemon is frozen, so that the second is pending before the
+    // shutdown can finish.
     for signal in [
         Signal::SIGSTOP,
         Signal::SIGTERM,

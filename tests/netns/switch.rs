@@ -1,4 +1,5 @@
-//! Tests with a switch that inspects ARP: it counts the frames of each port, and may drop probes.
+//! Tests for networks whose switches inspect ARP: they limit the ARP rate of each port, and may
+//! drop probes with the sender IP 0.0.0.0.
 
 use std::error::Error;
 use std::os::fd::AsRawFd;
@@ -30,7 +31,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     let rate = Trial::test(
         "no_host_sends_more_than_ten_arp_frames_in_a_second",
         move || {
-            // The limit must hold with the default times, which are the shorter ones.
+            // The rate limit must hold with the default timings, which are shorter than those that
+            // `init` configures.
             Setup::new()
                 .daemon(Program::manager(DAEMON))
                 .hosts(4)
@@ -76,10 +78,12 @@ fn rate(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     until_all_stand(cluster, leader)?;
     for _ in 0..3 {
         let since = Instant::now();
-        // The announcements of the takeover, and the kernels' first questions, are over then.
+        // Wait until the new leader's gratuitous ARPs and the kernels' initial ARP requests are
+        // over.
         sleep(Duration::from_secs(8));
         let sent = arp_frames(cluster)?;
-        // A daemon that a busy machine holds up loses its addresses, and announces them again. That is no rest.
+        // On a busy machine, a delayed daemon may lose its VIPs and announce them again. That is
+        // not a steady state, so retry.
         if cluster.has_lost_an_address(since..Instant::now())? {
             continue;
         }
@@ -111,7 +115,8 @@ fn arp_frames(cluster: &Cluster) -> Tried<Vec<[u32; 4]>> {
         for (port, sent) in &mut ports {
             let mut frame = [0; 14];
             while let Ok((_, Some(from))) = recvfrom::<LinkAddr>(port.as_raw_fd(), &mut frame) {
-                // `PACKET_OUTGOING` on Ethernet: the frames of the fence stay on loopback.
+                // Count only `PACKET_OUTGOING` (4) frames on Ethernet (1). This excludes the
+                // fence's own frames, which stay on loopback.
                 let is_sent = from.pkttype() == 4 && from.hatype() == 1;
                 sent[second] += u32::from(is_sent && frame[12..] == [8, 6]);
             }
@@ -124,7 +129,8 @@ fn arp_frames(cluster: &Cluster) -> Tried<Vec<[u32; 4]>> {
 fn confirmed(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     until_all_stand(cluster, leader)?;
     let namespace = cluster.host(leader)?.namespace();
-    // An entry that nothing confirms is in doubt after 1 to 3 s, and is asked for 5 s later.
+    // With this setting, an unconfirmed neighbour entry goes stale after 1 to 3 s, and the kernel
+    // sends an ARP request for it 5 s later.
     namespace.sysctl("net/ipv4/neigh/eth0/base_reachable_time_ms", "2000")?;
     namespace.ip(&["neighbour", "flush", "dev", "eth0"])?;
     sleep(Duration::from_millis(4500));
@@ -135,7 +141,8 @@ fn confirmed(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     Ok(())
 }
 
-/// The proxy is not the gateway, and no third host can say that the leader is silent.
+/// Checks that a dead leader is replaced although a machine other than the gateway answers for it
+/// by proxy ARP. There is no third daemon to confirm that the leader is dead.
 fn proxy_arp(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     until_all_stand(cluster, leader)?;
     let others = Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
@@ -153,7 +160,8 @@ fn proxy_arp(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     Ok(())
 }
 
-/// Only one standby is left, and Consul is on another network: nothing but ARP tells it who is there.
+/// Drops ARP probes on all machines. Only one standby is left and Consul is on another network, so
+/// ARP is the standby's only way to tell which machines are up.
 fn no_probes(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     until_all_stand(cluster, leader)?;
     let others: Vec<_> = cluster
@@ -170,7 +178,7 @@ fn no_probes(cluster: &mut Cluster, leader: &str) -> Tried<()> {
                 .status()?
                 .success()
         );
-        // Or neighbours would answer for their link-local addresses.
+        // Disable IPv6, or neighbours would still be reachable at their link-local addresses.
         namespace.sysctl("net/ipv6/conf/eth0/disable_ipv6", "1")?;
     }
     let since = Instant::now();

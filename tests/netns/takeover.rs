@@ -1,6 +1,6 @@
-//! Tests of what makes a takeover fast: handover, local health, the liveness check, and heartbeats
-//! between the hosts. The benchmark measures how fast it is; these tests check what happened, and
-//! in which order.
+//! Tests of the mechanisms that make a takeover fast: handover, local health checks, the liveness
+//! check, and heartbeats between the hosts. They check what happens and in which order; the
+//! benchmark measures the speed.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ const DEAF: &str = "--peer-watch=off";
 /// A health command that fails once the test has created the file `sick`.
 const SICK: &str = "--health-command=test ! -e {directory}/sick";
 
-/// What a candidate logs when it has not heard the leader for too long.
+/// The message that a standby logs when it has received no heartbeat from the leader for too long.
 const SILENT: &str = "the leader is silent";
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -70,7 +70,7 @@ fn run(arguments: &[&str], test: Test) -> Result<(), Failed> {
     Setup::new().daemon(program).run(test).map_err(Failed::from)
 }
 
-/// Waits until every host except the leader is a candidate.
+/// Waits until every host except the leader is registered in the store as a candidate for the lock.
 pub(crate) fn until_all_stand(cluster: &Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let store = cluster.host(leader)?.store_client();
     Ok(until("all others to be candidates", LIMIT, || {
@@ -104,8 +104,9 @@ pub(crate) fn until_leader_sees_all(cluster: &Cluster, leader: &str) -> Result<(
     })?)
 }
 
-/// Waits until `host` is a voter. A leader's first list may name only the host that answered first, and a host
-/// that has never heard the leader does not miss it. So a test that leaves only one standby waits for this.
+/// Waits until `host` is in the leader's voter list. A test that leaves only one standby running
+/// needs this: the first list may name only the host that replied first, and a host that has never
+/// received a heartbeat cannot detect the leader's death.
 pub(crate) fn until_voter(cluster: &Cluster, host: &str) -> Result<(), Box<dyn Error>> {
     let store = cluster.host(host)?.store_client();
     Ok(until(&format!("{host} to be a voter"), LIMIT, || {
@@ -118,7 +119,8 @@ pub(crate) fn until_voter(cluster: &Cluster, host: &str) -> Result<(), Box<dyn E
     })?)
 }
 
-/// Waits until the leader relies on voters. It does so only after a proof has shown their list.
+/// Waits until the leader reports voters that extend its lease. It does so only after a lock
+/// confirmation has shown the voter list in the store.
 pub(crate) fn until_backed(cluster: &Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let host = cluster.host(leader)?;
     Ok(until("the leader to have voters", LIMIT, || {
@@ -162,7 +164,7 @@ fn handed_over(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
     assert!(agent.key(&request)?.is_none(), "it was carried out");
     assert_eq!(cluster.breach(start..Instant::now())?, Duration::ZERO);
 
-    // A request that cannot be carried out is deleted, and the lock stays where it is.
+    // A switchover request for an unknown host is deleted, and the lock stays where it is.
     let leader = cluster.settle(LIMIT)?;
     let log = cluster.host(&leader)?.log();
     let from = log.len();
@@ -198,9 +200,11 @@ fn ill(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     until_all_stand(cluster, &now)
 }
 
-/// The host that flaps is the one that became a candidate last, which would otherwise get the lock.
+/// Checks that a handover skips a standby whose health is flapping. As the most recently registered
+/// candidate, that host would otherwise get the lock.
 fn flapping(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
-    /// How often it flaps. Three count, and a busy leader may miss some.
+    /// How often the standby turns unhealthy and recovers. Three flaps are enough, but a busy
+    /// leader may miss some.
     const FLAPS: usize = 6;
 
     until_all_stand(cluster, leader)?;
@@ -227,8 +231,8 @@ fn flapping(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Waits until the servers learn of a check that expires on this host. An agent that has just started may keep
-/// that to itself until its next attempt at a full sync.
+/// Waits until the host's Consul agent promptly reports an expired check to the servers. A freshly
+/// started agent may not do so until its next full sync.
 pub(crate) fn until_agent_syncs(host: &Host) -> Result<(), Box<dyn Error>> {
     let agent = host.agent();
     let check = r#"{"Name": "expires", "TTL": "100ms", "Status": "passing"}"#;
@@ -260,9 +264,9 @@ fn killed(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Tests a crash of the leader's host. If that host is also the raft leader, the lock is moved to
-/// another host first, because electing a new raft leader takes longer than Consul's own way to
-/// replace a lost host.
+/// Tests a crash of the leader's host. If that host is also Consul's raft leader, the lock is first
+/// moved elsewhere: during a raft election, Consul's own failure detection would end the session
+/// before a standby could.
 fn lost(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     until_all_stand(cluster, leader)?;
     let raft = cluster.raft_leader()?;

@@ -1,5 +1,5 @@
-//! Tests of a token that is rotated, and of one that is revoked, while a daemon leads and Consul
-//! denies everything by default.
+//! Tests of rotating and revoking the leader's ACL token, on a Consul that denies everything by
+//! default.
 
 use std::error::Error;
 use std::fs;
@@ -36,7 +36,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// The token has the rights that the Go tool needs, and none to services.
+/// Uses a token with only the permissions that the Go predecessor of vip-elector needs. It cannot
+/// read services, so the health check is invisible to it.
 fn hidden_check(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let rules = format!(
         r#"key_prefix "{}" {{ policy = "write" }}
@@ -114,8 +115,8 @@ fn rotation_and_revocation(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn
     let moves = cluster.addresses().events()?.len();
     assert_eq!(moves, up_since, "the address never left");
 
-    // Revoke the token. The lease ends at most 3 s after the last proof; the rest allows for a slow
-    // machine.
+    // Revoke the token. The lease ends at most 3 s after the last lock confirmation; the extra 2 s
+    // allow for a slow machine.
     let revoked = Instant::now();
     second.revoke(host)?;
     until_up(host, false)?;
@@ -136,7 +137,8 @@ fn rotation_and_revocation(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn
     until_up(host, true)?;
     assert_eq!(holder(cluster, host)?, session);
 
-    // With the next session, the daemon tries again what Consul denied before.
+    // With a new session, the daemon retries registering the liveness check, which Consul denied to
+    // the earlier tokens.
     let session = session.ok_or("nobody holds the lock")?;
     host.agent()
         .put(&format!("/v1/session/destroy/{session}"), "")?;
@@ -175,7 +177,7 @@ impl Token {
         Ok(Self { accessor, secret })
     }
 
-    /// Replaces the token file in one step, so that nobody can read half a file.
+    /// Atomically replaces the daemon's token file with this token.
     fn install(&self, host: &Host) -> Result<(), Box<dyn Error>> {
         let beside = host.directory().join("consul-token.new");
         fs::write(&beside, format!("{}\n", self.secret))?;

@@ -1,4 +1,4 @@
-//! Tests of a leader that has the lock and the address, while nobody gets an answer from it.
+//! Tests of a leader that holds the lock and the VIP, but that no other host can reach on the VIP.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -15,10 +15,11 @@ type Tried<T> = Result<T, Box<dyn Error>>;
 
 const LIMIT: Duration = Duration::from_secs(40);
 
-/// Longer than a leader waits once all standbys have told it that they get no answer.
+/// A wait that exceeds the time after which a leader steps down once all standbys report the VIP as
+/// unreachable.
 const WHILE: Duration = Duration::from_secs(6);
 
-/// The service behind the address is the daemon's own status.
+/// Daemon options that use its own status port as the service that standbys probe on the VIP.
 const ARGUMENTS: [&str; 3] = [
     "--give-up-when-unreachable",
     "--listen=0.0.0.0:8548",
@@ -35,7 +36,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![Trial::test(name, test)]
 }
 
-/// Drops what the service of a host says to other hosts, or no longer. All else works as before.
+/// Adds or deletes (as `verb` says) a routing rule that drops the service's replies to other hosts.
+/// Other traffic is unaffected.
 pub(crate) fn silence_service(host: &Host, verb: &str) -> Tried<()> {
     let rule = ["rule", verb, "priority", "8548", "ipproto", "tcp"];
     let which = ["sport", "8548", "blackhole"];
@@ -43,7 +45,7 @@ pub(crate) fn silence_service(host: &Host, verb: &str) -> Tried<()> {
     Ok(())
 }
 
-/// Waits until every standby says in its metrics whether the address answers it.
+/// Waits until the metric `vip_elector_address_answers` equals `answers` on every standby.
 fn until_standbys_say(cluster: &Cluster, leader: &str, answers: bool) -> Tried<()> {
     let sample = format!(
         "vip_elector_address_answers{{group=\"{}\"}} {}",
@@ -72,7 +74,8 @@ fn moves_once(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     let next = answer.by.to_string();
     until_standbys_say(cluster, &next, true)?;
 
-    // The fault follows the address.
+    // Move the fault to the new leader. It must report the problem, but not hand over a second
+    // time.
     silence_service(cluster.host(leader)?, "delete")?;
     silence_service(cluster.host(&next)?, "add")?;
     let key = cluster.key().to_owned();
@@ -90,7 +93,7 @@ fn moves_once(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     let holder = cluster.host(&next)?.agent().key(&key)?;
     assert_eq!(holder.and_then(|key| key.value).as_ref(), Some(&next));
 
-    // The service answers again, but nobody finds the address any more.
+    // Restore the service, and then stop the leader from answering ARP for the VIP.
     silence_service(cluster.host(&next)?, "delete")?;
     until_standbys_say(cluster, &next, true)?;
     let namespace = cluster.host(&next)?.namespace();

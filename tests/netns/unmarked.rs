@@ -1,5 +1,6 @@
-//! Tests on a kernel that calls itself too old to mark addresses. It marks them all the same, so `ip` adds them or
-//! takes the mark off.
+//! Tests of how the daemon recognises its own VIP on kernels too old to tag addresses with a
+//! protocol ID. `setarch --uname-2.6` fakes the version. The real kernel still sets the tag, so the
+//! tests use `ip` to add untagged addresses or clear the tag.
 
 use std::error::Error;
 use std::thread::sleep;
@@ -44,7 +45,9 @@ fn older_record(cluster: &Cluster, host: &Host) -> Tried<()> {
         let record = || -> Tried<()> {
             Ok(file(host, vip)?.write(&AddressRecord::now("eth9", vip.parse()?)?)?)
         };
-        // The lifetime, the milliseconds that pass, whether the record is newer, and whether the address stays.
+        // Columns: the address's lifetime in seconds, its age in milliseconds when the daemon
+        // starts, whether the daemon's record on disk is newer than the address, and whether the
+        // daemon must leave the address alone.
         for (lifetime, age, is_newer, stays) in [
             (86400, 0, false, true),
             (17, 2100, false, true),

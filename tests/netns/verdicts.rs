@@ -1,4 +1,5 @@
-//! Tests of the verdict against what clients see when a machine is then lost. `cargo lab verdicts` has all states.
+//! Checks that the failover-readiness verdict predicts what clients see when a machine then fails.
+//! `cargo lab verdicts` covers all states.
 
 use libtest_mimic::{Failed, Trial};
 use vip_lab::cluster::Store;
@@ -44,7 +45,8 @@ pub(crate) fn trials() -> Vec<Trial> {
             Store::Etcd,
         ),
     ];
-    // On a full machine, a leader with a short lease may lose it, and the site is rightly not ready then.
+    // Run the `ready` test with no others in parallel. On a loaded machine, the leader may lose its
+    // short lease, and the verdict would then rightly not be `ready`.
     let mut trials = vec![at_risk, down, ready.with_kind(ALONE)];
     trials.extend(partial_faults.map(trial));
     trials

@@ -1,4 +1,5 @@
-//! A host with certificates, a server that speaks TLS, and a daemon that leads only while it reaches that server.
+//! Test fixture: a host with certificates, a TLS server, and a daemon that leads only while it can
+//! reach that server.
 
 use std::error::Error;
 use std::ffi::OsStr;
@@ -24,7 +25,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 const SERVER: &str = "127.0.0.1:8443";
 const STATUS: &str = "127.0.0.1:8548";
 
-/// Whom the daemon speaks TLS to. `openssl s_server` stands in for the last two. All but the last want a client certificate.
+/// The kind of TLS server that the daemon connects to. `openssl s_server` simulates `Patroni` and
+/// `Health`. All except `Health` require a client certificate.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Server {
     Etcd(Part),
@@ -46,7 +48,8 @@ impl Server {
 
 pub(super) struct Site {
     pub(super) server: Server,
-    /// The daemon needs a store to ask a `health-url`.
+    /// An etcd without TLS, started only for `Server::Health`, where the daemon still needs a
+    /// store.
     plain_store: Option<Process>,
     host: Namespace,
     directory: TempDir,
@@ -55,7 +58,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Creates a host with usual certificates.
+    /// Creates a host with valid default server and client certificates.
     pub(super) fn new(server: Server) -> Outcome<Self> {
         let mut site = Self {
             server,
@@ -72,7 +75,7 @@ impl Site {
         Ok(site)
     }
 
-    /// Runs commands with the functions of `make.sh`.
+    /// Runs shell `commands`, which may call the functions defined in `make.sh`.
     pub(super) fn make(&self, commands: &str) -> Outcome {
         let script = [include_str!("make.sh"), commands].concat();
         succeed(
@@ -95,7 +98,8 @@ impl Site {
         }
     }
 
-    /// On etcd, shows that a test asks no more of the daemon than Go's client does.
+    /// If the server is etcd, checks that `etcdctl` can connect. This shows that the test expects
+    /// no more from the daemon than from Go's TLS client.
     pub(super) fn see_that_etcdctl_connects(&self) -> Outcome {
         let Server::Etcd(_) = self.server else {
             return Ok(());
@@ -106,7 +110,7 @@ impl Site {
         succeed(&mut self.command(parts::etcdctl()?, &flags), "etcdctl")
     }
 
-    /// Starts the daemon, with these options beside those that it needs.
+    /// Starts the daemon. `more` holds extra YAML options for the `vip-elector` section.
     pub(super) fn daemon(&self, more: &str) -> Outcome<Process> {
         let url = format!("https://{SERVER}");
         let (store, endpoint, options) = match self.server {
@@ -182,7 +186,7 @@ impl Site {
         )?)
     }
 
-    /// Waits for a line of the daemon that contains `text`, and returns it.
+    /// Waits for a line in the daemon's log that contains `text`, and returns the line.
     pub(super) fn wait_for_line(&self, text: &str) -> Outcome<String> {
         Ok(self.log.wait_for(text, 0, LIMIT)?.text)
     }
@@ -240,7 +244,8 @@ impl Site {
         ] {
             self.write(path, &format!("HTTP/1.0 200 OK\r\n\r\n{body}"))?;
         }
-        // It takes only the first certificate of its file.
+        // `s_server` uses only the first certificate in `-cert`, so pass the intermediate
+        // separately.
         let has_chain = self.directory.path().join("intermediate.pem").exists();
         let chain = if has_chain {
             "-cert_chain intermediate.pem"

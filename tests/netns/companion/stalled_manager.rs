@@ -14,7 +14,7 @@ use crate::roster::run;
 
 type TestResult = Result<(), Box<dyn Error>>;
 
-/// A test gets the cluster, its leader and its standby.
+/// A test function. Its arguments are the cluster and the names of the leader and the standby.
 type Test = fn(&mut Cluster, &str, &str) -> TestResult;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -35,7 +35,7 @@ pub(super) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// Runs a test on two hosts. Only the electors are told `manager_type`.
+/// Runs `test` on two hosts. `manager_type` is passed only to vip-elector, not to vip-manager.
 fn run_on(store: Store, manager_type: &str, test: Test) -> Result<(), Failed> {
     let vip_manager = match store {
         Store::Consul => parts::vip_manager(),
@@ -80,7 +80,8 @@ fn refuses_moves(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResu
     let resumed = run(cluster, standby, &["resume", leader])?;
     assert!(resumed.contains("is not drained"), "{resumed}");
 
-    // The VIP stays with a working vip-manager only if the key names the leader again.
+    // Once thawed, vip-manager keeps the VIP only if the refused moves have restored the leader's
+    // name in the trigger key.
     cluster.thaw_companion(leader)?;
     sleep(Duration::from_secs(3));
     cluster.wait_for_answers(Instant::now(), LIMIT)?;
@@ -94,7 +95,7 @@ fn fails(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
     cluster.freeze_companion(leader)?;
     cluster.provoke_overlap(leader);
     match cluster.store() {
-        // The host then has neither an entry nor a session.
+        // A failed Consul check leaves the host with neither a candidate entry nor a session.
         Store::Consul => cluster.fail_check(leader)?,
         Store::Etcd => cluster.fail_local_health(leader)?,
     }
@@ -128,12 +129,13 @@ fn with_copy_on_lo(cluster: &mut Cluster, leader: &str, standby: &str) -> TestRe
 
 fn moves_without_alarm(cluster: &Cluster, leader: &str, standby: &str) -> TestResult {
     run(cluster, standby, &["switchover", standby])?;
-    // Longer than a stray VIP takes to be reported.
+    // Wait longer than the daemon takes to report a VIP that vip-manager has left behind.
     sleep(Duration::from_secs(7));
     Ok(has_verdict(cluster, leader, false)?)
 }
 
-/// Checks whether the verdict on `host` has the code `two-holders`. The error is the whole status.
+/// Succeeds if the verdict on `host` contains the code `two-holders` exactly when `has_two_holders`
+/// is set. Otherwise returns the whole status output as the error.
 fn has_verdict(cluster: &Cluster, host: &str, has_two_holders: bool) -> Result<(), String> {
     let status = output(cluster, host, &["status", "--json"]);
     let matches = status.contains("verdict") && status.contains("two-holders") == has_two_holders;

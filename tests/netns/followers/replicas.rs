@@ -1,4 +1,5 @@
-//! Tests of an address for replicas. web2 has it at first, and web3 is the other replica.
+//! Tests of a VIP that belongs on one of Patroni's replicas. It starts on web2, and web3 is the
+//! other replica.
 
 use std::path::Path;
 use std::process::Command;
@@ -40,7 +41,8 @@ pub(super) fn closed_port(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried
     stopped(cluster, patroni)
 }
 
-/// Neither datagrams nor pings show web3 that web2 has the address.
+/// A firewall blocks both web2's heartbeats and its ping replies, so web3 cannot see that web2 has
+/// the VIP. web3 must still not add it.
 pub(super) fn firewall(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     let start = Instant::now();
     cluster
@@ -51,18 +53,20 @@ pub(super) fn firewall(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     cluster.cut_all_heartbeats("web2")?;
     let log = cluster.host("web3")?.log();
     log.wait_for("no follower answers on this member", from, LIMIT)?;
-    // A wait would be over by then.
+    // Wait long enough that web3 would have added the VIP if it were merely waiting out its delay.
     stays(cluster, start, LEASE + Duration::from_secs(1))?;
     until_only(cluster, "web2")
 }
 
-/// web2 has found itself among the members, or it would not have the address. web3 has to do so, too.
+/// Checks that each daemon recognises itself in Patroni's member list by host name. web2 already
+/// has, since it holds the VIP, so stop it to test web3.
 pub(super) fn own_name(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     patroni.end("web2")?;
     until_only(cluster, "web3")
 }
 
-/// web3 pings four times a second for as long as the port is closed, so some replies are bound to be lost.
+/// While the heartbeat port is blocked, web3 pings the VIP four times a second indefinitely. Some
+/// replies are bound to be lost, which must not move the VIP.
 pub(super) fn lost_pings(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     let start = Instant::now();
     leave_only_the_ping(cluster)?;
@@ -74,8 +78,8 @@ pub(super) fn lost_pings(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     stays(cluster, start, LEASE)
 }
 
-/// Each time that web3's thread wakes up, it stands still for longer than a reply may take. It then often learns of the end of that
-/// time before it learns of the reply.
+/// Uses strace to delay each wake-up of web3's daemon for longer than the ping timeout. The daemon
+/// then often sees the timeout before a reply that arrived in time.
 pub(super) fn busy_host(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     let start = Instant::now();
     leave_only_the_ping(cluster)?;
@@ -90,7 +94,8 @@ pub(super) fn busy_host(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     let calls = Log::default();
     let _strace = Process::start(strace, &calls, Path::new("/dev/null"))?;
     calls.wait_for("(DELAYED)", 0, LIMIT)?;
-    // One missed reply moves nothing, but changes the reason for the wait.
+    // A single missed reply would not move the VIP, but web3 would log a different reason for
+    // waiting.
     let missed = web3
         .log()
         .wait_for("no other one can have", from, 2 * LEASE);
@@ -98,7 +103,8 @@ pub(super) fn busy_host(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     stays(cluster, start, Duration::ZERO)
 }
 
-/// Drops all datagrams, and waits until web3 has missed web2's follower, has waited, and has had a reply to its ping.
+/// Blocks all heartbeats, and waits until web3 has lost contact with web2's daemon, waited out its
+/// delay, and received a reply to its ping of the VIP.
 fn leave_only_the_ping(cluster: &mut Cluster) -> Tried {
     let from = cluster.host("web3")?.log().len();
     for name in HOSTS {

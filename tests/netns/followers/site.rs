@@ -1,4 +1,4 @@
-//! Starts the members and their followers for a test.
+//! Test fixture that starts the mock Patroni members and a `vip-elector follow` daemon for each.
 
 use std::fs;
 use std::thread::sleep;
@@ -10,13 +10,15 @@ use super::stand_in::{Patroni, Settings};
 use super::{HOSTS, Test, Tried, until_only};
 use crate::DAEMON;
 
-/// What a test begins with. All three hosts run the store.
+/// The initial setup of a test. All three hosts run the store, whatever the number of Patroni
+/// members.
 #[derive(Clone, Copy)]
 pub(super) struct Site {
     pub(super) members: usize,
     pub(super) store: Store,
     pub(super) is_proxied: bool,
-    /// What the followers ask their Patroni for; `None` if they read the key.
+    /// The path that the daemons poll on Patroni's REST API, or `None` if they read the leader key
+    /// from the store.
     pub(super) path: Option<&'static str>,
     pub(super) patroni: Settings,
 }
@@ -45,7 +47,8 @@ impl Site {
                 "web1"
             },
         )?;
-        // The others learn of the holder from its heartbeats, and the runtime directory is written once a second.
+        // Give the other hosts time to receive the VIP holder's heartbeats, and the daemons time to
+        // save their state, which they do once a second.
         sleep(Duration::from_millis(1500));
         test(cluster, &mut patroni)?;
         assert_eq!(
@@ -56,7 +59,8 @@ impl Site {
         Ok(())
     }
 
-    /// Writes a host's files, and returns its follower.
+    /// Writes the configuration files that `host` needs, and returns the command of its `follow`
+    /// daemon.
     fn follower(self, cluster: &Cluster, host: &Host) -> std::io::Result<Program> {
         let Some(path) = self.path else {
             let follower = Program::follower(DAEMON.as_ref());
@@ -70,7 +74,7 @@ impl Site {
             "ip: {VIP}\nnetmask: 24\ninterface: eth0\ndcs-type: patroni\ntrigger-key: {path}\nvip-elector:\n  health-url: {LOCAL_URL}\n"
         );
         fs::write(host.directory().join("follow.yml"), file)?;
-        // As Debian writes it.
+        // Map the host's own name to 127.0.1.1, as Debian's `/etc/hosts` does.
         let others = cluster
             .others(host.name())
             .map(|it| format!("{} {}\n", it.address(), it.name()));

@@ -1,5 +1,6 @@
-//! A stand-in for Patroni on the hosts of a cluster: its REST API, and its keys in a real store. It decides nothing and no key
-//! expires, so a test chooses the order of events, and a `ttl` that Patroni would refuse.
+//! A mock Patroni that serves the REST API on each host and keeps its keys in a real store. It
+//! holds no elections and its keys never expire, so a test controls the order of events and can use
+//! a `ttl` that the real Patroni would reject.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -17,17 +18,18 @@ use vip_lab::worker::{Wake, Worker};
 use super::Tried;
 use crate::alone::LIMIT;
 
-/// How Patroni is set up.
+/// The configuration of the mock Patroni.
 #[derive(Clone, Copy)]
 pub(super) struct Settings {
-    /// In seconds. `loop_wait` is 2 s.
+    /// Patroni's `ttl`, in seconds. Its `loop_wait` is always 2 s.
     pub(super) ttl: u64,
     pub(super) is_paused: bool,
-    /// Whether members are listed by host name and, as before Patroni 3.2, do not say who they are.
+    /// Whether members are listed by host name instead of IP, and omit their own name from API
+    /// responses, as they did before Patroni 3.2.
     pub(super) is_nameless: bool,
 }
 
-/// The Patronis of all members.
+/// A mock Patroni cluster, with one REST API server per running member.
 pub(super) struct Patroni {
     store: StoreClient,
     folder: String,
@@ -38,12 +40,13 @@ pub(super) struct Patroni {
 struct State {
     settings: Settings,
     members: BTreeMap<String, Value>,
-    /// Who says that it leads. One that is cut off does not learn of its successor.
+    /// The members that believe they are the primary, oldest first. There can be several, because a
+    /// cut-off primary does not learn of its successor.
     leaders: Vec<String>,
 }
 
 impl Patroni {
-    /// Makes a cluster without members, whose keys are written through `store`.
+    /// Creates a Patroni cluster without members, which writes its keys through `store`.
     pub(super) fn new(
         store: StoreClient,
         leader_key: &str,
@@ -65,7 +68,7 @@ impl Patroni {
         Ok(patroni)
     }
 
-    /// Starts a member, and lists it.
+    /// Starts the REST API on `host`, and adds the host to the member list.
     pub(super) fn start(&mut self, host: &Host) -> Tried {
         let listener = host
             .namespace()
@@ -75,7 +78,7 @@ impl Patroni {
         let (state, own) = (Arc::clone(&self.state), name.to_owned());
         let api = Worker::start("patroni", move |stop| {
             while stop.wait(&listener, None) == Wake::Readable {
-                // A follower that hangs up will ask again.
+                // Ignore I/O errors: a daemon that closed the connection will retry.
                 let _ = listener
                     .accept()
                     .and_then(|(client, _)| serve(&client, &own, &state));
@@ -92,12 +95,12 @@ impl Patroni {
         Ok(())
     }
 
-    /// Closes a member's API. Its keys stay.
+    /// Stops the REST API of the member `name`, but leaves its keys in the store.
     pub(super) fn close_api(&mut self, name: &str) {
         self.apis.remove(name);
     }
 
-    /// Ends a member, and lets its keys expire.
+    /// Stops the member `name`, and deletes its keys as if they had expired.
     pub(super) fn end(&mut self, name: &str) -> Tried {
         self.close_api(name);
         self.set_key(&format!("members/{name}"), None)?;
@@ -109,14 +112,16 @@ impl Patroni {
         Ok(())
     }
 
-    /// Gives a member the leader key, and tells only that member.
+    /// Promotes the member `name` and gives it the leader key, without demoting the previous
+    /// primary.
     pub(super) fn choose(&self, name: &str) -> Tried {
         self.set_key("leader", Some(name))?;
         lock(&self.state).leaders.push(name.to_owned());
         Ok(())
     }
 
-    /// Writes or deletes one of Patroni's keys. etcd may have to elect a leader first.
+    /// Writes one of Patroni's keys, or deletes it if `value` is `None`. Retries, because etcd may
+    /// be electing a leader.
     pub(super) fn set_key(&self, key: &str, value: Option<&str>) -> Tried {
         let key = format!("{}/{key}", self.folder);
         Ok(until("the store to take a change", LIMIT, || {

@@ -1,4 +1,5 @@
-//! Tests of the followers' verdict. Each begins with a sound pair, and ends with one.
+//! Tests the failover-readiness verdict in Patroni mode. Each test begins and ends with two healthy
+//! hosts.
 
 use vip_lab::cluster::Cluster;
 use vip_lab::verdict::Expected::{self, AtRisk, Down, Ready};
@@ -18,7 +19,8 @@ pub(super) fn replica_gone(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     all_say(cluster, Ready)
 }
 
-/// Each follower still reaches the Patroni of its own host.
+/// Blocks Patroni's API port between the hosts. Each daemon can still reach the Patroni on its own
+/// host.
 pub(super) fn closed_port(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     let firewall = |verb| {
         cluster.hosts().iter().try_for_each(|host| {
