@@ -1,4 +1,5 @@
-//! Follows the manual and the program's messages on a site that `init` has made, and on which the owner has files and rules.
+//! Follows the advice in the manual and in the program's messages on a site set up by `init`, and
+//! checks that it preserves the administrator's own files and firewall rules.
 
 use std::fs;
 
@@ -33,7 +34,8 @@ const INIT: &str = "vip-elector init --ip 192.168.227.200/24 --health-unit hapro
                     --host web1=192.168.227.11 --host web2=192.168.227.12 --witness arb=192.168.227.13
 for machine in web1 web2 arb; do scp $machine.join $machine:; done";
 
-/// What the owner has written. `/root/own` keeps a copy.
+/// A script that creates the administrator's own config files and firewall rules, and saves copies
+/// in `/root/own`.
 const OWN: &str = r#"mkdir -p /etc/sysctl.d /etc/keepalived /etc/systemd/system/vip-elector@vip.service.d /root/own
 mount --bind /proc/sys/net /proc/sys/net; mount -o remount,bind,rw /proc/sys/net
 echo 127.0.0.1 cloud.example >>/etc/hosts
@@ -49,7 +51,8 @@ echo '  listen: 0.0.0.0:8548' >>vip-elector/vip.yml
 systemctl daemon-reload; systemctl reload vip-elector@vip
 cp --parents nftables.conf haproxy/haproxy.cfg sysctl.d/60-vip.conf vip-elector/vip.yml systemd/system/*/order.conf /root/own"#;
 
-/// Fails unless each of those files still begins with what it had.
+/// A script that fails unless each file saved in `/root/own` is still a prefix of its counterpart
+/// in `/etc`.
 const IS_KEPT: &str = "cd /root/own; for file in $(find . -type f); do cmp --bytes=$(wc -c <$file) $file /etc/$file; done";
 
 fn set_up(hosts: &Hosts) -> Outcome {
@@ -64,7 +67,8 @@ fn web1_leads(hosts: &Hosts) -> Outcome {
     hosts.shows("web1", lead, "...192.168.227.200/32...READY: ...")
 }
 
-/// Runs the first block of a section of any page on web1, and returns what it prints.
+/// Runs the first `sh` block of `section` in the manual page `page` on web1, checks that the
+/// administrator's files are intact, and returns the output.
 fn first_block(
     hosts: &Hosts,
     page: &str,
@@ -106,12 +110,14 @@ fn recipes(hosts: &mut Hosts) -> Outcome {
     Ok(())
 }
 
-/// Under any other group, etcd could not read its key at its next start.
+/// Makes etcd's key unreadable, and checks that `doctor` advises restoring the group
+/// `vip-elector-etcd`. With any other group, etcd could not read the key at its next start.
 fn closed_key(hosts: &mut Hosts) -> Outcome {
     let key = "/etc/vip-elector/etcd/key.pem";
     let close = format!("chown root: {key}; chmod 600 {key}; ! systemctl start vip-elector@vip");
     hosts.run("web2", &close)?;
-    // The unit starts again and again, and doctor cannot read the rights of a process that ends just then.
+    // Retry, because the unit keeps restarting and `doctor` cannot read the permissions of a
+    // process that has just exited.
     let ask = "for _ in 1 2 3 4 5; do vip-elector doctor >said 2>&1 && exit 1; grep -q 'not known' said || break; done; cat said";
     let said = hosts.run("web2", ask)?;
     if said.contains("secrets.conf") {
@@ -126,7 +132,8 @@ fn closed_key(hosts: &mut Hosts) -> Outcome {
     )
 }
 
-/// The commands would change whichever etcd has port 2379.
+/// Checks that `acl-policy` prints no `etcdctl` commands for the private etcd. They would modify
+/// whichever other etcd listens on port 2379.
 fn role(hosts: &mut Hosts) -> Outcome {
     let ask = "vip-elector acl-policy --config=/etc/vip-elector/vip.yml >/root/role
 echo 'etcdctl() { echo changed; }' | cat - /root/role | sh || true";
@@ -137,7 +144,8 @@ echo 'etcdctl() { echo changed; }' | cat - /root/role | sh || true";
     Ok(())
 }
 
-/// Nothing listens on port 2379 here, so an `etcdctl` that asks there fails.
+/// Overwrites the trigger key, and checks that the advised `etcdctl del` command works. Nothing
+/// listens on the default port 2379, so the command must name the private etcd's endpoint.
 fn key_that_is_no_lock(hosts: &mut Hosts) -> Outcome {
     let etcdctl = hosts.machine("web1")?.path("/opt/etcdctl");
     fs::copy(Part::Etcdctl.path()?, etcdctl)?;

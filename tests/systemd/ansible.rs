@@ -1,4 +1,5 @@
-//! Runs the package's playbook with the real Ansible. A script that enters the machines takes the place of ssh.
+//! Runs the playbook shipped in the package with the real Ansible. In place of ssh, a script enters
+//! the test containers.
 
 mod addresses;
 
@@ -14,7 +15,7 @@ use crate::setup::{NAMES, STATE, trial, until_ready};
 use crate::site::Outcome;
 use crate::upgrade::{OLD_DEB, RELEASED};
 
-/// Ansible calls it with the machine and the command last.
+/// A replacement for ssh. Ansible passes the host name and the command as the last two arguments.
 const SSH: &str = r#"#!/bin/bash
 exec $(cat "/run/enter-${@: -2:1}") -c "${@: -1}"
 "#;
@@ -30,7 +31,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         let needs = "/usr/bin/ansible-playbook";
         trial(name, ("setup.md", NAMES), Part::Etcd, needs, test)
     };
-    // Ansible and the daemons of several addresses take a whole core.
+    // Ansible plus the daemons of several VIP groups use a whole CPU core, so those tests run with
+    // no others in parallel.
     let mut all = vec![
         of(
             "ansible::the_playbook_adds_changes_and_removes_addresses_and_replaces_a_host",
@@ -85,7 +87,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     all
 }
 
-/// Makes the workstation run PyPI's Ansible, and not the machine's.
+/// Makes the workstation use the current Ansible from PyPI instead of the system's.
 fn choose_current() -> Outcome {
     Ok(fs::write(
         "/run/playbook",
@@ -114,14 +116,16 @@ fn twice(hosts: &mut Hosts) -> Outcome {
     assert_eq!(second.matches(" changed=0 ").count(), 3, "{second}");
     assert_eq!(hosts.run("lb1", &state)?, before);
 
-    // A file that is refused stays on the workstation, and the reason is shown.
+    // If a host rejects its join file, the file must stay on the workstation and the playbook must
+    // show the reason.
     let refused = play(&format!(
         "vip-elector init --update ca --output wrong; cp wrong/arb.join wrong/lb1.join
         ! {PLAY} --limit lb1 --extra-vars join_folder=wrong; rm wrong/lb1.join; rm -r wrong"
     ))?;
     assert!(refused.contains("use lb1.join here"), "{refused}");
 
-    // A folder without files is a mistake, also in group_vars.
+    // The playbook must fail if a configured directory has no files, even when the setting comes
+    // from `group_vars`.
     for (name, why) in [
         ("join_folder", "has no file HOST.join"),
         ("address_folder", "has no file NAME.yml"),
@@ -150,7 +154,8 @@ fn twice(hosts: &mut Hosts) -> Outcome {
     Ok(())
 }
 
-/// Runs a script in the playbook's folder.
+/// Runs `script` on the workstation, in the playbook's directory and with Ansible's environment set
+/// up.
 fn workstation(hosts: &Hosts, script: &str) -> Result<String, Box<dyn Error>> {
     hosts.run("client", &format!("{ENVIRONMENT}\n{script}"))
 }
@@ -162,7 +167,8 @@ fn prepare(hosts: &Hosts) -> Outcome {
     hosts.run("client", unpack).map(drop)
 }
 
-/// Takes the package off a machine, tells its apt which libraries it has, and lets Ansible in.
+/// Purges the package from the machine `name`, gives its apt the test machine's list of installed
+/// packages, and records the command by which the fake ssh enters it.
 fn make_fresh(hosts: &Hosts, name: &str) -> Outcome {
     hosts.run(name, "dpkg --purge vip-elector; mkdir -p /etc/apt/{apt.conf,preferences,sources.list}.d /var/lib/apt/lists/partial /var/cache/apt/archives/partial")?;
     let machine = hosts.machine(name)?;

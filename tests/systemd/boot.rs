@@ -1,4 +1,5 @@
-//! Boots a machine on which each of our units has a service that cannot start.
+//! Boots a machine on which an instance of each shipped unit fails to start, and checks that the
+//! boot is not held up.
 
 use libtest_mimic::Trial;
 use vip_lab::parts::Part;
@@ -9,7 +10,9 @@ use crate::site::Outcome;
 
 const DAEMONS: [&str; 3] = ["vip-elector", "vip-elector@late", "vip-elector-follow@pg"];
 
-/// Each service gets another fault. The follower `pg` lacks its capabilities, and so is tried again, unlike the one with a typo.
+/// A script that gives each service a different fault. The follower `pg` lacks its capabilities, so
+/// systemd keeps restarting it. The follower `typo` has an invalid config file, and is not
+/// restarted.
 const BREAK: &str = r#"cd /etc/vip-elector
 group() { printf 'ip: 192.168.227.%s\nnetmask: 24\ninterface: eth0\ntrigger-key: service/%s/leader\ndcs-type: consul\n' $1 $1; }
 { group 201; echo 'vip-elector: {lock-delay: 2, peer-listen: "0.0.0.0:8560"}'; } >/etc/vip-manager.yml
@@ -33,7 +36,8 @@ rm -r /etc/systemd/system/vip-elector-follow@pg.service.d; systemctl daemon-relo
 sed -i /nonsense/d etcd/etcd.env
 ip link add late0 up type veth";
 
-/// Notes the programs that a unit runs after its process has ended.
+/// A script that wraps `sleep` and `systemctl`, to log when a unit calls them after its main
+/// process has exited.
 const OBSERVE: &str = r#"for program in sleep systemctl; do
     install -D /dev/stdin /usr/local/sbin/$program <<EOF
 #!/bin/sh
@@ -88,7 +92,8 @@ fn boots(hosts: &mut Hosts) -> Outcome {
     Ok(())
 }
 
-/// After a kill or an upgrade, the unit neither sleeps nor asks systemd for its job.
+/// Checks that after a SIGKILL or an upgrade (SIGUSR2), each unit restarts without sleeping or
+/// calling `systemctl`. After an abort it does both.
 fn restarts_at_once(hosts: &Hosts) -> Outcome {
     hosts.run("lb1", OBSERVE)?;
     for unit in DAEMONS {

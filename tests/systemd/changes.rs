@@ -1,4 +1,5 @@
-//! Changes and removes addresses with `init --update`, renumbers a machine, and brings an older site to shared files.
+//! Tests changing and removing VIPs with `init --update`, giving a machine a new IP address, and
+//! converting an older site to shared config files.
 
 use libtest_mimic::Trial;
 use vip_lab::observer::measure;
@@ -10,11 +11,12 @@ use crate::setup::{HAPROXY, NAMES, is_refused, lead, trial, until_ready, watch};
 use crate::site::Outcome;
 use crate::upgrade::{self, OLD_DEB, RELEASED};
 
-/// Makes `init` write what 0.6 did.
+/// Shell code that makes `init` write per-machine config files, as version 0.6 did.
 pub(crate) const AS_OLDER_SITE: &str =
     r#"vip-elector() { "$DAEMON" "$@"; sed -i /shares_files/d ca/site.json *.join; }"#;
 
-/// Kills the command that starts, stops or reloads a service, once for each such step.
+/// A `systemctl` wrapper that kills its caller after each distinct `stop`, `disable`,
+/// `daemon-reload` or `restart` call, but only the first time.
 const INTERRUPTER: &str = r#"#!/bin/sh
 /usr/bin/systemctl "$@" || exit
 case $1 in stop|disable|daemon-reload|restart) mkdir "/run/interrupted $*" 2>/dev/null && kill -KILL $PPID ;; esac
@@ -60,7 +62,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// Makes the site with two addresses, of which the folder `second/ca` knows. `prelude` may choose another `init`.
+/// Sets up a site with the groups `vip` and `api`. Only the directory `second/ca` knows about both.
+/// `prelude` is shell code that runs first and may select another `init` binary.
 pub(crate) fn set_up(hosts: &Hosts, prelude: &str) -> Outcome {
     let second = "sh
         vip-elector init --update ca --output second --name api --ip 192.168.227.201/24 --health-port 8080
@@ -155,7 +158,8 @@ fn follow_the_page(hosts: &mut Hosts) -> Outcome {
             "cp /etc/vip-elector/vip.yml .; systemctl reload vip-elector@vip",
         )?;
     }
-    // A file of the older site keeps the shared one.
+    // Joining with a join file from before the conversion must not overwrite the shared config
+    // file.
     hosts.shows(
         "lb2",
         "vip-elector join lb2.join; cmp {.,/etc/vip-elector}/vip.yml",
@@ -164,7 +168,7 @@ fn follow_the_page(hosts: &mut Hosts) -> Outcome {
     is_ready(hosts)?;
     assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
 
-    // The renumbered machine counts for the quorum, and takes over.
+    // With lb1 down, the renumbered machine must count towards etcd's quorum and take over.
     hosts
         .machine("lb1")?
         .network()
@@ -177,7 +181,7 @@ pub(crate) fn is_ready(hosts: &Hosts) -> Outcome {
     NAMES.iter().try_for_each(is_ready)
 }
 
-/// Installs lb1's file of an address on another machine.
+/// Copies lb1's config file for `group` to `host`.
 pub(crate) fn copy_file(hosts: &Hosts, group: &str, host: &str) -> Outcome {
     let path = format!("/etc/vip-elector/{group}.yml");
     let text = hosts.run("lb1", &format!("cat {path}"))?;
@@ -186,7 +190,8 @@ pub(crate) fn copy_file(hosts: &Hosts, group: &str, host: &str) -> Outcome {
         .map(drop)
 }
 
-/// Joins the witness and the standby, which say this, and then the leader.
+/// Runs `join` on the witness, the standby and then the leader. The first two must print the given
+/// patterns.
 fn join_in_turn(hosts: &Hosts, [arb, lb2]: [&str; 2]) -> Outcome {
     hosts.shows("arb", "vip-elector join arb.join", arb)?;
     hosts.shows("lb2", "vip-elector join lb2.join", lb2)?;
@@ -218,7 +223,8 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
         is_refused(hosts, "lb2", "stray.join", &[why])?;
     }
 
-    // lb2 makes a change alone, and is replaced. Nothing of that change may count afterwards.
+    // lb2 applies a change that no other host gets, and is then replaced. The change must have no
+    // effect afterwards.
     stray_file(hosts, "lb2", "--remove-ip 192.168.227.201")?;
     hosts.run(
         "lb2",
@@ -229,7 +235,8 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
     block_writes(hosts, "DEACTIVATE")?;
     hosts.run("lb2", "vip-elector join lb2.join")?;
 
-    // lb2 misses the removal, so nobody may have the address under another name.
+    // lb2 has not yet applied the VIP's removal and may still hold it, so no other group may be
+    // given that VIP.
     update(hosts, "--remove-ip 192.168.227.201")?;
     join_with_interruptions(hosts, "lb1")?;
     stray_file(hosts, "lb2", "--remove-ip 192.168.227.200")?;
@@ -252,7 +259,7 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
     hosts.everywhere("vip-elector join $(hostname).join")?;
     until_ready(hosts)?;
 
-    // A change is taken back while the leader still has the old address.
+    // Revert a VIP change while the leader still has the old VIP.
     lead(hosts, "lb1")?;
     update(hosts, "--change-ip 192.168.227.200=192.168.227.205")?;
     hosts.run("lb2", "vip-elector join lb2.join")?;
@@ -260,7 +267,7 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
     hosts.everywhere("vip-elector join $(hostname).join")?;
     until_ready(hosts)?;
 
-    // A replaced host lacks the owner's edits.
+    // A replaced host lacks the administrator's manual edits, which `join` must warn about.
     hosts.run("lb2", "vip-elector leave --force")?;
     stray_file(hosts, "lb2", "--host lb2=192.168.227.22")?;
     is_refused(hosts, "lb2", "stray.join", &["lacks a change"])?;
@@ -276,7 +283,8 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
     )
 }
 
-/// Under this alarm, etcd still answers reads and admits members.
+/// Activates or deactivates etcd's NOSPACE alarm. The alarm blocks writes, but etcd still serves
+/// reads and accepts new members.
 fn block_writes(hosts: &Hosts, action: &str) -> Outcome {
     let alarm = format!(r#"{{"action":"{action}","alarm":"NOSPACE","memberID":"'$(id arb)'"}}"#);
     hosts.shows(
@@ -294,7 +302,8 @@ pub(crate) fn update(hosts: &Hosts, flags: &str) -> Outcome {
     hosts.run("client", &script).map(drop)
 }
 
-/// Gives a machine a file that knows nothing of the updates.
+/// Copies to the machine `name` a `stray.join` generated from the outdated `second/ca`, which lacks
+/// all later updates.
 fn stray_file(hosts: &Hosts, name: &str, flags: &str) -> Outcome {
     let script = format!(
         "vip-elector init --update second/ca --output stray {flags}; scp stray/{name}.join {name}:stray.join; rm -r stray"
@@ -326,7 +335,7 @@ fn renumber(hosts: &Hosts, name: &str, last: u8) -> Outcome {
     Ok(())
 }
 
-/// Counts the machines that have the address with this last number.
+/// Counts the machines that have the VIP whose last octet is `last`.
 pub(crate) fn holders(hosts: &Hosts, last: u8) -> Result<usize, Box<dyn std::error::Error>> {
     let lists: Result<String, _> = NAMES
         .iter()

@@ -1,4 +1,5 @@
-//! Tests of the daemon beside vip-manager, which moves the address.
+//! Tests of the systemd units when vip-elector only elects the leader and vip-manager moves the
+//! VIP.
 
 use libtest_mimic::Trial;
 
@@ -26,8 +27,8 @@ fn stopped(site: &Site) -> Outcome {
     site.systemctl(&["daemon-reload"])?;
     site.systemctl(&["start", UNIT])?;
     site.wait_for_status(UNIT, &format!("leader of {KEY}"))?;
-    // Try several times, because vip-manager itself may put the address back while it ends. Without
-    // the drop-in it is ended by SIGTERM, and then never removes the address.
+    // Try several times, because vip-manager may re-add the VIP while it exits. Without the
+    // drop-in, it is stopped with SIGTERM and never removes the VIP.
     let mut stays = true;
     for _ in 0..20 {
         site.systemctl(&["start", VIP_MANAGER])?;
@@ -40,7 +41,7 @@ fn stopped(site: &Site) -> Outcome {
     }
     assert!(!stays, "it stays behind");
 
-    // The address must also go when another host leads.
+    // vip-manager must also remove the VIP when this host stops being the leader.
     site.systemctl(&["start", VIP_MANAGER])?;
     site.wait_for_address(VIP, true)?;
     site.systemctl(&["stop", UNIT])?;

@@ -1,4 +1,5 @@
-//! Does what `status` and `doctor` say on the machines of a private etcd, as an owner who knows no etcd.
+//! Breaks the private etcd in various ways, and follows the advice of `status` and `doctor`
+//! literally, as an administrator with no knowledge of etcd would.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -14,16 +15,19 @@ use crate::site::Outcome;
 const STATUS: &str = "vip-elector status || true";
 const CHECK: &str = "timeout 5 vip-elector status --check || true";
 
-/// What the verdict and the lines about etcd advise without a quorum. Beside an address added by hand, it makes two holders.
+/// Phrases that advise bringing the other machines back when etcd has no quorum. They must not
+/// appear while the VIP is added manually, because following them would cause a split brain.
 const BRING_BACK: [&str; 2] = ["switch on ", "which machines are missing"];
 
-/// The lab's own questions pass, or a leader would seem mute, and could be a second holder unnoticed.
+/// A script that drops all pings except those from the test harness. Without that exception, the
+/// harness would consider every leader muted and could miss a split brain.
 const DROP_PINGS: &str =
     "nft 'add table inet own; add chain inet own in { type filter hook input priority 0; }
 add rule inet own in ip saddr 10.77.0.99 accept; add rule inet own in ip6 saddr fd00:77::99 accept
 add rule inet own in meta l4proto icmp drop; add rule inet own in icmpv6 type echo-request drop'";
 
-/// The hosts have no address in the networks of the further addresses, and their check is required.
+/// A script that adds hooks, routes, and VIPs in subnets where the hosts have no address of their
+/// own. It also makes the health check mandatory for leading.
 const MORE: &str = r#"sed -i /health-mode/d /etc/vip-elector/vip.yml
 cat >>/etc/vip-elector/vip.yml <<'END'
   addresses: [10.9.0.200/24, 'fd00::200/64']
@@ -55,7 +59,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// Returns the commands in a part of the output of `status`.
+/// Returns the `sudo` command lines in `text`, which is output of `status`.
 fn commands(text: &str) -> String {
     Vec::from_iter(text.lines().filter(|line| line.starts_with("    sudo "))).join("\n")
 }
@@ -81,7 +85,8 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
         "...nothing was announced...",
     )?;
 
-    // Without a quorum, the leader goes on.
+    // When etcd loses its quorum, the leader keeps the VIP, so `status` must not offer to add it
+    // manually.
     let signal = |name| format!("systemctl kill --signal={name} vip-elector-etcd");
     hosts.run("lb1", &signal("STOP"))?;
     hosts.run("arb", &signal("STOP"))?;
@@ -113,7 +118,8 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
         hosts.run("lb2", &commands(serve))?,
         "it's leader of 192.168.227.200\n"
     );
-    // Only an announcement can have changed what the client remembers.
+    // The client's neighbour entries can only have changed through a gratuitous ARP or neighbour
+    // advertisement.
     let mac = hosts.run("lb2", "ip -brief link show eth0")?;
     let mac = mac.split_whitespace().nth(2).ok_or("no MAC address")?;
     for address in ["192.168.227.200", "10.9.0.200", "fd00::200"] {
@@ -126,7 +132,8 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
         "ip route get 10.8.0.1; ip route get fd01::1",
         "...via 10.9.0.1...via fd00::1...",
     )?;
-    // As one that only runs virtual servers.
+    // Simulate a keepalived that only runs virtual servers (LVS). The VIP must still be reported as
+    // added manually.
     hosts.run(
         "lb2",
         "cp /bin/sleep /opt/keepalived; systemd-run --unit=lvs /opt/keepalived 60",
@@ -144,7 +151,7 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     assert_eq!(hosts.run("lb2", &commands(back))?, "it's standby\n");
     assert_eq!(hosts.run("lb2", network)?, before);
 
-    // The same again, with the witness first.
+    // Add the VIP manually again, and this time bring the witness back before undoing that.
     hosts.run("lb2", &commands(serve))?;
     hosts.machines[2].power_on()?;
     hosts.shows("lb2", STATUS, "...arb witness...The way back...")?;
@@ -161,7 +168,8 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     Ok(())
 }
 
-/// Checks that both commands begin with this cause, and returns the command that `doctor` advises.
+/// Checks that both `status --check` and `doctor` on lb2 report `cause` first. Returns the command
+/// that `doctor` advises.
 fn advice(hosts: &Hosts, cause: &str) -> Result<String, Box<dyn Error>> {
     hosts.shows("lb2", CHECK, &format!("...AT RISK: vip/vip: {cause}..."))?;
     let said = hosts.run("lb2", "vip-elector doctor 2>/dev/null || true")?;
@@ -221,7 +229,8 @@ fn faults(hosts: &mut Hosts) -> Outcome {
         "...there is no unit haproxi.service...",
     )?;
 
-    // Only a raft leader that has seen the newer data notices a rollback, so the member must catch up under the present one.
+    // Restart the member so that it catches up under the current raft leader. Only a leader that
+    // has seen the member's newer data can detect the rollback below.
     with_data("true")?;
     hosts.shows("lb2", CHECK, "READY...")?;
     let garble = "yes | dd iflag=fullblock conv=notrunc";

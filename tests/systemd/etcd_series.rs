@@ -1,4 +1,5 @@
-//! Machines with different series of etcd. The lab has no 3.6, so a script says that it is one.
+//! Tests with machines that run different minor versions of etcd. No 3.6 binary is available, so a
+//! script reports that version.
 
 use std::fs;
 
@@ -12,7 +13,8 @@ use crate::site::Outcome;
 const PRETEND: &str =
     "printf '#!/bin/sh\\necho etcd Version: 3.6.13' | install -D /dev/stdin /usr/local/sbin/etcd";
 
-/// 3.5 puts this request into the log, and 3.4 does not know it. 3.6 writes such an entry at its start.
+/// Sends a request that etcd 3.5 writes to the raft log and that 3.4 cannot apply. etcd 3.6 writes
+/// such an entry when it starts.
 const NEWER_ENTRY: &str = "cd /etc/vip-elector/etcd
 curl -sS -m 5 --noproxy '*' --cacert ca.pem --cert cert.pem --key key.pem https://192.168.227.11:8579/v3/auth/status -d {} || true";
 
@@ -42,7 +44,8 @@ fn one_at_a_time(hosts: &mut Hosts) -> Outcome {
         fs::copy(Part::Etcd35.path()?, machine.path("/etcd"))?;
         fs::copy(Part::Etcd34.path()?, machine.path("/usr/bin/etcd"))?;
     }
-    // The lab has mounted its program where the page installs one.
+    // Unmount the test harness's etcd binary, which occupies the path where the manual installs the
+    // new one.
     hosts.everywhere("rm -f /usr/local/sbin/etcd; umount --lazy /usr/local/bin/etcd; install /usr/bin/etcd /usr/local/bin")?;
     hosts.follow("Upgrade etcd")?;
 

@@ -1,4 +1,5 @@
-//! Tests what the units and the package do for a private etcd: its start, its log, and an upgrade that refuses its CA.
+//! Tests how the units and the package handle the private etcd: starting it, limiting its log, and
+//! refusing to restart the daemon on an upgrade if the CA is invalid.
 
 use libtest_mimic::Trial;
 use vip_lab::parts::Part;
@@ -29,7 +30,8 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 fn log_level(hosts: &Hosts) -> Outcome {
-    // The file is as 0.4 wrote it, and the owner chooses its level.
+    // Restore the log level that version 0.4 wrote to `etcd.env`, with a drop-in by which the
+    // administrator lets that level apply.
     let drop_in = "/etc/systemd/system/vip-elector-etcd.service.d/own.conf";
     hosts
         .machine("lb2")?
@@ -61,7 +63,8 @@ fn log_level(hosts: &Hosts) -> Outcome {
 }
 
 fn unfit_ca(hosts: &Hosts) -> Outcome {
-    // The same name and key, signed by anybody: nobody checks the signature of a trusted certificate.
+    // Reissue the CA certificate with the same subject and key. Any issuer will do, because the
+    // signature of a trusted certificate is not verified.
     let reissue = |days: i32, is_ca: bool| {
         hosts.run(
             "lb2",
@@ -84,7 +87,8 @@ fn unfit_ca(hosts: &Hosts) -> Outcome {
         assert_eq!(hosts.run("lb2", DAEMON)?, before);
     }
 
-    // A CA that lasts longer, and has signed nothing, does not hide the end of the one in use.
+    // The expiry metric must follow the CA in use, even if the bundle also has an unused CA that
+    // expires later.
     hosts.run(
         "lb2",
         "cd /etc/vip-elector/etcd; cat /good.pem /other.pem >ca.pem; echo '  listen: 127.0.0.1:8548' >>../vip.yml

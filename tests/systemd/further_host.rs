@@ -1,4 +1,5 @@
-//! A fourth host without etcd joins a running site and leaves it, as docs/setup.md says.
+//! Tests that a fourth host, which runs no etcd, can join a running site and leave it again as
+//! docs/setup.md describes.
 
 use libtest_mimic::Trial;
 use vip_lab::observer::measure;
@@ -30,16 +31,18 @@ fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
     }
     hosts.run("lb3", "install -D /bin/false /usr/local/sbin/etcd")?;
     let before = hosts.run("lb3", STATE)?;
-    // The first machine to see a changed address has to check it, although it has no file to change.
+    // The first machine to join with a changed VIP must check that the VIP is free, even though it
+    // has no existing config file to update.
     hosts.run("client", "ip address add 192.168.227.209/32 dev eth0")?;
     hosts.run("client", &format!("vip-elector init --update ca --add-host lb3=192.168.227.14 --change-ip {VIP}=192.168.227.209 --output taken; scp taken/lb3.join lb3:taken.join"))?;
     is_refused(hosts, "lb3", "taken.join", &["227.209 is in use"])?;
     hosts.follow("Add a host")?;
-    // The page has kept the package's example.
+    // Delete the backup that the manual's steps made of the package's example config file.
     hosts.run("lb3", "rm /etc/vip-elector/vip.yml~")?;
     assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
     hosts.run("lb3", "test ! -e /var/lib/vip-elector-etcd")?;
-    // A certificate from 1970 with 20 days left is new, and no cause for a warning.
+    // A new certificate is valid from 1970. With 20 days left it must not be reported as about to
+    // expire.
     hosts.run(
         "client",
         "vip-elector init --update third/ca --days 20 --output short; scp short/lb3.join lb3:",
@@ -49,7 +52,7 @@ fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
     hosts.run("client", "vip-elector init --ip 192.168.227.201/24 --host lb3=192.168.227.14 --output other; scp other/lb3.join lb3:other.join")?;
     is_refused(hosts, "lb3", "other.join", &["another init"])?;
 
-    // It leaves as the leader, and then while it is drained and unfit.
+    // lb3 leaves twice: first as the leader, and then while it is drained and unhealthy.
     lead(hosts, "lb3")?;
     for first in [
         "true",

@@ -1,6 +1,7 @@
-//! Runs docs/vip-manager.md forth and back, on a site as the Go tool's users have it: Consul with ACLs, and their units and token.
+//! Runs the migration in docs/vip-manager.md and its rollback. The site is set up as for
+//! vip-elector's Go predecessor (the "Go tool"): Consul with ACLs, and that tool's units and token.
 //!
-//! This daemon stands in for the Go tool, whose source the lab does not fetch.
+//! The daemon under test stands in for the Go tool, whose source the tests do not download.
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -44,7 +45,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// The rights of the Go tool's example, and those of vip-manager.
+/// A script that creates two Consul tokens: one with the policy from the Go tool's example, and a
+/// read-only one for vip-manager.
 const TOKENS: &str = r#"token() {
     consul acl policy create -token=ROOT -name=$1 -rules="$3"
     consul acl token create -token=ROOT -policy-name=$1 -secret=$2
@@ -53,7 +55,8 @@ token elector 11111111-1111-1111-1111-111111111111 'key_prefix "net/vip/" { poli
     session_prefix "" { policy = "write" } agent_prefix "" { policy = "read" } node_prefix "" { policy = "read" }'
 token reader 22222222-2222-2222-2222-222222222222 'key_prefix "net/vip/" { policy = "read" }'"#;
 
-/// The package is installed, and hidden.
+/// A script that sets up the Go tool's site. The package is already installed, but a stand-in for
+/// the Go tool in `/usr/local/bin` shadows it.
 const SITE: &str = r#"ln -s /usr/local/bin/packaged /usr/bin/vip-elector
 printf '#!/bin/sh\nexec /usr/local/bin/packaged "$@"\n' >/usr/local/bin/vip-elector
 chmod 755 /usr/local/bin/vip-elector
@@ -96,7 +99,8 @@ fn there_and_back(hosts: &mut Hosts) -> Outcome {
     let networks = Vec::from_iter(hosts.machines.iter().map(|it| it.network().clone()));
     let addresses = Addresses::watch(&networks)?;
     start(hosts)?;
-    // A lock-delay and an interval, with room for a busy machine.
+    // The longest outages allowed: one lock-delay plus vip-manager's polling interval, with slack
+    // for a busy machine.
     let (swap, drop) = (Duration::from_secs(4), Duration::from_millis(1500));
     for (section, part, longest_gap, leader) in [
         (SWAP, "", swap, "web1"),
@@ -127,7 +131,8 @@ fn there_and_back(hosts: &mut Hosts) -> Outcome {
     hosts.shows("web2", as_before, "#!/bin/sh3 enabled")
 }
 
-/// Reboots the standby, and has it take over from a leader whose check fails. Then `leader` leads again.
+/// Reboots the standby, fails the leader's health check so that the standby takes over, and then
+/// switches back to `leader`.
 fn reboot_and_fail_over(hosts: &mut Hosts, leader: &str) -> Outcome {
     let place = usize::from(leader == "web1");
     let standby = hosts.names[place];
@@ -141,7 +146,8 @@ fn reboot_and_fail_over(hosts: &mut Hosts, leader: &str) -> Outcome {
 }
 
 fn looked_after(hosts: &mut Hosts) -> Outcome {
-    // With the drop-in, a unit that runs as root still opens sockets, and reads the files of other users.
+    // With the drop-in, a unit that runs as root must still be able to open sockets and read other
+    // users' files.
     let alone = blocks(DROP, "The standby")?[0].replace("# on web2", "# on web1");
     hosts.run(
         "web1",
@@ -164,7 +170,8 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
         );
         hosts.shows("web2", DOCTOR, &said)?;
     }
-    // That rule is for --check-id, which only the unit has.
+    // This ACL rule is needed for `--check-id`, which `acl-policy` can only find in the unit's
+    // command line.
     hosts.shows(
         "web2",
         "vip-elector acl-policy",
@@ -198,7 +205,8 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
         "...check 'vip-http' is critical: this token may not read...",
     )?;
 
-    // The interface exists, whatever a unit forbids.
+    // When a unit's sandbox forbids netlink, `check-config` must not claim that the interface does
+    // not exist.
     hosts
         .machine("web1")?
         .write("/etc/systemd/system/forbidden.service", FORBIDDEN)?;
@@ -213,7 +221,8 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
     Ok(())
 }
 
-/// Returns the blocks of a section below one of its headings; for an empty `part`, those before the first heading.
+/// Returns the code blocks under the subheading `part` of the manual's `section`. If `part` is
+/// empty, returns those before the first subheading.
 fn blocks(section: &str, part: &str) -> Result<Vec<String>, Box<dyn Error>> {
     let text = text_of(PAGE, section)?;
     let text = text.split("\n### ").find(|it| it.starts_with(part));

@@ -8,7 +8,8 @@ use crate::site::{KEY, Outcome, Site, UNIT, VIP, message, trial};
 const TEMPLATE: &str = "vip-elector@web.service";
 const SOCKET: &str = "vip-elector-is-active.socket";
 
-/// A service that stays in a step for as long as a file named after that step exists.
+/// A unit that stays in its start, reload or stop phase for as long as the file `/run/hold-PHASE`
+/// exists.
 const SERVICE: &str = "[Service]
 Type=notify
 NotifyAccess=all
@@ -48,7 +49,8 @@ fn as_root(site: &Site) -> Outcome {
 
 fn through_all_states(site: &Site) -> Outcome {
     for (script, state, leads) in [
-        // It leads first: a daemon that has just started has no address anyway.
+        // Start with the active state. A freshly started daemon has no VIP anyway, so an inactive
+        // service would prove nothing.
         ("systemctl start db", "active", true),
         ("systemctl stop db", "inactive", false),
         (
@@ -81,7 +83,8 @@ fn through_all_states(site: &Site) -> Outcome {
     Ok(())
 }
 
-/// In the other unit, which also has a user namespace, and beside a D-Bus daemon.
+/// Tests unit aliases, template instances and oneshot services. The daemon runs in
+/// `vip-elector.service`, which also has a user namespace, and D-Bus is running.
 fn names(site: &Site) -> Outcome {
     prepare(site, r"[other-name, 'db@16\x2dmain', once]")?;
     start_dbus(site)?;
@@ -107,7 +110,8 @@ fn busy(site: &Site) -> Outcome {
     site.systemctl(&["start", "db", "once"])?;
     site.systemctl(&["start", TEMPLATE])?;
     site.wait_for_address(VIP, true)?;
-    // systemd answers nobody while its generators run, here for longer than the check's timeout.
+    // systemd answers no requests while its generators run. Make that take longer than the health
+    // check's timeout.
     site.write(
         "/etc/systemd/system-generators/slow",
         "#!/bin/sh\nsleep 3\n",
@@ -123,7 +127,7 @@ fn busy(site: &Site) -> Outcome {
         assert!(!has_logged(site, "not healthy")?, "{script}");
         assert!(site.has(VIP)?, "{script}");
     }
-    // A service that ends is noticed even now that no answer comes.
+    // A service that stops must be noticed even while the `is-active` helper is frozen.
     site.systemctl(&["stop", "once"])?;
     site.wait_for_entry(TEMPLATE, "not healthy", 1)?;
     Ok(site.wait_for_address(VIP, false)?)
@@ -131,7 +135,8 @@ fn busy(site: &Site) -> Outcome {
 
 fn released(site: &Site) -> Outcome {
     prepare(site, "db")?;
-    // The last released unit differs only in that it does not name the socket.
+    // Simulate the previous release's unit, which differs only in not referring to the `is-active`
+    // socket.
     shell(
         site,
         "sed -i /is-active/d /etc/systemd/system/vip-elector@.service; systemctl daemon-reload",
@@ -144,7 +149,7 @@ fn released(site: &Site) -> Outcome {
     site.systemctl(&["start", "db"])?;
     site.wait_for_address(VIP, true)?;
 
-    // What an upgrade of the package does.
+    // Simulate a package upgrade: install the new unit and send SIGUSR2.
     let lock = site.key(KEY)?;
     let session = lock.lines().find(|it| it.starts_with("Session"));
     site.install("vip-elector@.service", "vip-elector@.service")?;
@@ -173,7 +178,8 @@ for (1..32) { print $s "x" x 2**20 or do { print "closed"; last } }"#;
     Ok(())
 }
 
-/// Writes the services, and a group for which one failure of a check is enough. Its command counts the tries.
+/// Writes the test services, and the config of a group that checks `units` and turns unhealthy
+/// after one failure. Its health command appends a line to `tries` on each run.
 fn prepare(site: &Site, units: &str) -> Outcome {
     site.write("/etc/step", STEP)?;
     site.write("/etc/systemd/system/db.service", SERVICE)?;

@@ -1,4 +1,5 @@
-//! The hosts of the manual, with a real systemd, and a client.
+//! Test fixture: the example hosts from the manual, each a container with a real systemd, plus a
+//! client.
 
 use std::error::Error;
 use std::fs;
@@ -21,7 +22,7 @@ use vip_lab::time::until;
 use crate::DAEMON;
 use crate::site::{LIMIT, Outcome};
 
-/// The addresses of the page.
+/// The client's IP address. It and the addresses below are those of the manual's examples.
 const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 168, 227, 1);
 const HOSTS: [Ipv4Addr; 4] = [
     Ipv4Addr::new(192, 168, 227, 11),
@@ -31,10 +32,11 @@ const HOSTS: [Ipv4Addr; 4] = [
 ];
 pub(crate) const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 227, 200));
 
-/// The token with all rights, where Consul has ACLs.
+/// The ACL management token, for tests in which Consul has ACLs enabled.
 pub(crate) const ROOT: &str = "root";
 
-/// What the shell has on a host with `sudo`. The manual's commands have to work under the strictest umask.
+/// A shell function that stands in for `sudo`. It sets umask 077, because the manual's commands
+/// must work under the strictest umask.
 const SUDO: &str = "sudo() (
     umask 077
     if [ \"$1\" != -u ]; then \"$@\"; return; fi
@@ -43,15 +45,18 @@ const SUDO: &str = "sudo() (
 )
 ";
 
-/// What the client has as an administrator's workstation.
+/// Shell code that turns the client into an administrator's workstation, with `vip-elector` and a
+/// fake `scp`.
 const WORKSTATION: &str = r#"mkdir -p /run/workstation; cd /run/workstation
 vip-elector() { "$DAEMON" "$@"; }
 scp() { cp $(printf '%s\n' "$@" | sed -E 's|^([a-z0-9]+):|/run/machines/\1/root/|'); }
 "#;
 
-/// The hosts of the page, and a client that is their gateway and runs the Consul server.
+/// The example hosts of a manual page, and a client that is their gateway and runs the Consul
+/// server.
 pub(crate) struct Hosts {
-    /// The page of the manual, and the names that it gives the hosts.
+    /// The file name of the manual page under test. `names` holds the host names that this page
+    /// uses.
     pub(crate) page: &'static str,
     pub(crate) names: Vec<&'static str>,
     pub(crate) machines: Vec<Machine>,
@@ -71,7 +76,8 @@ impl Hosts {
         Self::boot_with(page, names, "vip-elector", "")
     }
 
-    /// Does the same with another name for the daemon in `/usr/local/bin`, and with more configuration for all of Consul.
+    /// Like `boot`, but installs the daemon as `/usr/local/bin/<daemon>`, and adds `hcl` to the
+    /// configuration of every Consul agent.
     pub(crate) fn boot_with(
         page: &'static str,
         names: [&'static str; 2],
@@ -85,7 +91,7 @@ impl Hosts {
             (&vip_manager, "vip-manager"),
         ];
         let mut hosts = Self::bare(page, &names, &programs)?;
-        // Tests that run one after the other share a sandbox.
+        // Delete the data of any earlier test that ran in the same sandbox.
         let _ = fs::remove_dir_all("/run/consul");
         let mut server = hosts.client.command(&consul);
         server
@@ -107,7 +113,7 @@ impl Hosts {
         Ok(hosts)
     }
 
-    /// Boots hosts that have only these programs.
+    /// Boots hosts with only `programs` installed, and without Consul.
     pub(crate) fn bare(
         page: &'static str,
         names: &[&'static str],
@@ -139,7 +145,8 @@ impl Hosts {
         })
     }
 
-    /// Runs a test. Whatever it returns, it fails if two running hosts have answered for one address.
+    /// Runs `test`, and additionally fails if two running hosts ever answered for the same VIP
+    /// (split brain).
     pub(crate) fn judge(&mut self, test: impl FnOnce(&mut Self) -> Outcome) -> Result<(), Failed> {
         let outcome = test(self);
         let provoked = self.provoked.read(<[_]>::to_vec);
@@ -156,8 +163,9 @@ impl Hosts {
         Err(format!("{}\n\n{}", errors.join("\n"), self.journals()).into())
     }
 
-    /// Runs `steps`, during which the test or another program, such as keepalived, may give `host` an address that another
-    /// host has. Any other two holders still fail the test.
+    /// Runs `steps`, during which `host` may have `address` at the same time as another host,
+    /// because the test or a program such as keepalived adds it. Any other split brain still fails
+    /// the test.
     pub(crate) fn provoke_overlap(
         &self,
         host: &str,
@@ -177,9 +185,10 @@ impl Hosts {
         found.ok_or_else(|| format!("there is no host {name}"))
     }
 
-    /// Waits until a command prints what it should.
+    /// Reruns `command` on `host` until its output matches `output`, in which `...` stands for any
+    /// text.
     pub(crate) fn shows(&self, host: &str, command: &str, output: &str) -> Outcome {
-        // A second try would hide that the first has failed.
+        // Run `join` only once, because a retry would hide a failure of the first attempt.
         let is_once = command.contains("vip-elector join");
         until(
             &format!("{command:?} on {host} to print\n{output}"),
@@ -238,8 +247,8 @@ impl Hosts {
     }
 }
 
-/// Installs what the page takes for granted: the package's files, a Consul agent, and the
-/// configuration and users of the programs that the real machine has.
+/// Installs the prerequisites that the manual assumes: the package's files, a Consul agent, and the
+/// configuration and users of the programs installed on the test machine.
 fn install(machine: &Machine, name: &str, address: Ipv4Addr) -> Outcome {
     let units = Path::new(env!("CARGO_MANIFEST_DIR")).join("systemd");
     for unit in [
@@ -264,7 +273,7 @@ fn install(machine: &Machine, name: &str, address: Ipv4Addr) -> Outcome {
     let guard = json!({ "service": { "name": "vip-guard", "token": ROOT, "check": check } });
     machine.write("/etc/consul.d/vip-guard.json", &guard.to_string())?;
     machine.write("/etc/vip-elector/vip.yml", "")?;
-    // What the packages of the real machine have put outside /usr.
+    // Copy the files that the test machine's packages have installed outside `/usr`.
     let etc = machine.path("/etc");
     for path in [
         "/etc/passwd",
@@ -283,8 +292,8 @@ fn install(machine: &Machine, name: &str, address: Ipv4Addr) -> Outcome {
     Ok(())
 }
 
-/// The rest of the installation. In a container, the settings of its own network are read-only at
-/// first.
+/// A script that completes the installation. It also remounts `/proc/sys/net`, which is initially
+/// read-only in a container.
 const FURNISH: &str = "mkdir -p /usr/share/doc/vip-elector /etc/sysctl.d /etc/vip-elector/follow
 ln -s /opt/systemd /usr/share/doc/vip-elector/examples
 [ ! -d /etc/bird ] || chown -R bird: /etc/bird
@@ -300,7 +309,8 @@ pub(crate) fn copy(from: &Path, into: &Path) -> Outcome {
         .ok_or_else(|| format!("cannot copy {}", from.display()).into())
 }
 
-/// Returns whether a text is as expected. `...` stands for any text.
+/// Returns whether `text` matches the pattern `expected`, in which `...` stands for any text.
+/// Differences in whitespace are ignored.
 fn matches(text: &str, expected: &str) -> bool {
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let (text, expected) = (words(text), words(expected));

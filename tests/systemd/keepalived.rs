@@ -33,14 +33,16 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// HAProxy, and a second network.
+/// A script that sets up what the manual's example assumes: a running HAProxy and a second network
+/// interface.
 const BEFORE: &str = "printf 'defaults\\n timeout client 5s\\nfrontend web\\n bind :8080\\n' >/etc/haproxy/haproxy.cfg
 ip link add eth1 type veth peer name wan
 ip link set eth1 up; ip link set wan up
 systemctl start haproxy
 mkdir -p /etc/keepalived";
 
-/// Two that start together may both be the master until they hear each other.
+/// Starts keepalived on both hosts. An overlap is tolerated, because both may become master until
+/// they receive each other's advertisements.
 fn start_keepalived(hosts: &Hosts) -> Outcome {
     hosts.provoke_overlap("web2", VIP, || {
         start_both(hosts)?;
@@ -94,7 +96,8 @@ fn fail_over_and_back(hosts: &Hosts) -> Outcome {
     hosts.shows("web1", "vip-elector doctor", "...")
 }
 
-/// Follows the section, and asks the master while it is the only machine that has joined.
+/// Follows the manual's section "Without a store", and checks `status` on the keepalived master
+/// while it is the only machine that has joined.
 fn master_first(hosts: &Hosts) -> Outcome {
     let blocks = hosts.blocks("Without a store")?;
     hosts.script(blocks[0].trim_start_matches("sh\n"))?;
@@ -158,7 +161,8 @@ fn carried_over(hosts: &Hosts) -> Outcome {
     hosts.follow("Routes and a second network")
 }
 
-/// Any user outside the sandbox sees process 1.
+/// Checks that failures caused by the unit's sandbox are explained. The health command reads
+/// `/proc/1/status`, which any user can do outside the sandbox.
 fn sandbox_is_explained(hosts: &Hosts) -> Outcome {
     let doctor = "vip-elector doctor --health-command='cat /proc/1/status' || true";
     hosts.shows(
@@ -184,7 +188,8 @@ fn sandbox_is_explained(hosts: &Hosts) -> Outcome {
         .map(drop)
 }
 
-/// A check and two hooks that cannot work in the sandbox.
+/// A script that configures a health command and two hooks that cannot work inside the unit's
+/// sandbox.
 const SCRIPTS: &str = r#"cat >>/etc/vip-elector/vip.yml <<'END'
   health-command: pgrep -x haproxy && systemctl is-active haproxy
   on-leader: echo "$VIP_ELECTOR_ROLE" >/run/vip.state

@@ -1,4 +1,5 @@
-//! A copy of etcd that only root may run, as `cp` makes it under a strict umask.
+//! Tests with a copy of the etcd binary that only root can execute, as `cp` creates it under a
+//! strict umask.
 
 use std::fs;
 
@@ -9,7 +10,8 @@ use crate::hosts::Hosts;
 use crate::setup::{HAPROXY, NAMES, init, is_refused, trial, until_ready};
 use crate::site::Outcome;
 
-/// The lab has mounted its program where the manual keeps one.
+/// A script that installs the root-only copy in `/usr/local/bin`, and a fake old etcd in
+/// `/usr/bin`. It first unmounts the test harness's own binary from that path.
 const CLOSED_COPY: &str = "cp /usr/local/bin/etcd /etcd; umount --lazy /usr/local/bin/etcd
 install -m 750 /etcd /usr/local/bin/etcd
 printf '#!/bin/sh\\necho etcd Version: 3.3.25' | install /dev/stdin /usr/bin/etcd";
@@ -48,7 +50,8 @@ fn closed_copy(hosts: &mut Hosts) -> Outcome {
         .find(|it| it.contains(" /usr/bin/etcd /usr/local/bin"));
     hosts.run("arb", "install /etcd /usr/bin; rm /usr/local/bin/etcd")?;
     hosts.run("arb", keep.ok_or("the manual keeps no etcd")?)?;
-    // The user's group is enough.
+    // The unit must use the copy if it is executable by everyone, and also if it is executable only
+    // by the etcd user's group.
     for change in [
         ":",
         "cd /usr/local/bin; chgrp vip-elector-etcd etcd; chmod 750 etcd",

@@ -26,7 +26,8 @@ const IS_RENEWED: &str = "cmp /etc/kubernetes/pki/etcd/healthcheck-client.crt \
 const WHO: &str = "curl --silent --max-time 2 --cacert /etc/kubernetes/pki/ca.crt \
                    https://192.168.227.200:6443/name";
 
-/// Writes and reads the key of a Secret with the daemon's certificate.
+/// A script that uses the daemon's client certificate to write and read the etcd key of a
+/// Kubernetes Secret.
 const SECRET: &str = r#"cd /run/credentials/vip-elector@kubernetes.service
 key=$(printf /registry/secrets/default/test | base64)
 kv() { curl -sSf -m 5 --cacert etcd-ca.pem --cert etcd-cert.pem --key etcd-key.pem https://127.0.0.1:2379/v3/kv/$1 -d "$2"; }

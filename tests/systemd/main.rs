@@ -1,5 +1,5 @@
-//! Tests of the units on a real systemd, which is process 1 of a container, with a real Consul
-//! beside them.
+//! Tests of the shipped systemd units, in containers that run a real systemd as PID 1 and a real
+//! Consul.
 //!
 //! The assertions rely on what systemd, the journal, Consul and the kernel report.
 
@@ -47,7 +47,7 @@ use vip_lab::runner;
 const DAEMON: &str = env!("CARGO_BIN_EXE_vip-elector");
 
 fn main() -> ExitCode {
-    // The long tests come first, so that none of them is left over at the end.
+    // Start the slowest tests first, so that the run does not end with one of them running alone.
     let trials = repair::trials()
         .into_iter()
         .chain(go_tool::trials())

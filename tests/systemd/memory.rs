@@ -1,4 +1,5 @@
-//! Tests of what the units and the daemon do for a host that is short of memory.
+//! Tests of memory locking and of the units' OOM policy, which protect the daemon on a host that is
+//! short of memory.
 
 use libtest_mimic::Trial;
 
@@ -29,7 +30,8 @@ fn low_limit(site: &Site) -> Outcome {
     Ok(())
 }
 
-/// A real kill would need the controller for memory, which these machines do not have.
+/// Checks only the units' `OOMPolicy` setting. A real OOM kill would need the cgroup memory
+/// controller, which the test containers lack.
 fn oom_policy(site: &Site) -> Outcome {
     site.install("vip-elector-follow@.service", "vip-elector-follow@.service")?;
     for unit in [UNIT, "vip-elector@vip", "vip-elector-follow@pg"] {

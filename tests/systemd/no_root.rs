@@ -1,4 +1,5 @@
-//! Tests that a follower can do all its work in its unit, as root and with the drop-in `no-root.conf`.
+//! Tests that `vip-elector follow` works fully inside its unit, both as root and with the drop-in
+//! `no-root.conf`.
 
 use libtest_mimic::Trial;
 
@@ -7,7 +8,8 @@ use crate::site::{KEY, Outcome, Site, VIP, trial};
 const TEMPLATE: &str = "vip-elector-follow@.service";
 const UNIT: &str = "vip-elector-follow@pg.service";
 
-/// Only a third user may read the files. Another member still has the address.
+/// A script that makes the config files readable only by an unrelated user, and simulates a second
+/// Patroni member that still has the VIP.
 const PREPARE: &str = r#"cd /etc/vip-elector/follow
 echo 0123456789abcdef0123456789abcdef >secret
 chown -R 4711 . && chmod -R go= .
@@ -34,7 +36,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             );
             assert_eq!(site.process_field(UNIT, "CapPrm")?, "0000000000003000");
             site.wait_for_entry(UNIT, "Permission denied", 1)?;
-            // The way back.
+            // Removing the drop-in must restore the service to running as root.
             site.run(&["rm", "-r", &format!("/etc/systemd/system/{TEMPLATE}.d")])?;
             site.systemctl(&["daemon-reload"])?;
             site.systemctl(&["restart", UNIT])?;
@@ -63,7 +65,7 @@ fn works(site: &Site) -> Outcome {
     sh("nft list tables | grep vip-elector")?;
 
     site.systemctl(&["reload", UNIT])?;
-    // Both find fault with a cluster that has no Patroni.
+    // Ignore the exit status: both commands report a problem because no Patroni is running.
     for (command, wanted) in [("status", "has the address"), ("doctor --verbose", "host1")] {
         let said = sh(&format!("vip-elector {command} 2>&1 || true"))?;
         assert!(

@@ -89,7 +89,8 @@ EOF
 systemctl daemon-reload
 systemctl start patroni";
 
-/// vip-manager as it was before the recipe. Only postgres may read its file. `STOP` stands for another line of its unit.
+/// A script that sets up vip-manager as the recipe expects to find it, with a config file that only
+/// postgres can read. `STOP` is a placeholder for an extra line in its unit.
 const VIP_MANAGER: &str = "mkdir -p /etc/default
 install --owner=postgres --mode=600 /dev/stdin /etc/default/vip-manager.yml <<EOF
 ip: 192.168.227.200
@@ -110,7 +111,7 @@ EOF
 systemctl daemon-reload
 systemctl enable --now vip-manager";
 
-/// Waits until a client can write through the address, and reaches the PostgreSQL of this host.
+/// Waits until a client that connects to the VIP reaches a writable PostgreSQL on `host`.
 fn writes_to(hosts: &Hosts, host: &str) -> Outcome {
     let server =
         "host=192.168.227.200 user=postgres connect_timeout=2 target_session_attrs=read-write";
@@ -135,7 +136,8 @@ fn switch_over(hosts: &Hosts, from: &str, to: &str) -> Outcome {
 fn new_address(hosts: &Hosts) -> Outcome {
     hosts.follow("A new VIP")?;
     writes_to(hosts, "db1")?;
-    // A reload keeps the address, and so does what an upgrade does.
+    // Connections must survive both a reload and a kill with restart, which is what an upgrade
+    // does.
     hosts.stay_connected_during(|| {
         hosts.run("db1", "systemctl reload vip-elector-follow@pg; systemctl kill -s KILL vip-elector-follow@pg; sleep 5")?;
         hosts.shows("db1", "systemctl show -P NRestarts vip-elector-follow@pg", "1")
@@ -146,10 +148,10 @@ fn new_address(hosts: &Hosts) -> Outcome {
         "curl -s http://127.0.0.1:8008/cluster",
         "... \"streaming\"...",
     )?;
-    // As at a shutdown.
+    // Stop both services together, as a system shutdown does.
     hosts.run("db2", "systemctl stop patroni vip-elector-follow@pg")?;
     writes_to(hosts, "db1")?;
-    // A wrong file is not tried again and again.
+    // With an invalid config file, the unit must fail instead of restarting in a loop.
     hosts.run("db2", "echo 'interval: soon' >>/etc/vip-elector/follow/pg.yml; ! systemctl start vip-elector-follow@pg")?;
     hosts.shows(
         "db2",
@@ -158,7 +160,8 @@ fn new_address(hosts: &Hosts) -> Outcome {
     )
 }
 
-/// Pastes the recipe into a shell, which goes on after a failure, while only vip-manager finds Patroni's keys.
+/// Runs the recipe with a wrong trigger key in the config file, without `set -e`, as if pasted into
+/// a shell. The running vip-manager still has the right key, and the recipe must not stop it.
 fn ends_at_a_wrong_file(hosts: &Hosts) -> Outcome {
     let blocks = hosts.blocks("Replace vip-manager")?;
     let recipe = blocks
@@ -179,7 +182,7 @@ fn replace(hosts: &Hosts, stop: &str) -> Outcome {
     hosts.stay_connected_during(|| {
         ends_at_a_wrong_file(hosts)?;
         hosts.follow("Replace vip-manager")?;
-        // Longer than the lifetime that the address gets when it is taken over.
+        // Wait longer than the lifetime that the daemon sets on the VIP when it takes it over.
         hosts
             .run("db1", "systemctl reload vip-elector-follow@pg; sleep 6")
             .map(drop)

@@ -1,4 +1,5 @@
-//! Tests the check that ends every test of a site: two holders of any address fail it, whatever it returns.
+//! Tests the split-brain check that ends every multi-host test. If two hosts answer for any VIP,
+//! the test must fail even if it returned `Ok`.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -46,7 +47,8 @@ fn excuses() -> Result<(), Failed> {
         hosts.machines[0].power_off();
         change(hosts, "lb2", "add")
     })?;
-    // Its network has kept the address.
+    // lb1's network namespace kept the VIP while it was off, so powering it on causes a split
+    // brain.
     is_breach(hosts.judge(|hosts| Ok(hosts.machines[0].power_on()?)))
 }
 

@@ -32,7 +32,8 @@ fn reboots(hosts: &mut Hosts) -> Outcome {
     lead(hosts, "lb1")?;
     let since = Instant::now();
 
-    // A daemon that stops without its etcd leaves no list behind.
+    // Stopping only the daemon leaves its etcd member running, so the leader must not switch to
+    // leading alone.
     hosts.machines[2].power_off();
     hosts.run("lb2", "systemctl stop vip-elector@vip")?;
     hosts.shows(
@@ -47,7 +48,8 @@ fn reboots(hosts: &mut Hosts) -> Outcome {
         "...lb2 vouches for it...",
     )?;
 
-    // The standby goes. Two return, and do not reach the leader.
+    // Shut the standby down, so that the leader leads alone. The other two machines then boot, but
+    // cannot reach the leader.
     hosts.machines[1].shut_down()?;
     hosts.shows("lb1", VERDICT, ALONE)?;
     hosts.run("lb1", "ip route add blackhole 192.168.227.12/31")?;
@@ -62,7 +64,7 @@ fn reboots(hosts: &mut Hosts) -> Outcome {
         Duration::ZERO
     );
 
-    // The leader goes.
+    // Shut the leader down. Its successor must lead alone.
     hosts.machines[2].power_off();
     hosts.machines[0].shut_down()?;
     hosts.shows("lb2", VERDICT, ALONE)?;
@@ -72,7 +74,7 @@ fn reboots(hosts: &mut Hosts) -> Outcome {
         Duration::ZERO
     );
 
-    // Its successor never returns.
+    // The successor dies for good, so the other two machines need `failover --force`.
     hosts.machines[1].power_off();
     hosts.machines[1]
         .network()

@@ -1,8 +1,8 @@
-//! Runs the recipes of the manual: the blocks of docs/recipes.md, on hosts with a real systemd.
+//! Runs the code blocks of docs/recipes.md on hosts with a real systemd.
 //!
-//! A block `sh` is a script. Its first line says on which hosts it runs. A block `console` has
-//! commands behind prompts, which name the host, and the output that each of them must have in the
-//! end. `...` stands for any text, and the number of spaces does not matter.
+//! An `sh` block is a script, whose first line says on which hosts it runs. A `console` block has
+//! commands after prompts that name the host, each followed by the output that it must eventually
+//! produce. In that output, `...` matches any text, and the amount of whitespace is ignored.
 
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -31,7 +31,7 @@ pub(crate) fn trials() -> Vec<Trial> {
                 hosts.run("web1", &format!("echo '# Ours.' | tee -a {files}"))?;
                 hosts.follow("Beyond one network, with BGP")?;
                 hosts.shows("web1", &format!("cat {files} | grep -c Ours"), "2")?;
-                // The kernel removes a frozen leader's address, and with it the route.
+                // The kernel expires a frozen leader's VIP, which withdraws its BGP route.
                 hosts.run("web2", "systemctl kill --signal=STOP vip-elector@bgp")?;
                 hosts.shows(
                     "client",
@@ -104,7 +104,8 @@ fn postgres(hosts: &Hosts) -> Outcome {
     let blocks = hosts.blocks("PostgreSQL that is promoted with the VIP")?;
     let (until_switchover, copy) = blocks.split_at(blocks.len() - 2);
     hosts.run_blocks(until_switchover)?;
-    // The old primary lacks the newer writes, whatever its term. After a reboot, the daemon's hook stops it again.
+    // The old primary lacks the newer writes, so it must not be promoted whatever the term. After a
+    // reboot, the daemon's hook must stop it again.
     hosts.run("web1", "systemctl restart postgresql")?;
     hosts.shows(
         "web1",
@@ -119,7 +120,7 @@ fn postgres(hosts: &Hosts) -> Outcome {
         "... main 5432 down ...",
     )?;
     hosts.run_blocks(copy)?;
-    // A hook from an older term may run late.
+    // A delayed hook from an older term must not promote the server either.
     is_not_promoted(1)?;
     hosts.cut_off("web2")?;
     let standby = "sudo -u postgres psql -Atc 'select pg_is_in_recovery()'";
@@ -137,7 +138,7 @@ fn dns(hosts: &Hosts) -> Outcome {
     )?;
     hosts.fail_over("unbound")?;
     hosts.shows("client", &ask(200), "127.0.0.1")?;
-    // This is what the recipe warns of.
+    // Confirm the recipe's warning: without `interface-automatic`, DNS queries to the VIP fail.
     let plain = "sed -i 's/interface-automatic: yes/interface: 0.0.0.0/' /etc/unbound/unbound.conf.d/vip.conf";
     hosts.run("web2", &format!("{plain}; systemctl restart unbound"))?;
     hosts.shows("client", &ask(12), "127.0.0.1")?;
@@ -150,7 +151,8 @@ fn dns(hosts: &Hosts) -> Outcome {
 const UNBOUND: &str = "mkdir -p /etc/unbound/unbound.conf.d
 echo 'include-toplevel: \"/etc/unbound/unbound.conf.d/*.conf\"' >/etc/unbound/unbound.conf";
 
-/// The client as a router that speaks BGP. It ends with the sandbox.
+/// A script that runs BIRD on the client as a BGP router. BIRD exits when the test's sandbox is
+/// torn down.
 const ROUTER: &str = "cat >/run/router.conf <<EOF
 protocol device {}
 protocol kernel { ipv4 { export all; }; }
@@ -160,7 +162,7 @@ protocol bgp from host { neighbor 192.168.227.12 as 65001; }
 EOF
 /usr/sbin/bird -c /run/router.conf -s /run/router.ctl >/run/router.log 2>&1";
 
-/// The web servers behind HAProxy.
+/// A script that starts the backend web server behind HAProxy.
 const SERVERS: &str = "cat >/etc/app.cfg <<EOF
 defaults
     mode http
@@ -178,21 +180,22 @@ EOF
 systemctl daemon-reload
 systemctl start app";
 
-/// What Debian's package does when it is installed.
+/// A script that creates and starts a PostgreSQL cluster, as Debian's package does on installation.
 const POSTGRES: &str = "cd /var
 install --directory --owner=postgres lib/postgresql log/postgresql /etc/postgresql
 pg_createcluster $(ls /usr/lib/postgresql | tail -n 1) main
 systemctl daemon-reload
 systemctl start postgresql";
 
-/// Creates a test that runs on hosts of its own. If the program that it `needs` is not installed,
-/// the test is listed as ignored, with the reason as its kind.
+/// Creates a test of docs/recipes.md that boots its own hosts. The test is marked as ignored if the
+/// program at the path `needs` is not installed.
 fn trial(name: &str, needs: Option<&str>, test: fn(&Hosts) -> Outcome) -> Trial {
     let test = move |hosts: &Hosts| hosts.follow("Before you begin").and_then(|()| test(hosts));
     trial_of(("recipes.md", ["web1", "web2"]), name, needs, test)
 }
 
-/// Does the same for any page and its hosts.
+/// Creates a test that boots the hosts `names` of the manual page `page`. The test is marked as
+/// ignored if the program at the path `needs` is not installed.
 pub(crate) fn trial_of(
     (page, names): (&'static str, [&'static str; 2]),
     name: &str,
@@ -210,7 +213,8 @@ pub(crate) fn trial_of(
 }
 
 impl Hosts {
-    /// Follows a recipe during which the first host keeps the address, and clients their connections.
+    /// Runs the manual's section `recipe`, and checks that the VIP stays on the first host and that
+    /// no client connection breaks.
     pub(crate) fn stay_connected(&self, recipe: &str) -> Outcome {
         self.stay_connected_during(|| self.follow(recipe))
     }
@@ -234,7 +238,8 @@ impl Hosts {
             .iter()
             .find(|event| event.address == VIP && &*event.host != self.names[0]);
         assert_eq!(elsewhere, None);
-        // A first leader that is not prepared takes 7 s.
+        // An election that waited for the VIP to be silent, as a new group's first leader normally
+        // does, would cause a gap of 7 s.
         let gap = measure::gap(&measure::tenures(&events, VIP), since..Instant::now());
         assert!(gap.as_secs() < 3, "{gap:?}");
         Ok(())
@@ -246,15 +251,15 @@ impl Hosts {
         self.shows("web2", "vip-elector status", ".../vip web2 leads for ...")
     }
 
-    /// Takes a host's network away.
+    /// Disconnects `host` by taking its interface down.
     fn cut_off(&self, host: &str) -> Outcome {
         let network = self.machine(host)?.network();
         network.ip(&["link", "set", "eth0", "down"])?;
         Ok(())
     }
 
-    /// Opens a cloud's API on the loopback of each host. It knows the host that the address belongs
-    /// to, and refuses two of three changes.
+    /// Starts a mock cloud API on each host's loopback interface. The API tracks which host the
+    /// floating IP is assigned to, and fails two of every three reassignments.
     pub(crate) fn open_cloud(&self) -> Outcome {
         let owner = Arc::new(Mutex::new((0, String::new())));
         for machine in &self.machines {
@@ -271,12 +276,13 @@ impl Hosts {
         Ok(())
     }
 
-    /// Shuts a host down, and checks that `first` had ended when `second` was told to end.
+    /// Powers `host` off, and checks that the unit `first` had stopped before systemd began to stop
+    /// `second`.
     fn shut_down(&self, host: &str, first: &str, second: &str) -> Outcome {
         let journal = "/var/log/journal";
         self.run(host, &format!("mkdir -p {journal}; journalctl --flush"))?;
         let journal = self.machine(host)?.path(journal);
-        // The host may be gone before the command has ended.
+        // Ignore the result: the host may be down before the command returns.
         let _ = self.run(host, "systemctl poweroff");
         let (first, second) = (format!("Stopped {first}"), format!("Stopping {second}"));
         until(&format!("{first:?} before {second:?}"), LIMIT, || {
@@ -299,7 +305,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Runs every block of a section of the page.
+    /// Runs every code block in `section` of the manual page under test.
     pub(crate) fn follow(&self, section: &str) -> Outcome {
         self.run_blocks(&self.blocks(section)?)
     }
@@ -315,7 +321,7 @@ impl Hosts {
         Ok(())
     }
 
-    /// Returns the [`blocks`] of a section of the hosts' page.
+    /// Returns the code [`blocks`] in `section` of the manual page under test.
     pub(crate) fn blocks(&self, section: &str) -> Result<Vec<String>, Box<dyn std::error::Error>> {
         blocks(self.page, section)
     }
@@ -354,7 +360,8 @@ impl Hosts {
     }
 }
 
-/// Returns the blocks of a section of a page, each with its kind as the first line.
+/// Returns the fenced code blocks in `section` of the manual page `page`. The first line of each is
+/// its language tag.
 pub(crate) fn blocks(page: &str, section: &str) -> Result<Vec<String>, Box<dyn std::error::Error>> {
     Ok(blocks_in(&text_of(page, section)?))
 }
@@ -376,7 +383,8 @@ pub(crate) fn blocks_in(text: &str) -> Vec<String> {
     blocks.map(str::to_owned).collect()
 }
 
-/// Answers a request to the cloud's API, which has the number of changes so far and the owner.
+/// Serves one request to the mock cloud API. `cloud` holds the number of reassignment attempts so
+/// far, and the current owner of the IP.
 fn answer(client: TcpStream, cloud: &Mutex<(u32, String)>) -> io::Result<()> {
     let mut request = BufReader::new(&client);
     let (mut head, mut length) = (String::new(), 0);

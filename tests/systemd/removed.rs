@@ -1,4 +1,5 @@
-//! Removes and changes addresses while a host is off or has not joined, and uses them and their names again.
+//! Tests of removing and changing VIPs while a host is off or has not yet run `join`, and of
+//! reusing those VIPs and their group names.
 
 use std::time::{Duration, Instant};
 
@@ -79,7 +80,8 @@ fn missed_changes(hosts: &mut Hosts) -> Outcome {
     hosts.run("lb2", "systemctl stop vip-elector@api")?;
     until_has(hosts, "lb1", "34")?;
 
-    // lb2 has not made the first change, but it is not lb2 that answers.
+    // lb2's config still lists the old VIP, but the machine that answers for it is an unrelated
+    // server. Changing back must therefore be refused.
     other_server(hosts, "add", 1)?;
     update(hosts, "--change-ip 192.168.227.204=192.168.227.201")?;
     is_refused(hosts, "lb1", "lb1.join", &["227.201 is in use"])?;
@@ -108,7 +110,8 @@ fn changed_by_flag(hosts: &mut Hosts) -> Outcome {
     until_has(hosts, "lb2", "2")?;
     let events = addresses.events()?;
     let tenures = [201, 202].map(|last| measure::tenures(&events, [192, 168, 227, last].into()));
-    // The wait for a new address takes 8 s.
+    // A new VIP is probed for 8 s before it is added. The standby must have done that in advance,
+    // so that the gap is shorter.
     let gap = measure::gap(&tenures.concat(), since..Instant::now());
     assert!(gap < Duration::from_secs(2), "{gap:?}");
     until_ready(hosts)
@@ -118,7 +121,7 @@ fn renewal(hosts: &mut Hosts) -> Outcome {
     two_groups(hosts)?;
     update(hosts, "--change-ip 192.168.227.201=192.168.227.202")?;
     hosts.everywhere(JOIN)?;
-    // 0.6 has left no trace of such a change in etcd.
+    // Simulate a change made by version 0.6, which left no record or tombstone in etcd.
     std::fs::copy(
         Part::Etcdctl.path()?,
         hosts.machines[0].path("/opt/etcdctl"),
@@ -139,7 +142,7 @@ fn renewal(hosts: &mut Hosts) -> Outcome {
         "...is not removed",
     )?;
 
-    // Once nobody has the address, the missing mark is written.
+    // Once no host is configured with the old VIP, `join` must write its missing tombstone.
     hosts.everywhere(
         "sed -i s/227.201/227.202/ /etc/vip-elector/api.yml; systemctl reload vip-elector@api",
     )?;
@@ -171,7 +174,8 @@ fn name_while_off(hosts: &mut Hosts) -> Outcome {
     hosts.shows("lb1", VERDICT, "READY...")
 }
 
-/// The other server is silent just while `join` asks.
+/// Reuses the name of a removed group whose last leader died. Another server takes the VIP just
+/// after `join` has found it free, so only the daemon's own probe can detect the conflict.
 fn name_after_loss(hosts: &mut Hosts) -> Outcome {
     two_groups(hosts)?;
     std::fs::copy(
@@ -222,7 +226,7 @@ fn name_beside_leader(hosts: &mut Hosts) -> Outcome {
     until_has(hosts, "lb2", "1")?;
     assert_eq!(hosts.run("lb2", losses)?, before);
 
-    // That file does not show that the address has come back, and must not remove it again.
+    // This older join file predates the VIP's re-addition, and must not remove the VIP again.
     hosts.run("lb2", "vip-elector join removal.join")?;
     until_has(hosts, "lb1", "12")?;
     let said = hosts.run("lb1", "vip-elector status --json --daemon=vip/api || true")?;
@@ -241,7 +245,8 @@ fn two_groups(hosts: &Hosts) -> Outcome {
     until_ready(hosts)
 }
 
-/// Adds or deletes the address with this last digit on a machine that answers no ping.
+/// Adds or deletes (as `verb` says) `192.168.227.20<digit>` on the client, which acts as an
+/// unrelated server that ignores pings.
 pub(crate) fn other_server(hosts: &Hosts, verb: &str, digit: u8) -> Outcome {
     let script = format!(
         "echo 1 >/proc/sys/net/ipv4/icmp_echo_ignore_all; ip address {verb} 192.168.227.20{digit}/32 dev eth0"
@@ -249,7 +254,8 @@ pub(crate) fn other_server(hosts: &Hosts, verb: &str, digit: u8) -> Outcome {
     hosts.run("client", &script).map(drop)
 }
 
-/// Waits until a host has exactly those addresses of `api` that end in these digits.
+/// Waits until the `api` group's VIPs on `host` are exactly those whose last digits are listed in
+/// `digits`.
 pub(crate) fn until_has(hosts: &Hosts, host: &str, digits: &str) -> Outcome {
     let list = r#"echo "<$(ip -brief address | grep -oP '227\.20\K[1-9]' | sort | tr -d '\n')>""#;
     hosts.shows(host, list, &format!("<{digits}>"))

@@ -1,5 +1,6 @@
-//! Tests `vip-elector-renew` beside a standby that would take over after the shortest lock-delay. What it refuses, and the
-//! other units, are tested with the package, in `tests/install`.
+//! Tests that `vip-elector-renew` does not cause a failover, even with a standby that would take
+//! over after the shortest lock-delay. Its refusals and the other units are tested in
+//! `tests/install`.
 
 use libtest_mimic::Trial;
 use vip_lab::runner::ALONE;

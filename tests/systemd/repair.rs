@@ -1,4 +1,5 @@
-//! `join --repair` on three machines. While they have a quorum, the address must not move.
+//! Tests of `join --repair` on three machines. The VIP must not move for as long as etcd has a
+//! quorum.
 
 use libtest_mimic::Trial;
 use vip_lab::observer::measure;
@@ -14,13 +15,15 @@ const DAMAGE: &str = "systemctl stop vip-elector-etcd
 yes | dd of=$(ls /var/lib/vip-elector-etcd/member/wal/*.wal) bs=512 seek=1 count=2 conv=notrunc
 systemctl start vip-elector-etcd || true";
 
-/// Defines `ask CALL BODY`, which asks lb1's member, and `id NAME`.
+/// Shell code that defines `ask CALL BODY`, which sends an API request to lb1's etcd member, and
+/// `id NAME`, which prints a member's ID.
 pub(crate) const TOOLS: &str = r#"cd /etc/vip-elector/etcd
 ask() { curl -sS --noproxy '*' --cacert ca.pem --cert cert.pem --key key.pem https://192.168.227.11:8579/v3/$1 -d "$2"; }
 id() { ask cluster/member/list {} | grep -oP '\d+(?=", ?"name":"'$1'")'; }
 "#;
 
-/// Kills its caller before or after the nth call with some arguments.
+/// A `systemctl` wrapper that kills its caller at the point named by `KILL_AT`. For example,
+/// `2 before stop` means just before the second `systemctl stop vip-elector-etcd`.
 const KILLER: &str = r#"#!/bin/sh
 reach() { echo "$1" >>/calls; [ "$(grep -cxF "$1" /calls) $1" != "$KILL_AT vip-elector-etcd" ] || { kill -9 $PPID; exit; }; }
 reach "before $*"; /usr/bin/systemctl "$@" || exit; reach "after $*""#;
@@ -38,7 +41,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial(
             "a_repair_ends_alarms_and_two_at_once_keep_the_quorum",
             page,
-            // The machine's own etcd may be 3.4, beside which that series is not refused.
+            // The test expects 3.4 to be refused, so pin the cluster to 3.5. The system's etcd may
+            // itself be 3.4.
             Part::Etcd35,
             HAPROXY,
             at_once,
@@ -72,7 +76,8 @@ fn interrupted(hosts: &mut Hosts) -> Outcome {
         "lb2",
         "rm lb2.join; install -D /opt/killer /usr/local/sbin/systemctl",
     )?;
-    // Stopped; removed; set aside; added; started.
+    // Kill the repair after each of its stages: etcd stopped, member removed, data set aside,
+    // member added, etcd started.
     for step in [
         "1 after stop",
         "2 before stop",
@@ -95,7 +100,8 @@ fn interrupted(hosts: &mut Hosts) -> Outcome {
     hosts.run("lb2", "grep health-fall /etc/vip-elector/vip.yml; ls /var/lib/vip-elector-etcd/set-aside-1/wal/*.wal")?;
     assert_eq!(measure::tenures(&addresses.events()?, VIP).len(), 1);
 
-    // Two without their data would be a quorum.
+    // Damage two members. Repairs must be refused, because two empty members would form a quorum
+    // and lose the data.
     for name in ["lb2", "arb"] {
         hosts.run(name, DAMAGE)?;
     }
@@ -120,7 +126,8 @@ fn at_once(hosts: &mut Hosts) -> Outcome {
     }
     until_ready(hosts)?;
 
-    // Both still vote, and neither could start again.
+    // Delete the WAL of two running members. Both still count towards the quorum, but neither could
+    // restart.
     let both = ["lb2", "arb"];
     for name in both {
         hosts.run(name, "rm /var/lib/vip-elector-etcd/member/wal/*.wal")?;
@@ -152,7 +159,7 @@ fn at_once(hosts: &mut Hosts) -> Outcome {
     hosts.shows("arb", REPAIR, "...removed the earlier arb...READY: ...")
 }
 
-/// Starts all repairs at once, and returns what each has printed.
+/// Runs `join --repair` on all of `names` concurrently, and returns the output of each.
 fn repair_on(hosts: &Hosts, names: &[&str]) -> Result<Vec<String>, Box<dyn std::error::Error>> {
     for (number, name) in names.iter().enumerate() {
         hosts.run(

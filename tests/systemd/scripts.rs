@@ -1,4 +1,5 @@
-//! Tests scripts that start and stop a service, from the real keepalived to an upgraded daemon.
+//! Tests that a service started and stopped by notify scripts survives the migration from a real
+//! keepalived, and later upgrades of the daemon.
 
 use libtest_mimic::Trial;
 use vip_lab::parts::Part;
@@ -33,7 +34,8 @@ vrrp_instance web {
 }
 "#;
 
-/// The service prints all the time. Only the first `on` of each program starts it, so that its death shows.
+/// The notify script, which starts a service that writes to stdout continuously. The service is
+/// started only on the first `on` from each caller, so that a later call cannot mask its death.
 const TURN: &str = r#"#!/bin/sh
 by=${VIP_ELECTOR_ROLE:-keepalived}
 echo "$1 $by" >>/run/told
@@ -64,7 +66,7 @@ fn migrate(hosts: &Hosts) -> Outcome {
     for host in ["web2", "arb", "web1"] {
         hosts.run(host, &format!("vip-elector join {host}.join"))?;
     }
-    // The migration is aborted, and begun again.
+    // Aborting and restarting the migration must not run any script.
     hosts.run(
         "web1",
         "systemctl stop vip-elector@vip; vip-elector join web1.join",
@@ -88,12 +90,12 @@ fn upgrade(hosts: &Hosts) -> Outcome {
     let drop_in = "/etc/systemd/system/vip-elector@vip.service.d/scripts.conf";
     hosts.machine("web1")?.write(drop_in, RELEASED_DROP_IN)?;
     survives("dpkg --force-depends --install /srv/packages/*.deb")?;
-    // A hook that still runs ends with its daemon.
+    // A hook that is still running must be killed when its daemon exits.
     hosts.run("web1", "! pgrep -fx 'sleep 99'")?;
 
     survives("systemctl restart vip-elector@vip")?;
     survives("timeout 9 systemctl stop vip-elector@vip")?;
-    // The reader of its output ends with the service.
+    // The `cat` process that drains the service's output must exit when the service does.
     hosts.run(
         "web1",
         "pgrep -x cat; kill $(pgrep -of '^sh -c for.*leader$')",

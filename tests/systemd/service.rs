@@ -1,4 +1,5 @@
-//! Tests of a service that holds the address: start, reload, stop, and what systemd shows about it.
+//! Tests of the systemd service with `--manage-vip`: start, reload, stop, and the status that
+//! systemd shows.
 
 use libtest_mimic::Trial;
 
@@ -36,7 +37,8 @@ fn lives(site: &Site) -> Outcome {
     site.wait_for_status(UNIT, &format!("{holds}; at risk: there is no standby"))?;
     assert!(site.has(VIP)?);
 
-    // The daemon runs as a user of its own, with two capabilities, and passes none of them on.
+    // The daemon must run as a dynamic user with only CAP_NET_ADMIN and CAP_NET_RAW, which its
+    // children do not inherit.
     let user = site.process_field(UNIT, "Uid")?;
     let user: u32 = user.split_whitespace().next().ok_or("no user")?.parse()?;
     assert!(
@@ -47,7 +49,8 @@ fn lives(site: &Site) -> Outcome {
     for field in ["CapPrm", "CapEff"] {
         assert_eq!(site.process_field(UNIT, field)?, two, "{field}");
     }
-    // The drop-in leaves two more to a unit that runs as root. This user cannot gain them.
+    // The drop-in keeps CAP_DAC_READ_SEARCH and CAP_IPC_LOCK in the bounding set, for units that
+    // run as root. The dynamic user cannot gain them.
     let bounds = u64::from_str_radix(&site.process_field(UNIT, "CapBnd")?, 16)?;
     assert_eq!(format!("{:016x}", bounds & !(1 << 2 | 1 << 14)), two);
     assert_eq!(site.process_field(UNIT, "NoNewPrivs")?, "1");
@@ -68,7 +71,7 @@ fn lives(site: &Site) -> Outcome {
 }
 
 fn waits(site: &Site) -> Outcome {
-    // The unit wants Consul, and would start it otherwise.
+    // Keep Consul from starting; the unit's `Wants=consul.service` would otherwise start it.
     site.drop_in(
         "consul.service",
         "[Unit]\nConditionPathExists=/etc/consul-may-start\n",
@@ -84,7 +87,7 @@ fn waits(site: &Site) -> Outcome {
     site.systemctl(&["reload", UNIT])?;
     site.write("/etc/vip-manager.yml", "trigger-key: [\n")?;
     assert!(site.systemctl(&["reload", UNIT]).is_err());
-    // It manages no address, so it needs no capability.
+    // Without `--manage-vip`, the daemon needs no capabilities.
     assert_eq!(site.process_field(UNIT, "CapPrm")?, "0".repeat(16));
     assert!(!site.has(VIP)?, "that is vip-manager's");
     Ok(())

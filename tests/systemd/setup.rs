@@ -1,4 +1,4 @@
-//! Runs docs/setup.md on three machines that have only the package, etcd's program and HAProxy.
+//! Runs docs/setup.md on three machines that have only the package, the etcd binary and HAProxy.
 
 use std::error::Error;
 use std::fs;
@@ -24,7 +24,7 @@ dpkg --force-depends --install /srv/packages/*.deb
 printf 'defaults\\n timeout client 5s\\nfrontend web\\n bind :8080\\n' >/etc/haproxy/haproxy.cfg
 systemctl enable --now haproxy";
 
-/// Prints all that `join` may change.
+/// A script that prints the checksums of all files that `join` may change.
 pub(crate) const STATE: &str = "find /etc/vip-elector /etc/systemd /etc/sysusers.d /var/lib/vip* /etc/passwd /etc/group ! -type d -exec md5sum {} + 2>/dev/null | sort";
 
 const LOSE_DATA: &str = "systemctl stop vip-elector-etcd; rm -r /var/lib/vip-elector-etcd";
@@ -69,7 +69,8 @@ pub(crate) fn trial<const N: usize>(
         .with_ignored_flag(!is_there)
 }
 
-/// Boots machines with the package, and [judges](Hosts::judge) a test on them.
+/// Boots machines with the package installed, and runs `test` on them with the [split-brain
+/// check](Hosts::judge).
 pub(crate) fn run<const N: usize>(
     (page, names): (&'static str, [&'static str; N]),
     etcd: Part,
@@ -118,7 +119,7 @@ pub(crate) fn until_ready(hosts: &Hosts) -> Outcome {
 }
 
 pub(crate) fn lead(hosts: &Hosts, name: &str) -> Outcome {
-    // It may lead already.
+    // Ignore a failure of the switchover, because the host may already be the leader.
     let command =
         format!("vip-elector switchover {name} --daemon=vip/vip || true; ip -brief address");
     hosts.shows(name, &command, "...192.168.227.200/32...")?;
@@ -132,7 +133,7 @@ pub(crate) fn watch(hosts: &Hosts) -> Result<Addresses, Box<dyn Error>> {
 }
 
 fn whole_life(hosts: &mut Hosts) -> Outcome {
-    // An etcd of the host's own, on the usual ports.
+    // Start an unrelated etcd on the default ports, which the private etcd must not disturb.
     hosts.run(
         "lb2",
         "systemd-run --unit=theirs etcd --data-dir=/var/lib/theirs",
@@ -161,7 +162,7 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
         "640 700",
     )?;
 
-    // The leader dies, and is installed anew.
+    // The leader dies, and its machine is reinstalled.
     lead(hosts, "lb1")?;
     hosts.machines[0].power_off();
     hosts.shows("lb2", "ip -brief address", "...192.168.227.200...")?;
@@ -179,7 +180,7 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
     assert_eq!(hosts.run("lb2", processes)?, old.1);
     hosts.run("lb2", "grep health-fall /etc/vip-elector/vip.yml")?;
 
-    // All lose power, and the leader comes back last.
+    // All machines lose power, and the leader boots last.
     lead(hosts, "lb2")?;
     hosts.machines.iter_mut().for_each(|it| it.power_off());
     hosts.machines[0].power_on()?;
@@ -188,7 +189,7 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
     hosts.machines[1].power_on()?;
     until_ready(hosts)?;
 
-    // A file that lacks the second address, and one that has it.
+    // Test join files with and without the second group, `api`.
     hosts.run("client", "vip-elector init --update ca --output second --name api --ip 192.168.227.201/24; scp second/arb.join arb:")?;
     hosts.run("lb1", "vip-elector join lb1.join")?;
     hosts.run("client", "scp renewed/lb1.join lb1:")?;
@@ -211,7 +212,9 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
     hosts.everywhere("! pgrep -x 'etcd|vip-elector' && ! ip address | grep 192.168.227.20")
 }
 
-/// lb1 has given `api` up. Each way to take an address out outlasts a `join`, and the advice undoes it.
+/// Checks that `join` does not restart a group that the administrator has disabled, masked or
+/// deleted, and that the command it advises restores the group. lb1 starts with `api` already
+/// disabled.
 fn taken_out(hosts: &Hosts) -> Outcome {
     hosts.run("client", "scp second/lb1.join lb1:")?;
     let forget = "rm /etc/vip-elector/etcd/started";
@@ -228,7 +231,8 @@ fn taken_out(hosts: &Hosts) -> Outcome {
             "vip",
             "systemctl disable --now vip-elector@vip".to_owned(),
         ),
-        // As on a machine of 0.5, with etcd as the only witness of what has run.
+        // Simulate a machine set up by version 0.5: without the `started` file and the journal,
+        // only etcd shows which groups have run here.
         (
             "arb",
             "api",
@@ -260,7 +264,8 @@ fn taken_out(hosts: &Hosts) -> Outcome {
     hosts.run("arb", "rm /usr/local/sbin/journalctl").map(drop)
 }
 
-/// Checks that `join` fails with these words, and changes nothing.
+/// Checks that `vip-elector join <file>` on `host` fails, prints all of `words`, and changes no
+/// file.
 pub(crate) fn is_refused(hosts: &Hosts, host: &str, file: &str, words: &[&str]) -> Outcome {
     let state = format!("{STATE} | grep -v member/");
     let before = hosts.run(host, &state)?;
@@ -280,7 +285,8 @@ fn one_cluster(hosts: &mut Hosts) -> Outcome {
         hosts.shows(name, "cat /join.log", "...ended with 0")?;
     }
 
-    // A machine that has joined begins no cluster, even with its first file and while all ports are closed.
+    // A machine that has joined before must not bootstrap a new etcd cluster, even with its
+    // original join file and while no other member is reachable.
     hosts.everywhere("systemctl stop vip-elector-etcd")?;
     hosts.run("lb2", LOSE_DATA)?;
     is_refused(hosts, "lb2", "lb2.join", &["no new one is begun"])?;
@@ -292,7 +298,7 @@ fn one_cluster(hosts: &mut Hosts) -> Outcome {
     )?;
     until_ready(hosts)?;
 
-    // The witness loses its data, and gets another address.
+    // The witness loses its etcd data, and gets a new IP address.
     hosts.run(
         "arb",
         &format!("{LOSE_DATA}; systemctl start vip-elector-etcd || true"),
@@ -312,7 +318,8 @@ fn one_cluster(hosts: &mut Hosts) -> Outcome {
     }
     until_ready(hosts)?;
 
-    // Two lose theirs, and would be a quorum.
+    // Two machines lose their etcd data. `join` must refuse, because two empty members would form a
+    // quorum.
     hosts.run("lb1", LOSE_DATA)?;
     hosts.run("lb2", LOSE_DATA)?;
     is_refused(hosts, "lb1", "lb1.join", &["no quorum"])?;
@@ -353,7 +360,8 @@ fn refusals(hosts: &mut Hosts) -> Outcome {
         ],
     )?;
 
-    // One machine alone, killed in place of each of its calls of systemctl that change something.
+    // Set up a single-machine site, killing `join` once at each `systemctl` call that would change
+    // something. Rerunning it must eventually succeed.
     let killer = "#!/bin/sh
 case $1 in is-*|cat|show) ;; *) grep -qxF \"$*\" /calls || { echo \"$*\" >>/calls; kill -9 $PPID; exit; } ;; esac
 exec /usr/bin/systemctl \"$@\"";

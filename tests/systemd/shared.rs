@@ -1,4 +1,5 @@
-//! Adds, changes and removes addresses by their shared files, without the folder `ca`.
+//! Tests of adding, changing and removing VIPs by editing the config files that all machines share,
+//! without the `ca` directory.
 
 use libtest_mimic::Trial;
 use vip_lab::observer::measure;
@@ -41,13 +42,14 @@ fn page(hosts: &mut Hosts) -> Outcome {
     hosts.run("client", "mv ca first")?;
     hosts.follow("Change a setting")?;
     hosts.follow("Add a VIP")?;
-    // The doctor tries a command in the sandbox of one daemon, and must still reach the next one.
+    // `doctor` runs each health command in its daemon's sandbox. Entering the first sandbox must
+    // not keep it from reaching the second daemon.
     let add = "cd /etc/vip-elector; mkdir -p local; for name in api vip; do
         echo 'vip-elector: {health-command: exit 0}' >local/$name.yml; systemctl reload vip-elector@$name; done";
     hosts.run("lb2", add)?;
     let both = "the daemon of vip/...'exit 0' passes...the daemon of vip/...'exit 0' passes...";
     hosts.shows("lb2", "vip-elector doctor --verbose || true", both)?;
-    // Two daemons cannot share the port of their metrics.
+    // `doctor` must report two daemons that are configured with the same metrics port.
     let listen = "cd /etc/vip-elector; echo '  listen: 8548' | tee -a vip.yml api.yml; systemctl reload 'vip-elector@*'";
     hosts.run("arb", listen)?;
     let unserved = "vip-elector doctor | grep -c 'does not listen on TCP' || true";
@@ -63,7 +65,8 @@ fn page(hosts: &mut Hosts) -> Outcome {
     hosts.follow("Change a VIP")?;
     assert_eq!([holders(hosts, 201)?, holders(hosts, 202)?], [0, 1]);
 
-    // A copy is refused. A renamed file is the same group.
+    // A copy of a group's config file is refused, whereas a renamed file still defines the same
+    // group.
     let copy =
         "cd /etc/vip-elector; cp api.yml web.yml; ! vip-elector check-config --config web.yml";
     hosts.shows("lb2", copy, "...api.yml too...")?;
@@ -118,7 +121,7 @@ fn copies(hosts: &mut Hosts) -> Outcome {
     hosts.run("lb2", "systemctl disable vip-elector@old")?;
     is_ready(hosts)?;
 
-    // A reload cannot apply this.
+    // Changing `peer-interval` needs a restart, not just a reload.
     hosts.run("lb2", "sed -i s/150ms/100ms/ /etc/vip-elector/vip.yml")?;
     hosts.shows(
         "lb1",
@@ -149,7 +152,8 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     crate::changes::set_up(hosts, "")?;
     is_ready(hosts)?;
 
-    // Nobody is told to go on to the leader while another server has the new address. That one answers no ping.
+    // While another server (which ignores pings) has the new VIP, `status` must not advise applying
+    // the change on the leader.
     hosts.run("lb1", "vip-elector switchover lb1 --daemon=vip/api || true")?;
     until_has(hosts, "lb1", "1")?;
     other_server(hosts, "add", 2)?;
@@ -165,7 +169,7 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     assert!(!said.contains("the leader last"), "{said}");
     hosts.run("lb2", &edit("s/227.202/227.201/"))?;
 
-    // lb2 is off while the address changes, at first to that one.
+    // Change the VIP while lb2 is off, first to the IP that the other server has.
     hosts.machines[1].shut_down()?;
     hosts.run("arb", &edit("s/227.201/227.202/"))?;
     // The leader refuses the reload, but a restart applies the file.
@@ -189,7 +193,7 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     hosts.machines[1].power_on()?;
     hosts.shows("lb2", VERDICT, "AT RISK: ...has removed 192.168.227.201...")?;
 
-    // Its replacement gets a file from a folder that knows of neither change.
+    // Replace lb2, using a join file from a `ca` directory that knows of neither VIP change.
     hosts.machines[1].power_off();
     hosts.machines[1].reinstall()?;
     install(hosts, "lb2")?;
@@ -214,7 +218,7 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     is_ready(hosts)
 }
 
-/// Edits `api` on the machines that run.
+/// Replaces `old` with `new` in `api.yml` and reloads, on the two running machines.
 fn change(hosts: &Hosts, old: &str, new: &str) -> Outcome {
     let script = format!("sed -i s/{old}/{new}/ /etc/vip-elector/api.yml; {RELOAD}");
     hosts.run("arb", &script)?;

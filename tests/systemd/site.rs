@@ -1,4 +1,5 @@
-//! A machine with the project's units, a Consul, and an interface for a virtual IP.
+//! Test fixture: a single machine with the shipped systemd units, a Consul agent, and an interface
+//! for the VIP.
 
 use std::error::Error;
 use std::fs;
@@ -19,10 +20,10 @@ pub(crate) const UNIT: &str = "vip-elector.service";
 /// The trigger key of the group in `/etc/vip-manager.yml`.
 pub(crate) const KEY: &str = "service/demo/leader";
 
-/// The virtual IP of that group.
+/// The VIP of the group in `/etc/vip-manager.yml`.
 pub(crate) const VIP: &str = "10.77.0.200";
 
-/// A time limit that is long enough for everything here, even on a busy machine.
+/// The timeout for waits. It is generous enough for a busy machine.
 pub(crate) const LIMIT: Duration = Duration::from_secs(40);
 
 pub(crate) type Outcome = Result<(), Box<dyn Error>>;
@@ -89,7 +90,8 @@ impl Site {
         Ok(site)
     }
 
-    /// Copies a file from `systemd/` to where it is installed.
+    /// Copies the file `from` in the repository's `systemd/` directory to `to` in the machine's
+    /// `/etc/systemd/system`.
     pub(crate) fn install(&self, from: &str, to: &str) -> Outcome {
         let file = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("systemd")
@@ -100,7 +102,7 @@ impl Site {
         )
     }
 
-    /// Installs the drop-in that lets the daemon manage the address, for a unit or a template.
+    /// Installs the drop-in that enables `--manage-vip` for `unit`, which may be a template.
     pub(crate) fn hold_the_address(&self, unit: &str) -> Outcome {
         self.install(
             "vip-elector.service.d/manage-vip.conf",
@@ -109,7 +111,7 @@ impl Site {
         self.systemctl(&["daemon-reload"])
     }
 
-    /// Adds lines to a unit with a drop-in.
+    /// Writes `text` as a drop-in for `unit`, and reloads systemd.
     pub(crate) fn drop_in(&self, unit: &str, text: &str) -> Outcome {
         self.write(&format!("/etc/systemd/system/{unit}.d/zz-test.conf"), text)?;
         self.systemctl(&["daemon-reload"])
@@ -147,7 +149,7 @@ impl Site {
         Ok(said.trim().to_owned())
     }
 
-    /// Waits until a property of a unit is as wanted, and returns it.
+    /// Waits until the property `name` of `unit` satisfies `wanted`, and returns its value.
     pub(crate) fn wait_for(
         &self,
         unit: &str,
@@ -219,7 +221,7 @@ impl Site {
         self.run(&["consul", "kv", "get", "-detailed", key])
     }
 
-    /// Returns whether the kernel has an address on the interface.
+    /// Returns whether `address` is assigned to the interface `vip0`.
     pub(crate) fn has(&self, address: &str) -> Result<bool, Box<dyn Error>> {
         let addresses = self
             .machine
@@ -228,7 +230,7 @@ impl Site {
         Ok(addresses.contains(&format!("inet {address}/")))
     }
 
-    /// Waits until the kernel has the address, or no longer has it.
+    /// Waits until `address` is assigned to `vip0` or, if `wanted` is false, until it is gone.
     pub(crate) fn wait_for_address(&self, address: &str, wanted: bool) -> Result<(), Timeout> {
         until(&format!("{address} to be there: {wanted}"), LIMIT, || {
             let there = self.has(address).map_err(|error| error.to_string())?;
@@ -249,7 +251,7 @@ impl Site {
     }
 }
 
-/// Returns the message of an entry.
+/// Returns the `MESSAGE` field of a journal entry, or an empty string if it has none.
 pub(crate) fn message(entry: &Value) -> &str {
     entry["MESSAGE"].as_str().unwrap_or_default()
 }

@@ -1,5 +1,5 @@
-//! Tests of several configurations, each with a process of its own, and of a token that only root
-//! can read.
+//! Tests of running several instances of the template unit, and of passing the daemon secrets that
+//! only root can read.
 
 use std::error::Error;
 use std::time::Duration;
@@ -31,7 +31,8 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 const ETCD_DROP_IN: &str = "vip-elector.service.d/etcd.conf";
 
-/// Prepares an etcd with TLS, secrets that only root can read, and a file with these options.
+/// Sets up an etcd unit with TLS and credentials that only root can read, and writes a daemon
+/// config with `options` to `file`.
 fn prepare_etcd(site: &Site, file: &str, options: &str) -> Outcome {
     std::fs::copy(parts::etcd()?, site.machine().path("/opt/etcd"))?;
     for (name, text) in [
@@ -160,7 +161,8 @@ fn without_the_group(site: &Site) -> Outcome {
         let path = format!("/etc/systemd/system/{file}");
         site.run(&["sed", "-i", "s/=@system-service/=@unknown/", &path])?;
         site.systemctl(&["daemon-reload"])?;
-        // systemd 257 warns about a variable that is not set.
+        // The unit must define `MANAGE_VIP`, because systemd 257 warns about a reference to an
+        // unset variable.
         assert!(site.property(unit, "Environment")?.contains("MANAGE_VIP="));
         site.hold_the_address(file)?;
         site.systemctl(&["start", unit])?;
@@ -204,7 +206,8 @@ fn side_by_side(site: &Site) -> Outcome {
         let mut warnings = said
             .iter()
             .filter(|entry| entry["PRIORITY"] == "4" && entry["_COMM"] == "vip-elector");
-        // In a container, systemd may be unable to raise the limit as the unit asks.
+        // In a container, systemd may be unable to apply the unit's `LimitMEMLOCK`. The daemon then
+        // warns once.
         let limits = format!("/proc/{}/limits", site.property(unit, "MainPID")?);
         if !site
             .run(&["grep", "locked memory", &limits])?
@@ -238,7 +241,8 @@ fn side_by_side(site: &Site) -> Outcome {
     let credential = "/run/credentials/vip-elector@pg-main.service/consul-token";
     assert_eq!(site.run(&["cat", credential])?, "no-secret\n");
 
-    // Without a file, the settings are those of the daemon, as far as its user may read them.
+    // With no config file given, commands use the running daemons' settings, reading files with the
+    // permissions of each daemon's user.
     let all = site.run(&["vip-elector", "status"])?;
     let listed = site.run(&["vip-elector", "switchover"]);
     let listed = listed.err().map(|error| error.to_string());
@@ -250,7 +254,7 @@ fn side_by_side(site: &Site) -> Outcome {
     let said = site.run(&["vip-elector", "status", "--daemon=service/pg/leader"])?;
     assert!(said.contains("host1 leads for"), "{said}");
 
-    // What is about the whole host is done for each daemon.
+    // Commands that apply to the whole host must act on every daemon.
     let checked = site.run(&["vip-elector", "check-config"])?;
     for (command, has) in [(&["drain", "--force"][..], false), (&["resume"], true)] {
         site.run(&[&["vip-elector"], command].concat())?;
@@ -268,7 +272,8 @@ fn side_by_side(site: &Site) -> Outcome {
     site.systemctl(&["stop", WEB])?;
     let said = site.run(&["vip-elector", "status"])?;
     assert!(said.contains("\nservice/pg/leader  host1 leads"), "{said}");
-    // The other daemon does not hide a service that should run.
+    // An enabled service that is not running must be reported, even though another daemon is
+    // running.
     for (verb, is_missed) in [("enable", true), ("disable", false)] {
         site.systemctl(&[verb, WEB])?;
         for command in ["status", "status --check", "doctor"] {

@@ -34,8 +34,8 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 fn killed(site: &Site) -> Outcome {
     const ROUNDS: usize = 5;
-    // With this lock-delay, the kernel keeps the address for 4 s without a daemon. That is enough
-    // even on a busy machine, where processes start slowly.
+    // With this lock-delay, the kernel keeps the VIP for 4 s after the daemon dies. That is enough
+    // for a restart even on a busy machine.
     site.group(
         "/etc/vip-manager.yml",
         KEY,
@@ -77,7 +77,7 @@ fn killed(site: &Site) -> Outcome {
     Ok(())
 }
 
-/// Returns the time from the end of one process, according to systemd, until the next one has the
+/// Returns the time from systemd logging the daemon's `round`th kill until the next process has the
 /// lock.
 fn took(site: &Site, round: usize) -> Result<Duration, Box<dyn Error>> {
     let ended = site.wait_for_entry(UNIT, "Main process exited, code=killed", round)?;
@@ -96,7 +96,8 @@ fn address_events(site: &Site) -> Result<(Log, Process), Box<dyn Error>> {
     let mut command = site.machine().network().command("ip");
     command.args(["-o", "monitor", "address"]);
     let process = Process::start(command, &log, &site.machine().path("/root/addresses.log"))?;
-    // Wait for one refresh, which shows that the monitor works and will also see later changes.
+    // Wait for one refresh of the VIP, to be sure that `ip monitor` is running and will see later
+    // changes.
     log.wait_for(VIP, 0, LIMIT)?;
     Ok((log, process))
 }
@@ -105,7 +106,7 @@ fn frozen(site: &Site) -> Outcome {
     hear_the_pause(site, "WatchdogSec=3s\n")?;
     site.systemctl(&["start", UNIT])?;
     site.wait_for_status(UNIT, "leader of")?;
-    // The daemon lives on for longer than the watchdog's timeout, as long as its loops run.
+    // A healthy daemon keeps notifying the watchdog, so it must outlive the watchdog's timeout.
     let process = site.property(UNIT, "MainPID")?;
     std::thread::sleep(Duration::from_secs(7));
     assert_eq!(site.property(UNIT, "MainPID")?, process);
@@ -125,12 +126,12 @@ fn aborted(site: &Site) -> Outcome {
     hear_the_pause(site, "")?;
     site.systemctl(&["start", UNIT])?;
     site.wait_for_status(UNIT, "leader of")?;
-    // For comparison, first kill the daemon as somebody from outside would.
+    // For comparison, first use SIGKILL, after which the restart must be immediate.
     site.systemctl(&["kill", "--signal=SIGKILL", UNIT])?;
     site.wait_for_entry(UNIT, "*** LOCK ACQUIRED ***", 2)?;
     assert_eq!(pauses(site)?, 0, "after a SIGKILL");
 
-    // End it with the signal that a panic causes.
+    // SIGABRT is the signal that a panic raises.
     site.systemctl(&["kill", "--signal=SIGABRT", UNIT])?;
     site.wait_for_entry(UNIT, "*** LOCK ACQUIRED ***", 3)?;
     assert_eq!(pauses(site)?, 1, "after an abort");
@@ -142,7 +143,8 @@ fn aborted(site: &Site) -> Outcome {
     Ok(())
 }
 
-/// Makes the unit log when it pauses before the next start, and adds the lines `more` to it.
+/// Wraps `sleep` so that the unit logs each pause before a restart, and adds the lines `more` to
+/// its `[Service]` section.
 fn hear_the_pause(site: &Site, more: &str) -> Outcome {
     const SLEEP: &str = "/opt/observer/sleep";
     site.write(
@@ -170,7 +172,8 @@ fn refused(site: &Site) -> Outcome {
         "the reason is in the journal"
     );
     site.wait_for_status(UNIT, "trigger-key")?;
-    // With a restart every 20 ms there would be hundreds of attempts.
+    // Restarts must be at least 2 s apart. Restarting every 20 ms would produce hundreds of
+    // attempts.
     until("the third try", LIMIT, || {
         let tries = site
             .property(UNIT, "NRestarts")
@@ -192,7 +195,7 @@ fn refused(site: &Site) -> Outcome {
         );
     }
     assert!(ends.len() >= 3, "{ends:?}");
-    // systemd never gives up starting it.
+    // systemd never stops retrying, so fixing the file is enough to bring the service up.
     site.group("/etc/vip-manager.yml", KEY, VIP, "")?;
     site.wait_for(UNIT, "ActiveState", |state| state == "active")?;
     site.wait_for_status(UNIT, "leader of")?;

@@ -1,4 +1,5 @@
-//! Tests of the units' sandbox: what a program can do that runs in place of the daemon.
+//! Tests the units' sandbox by running a probe script in place of the daemon and checking what it
+//! is allowed to do.
 
 use libtest_mimic::Trial;
 
@@ -52,15 +53,16 @@ fn forbidden(site: &Site) -> Outcome {
     let mut holding = [&alone[..], &["opens packet"]].concat();
     holding.sort_unstable();
     assert_eq!(allowed(site, "")?, holding);
-    // The restrictions do not depend on the user: root, who owns all these files, can read more,
-    // and cannot write more.
+    // The sandbox also applies to root. As the owner of these files, root can read more, but must
+    // not be able to write more.
     holding.extend(["reads secrets", "sees process 1"]);
     holding.sort_unstable();
     assert_eq!(allowed(site, "DynamicUser=no\nUser=root\n")?, holding);
     Ok(())
 }
 
-/// Runs the script in place of the daemon, and returns what it could do.
+/// Runs `PROBE` in place of the daemon, with the extra `[Service]` lines in `more`. Returns the
+/// sorted names of the actions that succeeded.
 fn allowed(site: &Site, more: &str) -> Result<Vec<String>, Box<dyn std::error::Error>> {
     site.write("/etc/probe.pl", PROBE)?;
     site.write("/etc/secret", "secret")?;
@@ -72,7 +74,8 @@ fn allowed(site: &Site, more: &str) -> Result<Vec<String>, Box<dyn std::error::E
          /etc/probe.pl\n{more}"
     );
     site.drop_in(UNIT, &probe)?;
-    // Remove what an earlier dynamic user left, because it is in the way of the next one.
+    // Remove the runtime directory symlink left by an earlier dynamic user, which would block the
+    // next start.
     site.run(&["rm", "-f", "/run/vip-elector"])?;
     site.systemctl(&["start", UNIT])?;
     site.wait_for_entry(UNIT, "probe: starts programs", 1)?;

@@ -1,4 +1,5 @@
-//! Keeps the addresses of a running site with the playbook, from a folder without `ca`.
+//! Tests managing the VIPs of a running site with the Ansible playbook, from a directory that lacks
+//! the site's `ca` directory.
 
 use std::error::Error;
 use std::net::{IpAddr, Ipv4Addr};
@@ -16,10 +17,11 @@ use crate::upgrade::{self, OLD_DEB, RELEASED};
 const INSTALL: &str = "dpkg --install";
 const FILES: &str = "cd /etc/vip-elector; tail *.yml -n +1";
 
-/// Copies the shared files that [`INIT`] wrote into the playbook's folder.
+/// Copies the shared config files that [`INIT`] wrote into the playbook's directory.
 const KEEP_FILES: &str = "cp /run/safe/{one/,}addresses/*.yml addresses";
 
-/// Makes a site with `vip` and `api`, and puts its `ca` away.
+/// A script that initialises a site with the groups `vip` and `api`, and keeps its `ca` directory
+/// in `/run/safe`, away from the playbook.
 const INIT: &str = "mkdir /run/safe addresses
 printf '[vip_elector]\\nlb1\\nlb2\\narb\\n' >inventory
 cp /run/unpacked/usr/share/doc/vip-elector/examples/ansible/site.yml .
@@ -41,11 +43,13 @@ pub(super) fn released_site(hosts: &mut Hosts) -> Outcome {
     life(hosts)
 }
 
-/// Needs a release before 0.7, whose `init` wrote a different file for each machine.
+/// Tests the playbook on a site set up by a release before 0.7, whose `init` wrote a different file
+/// for each machine.
 pub(super) fn old_release_site(hosts: &mut Hosts) -> Outcome {
     set_up_release(hosts, OLD_DEB)?;
     let pids = upgrade::daemon_pids(hosts)?;
-    // apt installs the package in the first run, and has nothing to do in the second.
+    // The playbook must refuse both times: in the first run apt installs the package, and in the
+    // second it has nothing to do.
     for _ in 0..2 {
         let output = workstation(hosts, &format!("! {PLAY}"))?;
         assert!(
@@ -70,7 +74,7 @@ pub(super) fn old_release_site(hosts: &mut Hosts) -> Outcome {
         assert!(is_steady(&addresses, last)?);
     }
 
-    // `life` edits these two settings, which `init` only writes from 0.6 on.
+    // `life` edits these two settings, which `init` writes only since version 0.6.
     let add_times = "for file in addresses/*.yml; do
         grep -q '^  lock-delay:' $file || printf '  %s\\n' 'lock-delay: 2s' 'peer-interval: 150ms' >>$file
     done";
@@ -78,14 +82,15 @@ pub(super) fn old_release_site(hosts: &mut Hosts) -> Outcome {
     life(hosts)
 }
 
-/// lb1 comes first in the inventory, and leads.
+/// Checks that the playbook stops at configuration mistakes without disturbing the VIPs. lb1 is
+/// both the leader and the first host in the inventory.
 pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
     set_up_new(hosts)?;
     lead(hosts, "lb1", "vip", 200)?;
     let (addresses, before) = (watch(hosts)?, hosts.run("lb1", FILES)?);
     let fails = |edit: &str, why: &str| -> Outcome {
         let said = workstation(hosts, &format!("{edit}\n! {PLAY} --start-at-task Join"))?;
-        // The reason is not buried under the script that has found it.
+        // The output must show the reason, without a dump of the shell script that found it.
         assert!(said.contains(why) && !said.contains("set -eu"), "{said}");
         Ok(())
     };
@@ -96,7 +101,8 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
     )?;
     hosts.run("client", "rm addresses/{one,two}.yml")?;
 
-    // Only lb1 can find this mistake, and lb2 would be the first to get the other file.
+    // The typo is in lb1's local file, so only lb1 can detect it. lb2 would be updated first, and
+    // must not get the changed shared file.
     fails(
         "echo '  health-port: 9' >>addresses/vip.yml
         mkdir -p addresses/local/lb1; echo 'vip-elector: {priorty: 1}' >addresses/local/lb1/vip.yml",
@@ -108,7 +114,8 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
     fails("", "no other host could take over")?;
     assert_eq!(hosts.run("lb1", FILES)?, before);
 
-    // An upgrade is refused for a file that the playbook is not told to mend.
+    // A typo in a file that the playbook does not manage must block the restart into the upgraded
+    // binary.
     hosts.run(
         "arb",
         &format!("echo '  typo: 1' >>/etc/vip-elector/api.yml; {INSTALL} /srv/packages/*.deb"),
@@ -118,7 +125,8 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
         "vip-elector@api.service goes on with the old version",
     )?;
 
-    // A run has ended between its copy and its reload on lb1.
+    // Simulate an earlier run that was interrupted on lb1 after copying the file but before
+    // reloading. The next run must reload.
     let reloads = "journalctl -u vip-elector@vip | grep -c 'was reloaded' || true";
     let count: u32 = hosts.run("lb1", reloads)?.trim().parse()?;
     let copy = "mv kept addresses; sed -i 's/health-port: 9/health-port: 8080/' addresses/vip.yml
@@ -132,7 +140,8 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
     )?;
     are_equal(hosts)?;
 
-    // The folder lacks a file, and another has an IP that is marked as removed.
+    // Two mistakes at once: `api.yml` is missing from the playbook's directory, and `vip.yml` uses
+    // a retired IP.
     hosts.run(
         "lb1",
         "vip-elector retire --ip 192.168.227.209 --daemon vip/vip",
@@ -156,7 +165,8 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
 }
 
 fn life(hosts: &mut Hosts) -> Outcome {
-    // lb1 comes first in the inventory, so the address would move twice if that were the order.
+    // Make lb1, the first host in the inventory, the leader. If the playbook updated hosts in
+    // inventory order, the VIP would then move twice.
     lead(hosts, "lb1", "vip", 200)?;
     lead(hosts, "lb2", "api", 201)?;
     let (addresses, api) = (watch(hosts)?, traces(hosts, "api")?);
@@ -171,7 +181,8 @@ fn life(hosts: &mut Hosts) -> Outcome {
     assert!(is_steady(&addresses, 201)? && is_steady(&addresses, 202)?);
     assert_eq!(traces(hosts, "api")?, api);
 
-    // The two leaders differ, and a reload cannot apply the interval.
+    // Give the groups different leaders, and change `peer-interval`, which needs a restart instead
+    // of a reload.
     lead(hosts, "lb1", "vip", 200)?;
     lead(hosts, "lb1", "api", 201)?;
     lead(hosts, "lb2", "web", 202)?;
@@ -186,7 +197,8 @@ fn life(hosts: &mut Hosts) -> Outcome {
     assert_eq!(holders(&addresses, 201)?, ["lb1"]);
     assert_eq!(holders(&addresses, 202)?, ["lb2"]);
     assert_eq!(holders(&addresses, 203)?, ["lb1"]);
-    // A new IP waits for 8 s, which the standby has done beforehand.
+    // A new VIP is probed for 8 s before it is added. The standby must have done that in advance,
+    // so that the gap is shorter.
     let ended = tenures(&addresses, 202)?[0].until.ok_or("202 is up")?;
     assert!(tenures(&addresses, 203)?[0].from < ended + Duration::from_secs(5));
     for flags in ["201 --config /root/api.yml", "202"] {
@@ -198,7 +210,8 @@ fn life(hosts: &mut Hosts) -> Outcome {
     }
 
     let web = traces(hosts, "web")?;
-    // No group knows that IP any more.
+    // Retiring an IP of the removed group, which no running group knows, must only be reported and
+    // change nothing.
     let said = play(
         hosts,
         "sed -i 's/202]/202, 192.168.227.201]/' group_vars/vip_elector.yml",
@@ -211,7 +224,8 @@ fn life(hosts: &mut Hosts) -> Outcome {
     assert_eq!(said.matches(" changed=0 ").count(), 3, "{said}");
     assert_eq!([traces(hosts, "vip")?, traces(hosts, "web")?], [vip, web]);
 
-    // This `ca` still has api, and knows nothing of web or the check.
+    // Replace lb2 using the outdated `ca` directory, which still has the group `api` and lacks both
+    // `web` and the health command.
     hosts.machines[1].reinstall()?;
     install(hosts, "lb2")?;
     make_fresh(hosts, "lb2")?;
@@ -247,7 +261,8 @@ fn set_up_release(hosts: &Hosts, variable: &str) -> Outcome {
     set_up(hosts, "/srv/released.deb", upgrade::USE_RELEASED_INIT)
 }
 
-/// `prelude` may choose another `init`.
+/// Runs `init` on the workstation, installs `package` on every machine and joins them. `prelude` is
+/// shell code that runs first and may select another `init` binary.
 fn set_up(hosts: &Hosts, package: &str, prelude: &str) -> Outcome {
     hosts.run("client", &format!("{prelude}\n{INIT}"))?;
     hosts.everywhere(&format!("{INSTALL} {package}"))?;
@@ -255,7 +270,8 @@ fn set_up(hosts: &Hosts, package: &str, prelude: &str) -> Outcome {
     is_ready(hosts)
 }
 
-/// Edits the folder, and runs the playbook. Its last word must be `READY` on each machine.
+/// Runs the shell code `edit` and then the playbook, and checks that the playbook's final verdict
+/// is `READY` on every machine. Returns the output.
 fn play(hosts: &Hosts, edit: &str, flags: &str) -> Result<String, Box<dyn Error>> {
     let said = workstation(hosts, &format!("{edit}\ntest ! -e ca; {PLAY} {flags}"))?;
     let verdicts = said.matches(r#""verdict.stdout": "READY"#);
@@ -269,14 +285,14 @@ fn is_ready(hosts: &Hosts) -> Outcome {
 }
 
 fn lead(hosts: &Hosts, host: &str, name: &str, last: u8) -> Outcome {
-    // It may lead already.
+    // Ignore a failure of the switchover, because the host may already be the leader.
     let command =
         format!("vip-elector switchover {host} --daemon=vip/{name} || true; ip -brief address");
     hosts.shows(host, &command, &format!("...227.{last}/..."))?;
     is_ready(hosts)
 }
 
-/// Checks that each machine has the files of the folder, and no others.
+/// Checks that every machine has exactly the config files in the playbook's `addresses` directory.
 fn are_equal(hosts: &Hosts) -> Outcome {
     let kept = hosts.run("client", &FILES.replace("/etc/vip-elector", "addresses"))?;
     for name in NAMES {
@@ -285,7 +301,8 @@ fn are_equal(hosts: &Hosts) -> Outcome {
     Ok(())
 }
 
-/// Returns what a reload or restart of an address would change, on all machines.
+/// Returns the PID and the reload count of the group's daemon on every machine. Any restart or
+/// reload changes the result.
 fn traces(hosts: &Hosts, name: &str) -> Result<String, Box<dyn Error>> {
     let unit = format!("vip-elector@{name}");
     let ask = format!(
@@ -294,7 +311,7 @@ fn traces(hosts: &Hosts, name: &str) -> Result<String, Box<dyn Error>> {
     NAMES.iter().map(|host| hosts.run(host, &ask)).collect()
 }
 
-/// `last` is the last number of an address.
+/// Returns the periods in which a host held the VIP whose last octet is `last`.
 fn tenures(addresses: &Addresses, last: u8) -> Result<Vec<Span>, Box<dyn Error>> {
     let address = IpAddr::V4(Ipv4Addr::new(192, 168, 227, last));
     Ok(measure::tenures(&addresses.events()?, address))
@@ -305,7 +322,7 @@ fn holders(addresses: &Addresses, last: u8) -> Result<Vec<String>, Box<dyn Error
     Ok(all.iter().map(|it| it.host.to_string()).collect())
 }
 
-/// Returns whether an address is up, and has never moved or gone.
+/// Returns whether the VIP whose last octet is `last` is up, and has never moved or been removed.
 fn is_steady(addresses: &Addresses, last: u8) -> Result<bool, Box<dyn Error>> {
     let all = tenures(addresses, last)?;
     Ok(matches!(all[..], [Span { until: None, .. }]))
