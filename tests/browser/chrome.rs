@@ -1,4 +1,4 @@
-//! A browser without a window, told what to do over a pipe by the Chrome DevTools Protocol
+//! A headless Chromium, controlled over a pipe with the Chrome DevTools Protocol
 //! (<https://chromedevtools.github.io/devtools-protocol/>).
 
 use std::fs::File;
@@ -11,21 +11,21 @@ use base64::Engine;
 use serde_json::{Value, json};
 use vip_lab::parts;
 
-/// The file with what the browser complains about.
+/// The name of the file in the profile directory that receives the browser's stderr.
 const COMPLAINTS: &str = "stderr";
 
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// A browser with one page. It ends with this value.
+/// A headless browser with one page. The process is killed when this value is dropped.
 pub(crate) struct Browser {
     process: Child,
     orders: ChildStdin,
     answers: Receiver<Value>,
     page: Option<String>,
     number: u64,
-    /// The addresses that were requested.
+    /// The URLs that the page has requested.
     pub(crate) requests: Vec<String>,
-    /// What went wrong in the page.
+    /// The uncaught JavaScript exceptions and security log entries of the page.
     pub(crate) errors: Vec<String>,
     profile: tempfile::TempDir,
 }
@@ -34,7 +34,8 @@ impl Browser {
     pub(crate) fn start() -> Self {
         let program = parts::chromium().unwrap_or_else(|error| panic!("{error}"));
         let profile = tempfile::tempdir().unwrap();
-        // The browser reads orders from descriptor 3, and writes answers to 4.
+        // With `--remote-debugging-pipe`, the browser reads commands from file descriptor 3 and
+        // writes responses to 4.
         let mut command = Command::new("sh");
         command
             .args(["-c", r#"exec "$@" 3<&0 4>&1 </dev/null >/dev/null"#, "sh"])
@@ -85,7 +86,8 @@ impl Browser {
         browser
     }
 
-    /// Calls a method and returns its result.
+    /// Calls a DevTools Protocol method, and returns its result. Events that arrive in the meantime
+    /// are recorded.
     pub(crate) fn call(&mut self, method: &str, params: Value) -> Value {
         self.number += 1;
         let mut order = json!({"id": self.number, "method": method, "params": params});
@@ -94,7 +96,8 @@ impl Browser {
         }
         let mut order = order.to_string().into_bytes();
         order.push(0);
-        // If the browser has ended, that is noticed below.
+        // Ignore write errors. If the browser has exited, the loop below reports that with its
+        // stderr.
         let _ = self.orders.write_all(&order);
         let until = Instant::now() + LIMIT;
         loop {
@@ -130,13 +133,13 @@ impl Browser {
         }
     }
 
-    /// Opens an address, and waits until the page has drawn what `sign` finds.
+    /// Navigates to the URL `address`, and waits until the JavaScript expression `sign` is truthy.
     pub(crate) fn open(&mut self, address: &str, sign: &str) {
         self.call("Page.navigate", json!({"url": address}));
         self.wait(sign);
     }
 
-    /// Returns the value of an expression in the page.
+    /// Evaluates a JavaScript expression in the page, and returns its value.
     pub(crate) fn value(&mut self, expression: &str) -> Value {
         let how = json!({"expression": expression, "returnByValue": true, "awaitPromise": true});
         let result = self.call("Runtime.evaluate", how);
@@ -147,13 +150,13 @@ impl Browser {
         result["result"]["value"].clone()
     }
 
-    /// Returns the text of the element with this selector, as people see it.
+    /// Returns the rendered text (`innerText`) of the first element that matches `selector`.
     pub(crate) fn text(&mut self, selector: &str) -> String {
         let text = self.value(&format!("document.querySelector({selector:?})?.innerText"));
         text.as_str().unwrap_or_default().trim().to_owned()
     }
 
-    /// Waits until an expression is true.
+    /// Waits until the JavaScript `expression` is truthy.
     pub(crate) fn wait(&mut self, expression: &str) {
         let until = Instant::now() + LIMIT;
         while self.value(&format!("Boolean({expression})")) != true {
@@ -187,7 +190,7 @@ impl Browser {
         }
     }
 
-    /// Returns a picture of the page as a PNG file.
+    /// Returns a PNG screenshot of the page, at the given viewport size and colour `scheme`.
     pub(crate) fn picture(&mut self, width: u32, height: u32, scheme: &str) -> Vec<u8> {
         let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600});
         self.call("Emulation.setDeviceMetricsOverride", size);

@@ -1,4 +1,4 @@
-//! Groups for the page to show, as a daemon on `web1` sees them.
+//! Builds group status snapshots for the status page tests, as a daemon on `web1` would see them.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -25,7 +25,7 @@ use vip_store::history::Move;
 
 const LIST: ListNumber = ListNumber(std::num::NonZero::<u32>::MIN);
 
-/// A group whose history is told step by step.
+/// A builder that creates a group's status snapshot by replaying its history step by step.
 pub(crate) struct Told {
     snapshot: Snapshot,
     at: SystemTime,
@@ -33,7 +33,8 @@ pub(crate) struct Told {
 }
 
 impl Told {
-    /// A group with the address `192.0.2.N`.
+    /// Creates a group whose VIP in `192.0.2.0/24` is derived from `number`. Its simulated clock
+    /// starts three hours ago.
     pub(crate) fn new(group: &str, number: usize) -> Self {
         let at = SystemTime::now() - Duration::from_secs(3 * 3600);
         let address = format!("192.0.2.{}", number % 250 + 1).parse().unwrap();
@@ -61,7 +62,8 @@ impl Told {
         }
     }
 
-    /// These moves are on record: how many minutes before now, from, to, and why.
+    /// Sets the group's history of moves. Each entry is: minutes before the simulated time, old
+    /// leader, new leader, cause.
     pub(crate) fn moved(mut self, moves: &[(u64, &str, &str, &str)]) -> Self {
         let moves = moves.iter().map(|&(minutes, from, to, cause)| Move {
             at: rfc3339(self.at - Duration::from_secs(60 * minutes)),
@@ -73,13 +75,13 @@ impl Told {
         self
     }
 
-    /// Lets time pass.
+    /// Advances the simulated clock by `minutes`.
     pub(crate) fn after(mut self, minutes: u64) -> Self {
         self.at += Duration::from_secs(60 * minutes);
         self
     }
 
-    /// From now on, this host leads; nobody does if there is no name.
+    /// Makes `leader` the group's leader. An empty name means that there is no leader.
     pub(crate) fn led_by(mut self, leader: &str) -> Self {
         let by = SessionId::new("6a5c");
         let state = match leader {
@@ -103,7 +105,7 @@ impl Told {
         let terms = self.snapshot.about.terms;
         self.hear(Answer::Lock(read), |status| {
             status.phase = match own {
-                // It must last for as long as the test.
+                // Use a lease that outlasts the test.
                 true => Phase::Leading(Lease::new(terms, clock::now() + Duration::from_secs(600))),
                 false => Phase::Standby,
             };
@@ -125,7 +127,7 @@ impl Told {
         self
     }
 
-    /// From now on, these hosts are candidates, and those are drained.
+    /// Sets the group's candidates to `ready`, and its drained hosts to `drained`.
     pub(crate) fn with(mut self, ready: &[&str], drained: &[&str]) -> Self {
         let candidate = |host: &&str| Candidate {
             value: (*host).to_owned(),
@@ -167,7 +169,7 @@ impl Told {
         self
     }
 
-    /// From now on, this host is in this state of health.
+    /// Sets the health of the daemon's own host.
     pub(crate) fn health(mut self, health: Health) -> Self {
         self.hear(Answer::Done, |status| {
             (status.candidate, status.health) = (health == Health::Good, health)
@@ -185,7 +187,7 @@ impl Told {
     }
 }
 
-/// What the drivers of these groups publish.
+/// Converts `groups` into the snapshot channels that a running daemon would publish.
 pub(crate) fn published(groups: impl IntoIterator<Item = Told>) -> GroupSnapshots {
     let groups = groups
         .into_iter()

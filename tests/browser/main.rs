@@ -1,4 +1,5 @@
-//! Tests of the daemon's page in a real browser, which has to be installed: `apt-get install chromium`.
+//! Tests of the daemon's status page in a real browser, which must be installed:
+//! `apt-get install chromium`.
 #![expect(
     clippy::unwrap_used,
     reason = "in a test, what must be there is unwrapped"
@@ -21,7 +22,7 @@ use vip_store::servers::{Server, Servers};
 use self::chrome::Browser;
 use self::groups::{Told, published};
 
-/// A daemon as far as its page can tell.
+/// A stand-in for the daemon: the real HTTP server, serving simulated group snapshots.
 struct Daemon {
     board: Board,
     address: SocketAddr,
@@ -77,7 +78,8 @@ impl Daemon {
 
 const EVIL: &str = "<img src=x onerror=alert(1)>";
 
-/// Three hosts; the leader has changed twice, and one of them is not ready.
+/// Returns a group of three hosts in which the leader has changed twice and web3 is no longer a
+/// candidate.
 fn three_hosts(group: &str) -> Told {
     Told::new(group, 9)
         .led_by("web1")
@@ -110,7 +112,7 @@ fn three_hosts(group: &str) -> Told {
         ])
 }
 
-/// Three servers, of which the last may be off.
+/// Returns the health of three store servers, of which the last is up only if `is_last_up` is set.
 fn servers(is_last_up: bool) -> Servers {
     let voters = (1..=3).map(|number| Server {
         name: format!("store{number}"),
@@ -175,7 +177,8 @@ fn many() -> impl Iterator<Item = Told> {
     })
 }
 
-/// Nothing but the daemon was asked, and the browser refused nothing.
+/// Asserts that the page requested nothing from other origins, and caused no script or security
+/// errors.
 fn assert_quiet(browser: &Browser, daemon: &Daemon) {
     assert!(!browser.requests.is_empty());
     for request in &browser.requests {
@@ -287,8 +290,9 @@ fn a_daemon_that_stops_is_reported() {
     );
 }
 
-/// Saves pictures of the page: `VIP_PICTURES=DIRECTORY cargo test --test browser picture`. Without a directory,
-/// one picture is enough.
+/// Takes screenshots of the page. To save a full set, run
+/// `VIP_PICTURES=DIRECTORY cargo test --test browser picture`. Without that variable, the test
+/// takes only one.
 #[test]
 fn it_has_a_picture() {
     let one = Daemon::start([three_hosts("network/sakura-internal/vip/lock")]);

@@ -1,6 +1,5 @@
-//! Tests of every way in which an operator can configure access to Consul. Each time, the daemon
-//! itself is started, acquires the lock and stops. Consul's own command line confirms that it had
-//! the lock.
+//! Tests every way of configuring access to Consul. Each case starts the real daemon, checks with
+//! Consul's CLI that it holds the lock, and stops it.
 
 mod daemon;
 mod pki;
@@ -58,7 +57,7 @@ async fn plainly() {
     ] {
         goes(&agent, "", &way);
     }
-    // The daemon has no capability that would let it in despite the permissions.
+    // The daemon has no capability that would override the socket's file permissions.
     let at = |name: &str, socket: &str| Way::new(name).flag("addr", socket);
     let nobody = std::fs::Permissions::from_mode(0o000);
     std::fs::set_permissions(socket.trim_start_matches("unix://"), nobody).unwrap();
@@ -209,7 +208,7 @@ async fn namespace() {
         let proxy = Proxy::to_enterprise(agent.ports.http());
         goes(&agent, "", &way.flag("addr", &at(proxy.port)));
         let requests = proxy.requests();
-        // Requests for sessions, keys, transactions, services and checks.
+        // The daemon must have made requests for sessions, keys, transactions, services and checks.
         for kind in [
             "/v1/session/create",
             "/v1/kv/",
@@ -226,8 +225,8 @@ async fn namespace() {
                 let said = given.split('&').filter(|pair| *pair == parameter).count();
                 assert_eq!(said, 1, "{target}");
             }
-            // In these requests, Consul does not read everything from the query, so the body must
-            // name it, too.
+            // For these requests, Consul does not take the namespace and partition from the query
+            // string alone, so the body must contain them too.
             let body: Value = serde_json::from_str(body).unwrap_or_default();
             if path == "/v1/txn" {
                 for operation in body.as_array().unwrap() {
@@ -242,7 +241,8 @@ async fn namespace() {
         }
     }
 
-    // A Consul without namespaces says so.
+    // A Consul without namespace support rejects the request, and the error must mention Consul
+    // Enterprise.
     let mut access: Access = access(&[agent.url()]);
     access.namespace = Some("team".to_owned());
     let host = Host::new(&access, "host1", Duration::from_secs(1));
@@ -284,11 +284,11 @@ async fn default_deny() {
     refused(&at("without"), "the token needs");
 }
 
-/// Returns the warnings of the daemon. That it gave up the lock because it was stopped is none.
+/// Returns the warning lines in the daemon's log `said`.
 fn warnings(said: &str) -> Vec<&str> {
     said.lines()
         .filter(|line| line.contains("WARN"))
-        // The lock-delay is short here, which causes a warning, so that the tests do not take long.
+        // Ignore the warning about the short lock-delay that keeps these tests fast.
         .filter(|line| !line.contains("lock-delay"))
         .collect()
 }

@@ -1,5 +1,5 @@
-//! Tests of the policy that the program prints for its configuration, with an ACL that denies by
-//! default.
+//! Tests the ACL policy that `vip-elector acl-policy` prints, against a Consul that denies
+//! everything by default.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -15,10 +15,10 @@ use crate::trial;
 
 const KEY: &str = "service/pg/leader";
 
-/// The keys that drain a host for all of its groups.
+/// The prefix of the keys that drain a host in all of its groups at once.
 const DRAINS: &str = "vip-elector/drain/";
 
-/// What every message about a missing right contains.
+/// Text that appears in every message about a missing ACL permission.
 const LACKS: &str = "the token needs";
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -69,8 +69,8 @@ async fn printed_policy_is_enough() {
             .flag(&format!("--check-mode={mode}"))
     };
     let (one, two) = (site("host1", "c1", "session"), site("host2", "c2", "watch"));
-    // A host only ends the session of a silent leader if another host confirms the silence. This is
-    // the other host.
+    // A standby ends an unresponsive leader's session only if a third host also misses the leader's
+    // heartbeats. `observer` is that third host.
     let observer = site("host3", "c2", "watch").flag("--priority=-1");
     let policy = policy(&one);
     assert_eq!(rules(&policy), rules(&self::policy(&two)));
@@ -107,7 +107,7 @@ async fn printed_policy_is_enough() {
     let observer = observer.start();
     stands("host3");
     hears_heartbeats();
-    // The other host ends the session of the silent leader.
+    // Freeze the leader, so that a standby ends its session.
     one.signal(Signal::SIGSTOP);
     eventually("its session to be ended", || {
         let said = two.said() + &observer.said();
@@ -121,7 +121,7 @@ async fn printed_policy_is_enough() {
     one.signal(Signal::SIGCONT);
     one.says("LOCK LOST", 1);
     stands("host1");
-    // When this check fails, the daemon hands the lock over.
+    // host2 watches its check, so its daemon hands the lock over when the check fails.
     check("fail/c2");
     leads(&one, 2);
     two.says("check 'c2' is critical", 1);
@@ -137,7 +137,7 @@ async fn printed_policy_is_enough() {
     request("host1");
     leads(&one, 3);
     stands("host2");
-    // When this check fails, Consul ends the session.
+    // host1's session is bound to its check, so Consul ends the session when the check fails.
     check("fail/c1");
     leads(&two, 3);
 
@@ -201,7 +201,8 @@ async fn each_missing_rule_is_named() {
         })
         .collect();
     for (missing, daemon, _site) in daemons {
-        // Consul before 1.11 does not say that it hides keys, and none of these has to exist.
+        // A missing rule for the drain keys goes unnoticed. Consul before 1.11 does not report that
+        // it has hidden keys, and no drain key needs to exist.
         let Some(rule) = missing.first().filter(|rule| resource(rule) != DRAINS) else {
             leads(&daemon, 1);
             let said = daemon.stop();
@@ -217,15 +218,16 @@ async fn each_missing_rule_is_named() {
             "agent_prefix" => "maintenance is not noticed",
             other => panic!("{other} is a new kind of rule"),
         };
-        // The policy allows sessions of all nodes, but the message names only the node that is
-        // needed first.
+        // The policy grants sessions on all nodes, but the error message names only the node on
+        // which the request was denied.
         let named = rule.replace("session_prefix \"\"", "session \"n1\"");
         daemon.says(&format!("{LACKS} {named}"), 1);
         daemon.says(costs, 1);
     }
 }
 
-/// Returns what tells the rules of a policy apart.
+/// Returns an identifier for a policy rule: the drain key prefix, or otherwise the rule's resource
+/// type.
 fn resource(rule: &str) -> &str {
     match rule.contains(DRAINS) {
         true => DRAINS,
@@ -244,7 +246,8 @@ fn site(agent: &Agent, key: &str, value: &str) -> Site {
         .flag(&format!("--peer-listen=127.0.0.1:{}", Ports::take().http()))
 }
 
-/// Waits until heartbeats have been received. Nothing else here uses UDP.
+/// Waits until the kernel has received three more UDP datagrams. These must be heartbeats, because
+/// nothing else in the test uses UDP.
 fn hears_heartbeats() {
     let received = || {
         let counters = std::fs::read_to_string("/proc/net/snmp").unwrap();
@@ -267,13 +270,14 @@ fn leads(daemon: &Daemon, count: usize) {
     daemon.says("LOCK ACQUIRED", count);
 }
 
-/// Returns a token with exactly the policy that the daemon of a site needs.
+/// Creates a token with exactly the policy that `acl-policy` prints for `site`.
 pub(crate) fn token_for(agent: &Agent, root: &str, site: &Site) -> String {
     create_policy_as_documented(root, agent, &policy(site));
     token_of(agent, root, "vip-elector")
 }
 
-/// Returns what `acl-policy` prints for a site. It needs no token for this.
+/// Returns the output of `acl-policy` for `site`, and checks that the command works without a
+/// token.
 fn policy(site: &Site) -> String {
     let printed = site.output(&["acl-policy", "--token-file=/not/there/yet"]);
     assert!(printed.status.success(), "{printed:?}");
@@ -311,7 +315,7 @@ fn create_policy_as_documented(root: &str, agent: &Agent, policy: &str) {
     assert!(create.wait().unwrap().success(), "{policy}");
 }
 
-/// Returns a new token with a policy.
+/// Creates a token with the existing policy named `policy`, and returns its secret.
 pub(crate) fn token_of(agent: &Agent, root: &str, policy: &str) -> String {
     let wanted = json!({ "Policies": [{ "Name": policy }] }).to_string();
     let made = agent.ask_as(root, "PUT", "acl/token", &wanted);

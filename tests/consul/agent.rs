@@ -1,4 +1,4 @@
-//! Real Consul agents for the tests, and ways to ask them without our client.
+//! Starts real Consul agents for the tests, and queries them without using the client under test.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -11,10 +11,11 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// Longer than anything takes here, even on a busy machine.
+/// The general timeout. It is generous enough for a busy machine.
 pub(crate) const GENEROUS: Duration = Duration::from_secs(30);
 
-/// What a server and a client agent log when they know a server that answers requests.
+/// The log messages of a server and of a client agent, respectively, that show that Consul is ready
+/// for requests.
 const LEADER_KNOWN: [&str; 2] = ["New leader elected", "adding server"];
 
 /// A running agent; killed when dropped.
@@ -51,7 +52,7 @@ impl Ports {
         self.first + 2
     }
 
-    /// Returns the port in the address that Consul gives for its raft leader.
+    /// Returns the server RPC port, by which Consul identifies its raft leader.
     pub(crate) fn server(self) -> u16 {
         self.first + 4
     }
@@ -80,7 +81,7 @@ impl Agent {
         Self::start("here", ports, &config)
     }
 
-    /// Starts an agent with more settings than the usual ones.
+    /// Starts an agent named `node`, with the settings in `more` merged into the defaults.
     pub(crate) fn start(node: &str, ports: Ports, more: &Value) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut config = json!({
@@ -112,7 +113,7 @@ impl Agent {
             .unwrap();
         let log = child.stdout.take().unwrap();
         let address = match config["addresses"]["http"].as_str() {
-            // If there are several addresses, this is the last one.
+            // If several HTTP addresses are configured, the tests use the last one.
             Some(addresses) => addresses.rsplit(' ').next().unwrap_or_default().to_owned(),
             None => format!("http://127.0.0.1:{}", ports.http()),
         };
@@ -129,8 +130,8 @@ impl Agent {
         agent
     }
 
-    /// Waits until the catalog contains the node and its health. No session can be created before
-    /// that.
+    /// Waits until the catalog has a passing `serfHealth` check for `node`. No session can be
+    /// created before then.
     pub(crate) fn wait_for_health(&self, token: &str, node: &str) {
         eventually("the node's health is in the catalog", || {
             let checks = self.cli(token, &["watch", "-type", "checks", "-state", "passing"])?;
@@ -161,7 +162,7 @@ impl Agent {
         self.child.wait().unwrap();
     }
 
-    /// Freezes the agent in the middle of its work. Returns when all of its threads have stopped.
+    /// Freezes the agent with SIGSTOP, and waits until all of its threads have stopped.
     pub(crate) fn freeze(&self) {
         self.signal("STOP");
         let tasks = format!("/proc/{}/task", self.child.id());
@@ -180,7 +181,7 @@ impl Agent {
         });
     }
 
-    /// Continues a frozen agent.
+    /// Resumes a frozen agent with SIGCONT.
     pub(crate) fn thaw(&self) {
         self.signal("CONT");
     }
@@ -196,7 +197,8 @@ impl Agent {
         );
     }
 
-    /// Sends a plain HTTP request, without our client, and returns the body of the answer.
+    /// Sends a raw HTTP request to `/v1/<path>`, bypassing the client under test, and returns the
+    /// response body.
     pub(crate) fn ask(&self, method: &str, path: &str, body: &str) -> String {
         self.ask_as("", method, path, body)
     }
@@ -221,7 +223,7 @@ impl Agent {
         serde_json::from_str(&self.ask("GET", path, "")).unwrap()
     }
 
-    /// Runs Consul's own command line with this agent.
+    /// Runs Consul's CLI against this agent. Returns stdout on success, and stderr on failure.
     pub(crate) fn cli(&self, token: &str, arguments: &[&str]) -> Result<String, String> {
         let output = Command::new(consul())
             .args(arguments)
@@ -245,8 +247,8 @@ impl Drop for Agent {
     }
 }
 
-/// Repeats `attempt` until it succeeds; panics after [`GENEROUS`]. For changes that Consul does not
-/// report.
+/// Polls `attempt` until it succeeds, and panics after [`GENEROUS`]. Use it for changes that cannot
+/// be watched.
 pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
     let started = Instant::now();
     loop {
@@ -262,7 +264,7 @@ pub(crate) fn consul() -> PathBuf {
     vip_lab::parts::consul().unwrap()
 }
 
-/// Adds settings to a configuration, including those in nested objects.
+/// Recursively merges the JSON object `more` into `into`.
 pub(crate) fn merge(into: &mut Value, more: &Value) {
     for (name, value) in more.as_object().unwrap() {
         if into[name].is_object() && value.is_object() {
@@ -273,8 +275,8 @@ pub(crate) fn merge(into: &mut Value, more: &Value) {
     }
 }
 
-/// Waits until the log shows that there is a leader. The log is read to its end, so that the agent
-/// never blocks on it.
+/// Waits until the agent's log shows that there is a raft leader. A background thread keeps
+/// draining the log, so that the agent never blocks on writing it.
 fn wait_for_line(log: impl Read + Send + 'static) {
     let (found, wait) = mpsc::channel();
     std::thread::spawn(move || {

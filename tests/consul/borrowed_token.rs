@@ -1,4 +1,5 @@
-//! Tests of when the daemon uses vip-manager's `consul-token`, and when it goes without a token.
+//! Tests when the daemon uses the `consul-token` from vip-manager's config file, and when it falls
+//! back to sending no token.
 
 use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
@@ -76,7 +77,8 @@ fn left_out(rules: String) {
     assert_eq!(said.matches(WITHOUT).count(), 1, "{said}");
     assert!(!said.contains("denied") && !said.contains(&weak), "{said}");
 
-    // The same token is never left out where it is meant for us.
+    // A token that is configured explicitly for vip-elector is never dropped, even if it lacks
+    // permissions.
     let site = site.variable("CONSUL_HTTP_TOKEN", &weak);
     Found::by(&site).has("problem", "acl", "the token lacks");
 }

@@ -18,7 +18,7 @@ use vip_store::consul::lock::LOCK_FLAG;
 use crate::agent::Agent;
 use crate::{Host, KEY, access, trial};
 
-/// So long that it is noticed if a test waits for it by mistake.
+/// A lock-delay long enough that a test which waited for it by mistake would fail.
 const LONG: Duration = Duration::from_secs(30);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -51,7 +51,7 @@ async fn candidates_are_seen_by_all() {
     assert_eq!((empty.candidates, empty.request), (Vec::new(), None));
     assert!(empty.index > 0);
 
-    // The first candidate wakes up a watch.
+    // Registering the first candidate must wake a pending watch.
     let watch = group(&two, empty.index);
     let register = async {
         tokio::task::yield_now().await;
@@ -59,8 +59,8 @@ async fn candidates_are_seen_by_all() {
             .await;
     };
     let (mut seen, ()) = tokio::join!(watch, register);
-    // A watch of a missing prefix also wakes up for other keys, so the first answer may not contain
-    // the candidate.
+    // A watch on a prefix without keys also wakes for unrelated keys, so its first response may not
+    // contain the candidate yet.
     while seen.candidates.is_empty() {
         seen = group(&two, seen.index).await;
     }
@@ -68,10 +68,10 @@ async fn candidates_are_seen_by_all() {
 
     two.done(Call::Change(Change::RegisterCandidate(s2.clone())))
         .await;
-    // Register once more, as after a lost answer.
+    // Registering again, as a retry after a lost response would, must succeed.
     two.done(Call::Change(Change::RegisterCandidate(s2.clone())))
         .await;
-    // Entries that are not from vip-elector are ignored.
+    // Keys that vip-elector did not write must be ignored.
     put(&agent, "candidates/stranger", "{}");
     put(&agent, "notes", "hello");
     let garbage = one.session("garbage").await;
@@ -116,8 +116,8 @@ async fn a_candidate_goes_with_its_session() {
     )
     .await;
 
-    // If the entry was deleted properly, alone or together with the lock, the next session can
-    // register at once. The lock-delay would last longer than this test.
+    // After the candidate entry is deleted explicitly, alone or together with the lock, another
+    // session can register at once. A lock-delay would outlast this test.
     host.done(Call::Change(Change::UnregisterCandidate(first.clone())))
         .await;
     assert_eq!(group(&host, 0).await.candidates, []);
@@ -135,8 +135,8 @@ async fn a_candidate_goes_with_its_session() {
     host.done(Call::Change(Change::RegisterCandidate(first.clone())))
         .await;
 
-    // When a session dies, its entry is deleted, and nobody can register under this name until the
-    // lock-delay is over.
+    // When a session is destroyed, its candidate entry is deleted, and the name cannot be
+    // registered again until the lock-delay has passed.
     let before = group(&host, 0).await;
     assert_eq!(before.candidates.len(), 1);
     host.done(Call::DestroySession(first)).await;
@@ -191,7 +191,8 @@ async fn a_handover_is_one_commit() {
         Ok(Answer::Lock(seen)) => assert_eq!(seen.state.holder(), Some(&s2)),
         other => panic!("{other:?}"),
     }
-    // The deletions below the key have the same index.
+    // The old leader's candidate entry and the switchover request were deleted in the same commit,
+    // so the index matches the lock's.
     let after = group(&two, 0).await;
     assert_eq!(
         after,
@@ -210,15 +211,15 @@ async fn a_handover_is_one_commit() {
         }
     );
 
-    // The previous leader can neither restore nor release the lock any more, and the end of its
-    // session has no effect on others.
+    // The previous leader can no longer restore or release the lock, and destroying its session
+    // does not affect the new leader.
     one.fails(Call::Change(Change::Restore(s1.clone())), FailureKind::Held)
         .await;
     one.fails(crate::release(s1.clone()), FailureKind::Changed)
         .await;
     one.done(Call::DestroySession(s1)).await;
     assert_eq!(two.entry().await, held);
-    // It can become a candidate again and get the lock back, without any delay.
+    // The previous leader can register again and be handed the lock back without any lock-delay.
     let s3 = one.session("three").await;
     one.done(Call::Change(Change::RegisterCandidate(s3.clone())))
         .await;
@@ -233,7 +234,8 @@ async fn a_handover_is_one_commit() {
     assert_eq!(group(&two, 0).await.candidates.len(), 2);
 }
 
-/// Ctrl-C on `switchover` deletes the request, perhaps after the leader has taken its address off for it.
+/// Ctrl-C on `switchover` deletes the request, possibly after the leader has already removed its
+/// VIP. The handover must then still succeed.
 async fn a_request_that_is_withdrawn_too_late_is_followed() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
@@ -294,8 +296,8 @@ async fn a_refused_handover_changes_nothing() {
             from(&s1, successor("host3", &other), request),
             FailureKind::Changed,
         ),
-        // The dead session is that of the successor, and the failure must not say that it is that
-        // of the leader.
+        // The successor's session is dead. The error must not be `SessionGone`, which the leader
+        // would take to mean its own session.
         (
             "a dead session",
             from(&s1, successor("ghost", &dead), request),
@@ -311,10 +313,10 @@ async fn a_refused_handover_changes_nothing() {
         assert_eq!(all(), before, "{what}");
     }
 
-    // The handover works as soon as all values are right.
+    // With the correct sessions, the same handover succeeds.
     one.done(from(&s1, to_two.clone(), request)).await;
     assert_ne!(all(), before);
-    // After the death of the leader's session it does not, even though all values are right.
+    // Once the leader's session is destroyed, an otherwise valid handover must fail.
     let s3 = one.session("three").await;
     one.done(Call::Change(Change::RegisterCandidate(s3.clone())))
         .await;
@@ -368,7 +370,7 @@ fn candidate(value: &str, session: &SessionId, priority: i32) -> Candidate {
     }
 }
 
-/// Returns a contact that no other host has.
+/// Returns a heartbeat address and secret derived from `value`, so that each host has its own.
 fn contact(value: &str) -> Contact {
     let byte = value.bytes().fold(0, u8::wrapping_add);
     Contact {

@@ -1,4 +1,4 @@
-//! Tests of what an agent says about itself and about the checks of its node.
+//! Tests reading a Consul agent's identity, and watching the health checks of its node.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ async fn the_agent_says_who_it_is() {
         said.version
     );
 
-    // The checks of the agent also show its node: first there is no check, then there is one.
+    // The node name can also be read from the agent's checks, but only once there is at least one.
     assert_eq!(client.node_of_checks(GENEROUS).await, Ok(None));
     agent.ask(
         "PUT",
@@ -76,7 +76,8 @@ async fn a_node_s_checks_are_watched() {
             agent.ask("PUT", path, body)
         });
         seen = woken;
-        // The service is registered before its check.
+        // Consul registers the service before its check, so the first response may not have the
+        // check yet.
         while seen
             .checks
             .iter()

@@ -1,9 +1,9 @@
 //! Conformance tests: the model of Consul that the simulation uses must behave like the real
 //! Consul.
 //!
-//! Every behaviour is written once ([`behaviours`]) and tested with both. Random operations
-//! ([`random`]) find differences that nobody has thought of. Tests that need more than one server
-//! are in [`servers`], and those that need two requests at the same time in [`overtaking`].
+//! Each expected behaviour is written once ([`behaviours`]) and run against both. Random operations
+//! ([`random`]) find differences that no written test anticipates. Tests that need more than one
+//! server are in [`servers`], and those that need concurrent requests are in [`overtaking`].
 
 mod behaviours;
 mod broken;
@@ -51,7 +51,7 @@ async fn both_show(behaviour: Behaviour) {
     }
 }
 
-/// A suite that cannot fail proves nothing.
+/// Tests the conformance suite itself: it must detect each deliberately flawed model.
 async fn a_broken_model_is_noticed() {
     for (flaw, behaviour) in Flaw::ALL {
         let verdict = behaviour.put_to(&mut Broken::new(flaw)).await;

@@ -1,5 +1,4 @@
-//! Tests of `vip-elector doctor` with a real Consul: it finds what is wrong there, and changes
-//! nothing.
+//! Tests that `vip-elector doctor` finds problems in a real Consul without changing anything there.
 
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
@@ -30,7 +29,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// What one run found.
+/// The exit code and findings of one run of `doctor --json`.
 pub(crate) struct Found {
     code: Option<i32>,
     findings: Vec<Value>,
@@ -70,7 +69,8 @@ fn site(agent: &Agent) -> Site {
     Site::new(KEY, "host1").flag(&format!("--addr={}", agent.url()))
 }
 
-/// Returns everything that a group could leave behind in Consul, with the index of the last change.
+/// Returns Consul's keys, sessions, services and checks, including their modify indexes, for
+/// detecting any change.
 fn state(agent: &Agent, root: &str) -> [String; 4] {
     let all = [
         "kv/?recurse",
@@ -110,7 +110,7 @@ async fn rights() {
         );
     }
     found.has("ok", "token", "knows the token");
-    // The token may not ask the agent.
+    // The printed policy does not allow reading the agent's configuration.
     found.has("unknown", "agent", "Permission denied");
     found.has("unknown", "agent", "from consul 1.15 on");
     assert!(printed.contains("acl.tokens.agent"), "{printed}");

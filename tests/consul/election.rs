@@ -1,4 +1,5 @@
-//! Tests of every call, every answer to it, and every failure that Consul itself decides.
+//! Tests each of the election's store calls against a real Consul, with its responses and the
+//! errors that Consul can return.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ use vip_store::consul::session::KeysAtEnd;
 use crate::agent::{Agent, GENEROUS, eventually};
 use crate::{Host, KEY, access, trial};
 
-/// So long that it is noticed if a test waits for it by mistake.
+/// A lock-delay long enough that a test which waited for it by mistake would fail.
 const LONG: Duration = Duration::from_secs(30);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -124,7 +125,8 @@ async fn a_session_depends_on_its_check() {
 
         agent.ask("PUT", register.0, register.1);
         in_catalog(&agent, id, "critical");
-        // It has not run yet.
+        // A newly registered check is critical until its first run, which is reported as
+        // `CheckPending`.
         let message = host.fails(create(), FailureKind::CheckPending).await;
         assert!(
             message.contains(&format!("Check '{id}' is in critical state")),
@@ -274,7 +276,7 @@ async fn the_lock_has_one_holder() {
     two.fails(crate::release(s2.clone()), FailureKind::Changed)
         .await;
     two.fails(acquire(&s2, index), FailureKind::Held).await;
-    // An acquire whose answer was lost may be repeated.
+    // Repeating an acquire, as a retry after a lost response would, must succeed.
     one.done(acquire(&s1, held.modify_index)).await;
     assert_eq!(two.entry().await.session, Some(s1));
 
@@ -319,7 +321,7 @@ async fn an_unclean_end_is_delayed() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
     let one = Host::new(&access, "host1", lock_delay);
-    // The lock-delay of the holder counts, not that of the next one.
+    // The lock-delay that applies is the old holder's, not this longer one of the next holder.
     let two = Host::new(&access, "host2", LONG);
     let (s1, s2) = (one.session("one").await, two.session("two").await);
     one.lead(&s1).await;
@@ -360,7 +362,7 @@ async fn an_unclean_end_is_delayed() {
             }
         }
     }
-    // The safety of the whole election depends on this.
+    // Consul must enforce the full lock-delay; the safety of the whole election depends on that.
     assert!(
         before.elapsed() >= lock_delay,
         "free after {:?}",
@@ -403,7 +405,7 @@ async fn a_watch_wakes_on_a_change() {
         .binding
         .call(Call::Watch { index: read.index }, WATCH_TIMEOUT);
     let release = async {
-        // The watch is under way once the other future has been polled.
+        // Yield, so that the watch future is polled and sends its request first.
         tokio::task::yield_now().await;
         let started = Instant::now();
         host.done(crate::release(session.clone())).await;
@@ -428,7 +430,7 @@ async fn a_watch_wakes_on_a_change() {
 async fn a_watch_returns_when_its_wait_is_over() {
     let agent = Agent::server();
     let host = Host::new(&access(&[agent.url()]), "host1", LONG);
-    // First the key is missing, and then it exists.
+    // The first round watches a missing key, and the second an existing one.
     for _ in 0..2 {
         let read = host.lock().await;
         let started = Instant::now();
@@ -460,7 +462,8 @@ fn in_catalog(agent: &Agent, check: &str, state: &str) {
     });
 }
 
-/// Acquires and releases the lock with a session that has Consul's default settings.
+/// Succeeds if no lock-delay blocks the trigger key. It tests that by acquiring the key with a
+/// temporary session, and cleans up afterwards.
 fn free_again(agent: &Agent) -> Result<(), String> {
     let key = KEY.replace(' ', "%20");
     let created = agent.ask("PUT", "session/create", "{}");

@@ -47,8 +47,8 @@ async fn an_agent_killed_under_a_watch_ends_it() {
 
     let watch = host.binding.call(Call::Watch { index }, WATCH_TIMEOUT);
     let kill = async {
-        // An answer to a second request proves that the first one is on its way, on its own
-        // connection.
+        // Wait for the response to a second request, to be sure that the watch is in flight on its
+        // own connection.
         host.done(Call::RenewSession(session.clone())).await;
         agent.kill();
         Instant::now()
@@ -104,7 +104,7 @@ async fn a_session_stays_with_its_host() {
         "here"
     );
 
-    // After one call without an answer, the next one goes to the other agent.
+    // After one call times out, the client sends the next one to the other agent.
     here.freeze();
     let failure = host
         .binding
@@ -128,7 +128,7 @@ async fn a_session_stays_with_its_host() {
             .await
         {
             Ok(Answer::Created(session)) => break session,
-            // Consul's gossip may believe for a moment that the agent is dead.
+            // After the freeze, Consul's gossip may briefly consider the agent dead.
             Err(failure) if failure.kind == FailureKind::CheckCritical => {
                 assert!(started.elapsed() < GENEROUS, "{}", failure.message);
             }
@@ -142,7 +142,8 @@ async fn a_session_stays_with_its_host() {
     assert_eq!(host.find("two").await, Some(session));
 }
 
-/// If a node's agent is gone for good, Consul never accepts a session of this node again.
+/// Once a node's agent is permanently gone, Consul rejects all sessions on that node. The client
+/// must then switch to the node of another agent.
 async fn a_node_that_is_lost_is_left_for_another() {
     let server = Agent::server();
     let mut here = Agent::client_of(&server, Ports::take(), &json!({}));
@@ -168,7 +169,7 @@ async fn a_node_that_is_lost_is_left_for_another() {
         match host.binding.call(create, GENEROUS).await {
             Ok(Answer::Created(session)) => break session,
             Err(failure) if failure.message.contains("serfHealth") => refused += 1,
-            // The connection to the dead agent fails first.
+            // The first attempts fail while connecting to the dead agent.
             other => assert!(started.elapsed() < GENEROUS, "{other:?}"),
         }
         assert!(refused < 2, "the node is kept to");

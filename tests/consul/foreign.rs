@@ -1,4 +1,5 @@
-//! Tests that the daemon and the commands write nothing at or below a key of another program.
+//! Tests that the daemon and the commands write nothing at or below a trigger key that belongs to
+//! another program, such as Patroni.
 
 use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
@@ -52,7 +53,7 @@ fn patroni(agent: &Agent, token: &str) {
     agent.ask_as(token, "PUT", "kv/service/pg/config", r#"{"ttl":30}"#);
 }
 
-/// Takes a key as Patroni does: without the lock flag.
+/// Acquires `key` as Patroni does: with a session, but without Consul's lock flag.
 fn hold(agent: &Agent, key: &str) {
     let made = agent.ask("PUT", "session/create", r#"{"Name":"pg-db1"}"#);
     let made: Value = serde_json::from_str(&made).unwrap();
@@ -60,7 +61,7 @@ fn hold(agent: &Agent, key: &str) {
     assert_eq!(agent.ask("PUT", &path, "db1").trim(), "true");
 }
 
-/// Returns the key and all below it.
+/// Returns the raw JSON of `key` and all keys below it.
 fn tree(agent: &Agent, key: &str) -> String {
     agent.ask("GET", &format!("kv/{key}?recurse"), "")
 }
@@ -78,7 +79,8 @@ fn with_groups(agent: &Agent) -> Site {
 
 fn everything_is_refused(agent: &Agent, key: &str, words: &str) {
     let (site, before) = (at(agent, Site::new(key, "a")), tree(agent, key));
-    // The look comes first also if Consul answers late.
+    // The daemon must check who owns the key before its first write, even if Consul is slow to
+    // respond.
     agent.freeze();
     let daemon = site.start();
     daemon.says(key, 1);
@@ -136,7 +138,7 @@ async fn overwritten() {
 
 async fn comes_and_goes() {
     let agent = Agent::server();
-    // One of the two keys shows nothing.
+    // An `initialize` key without a `config` key must not be taken as a sign of Patroni.
     agent.ask("PUT", "kv/service/web/initialize", "1");
     patroni(&agent, "");
     let site = with_groups(&agent);
@@ -178,10 +180,10 @@ async fn crowd() {
     assert_eq!(tree(&agent, KEY), "");
 }
 
-/// Patroni takes a key that has neither a session nor a value.
+/// Asserts that the trigger key has neither a session nor a value, so that Patroni can acquire it.
 fn assert_given_back(agent: &Agent) {
     let mut left: Vec<Value> = serde_json::from_str(&tree(agent, KEY)).unwrap();
-    // A leader has written these while the key was ours. Patroni ignores them.
+    // Ignore the keys that a leader wrote below the trigger key earlier. Patroni ignores them too.
     left.retain(|key| {
         !["/hosts/", "/reports/", "/history"]
             .iter()

@@ -1,4 +1,5 @@
-//! Tests that programs which read the log of the Go tool with the same name can also read ours.
+//! Tests that `--log-format=go` matches the log of vip-elector's Go predecessor (the "Go tool"), so
+//! that existing log parsers keep working.
 
 use libtest_mimic::Trial;
 use nix::sys::signal::Signal;
@@ -27,8 +28,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// Returns a host with the flags that a unit of the Go tool has, and with the flag for the Go
-/// tool's log format.
+/// Returns a daemon configuration with the flags of a typical unit of the Go tool, plus
+/// `--log-format=go`.
 fn site(agent: &Agent) -> Site {
     Site::new(KEY, "node1")
         .flag(&format!("--addr={}", agent.url()))
@@ -55,7 +56,7 @@ async fn a_life_is_told_in_its_words() {
     let second = holder(&agent);
     let said = daemon.stop();
 
-    // What slog writes for the calls in the Go tool's source, without the time.
+    // The records that the Go tool writes through slog, without their timestamps.
     let of_the_go_tool = [
         json!({ "level": "INFO", "msg": "vip-elector starting" }),
         json!({
@@ -136,7 +137,7 @@ async fn a_missing_check_is_told_in_its_words() {
     daemon.stop();
 }
 
-/// Returns the JSON object in a line, without what the test's own log has put in front of it.
+/// Parses the JSON object in a log line, skipping any prefix that the test harness has added.
 fn object(line: &str) -> Value {
     let start = line.find('{').unwrap_or_default();
     serde_json::from_str(&line[start..]).unwrap_or_else(|error| panic!("{error}: {line}"))

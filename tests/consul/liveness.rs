@@ -1,4 +1,5 @@
-//! Tests of our own service, whose check ends the session when it becomes critical.
+//! Tests of the liveness check: a TTL check on the daemon's own Consul service, which ends the
+//! daemon's session when it turns critical.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,7 +18,7 @@ use crate::{Host, access, trial};
 
 const LOCK_DELAY: Duration = Duration::from_secs(1);
 
-/// So long that no test has to pass the check again in time.
+/// A TTL long enough that the check never expires during a test.
 const LONG: Duration = Duration::from_secs(600);
 
 const SERVICE: &str = "vip-elector/service/pg cluster/leader/host1";
@@ -77,11 +78,11 @@ async fn a_session_dies_unfed() {
     host.fails(Call::RenewSession(session), FailureKind::SessionGone)
         .await;
 
-    // Creating a session also passes the check, whatever its state was before.
+    // Creating a session must first set the check to passing, even if it was critical.
     eventually("critical", || state_is(&agent, "critical"));
     self::session(&host, "b").await;
-    // Registering the service again passes the check, too; the registration alone would not change
-    // its state.
+    // Registering the service again must also set the check to passing, which Consul's registration
+    // alone would not do.
     agent.ask("PUT", &format!("agent/check/fail/{}", encoded(CHECK)), "");
     host.done(Call::RegisterLivenessCheck { leads: false })
         .await;
@@ -111,7 +112,8 @@ async fn a_session_outlives_what_its_service_says() {
     for leads in [true, false].into_iter().cycle().take(20) {
         host.done(Call::RegisterLivenessCheck { leads }).await;
         let tag = if leads { "leader" } else { "standby" };
-        // The change must have reached the servers.
+        // Wait for the re-registration to reach the servers before checking that the session
+        // survived it.
         eventually("the tag is in the catalog", || says(&agent, tag));
         host.done(Call::RenewSession(session.clone())).await;
         state_is(&agent, "passing").unwrap();
@@ -139,7 +141,7 @@ async fn a_session_outlives_what_its_service_says() {
     let failure = host.binding.call(create, short).await.unwrap_err();
     assert_eq!(failure.kind, FailureKind::CheckMissing);
     assert!(failure.message.contains(CHECK), "{}", failure.message);
-    // Creating a session waits for a check that is still on its way to the servers.
+    // Creating a session must wait for a newly registered check to reach the servers.
     tokio::join!(self::session(&host, "c"), async {
         tokio::task::yield_now().await;
         host.done(Call::RegisterLivenessCheck { leads: false })
@@ -147,8 +149,8 @@ async fn a_session_outlives_what_its_service_says() {
     });
 }
 
-/// An agent may have lost its data while the servers still know the service. A session that is
-/// bound to its check must survive it when the service is registered again.
+/// An agent may lose its data while the servers' catalog still has the service. Registering the
+/// service again must not end a session that is bound to its check.
 async fn an_agent_that_has_forgotten_ends_no_session() {
     let agent = Agent::server();
     let host = host(&access(&[agent.url()]), LONG);
@@ -159,8 +161,8 @@ async fn an_agent_that_has_forgotten_ends_no_session() {
             "Node": "n1", "CheckID": CHECK, "Name": "n", "ServiceID": SERVICE, "Status": "passing",
         },
     });
-    // In its first seconds, the agent itself removes from the catalog what it does not know. It
-    // does so once or twice.
+    // Retry, because a freshly started agent's anti-entropy sync removes unknown services from the
+    // catalog once or twice.
     for attempt in 1.. {
         let said = agent.ask("PUT", "catalog/register", &remembered.to_string());
         assert_eq!(said.trim(), "true");
@@ -180,7 +182,8 @@ async fn an_agent_that_has_forgotten_ends_no_session() {
     state_is(&agent, "passing").unwrap();
 }
 
-/// The first agent belongs to this host, and is the only one that may have the service.
+/// Restarts the host's own agent, which is the first endpoint. The liveness service must never be
+/// registered with the other agent.
 async fn an_agent_restarts() {
     // Consul's gossip must not believe that the agent is dead while it restarts.
     let patient = json!({ "gossip_lan": {
@@ -198,10 +201,11 @@ async fn an_agent_restarts() {
     host.lead(&session).await;
 
     here.kill();
-    // The other agent does not know the check, but this says nothing about our check.
+    // The other agent does not know the check, but that must not be reported as `CheckMissing`.
     host.fails(Call::PassLivenessCheck, FailureKind::Unavailable)
         .await;
-    // A new process that adopts the session does not register the service there either.
+    // A new process that adopts the session must not register the service with the other agent
+    // either.
     let next = self::host(&access, LONG);
     assert_eq!(next.find("one").await, Some(session.clone()));
     next.fails(
@@ -219,7 +223,7 @@ async fn an_agent_restarts() {
     host.done(Call::RenewSession(session.clone())).await;
     assert_eq!(host.entry().await.session, Some(session.clone()));
 
-    // This time the agent has lost its data.
+    // Restart the agent again, this time without its saved services and checks.
     here.kill();
     host.fails(Call::PassLivenessCheck, FailureKind::Unavailable)
         .await;
@@ -236,8 +240,8 @@ async fn an_agent_restarts() {
     assert_eq!(node(&server, &again), "here");
 }
 
-/// An adopted session is bound to the check of the group that created it, whichever that was.
-/// Another agent does not know this check, which proves nothing.
+/// An adopted session is bound to the liveness check of whichever group created it. The new process
+/// must keep passing that check, even after a fallback agent has reported it as unknown.
 async fn a_check_of_the_process_before_outlives_a_silent_agent() {
     let server = Agent::server();
     let here = Agent::client_of(&server, Ports::take(), &json!({}));
@@ -263,7 +267,7 @@ async fn a_check_of_the_process_before_outlives_a_silent_agent() {
     assert_eq!(unheard.await.unwrap_err().kind, FailureKind::Unavailable);
     here.thaw();
     let check = "service:vip-elector/service/other/host1";
-    // The agent may first handle requests that arrived while it was frozen.
+    // Retry, because the thawed agent may still process a queued request that passes the check.
     eventually("the check to fail", || {
         here.ask("PUT", &format!("agent/check/fail/{}", encoded(check)), "");
         match &here.get("agent/checks")[check]["Status"] {
@@ -306,7 +310,8 @@ fn node(agent: &Agent, session: &SessionId) -> Value {
     agent.get(&format!("session/info/{session}"))[0]["Node"].clone()
 }
 
-/// Checks that the servers know our service with this tag, and no other service.
+/// Succeeds if the catalog has exactly one instance of the liveness service, with `tag` as its only
+/// tag.
 fn says(agent: &Agent, tag: &str) -> Result<(), String> {
     let services = agent.get("catalog/service/vip-elector");
     let [only] = services.as_array().unwrap().as_slice() else {
@@ -319,7 +324,7 @@ fn says(agent: &Agent, tag: &str) -> Result<(), String> {
     }
 }
 
-/// Checks that the servers know our check in this state.
+/// Succeeds if the catalog has the liveness check in the given `state`.
 fn state_is(agent: &Agent, state: &str) -> Result<(), String> {
     let checks = agent.get("health/node/n1");
     let is = |check: &&Value| check["CheckID"] == CHECK && check["Status"] == state;

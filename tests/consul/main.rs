@@ -89,7 +89,7 @@ fn main() -> ExitCode {
     vip_lab::runner::main_with_priority(&[Part::Consul], trials.into_iter().flatten().collect())
 }
 
-/// Returns the call that releases the lock of a host that is not a candidate.
+/// Returns the call that releases the lock without also deleting a candidate entry.
 pub(crate) const fn release(session: SessionId) -> Call {
     Call::Change(Change::Release {
         session,
@@ -97,7 +97,7 @@ pub(crate) const fn release(session: SessionId) -> Call {
     })
 }
 
-/// Returns a trial that runs an async function.
+/// Creates a test that runs an async function on its own single-threaded runtime.
 pub(crate) fn trial<F: Future<Output = ()>>(
     name: &str,
     test: impl FnOnce() -> F + Send + 'static,
@@ -111,7 +111,8 @@ pub(crate) fn trial<F: Future<Output = ()>>(
     })
 }
 
-/// Plays the part of a daemon: a binding, with the calls that a daemon makes.
+/// Stands in for one daemon: a Consul client bound to a group, with helpers for the election's
+/// store calls.
 pub(crate) struct Host {
     pub(crate) binding: ConsulGroup,
     pub(crate) client: Client,
@@ -147,12 +148,12 @@ impl Host {
         self.binding.call(call, GENEROUS).await
     }
 
-    /// Asserts that a call is carried out.
+    /// Makes `call`, and asserts that it returns `Answer::Done`.
     pub(crate) async fn done(&self, call: Call) {
         assert_eq!(self.call(call.clone()).await, Ok(Answer::Done), "{call:?}");
     }
 
-    /// Asserts that a call fails, and returns the message.
+    /// Makes `call`, asserts that it fails with `kind`, and returns the error message.
     pub(crate) async fn fails(&self, call: Call, kind: FailureKind) -> String {
         let failure = self
             .call(call.clone())
@@ -196,7 +197,7 @@ impl Host {
         }
     }
 
-    /// Reads the key as Consul stores it.
+    /// Reads the raw trigger key with a consistent read.
     pub(crate) async fn read(&self) -> KeyRead {
         let read = self.client.read(KEY, Consistency::Consistent, GENEROUS);
         read.await.unwrap()
@@ -226,7 +227,7 @@ impl Host {
     }
 }
 
-/// Returns the minimal settings of a host.
+/// Returns minimal group settings for the host with the trigger value `value`.
 pub(crate) fn terms(value: &str, lock_delay: Duration) -> BindingSettings {
     BindingSettings {
         key: KEY.to_owned(),

@@ -1,4 +1,4 @@
-//! Tests with a host name for Consul, while name servers are dead and addresses change.
+//! Tests of reaching Consul by host name while DNS servers are down or the name's addresses change.
 
 mod places;
 mod server;
@@ -19,10 +19,10 @@ use crate::{Host, access, trial};
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const THERE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-/// A name is not looked up again if less time than this has passed since the last look-up.
+/// The minimum interval between two DNS lookups of the same name by the client.
 const PACE: Duration = Duration::from_secs(1);
 
-/// What a message contains if the problem is DNS and not Consul.
+/// Text that appears in an error message if DNS, not Consul, has failed.
 const DNS: &str = "DNS does not say where consul.test is";
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -40,7 +40,8 @@ pub(crate) fn trials() -> Vec<Trial> {
             each_address_is_tried,
         ),
         trial("consul_may_move_to_another_address", consul_may_move),
-        // The request names the cause only if it ends before the election's timeout, a few milliseconds later.
+        // Run with no other tests in parallel. The error names DNS only if the request times out
+        // before the election's own timeout, which is just a few milliseconds later.
         trial(
             "a_daemon_leads_though_its_first_name_server_is_dead",
             a_daemon_leads,
@@ -72,7 +73,7 @@ async fn a_look_up_takes_its_time() {
         }
     };
     assert!(message.contains(DNS), "{message}");
-    // There is one question for each address family, for all calls together.
+    // All calls share one lookup, which sends one DNS query per address family.
     assert!(servers.heard() <= 2, "{} in {calls} calls", servers.heard());
     while let Err(failure) = read(&host, short).await {
         assert!(begun.elapsed() < GENEROUS, "{}", failure.message);
@@ -88,7 +89,7 @@ async fn what_dns_said_last_counts() {
     read(&host, GENEROUS).await.unwrap();
     servers.fall_silent();
     tokio::time::sleep(PACE).await;
-    // Each read uses a new connection.
+    // The server closes each connection, so every read must reconnect using the cached address.
     for _ in 0..5 {
         read(&host, Duration::from_secs(2)).await.unwrap();
     }
@@ -110,7 +111,8 @@ async fn each_address_is_tried() {
     read(&host, Duration::from_secs(6)).await.unwrap();
 }
 
-/// A connection to the old address is either refused or hangs.
+/// Changes the name's address, once with the old address refusing connections and once with it
+/// hanging.
 async fn consul_may_move() {
     let servers = NameServers::start("timeout:1", &[HERE]);
     servers.revive();
@@ -130,7 +132,7 @@ async fn consul_may_move() {
 }
 
 async fn a_daemon_leads() {
-    // Longer than any request of the daemon may take.
+    // The first name server's timeout of 3 s exceeds the timeout of any of the daemon's requests.
     let _servers = NameServers::start("timeout:3 attempts:2", &[HERE]);
     let agent = Agent::server();
     let site = site(agent.ports.http());
@@ -140,7 +142,7 @@ async fn a_daemon_leads() {
     daemon.stop();
 }
 
-/// The URL of this host's health check contains a host name, too.
+/// A DNS outage must not fail a `health-url` that contains a host name.
 async fn a_host_stays_healthy() {
     let servers = NameServers::start("timeout:1 attempts:1", &[HERE]);
     servers.revive();
@@ -166,7 +168,7 @@ async fn a_host_stays_healthy() {
 }
 
 async fn a_daemon_stops() {
-    // A look-up takes two minutes, and its thread cannot be stopped during this time.
+    // With these options, a lookup blocks for two minutes in a thread that cannot be cancelled.
     let servers = NameServers::start("timeout:30 attempts:2", &[HERE]);
     servers.fall_silent();
     let site = site(8500);
@@ -184,7 +186,8 @@ fn host(port: u16) -> Host {
     Host::new(&access, "host1", Duration::ZERO)
 }
 
-/// Reads the key, which does not exist.
+/// Reads the trigger key, and asserts that it is either reported missing or the store is
+/// unavailable.
 async fn read(host: &Host, timeout: Duration) -> Result<(), Failure> {
     match host.binding.call(Call::Read, timeout).await {
         Ok(Answer::Lock(read)) => {

@@ -1,4 +1,5 @@
-//! Tests that any trigger key that Consul takes works wherever a key goes.
+//! Tests that trigger keys with unusual characters work in the election, the commands and the ACL
+//! policy.
 
 use libtest_mimic::Trial;
 use serde_json::{Value, json};

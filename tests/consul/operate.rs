@@ -35,7 +35,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// A Consul agent, and the token that all hosts of a test use, with and without a daemon.
+/// A Consul agent with ACLs, and the token shared by all hosts of a test, whether or not they run a
+/// daemon.
 struct Place {
     agent: Agent,
     root: String,
@@ -47,7 +48,8 @@ impl Place {
         Self::with(|site| site)
     }
 
-    /// Gives the token the rights that a host with this configuration needs.
+    /// Starts the agent, and creates the token from the policy that `acl-policy` prints for the
+    /// `configured` host.
     fn with(configured: impl FnOnce(Site) -> Site) -> Self {
         let (agent, root) = acl_agent();
         let site = configured(site(&agent, "host1"));
@@ -159,7 +161,7 @@ async fn a_group_is_operated_from_elsewhere() {
     second.says("LOCK ACQUIRED", 1);
     assert_eq!(place.get(&format!("kv/{KEY}/switchover")), "");
 
-    // The leader is drained, and stays drained after a restart.
+    // Drain the leader. It must stay drained after a restart.
     place.stands("host1");
     let said = done(&run(&["drain", "host2"]));
     assert!(said.contains("host2 is drained"), "{said}");
@@ -218,7 +220,7 @@ async fn a_host_says_why_it_would_not_lead() {
     first.says("this host is not healthy", 1);
     second.says("waiting for check", 1);
 
-    // A host without a daemon knows this from Consul alone.
+    // `status` on a host without a daemon must learn from Consul alone why each host is unfit.
     let operator = place.elsewhere();
     let row = |words: &[&str], host: &str, expected: &[&str]| {
         eventually("to be shown", || {
@@ -341,8 +343,8 @@ async fn several_groups_are_operated_together() {
     let unknown = one.output(&["status", "anothr"]);
     assert_eq!(unknown.status.code(), Some(64), "{unknown:?}");
 
-    // The first token may not write the key for all groups. The second one may, and not all daemons
-    // know it.
+    // Drain and resume a host in all of its groups, first with the hosts' token and then with the
+    // management token.
     let root = place.root.clone();
     for token in [&place.token, &root] {
         let operator = another(place.host("host2")).variable("CONSUL_HTTP_TOKEN", token);

@@ -21,7 +21,7 @@ const TOKEN: &str = "5ec2e700-7a11-4b0d-9e5e-c0ffee5ec2e7";
 /// The password for HTTP basic authentication.
 const PASSWORD: &str = "hunter2-is-a-secret";
 
-/// `user:` and the password, as HTTP sends them (in base64).
+/// The base64 encoding of `user:PASSWORD`, as sent in HTTP basic authentication.
 const CREDENTIALS: &str = "dXNlcjpodW50ZXIyLWlzLWEtc2VjcmV0";
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -32,8 +32,8 @@ async fn no_secret_is_written() {
     let (agent, root) = acl_agent();
     let mut running = Vec::new();
     let mut written = String::new();
-    // First, daemons with a token that Consul does not know, configured in every possible way.
-    // Further below, a leader that logs everything, in each log format.
+    // First run daemons whose token Consul does not know, configured in every possible way. The
+    // second part runs a leader at trace level in each log format.
     for (number, give) in ways().iter().enumerate() {
         let site = give(site(&agent, &format!("wrong-{number}")));
         for command in ["check-config", "acl-policy", "--help"] {
@@ -86,7 +86,7 @@ async fn no_secret_is_written() {
         written += &left;
         written += &daemon.stop();
     }
-    // Makes sure that the text really contains the log and the status.
+    // Guard against a vacuous pass: the collected text must include the log and the status.
     assert!(
         written.contains("trace") && written.contains("\"session\":\""),
         "{written}"
@@ -100,7 +100,8 @@ async fn no_secret_is_written() {
 
 type Way = fn(Site) -> Site;
 
-/// Returns every way to configure a token, and the second way to configure a password.
+/// Returns every way to configure a token. The last one also sets the HTTP password through a file
+/// instead of the environment.
 fn ways() -> [Way; 9] {
     [
         |site| site.flag(&format!("--token={TOKEN}")),
@@ -150,8 +151,8 @@ fn text(output: &Output) -> String {
     text(&output.stdout) + &text(&output.stderr)
 }
 
-/// Returns the content of all files in a directory, and the answers of its sockets. The sockets of
-/// a daemon that has ended give no answer.
+/// Returns the contents of all files in `directory`, and the `/status` and `/metrics` responses of
+/// its sockets. A socket whose daemon has exited contributes nothing.
 fn left(directory: &Path) -> String {
     let read = |path: &Path| {
         if std::fs::metadata(path).unwrap().file_type().is_socket() {
@@ -177,8 +178,8 @@ fn ask(socket: &Path, what: &str) -> String {
     answer
 }
 
-/// Returns the secret that signs the heartbeats to a host. It is stored in Consul for the other
-/// hosts.
+/// Returns the secret with which heartbeats to host1 of the group `name` are signed. The host
+/// publishes it in its candidate entry.
 fn heartbeat_secret(agent: &Agent, root: &str, name: &str) -> String {
     let path = format!("kv/service/{name}/leader/candidates/host1?raw");
     let entry: Value = eventually("the candidate's entry", || {

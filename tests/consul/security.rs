@@ -118,8 +118,8 @@ async fn the_documented_policy_is_enough() {
     host.done(Call::DestroySession(session)).await;
 }
 
-/// An old policy lacks the rights for the features that make a takeover faster. Each of them is
-/// denied on its own, and the election goes on.
+/// An old ACL policy lacks the permissions for the features that speed up a takeover. Each such
+/// call must be denied separately, while the basic election keeps working.
 async fn an_old_policy_is_enough() {
     let (agent, root) = acl_agent();
     let old = token_for(&agent, &root, "old", &election_policy());
@@ -136,7 +136,8 @@ async fn an_old_policy_is_enough() {
     };
     let host = Host::of(&access(&[agent.url()]), terms);
 
-    // What was created with a newer policy still exists, and must not be changed with the old one.
+    // Create the liveness check and the candidate entry with the newer policy. The old policy must
+    // not be able to change them.
     act_as(&host, &agent, &new);
     host.done(Call::RegisterLivenessCheck { leads: false })
         .await;
@@ -181,7 +182,8 @@ async fn an_old_policy_is_enough() {
         let message = host.fails(call.clone(), FailureKind::Denied).await;
         assert!(message.contains(says), "{call:?}: {message}");
     }
-    // Consul before 1.11 only hides what the token may not read.
+    // Consul before 1.11 silently omits keys that the token may not read, instead of reporting
+    // them.
     let watch = Call::WatchGroup { index: 0 };
     match host.call(watch.clone()).await {
         Ok(Answer::Group(read)) => assert_eq!(read.candidates, []),
@@ -243,7 +245,7 @@ fn act_as(host: &Host, agent: &Agent, token: &str) {
         .replace_transport(Transport::new(&access, None, &Renewal::default()).unwrap());
 }
 
-/// Returns an agent that denies by default, and a token that may do everything.
+/// Starts an agent whose ACLs deny by default, and returns it with its management token.
 pub(crate) fn acl_agent() -> (Agent, String) {
     let agent = Agent::start(
         "n1",

@@ -1,4 +1,5 @@
-//! Consul, as the tests of every store need it.
+//! Implements `Server` for a Consul agent, so that the test suite shared by all stores can run
+//! against it.
 
 use vip_store::admin::Admin;
 use vip_store::consul::{Client, ConsulConnection};

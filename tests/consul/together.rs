@@ -1,4 +1,4 @@
-//! Tests of what the groups of one process do together, where Consul does it in its own way.
+//! Tests the Consul-specific batching of requests across the groups of one process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 type Line = GroupClient<ConsulBackend>;
 
-/// A daemon process on a host.
+/// Stands in for one daemon process, whose groups share a client.
 struct Process {
     hub: Hub<ConsulBackend>,
     client: Client,
@@ -85,7 +85,8 @@ async fn locks_are_proven_before_their_groups_run() {
         .collect()
     };
     let (ours, theirs) = (looks(), looks());
-    // The missing ones are marked by one of the two, and proven by both.
+    // Two processes race to create the missing trigger keys as vacant. Any state that either of
+    // them confirms must match a later read.
     tokio::join!(
         head_start::prove(&here.client, &ours),
         head_start::prove(&there.client, &theirs)
@@ -152,7 +153,8 @@ async fn one_listing_is_the_first_look_of_all_groups_that_have_entered() {
         matches!(&unasked, Ok(Ok(Answer::Group(read))) if read.drained == ["host1"]),
         "{unasked:?}"
     );
-    // Its next session, and a group that enters later, need another listing.
+    // The cached listing serves only each group's first read. A second read, or a group added
+    // later, must list the keys again.
     drain("vips/b", "host2");
     assert_eq!(candidates(&second).await.drained, ["host1", "host2"]);
     assert_eq!(

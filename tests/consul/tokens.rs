@@ -49,7 +49,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// An agent, and two tokens with the same rights.
+/// A Consul agent with ACLs, and two tokens that have the same policy.
 struct Tokens {
     agent: Agent,
     root: String,
@@ -92,7 +92,7 @@ impl Tokens {
         access
     }
 
-    /// Returns a host with one of the tokens. Its liveness check need not be passed again during a
+    /// Returns a host that uses token `number`. Its liveness check has a TTL that outlasts the
     /// test.
     fn host(&self, key: &str, number: usize) -> Host {
         let terms = BindingSettings {
@@ -121,8 +121,8 @@ impl Tokens {
         serde_json::from_str(&said).unwrap()
     }
 
-    /// Makes the check fail that the session is bound to, as if it had not been passed in time.
-    /// Waits until the servers have ended the session because of this.
+    /// Fails the liveness check that `session` is bound to, as if its TTL had expired, and waits
+    /// until the servers have ended the session.
     fn the_check_ends(&self, session: &SessionId) {
         let path = format!("session/info/{session}");
         let seen = self.get(&path);
@@ -137,7 +137,7 @@ impl Tokens {
         });
     }
 
-    /// Waits until the servers know no liveness service.
+    /// Waits until the catalog has no liveness service left.
     fn no_service_is_left(&self) {
         eventually("the service is gone from the catalog", || {
             let services = self.get("catalog/service/vip-elector");
@@ -167,15 +167,15 @@ async fn a_session_outlives_its_token() {
     host.done(Call::DestroySession(session)).await;
 }
 
-/// The agent reports the state of the check to the servers with the token that the service was
-/// registered with.
+/// The agent syncs a check's state to the servers using the token that registered the service.
+/// After a token change, the service must therefore be registered again.
 async fn a_check_outlives_its_token() {
     let tokens = Tokens::new();
     let host = tokens.host(KEY, 0);
     host.done(Call::RegisterLivenessCheck { leads: true }).await;
     let session = bound_session(&host).await;
     let renew = Call::RenewSession(session.clone());
-    // Registering the service again must not end the session.
+    // Each token change registers the service again, which must not end the session.
     for number in [1, 0].into_iter().cycle().take(21) {
         tokens.give(&host, number);
         host.done(Call::PassLivenessCheck).await;
@@ -188,7 +188,8 @@ async fn a_check_outlives_its_token() {
     tokens.the_check_ends(&session);
 }
 
-/// The first group of the new process may be another one, and then its service has another name.
+/// A restarted daemon may start with a different group, and so derive a different service name. It
+/// must still take over the previous process's service, using its own token.
 async fn a_process_goes_on_with_the_service() {
     let tokens = Tokens::new();
     let before = tokens.host("service/one/leader", 0);
@@ -224,7 +225,8 @@ async fn a_service_is_removed_by_another_token() {
     tokens.no_service_is_left();
 }
 
-/// The liveness check ends the session long before its TTL does.
+/// Checks that after a token rotation, the liveness check still ends a frozen daemon's session long
+/// before the session's TTL would.
 async fn a_frozen_daemon_is_missed() {
     let tokens = Tokens::new();
     let key = "service/pg/leader";
@@ -237,14 +239,14 @@ async fn a_frozen_daemon_is_missed() {
         .flag("--log-level=trace");
     let daemon = site.start();
     daemon.says("LOCK ACQUIRED", 1);
-    // There are two registrations, as a standby and as the leader. The log has two lines for each:
-    // the call and the answer.
+    // Wait for both registrations, as standby and as leader. Each logs two lines: the request and
+    // the response.
     daemon.says("registering the liveness check", 4);
     site.file("token", Tokens::BOTH[1][1]);
     daemon.says("another consul token is in use", 1);
     tokens.revoke_the_first();
-    // The log has two lines for each pass: the call and the answer. The second pass from now on
-    // begins with the new token.
+    // Wait for two more updates of the check, each of which logs a request and a response. The
+    // second is certain to use the new token.
     let passes = "passing the liveness check";
     let before = daemon.said().matches(passes).count();
     daemon.says(passes, before + 4);
@@ -274,7 +276,8 @@ async fn bound_session(host: &Host) -> SessionId {
     }
 }
 
-/// The agent that has the check may not be the first one in the new configuration.
+/// After the endpoints change, the client must find the agent that has its liveness check, even if
+/// that agent is no longer listed first.
 async fn a_check_is_found_again() {
     let server = Agent::server();
     let both = json!({ "client_addr": "127.0.0.1 127.0.0.2" });

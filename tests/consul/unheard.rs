@@ -1,4 +1,5 @@
-//! Tests a daemon whose log nobody reads.
+//! Tests that the daemon still takes the lock when its stdout is a full pipe that is not being
+//! read.
 
 use std::io::{Read, Write, pipe};
 
@@ -34,7 +35,7 @@ async fn unheard() {
     writer.write_all(&[b'-'; PIPE]).unwrap();
     let mut command = site.command();
     let mut daemon = command.stdout(writer).spawn().unwrap();
-    // This closes the last writing end of the pipe outside the daemon.
+    // Drop the test's copy of the pipe's write end, so that reading ends when the daemon exits.
     drop(command);
     eventually("the lock to be taken", || {
         let key = agent.ask("GET", "kv/service/pg/leader", "");

@@ -11,15 +11,14 @@ use crate::root::Root;
 /// The daemon that Cargo has built for the tests of this package.
 pub(crate) const DAEMON: &str = env!("CARGO_BIN_EXE_vip-elector");
 
-/// The first argument with which this test's own program is `cargo pack`.
+/// The first argument that makes this test binary act as `cargo pack`.
 pub(crate) const PACK: &str = "pack";
 
-/// The time that every build uses, in seconds since 1970.
+/// The `SOURCE_DATE_EPOCH` of every build, which makes the builds reproducible.
 const EPOCH: u64 = 1_767_225_599;
 
-/// Builds packages.
 pub(crate) struct Builder {
-    /// The program to pack.
+    /// The path of the daemon binary to put into the packages.
     pub(crate) daemon: PathBuf,
 }
 
@@ -48,7 +47,7 @@ impl Builder {
     }
 }
 
-/// Returns a copy of the daemon without the parts that only a debugger reads.
+/// Creates a stripped copy of the daemon binary, and returns its path.
 pub(crate) fn daemon() -> Result<PathBuf, String> {
     let copied = || {
         let stripped = Path::new(env!("CARGO_TARGET_TMPDIR")).join("vip-elector-stripped");

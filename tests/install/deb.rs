@@ -1,4 +1,4 @@
-//! The package for Debian.
+//! Tests of the Debian package.
 
 use crate::build::Builder;
 use crate::root::Root;
@@ -28,7 +28,7 @@ pub(crate) fn comes_and_goes(root: &Root, builder: &Builder) -> Result<(), Strin
     a_shell_completes(root)?;
     the_default_configuration_waits_to_be_filled_in(root)?;
 
-    // What the operator wrote survives an upgrade and a removal.
+    // The operator's edits to the config file must survive an upgrade and a removal.
     let written = format!("grep -q service/vip/mine {CONFIGURATION}");
     root.run(&format!("sed -i s,vip/leader,vip/mine, {CONFIGURATION}"))?;
     root.run(&install)?;
@@ -37,7 +37,8 @@ pub(crate) fn comes_and_goes(root: &Root, builder: &Builder) -> Result<(), Strin
     root.run(&install)?;
     root.run(&written)?;
 
-    // dpkg would ask about a conffile whenever the package has a new comment for it.
+    // The package must have no conffiles, or dpkg would prompt whenever a new version changes a
+    // comment in the example config.
     assert_eq!(
         root.run("dpkg-query --show --showformat='${Conffiles}' vip-elector")?,
         ""
@@ -57,7 +58,7 @@ fn the_manual_page_reads_well(root: &Root) -> Result<(), String> {
     // The levels below warnings are only about style, such as the length of the lines in the
     // source.
     root.run(&format!("mandoc -T lint -W warning {page}"))?;
-    // A bold letter is the letter, a backspace, and the letter again.
+    // mandoc renders a bold letter as letter, backspace, letter. `sed` strips that overstriking.
     let text = root.run(&format!("mandoc -T utf8 {page} | sed 's/.\\x08//g'"))?;
     for words in ["--vip-manager-config=FILE", "check-config", "EXIT STATUS"] {
         assert!(text.contains(words), "{words} is missing:\n{text}");
@@ -70,7 +71,8 @@ fn the_default_configuration_waits_to_be_filled_in(root: &Root) -> Result<(), St
     let refused = root.run(&format!("{check} 2>&1 && echo accepted || echo status $?"))?;
     assert!(refused.ends_with("status 64\n"), "{refused}");
     assert!(refused.contains("trigger-key"), "{refused}");
-    // The settings in the comments are valid as they are, on an interface that exists.
+    // Uncommenting the example settings must give a valid config, once it names an existing
+    // interface.
     root.run(&format!(
         "sed -i -e 's/^\\( *\\)#\\([a-z-]*:\\)/\\1\\2/' -e 's/eth0/lo/' {CONFIGURATION}"
     ))?;
@@ -81,7 +83,8 @@ fn the_default_configuration_waits_to_be_filled_in(root: &Root) -> Result<(), St
     Ok(())
 }
 
-/// A service that was not configured must not run, not even after the next boot.
+/// Checks that installing enabled no unit. An unconfigured service must not run, even after the
+/// next boot.
 pub(crate) fn nothing_is_enabled(root: &Root) -> Result<(), String> {
     let links = root.run("find /etc/systemd/system -name 'vip-elector*'")?;
     assert_eq!(links, "");
@@ -90,7 +93,7 @@ pub(crate) fn nothing_is_enabled(root: &Root) -> Result<(), String> {
 
 /// Checks that the package uses nothing below /usr/local, which is for manual installations.
 pub(crate) fn nothing_is_below_usr_local(root: &Root) -> Result<(), String> {
-    // This includes the documents and drop-ins, because operators copy from them.
+    // Check the documentation and example drop-ins too, because operators copy from them.
     let places = "/usr/lib/systemd/system/vip-elector*.service /usr/share/doc/vip-elector";
     let started = root.run(&format!("grep -rh '^ExecStart=.' {places}"))?;
     assert_eq!(started.lines().count(), 7, "{started}");

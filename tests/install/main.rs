@@ -1,6 +1,6 @@
-//! Installs, upgrades, removes and purges the packages in a temporary root, and checks them with
-//! the formats' own checkers. The tests need namespaces, and a Debian with a network, from which
-//! they fetch those checkers the first time.
+//! Installs, upgrades, removes and purges the deb and rpm packages in a temporary root, and checks
+//! them with lintian, mandoc and rpm. The tests need Linux namespaces and a Debian host, with
+//! network access on the first run to download those tools.
 #![expect(
     clippy::unwrap_used,
     reason = "all of this is test code, though not below `#[test]`"
@@ -24,7 +24,7 @@ use vip_lab::parts::Part;
 use crate::build::Builder;
 use crate::root::Root;
 
-/// A test that gets a root of its own.
+/// A test function, which gets its own temporary root file system.
 type Test = fn(&Root, &Builder) -> Result<(), String>;
 
 const TESTS: [(&str, Test); 7] = [
@@ -54,7 +54,7 @@ fn main() -> ExitCode {
     if arguments.peek().is_some_and(|first| first == build::PACK) {
         return vip_pack::command::main(arguments);
     }
-    // This happens outside the sandbox, because there is no network inside.
+    // Fetch the tools before entering the sandbox, which has no network.
     let ready = match std::env::args().any(|argument| argument == "--list") {
         true => Err("not asked to run".to_owned()),
         false => tools::fetch().and_then(|tools| Ok((tools, build::daemon()?))),

@@ -21,15 +21,16 @@ const UNITS: [(&str, &str); 3] = [
 
 const INSTALL_NEW: &str = "dpkg --force-depends --install /srv/vip-elector.deb 2>&1";
 
-/// Runs without a released package. The old daemons are copies of the binary under test in which
-/// the version string is overwritten, while dpkg has the current version on record.
+/// Simulates old daemons without needing a released package. They are copies of the binary under
+/// test with a patched version string, while dpkg has the current version on record.
 pub(crate) fn relabelled(root: &Root, builder: &Builder) -> Outcome<()> {
     on_site(root, builder, |site| {
         site.run(INSTALL_NEW)?;
         relabel(site, "0.7.9")?;
         start_units(site)?;
 
-        // Each unit is judged by its own process, so this newer one is restarted.
+        // The version is checked per running process, so this unit with a newer daemon must be
+        // restarted.
         let newer = "vip-elector@newer.service";
         relabel(site, "1.0.0")?;
         let file = group("service/newer", "10.77.0.203") + &peer_listen(8552);
@@ -129,7 +130,8 @@ fn start_units(site: &Site) -> Outcome<()> {
     wait_for_vips(site)
 }
 
-/// Checks that each way to restart the daemons refuses, and names the running `version`.
+/// Checks that the deb, the rpm script and `vip-elector-renew` all refuse to restart the daemons,
+/// and name the running `version`.
 fn assert_left_running(site: &Site, version: &str) -> Outcome<()> {
     let before = pids(site)?;
     // The second installation replaces a current package, but the processes are still old.
@@ -169,8 +171,9 @@ fn assert_restarted(site: &Site, install: &str) -> Outcome<()> {
     wait_for_vips(site)
 }
 
-/// The Go tool has the same name and a lower version, but is not an old release. Its stand-in is a
-/// small C program with the same `--version` output, which also records who has run it.
+/// Checks that vip-elector's Go predecessor, which has the same name and a lower version, is not
+/// mistaken for an old release. A small C program imitates its `--version` output, and records
+/// which user ran it.
 fn assert_go_tool_is_not_reported(site: &Site) -> Outcome<()> {
     const SOURCE: &str = r#"#include <stdio.h>
 #include <string.h>

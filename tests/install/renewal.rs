@@ -15,7 +15,8 @@ const ON_ETCD: [&str; 2] = ["vip-elector.service", "vip-elector-follow@pg.servic
 const ON_CONSUL: [&str; 1] = ["vip-elector@vip.service"];
 const ADDRESSES: [&str; 3] = ["10.77.0.200", "10.77.0.201", "10.77.0.202"];
 
-/// Long enough for a restart of etcd on a busy machine: no other host vouches here.
+/// A lock-delay that outlasts a restart of etcd on a busy machine. There is no other host to extend
+/// the lease in the meantime.
 const LOCK_DELAY: Duration = Duration::from_secs(12);
 
 pub(crate) fn keeps_the_addresses(root: &Root, builder: &Builder) -> Outcome<()> {
@@ -52,7 +53,7 @@ fn renew(site: &Site) -> Outcome<()> {
     let addresses = Addresses::watch(std::slice::from_ref(site.0.network())).map_err(text)?;
     refuses_what_would_not_work(site)?;
 
-    // A health check that fails holds no renewal up.
+    // A failing health check must not block a renewal.
     run(
         site,
         "start_unhealthy_unit; vip-elector-renew vip-elector@sick; systemctl stop vip-elector@sick",
@@ -68,14 +69,15 @@ fn renew(site: &Site) -> Outcome<()> {
         site,
         "revoke /root/old-token; systemctl stop etcd-old; start_etcd new new-ca.pem",
     )?;
-    // The name of a unit needs no `.service`.
+    // `vip-elector-renew` accepts unit names without the `.service` suffix.
     run(
         site,
         "echo second >etcd-password; etcdctl user passwd vip --interactive=false <etcd-password
          vip-elector-renew vip-elector vip-elector-follow@pg",
     )?;
 
-    // None of the old secrets works now, and no address outlasts a lock-delay without the store.
+    // All old credentials are now invalid. A daemon that still used them would lose its VIP within
+    // one lock-delay.
     let gone = addresses
         .history()
         .wait("a lost address", LOCK_DELAY, |events| {

@@ -1,5 +1,5 @@
-//! Applier: a separate root for each test. Its `/usr`, `/etc` and `/var` show the files of this
-//! machine and of the tools. Everything that a test writes goes to a layer above them, which
+//! Applier: creates a separate root file system for each test. Its `/usr`, `/etc` and `/var` are
+//! overlays of this machine's files and the downloaded tools. Writes go to an upper layer that
 //! vanishes with the sandbox. The rest of the root is empty.
 
 use std::collections::BTreeSet;
@@ -14,10 +14,10 @@ use vip_pack::{files, tool};
 
 use crate::build;
 
-/// Where the root is mounted: the sandbox has an empty `/run`.
+/// The mount point of the test's root. The sandbox has its own empty `/run`.
 const PLACE: &str = "/run/vip-pack";
 
-/// The files that dpkg, rpm and their triggers write for themselves.
+/// Path prefixes of the databases, caches and logs that dpkg, rpm and their triggers maintain.
 const BOOKS: [&str; 5] = [
     "etc/ld.so.cache",
     "var/cache/",
@@ -69,7 +69,8 @@ impl Root {
                 work.display()
             );
             let place = self.path(name);
-            // Without root privileges, only extended attributes of the `user` namespace may be set.
+            // Without root privileges, overlayfs can only use `user.*` extended attributes, so
+            // retry with `userxattr`.
             mounted("overlay", &place, &options)
                 .or_else(|_| mounted("overlay", &place, &format!("{options},userxattr")))?;
         }
@@ -119,7 +120,7 @@ impl Root {
         .map_err(|error| format!("{line}: {error:#}"))
     }
 
-    /// Returns the path from outside for a path inside the root.
+    /// Translates a path inside the test's root into the path at which the test process sees it.
     pub(crate) fn path(&self, inside: &str) -> PathBuf {
         self.path.join(inside.trim_start_matches('/'))
     }

@@ -1,5 +1,5 @@
-//! Tests the package for Fedora with the rpm that Debian has. There is no distribution of RPMs
-//! around it, so the package's requirements are read but not resolved.
+//! Tests the rpm package using Debian's `rpm`. Without an RPM-based distribution, the package's
+//! dependencies can be inspected but not resolved.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ pub(crate) fn comes_and_goes(root: &Root, builder: &Builder) -> Result<(), Strin
     }
     is_named_after_its_program(root, builder)?;
     let before = root.changes()?;
-    // Debian's rpm installs a package only with this option.
+    // Debian's `rpm` refuses to install packages without `--force-debian`.
     let rpm = "rpm --force-debian --nodeps";
     root.run(&format!("{rpm} --install {package}"))?;
     root.run("vip-elector --version; rpm --verify --nodeps vip-elector")?;
@@ -29,12 +29,13 @@ pub(crate) fn comes_and_goes(root: &Root, builder: &Builder) -> Result<(), Strin
 
     root.run(&format!("{rpm} --erase vip-elector"))?;
     let left: Vec<_> = root.changes()?.difference(&before).cloned().collect();
-    // rpm keeps the operator's file under another name.
+    // On removal, rpm saves the edited config file as `.rpmsave`.
     assert_eq!(left, [Path::new("etc/vip-elector/vip.yml.rpmsave")]);
     Ok(())
 }
 
-/// Packs a program whose ELF header says arm64, in both formats.
+/// Checks that the deb and the rpm take their architecture from the binary, by packaging one whose
+/// ELF header is patched to say arm64.
 fn is_named_after_its_program(root: &Root, builder: &Builder) -> Result<(), String> {
     root.run(&format!(
         "cp {} /srv/arm; printf '\\267' | dd of=/srv/arm bs=1 seek=18 conv=notrunc",

@@ -18,8 +18,8 @@ pub(crate) type Outcome<T> = Result<T, String>;
 pub(crate) struct Site(pub(crate) Machine);
 
 impl Site {
-    /// Boots a machine with the package, a running Consul, and a dpkg that has not installed
-    /// anything yet.
+    /// Boots a machine with `deb` copied to `/srv` but not installed, a running Consul, and an
+    /// empty dpkg database.
     pub(crate) fn boot(deb: &[u8]) -> Outcome<Self> {
         let consul = parts::consul().map_err(text)?;
         let programs: [(&Path, &str); 1] = [(&consul, "consul")];

@@ -24,7 +24,7 @@ pub(crate) fn fetch() -> Result<PathBuf, String> {
 fn fetched() -> anyhow::Result<PathBuf> {
     let cache = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let (unpacked, work) = (cache.join("package-tools"), cache.join("package-tools.new"));
-    // Another process of this binary may be fetching them now.
+    // Take a file lock, because another test process may be fetching the tools at the same time.
     let lock = File::create(cache.join("package-tools.lock"))?;
     lock.lock()?;
     if unpacked.exists() {
@@ -65,8 +65,8 @@ fn fetched() -> anyhow::Result<PathBuf> {
             tool::run(Command::new("dpkg-deb").arg("-x").args(unpack), "dpkg")?;
         }
     }
-    // In the root, `/lib` may be a link to `/usr/lib`. A directory of that name in a layer above
-    // would hide everything in it, so its files move to `usr`.
+    // In the test's root, `/lib` may be a symlink to `/usr/lib`. A real directory of that name in a
+    // higher overlay layer would hide it, so move such directories into `usr`.
     let tree = work.join("tree");
     for apart in ["bin", "lib", "lib64", "sbin"].map(|name| tree.join(name)) {
         if apart.exists() {

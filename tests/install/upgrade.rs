@@ -6,9 +6,9 @@ use crate::build::Builder;
 use crate::root::Root;
 use crate::site::{EXAMPLES, Outcome, Site, text};
 
-/// The unit that holds the address. Its configuration file is the one that the package installs.
+/// The unit that manages the VIP. It uses the config file that the package installs.
 const HOLDER: &str = "vip-elector@vip.service";
-/// The unit for the groups of a directory. It does not hold their addresses: that is left to
+/// The unit that reads its groups from a config directory. It only elects, leaving the VIPs to
 /// vip-manager.
 const OTHER: &str = "vip-elector.service";
 
@@ -41,7 +41,8 @@ fn replace_released(site: &Site) -> Outcome<()> {
     assert!(!output.contains(HOLDER), "{output}");
     site.wait_for_another(HOLDER, &process)?;
     site.wait_for_leader(HOLDER)?;
-    // Until the next release, both packages have the same version number.
+    // Compare the binaries, because both packages have the same version number until the next
+    // release.
     let pid = site.process(HOLDER)?;
     site.run(&format!(
         "cmp /proc/{}/exe /usr/bin/vip-elector",
@@ -69,7 +70,7 @@ fn upgrade(site: &Site, rpm_script: &str) -> Outcome<()> {
         "/etc/vip-elector/groups/web.yml",
         &group("service/web", "10.77.0.201"),
     )?;
-    // As docs/install.md describes.
+    // Install the drop-ins as docs/install.md describes.
     for (drop_in, unit) in [
         ("manage-vip", "vip-elector@"),
         ("config-dir", "vip-elector"),
@@ -136,7 +137,8 @@ fn upgrade_custom_unit(site: &Site) -> Outcome<()> {
     site.run(dpkg)?;
     site.write(FILE, &group("service/vip", VIP))?;
     let session = "consul kv get -detailed service/vip | grep ^Session";
-    // The delay outlasts the session, so a process that waits for it cannot adopt the session.
+    // `RestartSec=30` outlasts the session, so the upgrade must bypass that delay for the new
+    // process to adopt the session.
     for (settings, keeps_session) in [
         ("Restart=always\nRestartSec=30", true),
         ("Restart=on-failure\nRuntimeDirectory=vip-elector", true),

@@ -1,12 +1,14 @@
-//! The daemon as an operator starts it.
+//! Helpers that start the real daemon with a given configuration, as an operator would.
 
 use crate::agent::Agent;
 use crate::daemon::Site;
 
-/// The trigger key. It has no space, because vip-manager's file could not contain one.
+/// The trigger key. Unlike the other tests' key, it has no space, which vip-manager's config file
+/// could not contain.
 pub(super) const KEY: &str = "service/pg/leader";
 
-/// What an operator has configured, and where.
+/// One way of configuring the daemon: a set of flags, environment variables and config file
+/// entries.
 pub(super) struct Way {
     name: String,
     flags: Vec<String>,
@@ -16,7 +18,7 @@ pub(super) struct Way {
 }
 
 impl Way {
-    /// Returns only the settings that every host has. The name becomes the trigger value.
+    /// Creates a configuration with only the mandatory settings. `name` becomes the trigger value.
     pub(super) fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -37,20 +39,20 @@ impl Way {
         self
     }
 
-    /// Adds a line to vip-manager's file.
+    /// Adds a top-level line to vip-manager's config file.
     pub(super) fn line(mut self, line: &str) -> Self {
         self.lines.push(line.to_owned());
         self
     }
 
-    /// Adds one of our own options to that file.
+    /// Adds an option to the `vip-elector:` section of the config file.
     pub(super) fn option(mut self, name: &str, value: &str) -> Self {
         self.options.push(format!("  {name}: {value:?}"));
         self
     }
 }
 
-/// Starts the daemon, checks that it has the lock according to Consul, and stops it. Returns its
+/// Starts the daemon, checks with Consul's CLI that it holds the lock, and stops it. Returns its
 /// log.
 pub(super) fn goes(agent: &Agent, token: &str, way: &Way) -> String {
     let site = way.site();
@@ -66,7 +68,8 @@ pub(super) fn goes(agent: &Agent, token: &str, way: &Way) -> String {
     running.stop()
 }
 
-/// Starts the daemon, waits until it logs `why` it cannot acquire the lock, and stops it.
+/// Starts the daemon, waits until its log contains `why`, stops it, and checks that it never
+/// acquired the lock.
 pub(super) fn refused(way: &Way, why: &str) {
     let site = way.site();
     let running = site.start();

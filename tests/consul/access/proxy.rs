@@ -1,5 +1,5 @@
-//! A proxy in front of an agent. It either requires a password, or removes what only Consul
-//! Enterprise understands.
+//! An HTTP proxy in front of a Consul agent. It either requires basic authentication, or imitates
+//! Consul Enterprise by stripping namespaces and partitions from requests.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -12,9 +12,9 @@ use crate::agent::GENEROUS;
 /// What the proxy does with a request.
 #[derive(Clone, Copy)]
 enum Rule {
-    /// Requires this value in `Authorization`.
+    /// Rejects requests whose `Authorization` header does not have this value.
     Wants(&'static str),
-    /// Removes the namespace and the partition.
+    /// Strips the namespace and the partition, which the real agent would reject.
     IsEnterprise,
 }
 
@@ -33,18 +33,19 @@ pub(super) struct Request {
 }
 
 impl Proxy {
-    /// Starts a proxy that forwards requests with these credentials, and answers all others with
-    /// status 401.
+    /// Starts a proxy to the agent's port that forwards requests with this `Authorization` header,
+    /// and responds to all others with status 401.
     pub(super) fn that_wants(agent: u16, authorization: &'static str) -> Self {
         Self::start(agent, Rule::Wants(authorization))
     }
 
-    /// Starts a proxy that forwards everything except for what only Consul Enterprise understands.
+    /// Starts a proxy to the agent's port that strips namespaces and partitions, which only Consul
+    /// Enterprise supports.
     pub(super) fn to_enterprise(agent: u16) -> Self {
         Self::start(agent, Rule::IsEnterprise)
     }
 
-    /// Returns all requests so far.
+    /// Returns all requests that the proxy has received so far.
     pub(super) fn requests(&self) -> Vec<Request> {
         self.requests.lock().unwrap().clone()
     }
@@ -57,7 +58,8 @@ impl Proxy {
         std::thread::spawn(move || {
             for client in listener.incoming() {
                 let seen = Arc::clone(&seen);
-                // An error only means that the client has gone away, which is how every test ends.
+                // Ignore errors: they only mean that the client has disconnected, as it does at the
+                // end of every test.
                 std::thread::spawn(move || pass(client?, agent, rule, &seen));
             }
         });
@@ -65,7 +67,8 @@ impl Proxy {
     }
 }
 
-/// Forwards one request and its answer. Then the agent closes the connection.
+/// Forwards one request to the agent and relays the response, after which the agent closes the
+/// connection.
 fn pass(
     mut client: TcpStream,
     agent: u16,
@@ -136,7 +139,7 @@ fn pass(
     Ok(())
 }
 
-/// Removes the names of namespaces and partitions from a body.
+/// Recursively removes the `Namespace` and `Partition` fields from a JSON request body.
 fn forget(value: &mut Value) {
     if let Some(fields) = value.as_object_mut() {
         fields.retain(|name, _| name != "Namespace" && name != "Partition");

@@ -1,4 +1,5 @@
-//! Tests of what can be wrong between this host and Consul. Each problem must have its own message.
+//! Tests of TLS misconfigurations between the daemon and Consul. Each must produce its own distinct
+//! error message.
 
 use std::time::Duration;
 
@@ -24,10 +25,11 @@ const EXPIRED: &str = "consul's certificate has expired";
 const ANOTHER_NAME: &str = "consul's certificate is for another name";
 const WANTED: &str = "consul wants a client certificate";
 const NOT_TAKEN: &str = "consul does not take this host's client certificate";
-/// Newer versions of Consul say that the certificate has expired, older ones only that it is bad.
+/// The part of the message that is common to both errors for an expired client certificate. Newer
+/// Consul versions report it as expired, older ones only as bad.
 const OURS: &str = "this host's client certificate";
 
-/// A change of the settings, and the message that it must cause.
+/// A change to the connection settings, and the error message that it must cause.
 type Case<'a> = (&'a dyn Fn(&mut Access), &'a str);
 
 async fn of_consul() {
@@ -41,7 +43,8 @@ async fn of_consul() {
             &|access| access.tls.roots = vec![file("stranger.pem")],
             UNTRUSTED,
         ),
-        // The CAs of the system, if there are any, have not signed the certificate either.
+        // With no CA configured, the system's CAs are used, and none of them has signed the
+        // certificate.
         (&|access| access.tls.roots.clear(), UNTRUSTED),
         (
             &|access| access.endpoints = at("https", "127.0.0.2", port),

@@ -17,7 +17,7 @@ use vip_store::consul::kv::Entry;
 
 use super::interface::{Consul, NODE};
 
-/// The error says what was expected and did not happen.
+/// The result of checking a behaviour. The error describes the expectation that was not met.
 pub(crate) type Verdict = Result<(), String>;
 
 macro_rules! behaviours {
@@ -30,8 +30,7 @@ macro_rules! behaviours {
         impl Behaviour {
             pub(crate) const ALL: &'static [Self] = &[$($(Self::$name,)+)+];
 
-            /// Checks whether `consul` shows the behaviour. Nothing may have been done on it
-            /// before.
+            /// Checks whether `consul` shows this behaviour. `consul` must be freshly started.
             pub(crate) async fn put_to<C: Consul>(self, consul: &mut C) -> Verdict {
                 match self { $($(Self::$name => $file::$name(consul).await,)+)+ }
             }
@@ -77,14 +76,14 @@ behaviours! {
         a_key_put_in_its_own_place_is_changed;
 }
 
-/// So long that no test sees the end of it.
+/// A lock-delay that outlasts every test.
 const LONG: Duration = Duration::from_secs(60);
 
 const TTL: Duration = Duration::from_secs(10);
 
-/// Short names for what the behaviours do.
+/// Shorthand helpers for the Consul operations that the behaviour tests use.
 trait Deeds: Consul {
-    /// Creates a session of the node that exists from the beginning.
+    /// Creates a session on `NODE`, bound only to its `serfHealth` check.
     async fn session(&mut self, lock_delay: Duration) -> SessionId {
         self.create(&bound_to(NODE, &["serfHealth"], lock_delay))
             .await
@@ -128,7 +127,7 @@ trait Deeds: Consul {
         self.entry(key).await?.session
     }
 
-    /// Returns the key's value; `None` also if there is no key.
+    /// Returns the key's value, or `None` if the key is missing or has no value.
     async fn value(&mut self, key: &str) -> Option<String> {
         let value = self.entry(key).await?.value?;
         Some(String::from_utf8(value).unwrap())

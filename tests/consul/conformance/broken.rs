@@ -1,4 +1,5 @@
-//! Models that are wrong on purpose.
+//! Deliberately flawed models of Consul, used to check that the conformance tests detect
+//! differences.
 
 use std::time::Duration;
 
@@ -11,26 +12,26 @@ use super::behaviours::Behaviour;
 use super::interface::{Consul, NODE};
 use super::model::Model;
 
-/// What is wrong with a model.
+/// A way in which a broken model deviates from the real Consul.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flaw {
-    /// A death starts no lock-delay.
+    /// Invalidating a session starts no lock-delay.
     NoLockDelay,
     /// A lock-delay is half as long as the session asked for.
     ShortLockDelay,
-    /// A release starts a lock-delay, as a death does.
+    /// Releasing a lock starts a lock-delay, as if the session had been invalidated.
     DelayAfterRelease,
-    /// A key that was deleted is delayed as if its holder had died.
+    /// Deleting a key starts a lock-delay, as if its holder's session had been invalidated.
     DelayAfterDelete,
-    /// A dead session's keys stay, without a holder.
+    /// The keys of a destroyed session are released instead of deleted.
     KeysOutliveTheirSession,
     /// A session lives on when its check is critical.
     CriticalIsHarmless,
-    /// A dead session is renewed.
+    /// Renewing an invalidated session succeeds.
     DeadIsRenewed,
     /// A session dies before its TTL is over.
     ShortTtl,
-    /// A session that nobody renews lives for ever.
+    /// A session never expires, even if it is not renewed.
     EndlessTtl,
     /// A transaction that fails in the middle keeps the changes that it made until then.
     TornTransaction,
@@ -49,7 +50,7 @@ impl Flaw {
     /// time passes there.
     pub(crate) const SLOW: [Self; 3] = [Self::ShortLockDelay, Self::ShortTtl, Self::EndlessTtl];
 
-    /// Every flaw, and the behaviour that must notice it.
+    /// Every flaw, paired with the behaviour test that must detect it.
     pub(crate) const ALL: [(Self, Behaviour); 14] = [
         (Self::NoLockDelay, Behaviour::every_death_deletes_and_delays),
         (
@@ -98,7 +99,8 @@ impl Flaw {
     ];
 }
 
-/// The model with one flaw. Each flaw is built from other commands to the sound model.
+/// The model of Consul with one flaw, which is implemented by altering the commands sent to the
+/// correct model.
 pub(crate) struct Broken {
     model: Model,
     flaw: Flaw,
@@ -112,7 +114,8 @@ impl Broken {
         }
     }
 
-    /// Starts a lock-delay for a key. Apart from this, only the key's index changes.
+    /// Starts a lock-delay on `key` by locking it with a temporary session and destroying that
+    /// session. The key's content is restored, so only its index changes.
     async fn delay(&mut self, key: &str) {
         let before = self.model.read(key).await.entry;
         let ghost = Session {

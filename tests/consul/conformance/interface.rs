@@ -7,7 +7,7 @@ use vip_core::election::session::SessionId;
 use vip_sim::store::{Command, Reply, Session};
 use vip_store::consul::kv::KeyRead;
 
-/// The node that exists from the beginning, with a `serfHealth` check that passes.
+/// The name of the node that exists from the start, with a passing `serfHealth` check.
 pub(crate) const NODE: &str = "n1";
 
 /// A Consul with one server.
@@ -27,9 +27,9 @@ pub(crate) trait Consul {
     /// Reads a key.
     async fn read(&mut self, key: &str) -> KeyRead;
 
-    /// Returns the time since the beginning.
+    /// Returns the time elapsed since this Consul was started.
     fn now(&self) -> Duration;
 
-    /// Lets time pass.
+    /// Advances the model's clock by `time`, or sleeps for that long on a real Consul.
     async fn pass(&mut self, time: Duration);
 }

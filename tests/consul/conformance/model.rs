@@ -1,4 +1,4 @@
-//! The model as a Consul with one server.
+//! Adapts the simulation's model of Consul to the interface of the conformance tests.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use vip_store::consul::kv::KeyRead;
 
 use super::interface::{Consul, NODE};
 
-/// A single server, which is its own raft leader.
+/// The model of a single Consul server, which is its own raft leader.
 pub(crate) struct Model {
     store: Store,
     timers: Timers,

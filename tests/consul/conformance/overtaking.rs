@@ -1,10 +1,10 @@
-//! Two requests at the same time: a lock that is admitted before a session dies, and carried out
-//! after its death.
+//! Tests a race in Consul: a lock request that is admitted before the holder's session is
+//! destroyed, but applied afterwards.
 //!
-//! The raft leader checks the lock-delay when a request arrives. The lock-delay is not checked
-//! again when the request comes out of the raft log. So it does not stop a lock that was already
-//! under way; only the request's own check of the key's index does. The election never asks for a
-//! lock without such a check.
+//! The raft leader checks the lock-delay when a request arrives, and not again when the request is
+//! applied from the raft log. The lock-delay therefore does not stop a request that is already in
+//! flight; only an index check in the same transaction does. The election always includes that
+//! check when it acquires a lock.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::interface::{Consul, NODE};
 use super::real::Real;
 use crate::trial;
 
-/// The maximum number of attempts. About every fifth one overtakes a death.
+/// The maximum number of attempts to provoke the race. About one in five succeeds.
 const ATTEMPTS: u32 = 1_000;
 
 const LONG: Duration = Duration::from_secs(60);
@@ -50,9 +50,9 @@ async fn a_lock_under_way_overtakes_a_death_unless_it_checks_the_index() {
     }
 }
 
-/// If a second holder dies during the first one's lock-delay, the key is free when the first
-/// lock-delay is over, however long the second one should last. The model's own tests check that
-/// the model does the same.
+/// If a second holder's session is destroyed during the first holder's lock-delay, the key becomes
+/// free when the first lock-delay ends, even if the second is longer. The model's own tests check
+/// that it behaves the same.
 async fn the_first_of_two_lock_delays_ends_both() {
     let short = Duration::from_secs(4);
     let mut real = Real::start();
@@ -73,7 +73,8 @@ async fn the_first_of_two_lock_delays_ends_both() {
     assert!(refused > 0, "no lock-delay at all");
 }
 
-/// Tries until `other` holds the key `overtaken/N` after the death of its holder. Returns that N.
+/// Repeats the race until `other` acquires a key `overtaken/N` despite the lock-delay of its
+/// destroyed holder. Returns N.
 async fn overtake(real: &mut Real, other: &SessionId, lock_delay: Duration) -> u32 {
     for attempt in 1..=ATTEMPTS {
         let key = format!("overtaken/{attempt}");
@@ -117,8 +118,8 @@ fn refusal_of_the_model(guarded: bool) -> Option<FailureKind> {
     store.apply(now, &overtakes).err()
 }
 
-/// Destroys the session that holds a key while `other` keeps asking for the lock. Returns whether
-/// `other` got it.
+/// Destroys the session that holds `key` while `other` keeps trying to acquire it, with an index
+/// check if `guarded` is set. Returns whether `other` got the lock.
 async fn race(
     real: &mut Real,
     other: &SessionId,

@@ -1,8 +1,9 @@
-//! Carries out random operations on two Consuls, which must give the same answers.
+//! Applies the same random operations to two implementations of Consul, which must return the same
+//! results.
 //!
-//! No time passes during the operations: a lock-delay is either zero or longer than the whole run.
-//! Each Consul has its own session ids and raft indexes. So sessions are compared by number, and
-//! indexes only by their order.
+//! No time passes during a sequence: each lock-delay is either zero or longer than the whole run.
+//! Each implementation assigns its own session IDs and raft indexes, so sessions are compared by
+//! creation order, and indexes only by their relative order.
 
 mod step;
 
@@ -24,7 +25,7 @@ pub(crate) const SEEDS: Range<u64> = 0..100;
 /// How many operations a sequence has.
 const STEPS: usize = 40;
 
-/// The environment variable that limits a run to the sequence of one seed.
+/// The environment variable that restricts the test to a single seed.
 const SEED: &str = "CONFORMANCE_SEED";
 
 pub(crate) async fn operations() {
@@ -41,7 +42,8 @@ pub(crate) async fn operations() {
             ),
         }
     }
-    // A refusal that never occurred was not compared.
+    // Check that the sequences produced every kind of error; one that never occurred has not been
+    // compared.
     let met: Vec<&str> = refusals.iter().map(String::as_str).collect();
     let all = [
         FailureKind::Changed,
@@ -56,10 +58,12 @@ pub(crate) async fn operations() {
     }
 }
 
-/// Carries out one sequence on both, and returns the refusals that occurred.
+/// Runs the random sequence for `seed` on both `a` and `b`, and returns the kinds of error that
+/// occurred.
 ///
 /// # Errors
-/// Returns the sequence up to the first difference, and both answers.
+///
+/// Returns the sequence up to the first difference, and both results.
 pub(crate) async fn compare<A: Consul, B: Consul>(
     a: &mut A,
     b: &mut B,

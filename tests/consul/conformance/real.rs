@@ -1,4 +1,5 @@
-//! The real Consul. It is asked through our own client if the client has the operation.
+//! Adapts a real Consul to the interface of the conformance tests, using vip-elector's own client
+//! for every operation that it supports.
 
 use std::time::{Duration, Instant};
 
@@ -16,8 +17,8 @@ use super::interface::Consul;
 use crate::access;
 use crate::agent::{Agent, GENEROUS};
 
-/// A single server. Nodes and checks that a test creates are entries in the catalog without an
-/// agent.
+/// A single real Consul server. The nodes and checks that tests create exist only in its catalog,
+/// without an agent.
 pub(crate) struct Real {
     agent: Agent,
     client: Client,
@@ -38,8 +39,8 @@ impl Real {
         &self.agent
     }
 
-    /// Creates a session with any checks. Our client always adds `serfHealth`, which a node without
-    /// an agent does not keep for long.
+    /// Creates a session bound to exactly `session.checks`, with a raw request. Our client always
+    /// adds `serfHealth`, which a node without an agent soon loses.
     fn create_bare(&self, session: &Session) -> Result<SessionId, FailureKind> {
         let body = json!({
             "Name": session.name, "Node": session.node, "Behavior": "delete",
@@ -56,7 +57,7 @@ impl Real {
         }
     }
 
-    /// Sends a request that Consul answers with `true` and nothing else.
+    /// Sends a raw request, and asserts that the response body is `true`.
     fn agreed(&self, method: &str, path: &str, body: &str) -> Reply {
         let said = self.agent.ask(method, path, body);
         assert_eq!(said.trim(), "true", "{method} {path} {body}");
@@ -154,8 +155,8 @@ impl Consul for Real {
     }
 }
 
-/// Returns the kind of a refusal. Any other failure means that the test itself went wrong, and
-/// panics.
+/// Returns `kind` if it is an expected rejection by Consul. Panics on `Denied` or `Unavailable`,
+/// which mean that the test setup is broken.
 fn known(kind: FailureKind, message: &str) -> FailureKind {
     match kind {
         FailureKind::Denied | FailureKind::Unavailable => panic!("{message}"),

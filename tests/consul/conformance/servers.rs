@@ -1,4 +1,5 @@
-//! Tests with three servers: what still holds when the raft leader changes, and when there is none.
+//! Tests with three Consul servers of the guarantees that survive a change of raft leader or a loss
+//! of quorum.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,7 +18,7 @@ use crate::{access, trial};
 
 const KEY: &str = "servers/k";
 
-/// The timeout of a request that may get no answer.
+/// The timeout for requests that are expected to get no response.
 const SHORT: Duration = Duration::from_secs(2);
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -37,9 +38,11 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-/// A raft leader that has just lost all other servers does not know it yet.
+/// A raft leader that has just lost its quorum does not know that yet, and still accepts session
+/// renewals.
 async fn without_a_quorum_a_renewal_may_succeed_and_a_consistent_read_cannot() {
-    // The raft leader has three times its usual lease, so that the renewal reaches it in time.
+    // Triple the raft timeouts, so that the isolated raft leader has not stepped down by the time
+    // the renewal arrives.
     let servers = Servers::start(3);
     let leader = servers.leader();
     let client = client_of(&servers.agents[leader]);
@@ -69,9 +72,10 @@ async fn without_a_quorum_a_renewal_may_succeed_and_a_consistent_read_cannot() {
     assert_eq!(holder, Some(id));
 }
 
-/// Here every server has seen the death, and each one measures the lock-delay itself. But a server
-/// that becomes the leader before it has seen the death gives the lock away at once. That is why no
-/// host relies on Consul alone for the waiting.
+/// Checks that a lock-delay survives the raft leader's death if every server has applied the
+/// session's destruction, since each times the lock-delay itself. A server that becomes leader
+/// before applying it would grant the lock at once, which is why the daemons also wait on their
+/// own.
 async fn a_lock_delay_outlives_its_raft_leader() {
     let lock_delay = Duration::from_secs(15);
     let mut servers = Servers::start(1);
@@ -101,7 +105,7 @@ async fn a_lock_delay_outlives_its_raft_leader() {
         match lock(&client, &other).await {
             Ok(()) => break,
             Err(failure) if failure.kind == FailureKind::LockDelayed => refused += 1,
-            // The server may not be the leader yet.
+            // The new raft leader may not be ready for requests yet.
             Err(failure) => assert_eq!(
                 failure.kind,
                 FailureKind::Unavailable,
@@ -117,8 +121,8 @@ async fn a_lock_delay_outlives_its_raft_leader() {
     assert!(after >= lock_delay, "given {after:?} after the death");
 }
 
-/// After a restore, the session that holds the lock in the snapshot holds it again. If the session
-/// had already ended in the snapshot, there is no lock-delay.
+/// After a snapshot is restored, the session that held the lock in the snapshot holds it again. If
+/// that session had already ended, its lock-delay is lost.
 async fn a_restored_server_has_its_sessions_again_and_no_lock_delay() {
     let server = Agent::server();
     let snapshot = |verb: &str, name: &str| {
@@ -153,7 +157,7 @@ async fn a_restored_server_has_its_sessions_again_and_no_lock_delay() {
     client.renew_session(&first, SHORT).await.unwrap();
 }
 
-/// Waits until this server itself no longer has the key, whichever server is the leader.
+/// Waits until stale reads show that the client's own server has applied the key's deletion.
 async fn seen_without_key(client: &Client) {
     let started = Instant::now();
     let mut index = 0;
@@ -196,7 +200,8 @@ fn client_of(agent: &Agent) -> Client {
     Client::new(&access(&[agent.url()])).unwrap()
 }
 
-/// Returns the port of the server that this one considers the raft leader.
+/// Returns the RPC port of the server that `agent` considers the raft leader, or `None` if it knows
+/// of none.
 fn named_leader(agent: &Agent) -> Option<u16> {
     let named = agent.get("status/leader");
     named.as_str()?.rsplit(':').next()?.parse().ok()
@@ -215,7 +220,8 @@ impl Servers {
             "server": true, "bootstrap_expect": 3, "retry_join": join, "retry_interval": "1s",
             "performance": { "raft_multiplier": raft_multiplier },
         });
-        // They are started in parallel, because there is no leader before all of them run.
+        // Start the servers in parallel, because each start waits for a raft leader, which needs
+        // all three.
         let agents = thread::scope(|scope| {
             let starts: Vec<_> = ports
                 .iter()
@@ -233,7 +239,7 @@ impl Servers {
         Self { agents }
     }
 
-    /// Returns the index of the leader.
+    /// Waits for a raft leader, and returns its position in `agents`.
     fn leader(&self) -> usize {
         eventually("a raft leader", || {
             let port = named_leader(&self.agents[0]).ok_or("nobody")?;

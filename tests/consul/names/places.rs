@@ -1,4 +1,4 @@
-//! Addresses where a server answers as Consul would, or where nobody answers.
+//! Mock TCP endpoints: one that responds like Consul, and one on which connection attempts hang.
 
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -12,18 +12,18 @@ use nix::sys::socket::{Backlog, listen};
 /// The path under which [`Answering`] reports its own health.
 pub(super) const HEALTH: &str = "/health";
 
-/// A server that reports every key as missing and itself as healthy, and closes the connection
-/// after each answer. It is gone when dropped.
+/// A mock Consul that reports every key as missing and itself as healthy, and closes the connection
+/// after each response. It stops when dropped.
 pub(super) struct Answering {
     address: SocketAddr,
     gone: Arc<AtomicBool>,
-    /// How many requests it has answered.
+    /// The number of requests served so far.
     answers: Arc<AtomicUsize>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Answering {
-    /// Starts the server at this port; with 0, at a free port.
+    /// Starts the server on `ip` and `port`. Port 0 selects a free port.
     pub(super) fn at(ip: Ipv4Addr, port: u16) -> Self {
         let listener = TcpListener::bind((ip, port)).unwrap();
         let address = listener.local_addr().unwrap();
@@ -62,7 +62,7 @@ impl Answering {
 impl Drop for Answering {
     fn drop(&mut self) {
         self.gone.store(true, Ordering::SeqCst);
-        // The thread notices this when another client connects.
+        // Connect once to unblock `accept`, so that the thread sees the stop flag.
         let _ = TcpStream::connect(self.address);
         let _ = self.thread.take().map(JoinHandle::join);
     }
@@ -93,8 +93,8 @@ pub(super) struct Hanging {
 impl Hanging {
     pub(super) fn at(ip: Ipv4Addr, port: u16) -> Self {
         let listener = TcpListener::bind((ip, port)).unwrap();
-        // These connections fill the queue, because nobody accepts them. The kernel then ignores
-        // further attempts.
+        // Fill the accept queue with connections that are never accepted. The kernel then drops
+        // further SYNs.
         listen(&listener, Backlog::new(0).unwrap()).unwrap();
         let address = (ip, port).into();
         let knock = || TcpStream::connect_timeout(&address, Duration::from_millis(300)).ok();

@@ -1,4 +1,4 @@
-//! Name servers for the tests, and the files through which getaddrinfo(3) finds them.
+//! Mock DNS servers, and the resolver configuration that makes getaddrinfo(3) use them.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use tempfile::TempDir;
 
-/// The name that these name servers know.
+/// The host name that the mock DNS servers resolve.
 pub(super) const NAME: &str = "consul.test";
 
-/// Two name servers. At first, the first one is dead: it receives questions but never answers. When
-/// they are dropped, the machine uses its own name servers again.
+/// Two mock DNS servers. The first one initially receives queries but never replies. Dropping this
+/// value restores the machine's own resolver configuration.
 pub(super) struct NameServers {
-    /// The directory that is mounted on `/etc` meanwhile.
+    /// The directory that is bind-mounted over `/etc` while the servers exist.
     _etc: TempDir,
     state: Arc<State>,
 }
@@ -22,18 +22,19 @@ pub(super) struct NameServers {
 #[derive(Default)]
 struct State {
     addresses: Mutex<Vec<Ipv4Addr>>,
-    /// Which of them answer.
+    /// Whether each of the two servers replies to queries.
     alive: [AtomicBool; 2],
-    /// How many questions the first one has received.
+    /// The number of queries that the first server has received.
     heard: AtomicUsize,
 }
 
 impl NameServers {
-    /// Starts them, with options for `resolv.conf` (resolv.conf(5)).
+    /// Starts both servers, resolving `NAME` to `addresses`. `options` is the `options` line of
+    /// resolv.conf(5).
     pub(super) fn start(options: &str, addresses: &[Ipv4Addr]) -> Self {
         let etc = tempfile::tempdir().unwrap();
         for file in ["passwd", "group", "ld.so.cache"] {
-            // Not every machine has each.
+            // Ignore errors, because not every machine has all of these files.
             let _ = std::fs::copy(Path::new("/etc").join(file), etc.path().join(file));
         }
         let write = |name: &str, text: &str| std::fs::write(etc.path().join(name), text).unwrap();
@@ -54,22 +55,22 @@ impl NameServers {
         Self { _etc: etc, state }
     }
 
-    /// Changes the addresses of the name.
+    /// Changes the addresses that `NAME` resolves to.
     pub(super) fn say(&self, addresses: &[Ipv4Addr]) {
         *self.state.addresses.lock().unwrap() = addresses.to_vec();
     }
 
-    /// Makes both of them answer.
+    /// Makes both DNS servers reply to queries.
     pub(super) fn revive(&self) {
         self.state.live(true);
     }
 
-    /// Makes both of them stop answering.
+    /// Makes both DNS servers stop replying.
     pub(super) fn fall_silent(&self) {
         self.state.live(false);
     }
 
-    /// Returns how many questions the first one has received.
+    /// Returns the number of queries that the first DNS server has received.
     pub(super) fn heard(&self) -> usize {
         self.state.heard.load(Ordering::SeqCst)
     }
@@ -101,15 +102,15 @@ impl Drop for NameServers {
     }
 }
 
-/// Returns the answer to a question: the IPv4 addresses, or no address for any other type (RFC
-/// 1035, section 4).
+/// Builds the response to a DNS query: `addresses` for type A, and no records for any other type
+/// (RFC 1035, section 4).
 fn answer(question: &[u8], addresses: &[Ipv4Addr]) -> Vec<u8> {
     const HEADER: usize = 12;
     let name = question[HEADER..]
         .iter()
         .position(|byte| *byte == 0)
         .unwrap();
-    // The end of the name, its type and its class.
+    // The question section ends after the name's zero byte and the two-byte type and class.
     let end = HEADER + name + 5;
     let is_for_ipv4 = question[end - 4..end - 2] == [0, 1];
     let addresses = if is_for_ipv4 { addresses } else { &[] };
@@ -118,8 +119,8 @@ fn answer(question: &[u8], addresses: &[Ipv4Addr]) -> Vec<u8> {
     answer.extend([0x85, 0x80, 0, 1, 0, count, 0, 0, 0, 0]);
     answer.extend(&question[HEADER..end]);
     for address in addresses {
-        // The name again (as a pointer), type and class for IPv4, a TTL of 0, and a length of four
-        // bytes.
+        // The record's name (a pointer to the question), type A, class IN, a TTL of 0, and a data
+        // length of four bytes.
         answer.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4]);
         answer.extend(address.octets());
     }

@@ -1,4 +1,5 @@
-//! What happens when a session dies: its keys are deleted, and a lock-delay begins.
+//! Consul's behaviour when a session is invalidated: the keys it holds are deleted, and a
+//! lock-delay begins.
 
 use std::time::Duration;
 
@@ -10,10 +11,10 @@ use crate::conformance::interface::Consul;
 
 const DELAYED: Result<(), FailureKind> = Err(FailureKind::LockDelayed);
 
-/// A node without an agent, so that a test can change it freely.
+/// The name of a catalog node that has no agent, so that no agent undoes a test's changes to it.
 const AWAY: &str = "away";
 
-/// How much longer a wait may take on a busy machine.
+/// The extra time allowed for a wait on a busy machine.
 const NOISE: Duration = Duration::from_secs(5);
 
 fn set(check: &str, health: Health) -> Command {
@@ -53,8 +54,8 @@ pub(super) async fn every_death_deletes_and_delays<C: Consul>(consul: &mut C) ->
         same(name, consul.alive(&id).await, false)?;
         same(name, consul.entry(&key).await, None)?;
         same(name, consul.lock(&key, &other).await, DELAYED)?;
-        // The session does not come back when its check passes again, and its creator has to wait
-        // like everybody else.
+        // The session stays dead when its check passes again, and a new session on the same node is
+        // also subject to the lock-delay.
         consul.write(&set("c", Health::Passing)).await.unwrap();
         same(name, consul.alive(&id).await, false)?;
         let again = consul.create(&bound_to(AWAY, &["c"], LONG)).await.unwrap();

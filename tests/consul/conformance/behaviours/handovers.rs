@@ -1,5 +1,5 @@
-//! Handovers: the lock goes from one session to another, and the keys that belong to it change in
-//! the same commit.
+//! Consul's behaviour in a handover: one transaction moves the lock to another session and updates
+//! the related keys.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ const GIVER: &str = "k/candidates/giver";
 const SUCCESSOR: &str = "k/candidates/successor";
 const REQUEST: &str = "k/switchover";
 
-/// Prepares a handover: the giver holds the lock, both are candidates, and there is a request for a
-/// switchover.
+/// Prepares a handover: the giver holds the lock, both sessions have candidate entries, and a
+/// switchover is requested. Returns the sessions of the giver and the successor.
 async fn stage<C: Consul>(consul: &mut C) -> Result<(SessionId, SessionId), String> {
     let (giver, successor) = (consul.session(LONG).await, consul.session(LONG).await);
     same("the lock", consul.lock(TRIGGER, &giver).await, Ok(()))?;
@@ -81,7 +81,8 @@ pub(super) async fn the_dead_give_nothing<C: Consul>(consul: &mut C) -> Verdict 
     same("at once", delayed, Err(FailureKind::LockDelayed))?;
     same("the lock", consul.entry(TRIGGER).await, None)?;
 
-    // The same without a lock-delay, and with another holder.
+    // A late handover also fails without a lock-delay, whether the key is missing, unheld, or held
+    // by another session.
     let (giver, other) = (
         consul.session(Duration::ZERO).await,
         consul.session(LONG).await,
@@ -107,8 +108,8 @@ pub(super) async fn the_dead_give_nothing<C: Consul>(consul: &mut C) -> Verdict 
     same("another holder", consul.holder("other").await, Some(other))
 }
 
-/// There is no delay for the lock, nor for the giver's entry: keys that were given up explicitly
-/// are free at once.
+/// A handover starts no lock-delay, on either the lock or the giver's candidate entry. Keys that
+/// are released or deleted explicitly are free at once.
 pub(super) async fn a_handover_delays_nobody<C: Consul>(consul: &mut C) -> Verdict {
     let (giver, successor) = stage(consul).await?;
     let request = consul.changed(REQUEST).await;

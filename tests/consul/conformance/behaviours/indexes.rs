@@ -1,4 +1,4 @@
-//! Which changes the index of a read shows, and which it does not.
+//! Tests which changes raise the index that Consul returns with a read, and which do not.
 
 use vip_sim::store::Op;
 use vip_store::consul::kv::Entry;
@@ -54,8 +54,8 @@ pub(super) async fn an_existing_key_has_an_index_of_its_own<C: Consul>(consul: &
     same("made anew", consul.changed("k").await > deleted, true)
 }
 
-/// A watch does not see a write that leaves the key as it is. There is one exception: a write that
-/// only resets the key's count of locks wakes a watch, although nothing else shows this change.
+/// A write that leaves a key unchanged does not raise its index, and so wakes no watch. The
+/// exception is a plain write that resets the key's `LockIndex`, even though nothing else changes.
 pub(super) async fn the_same_again_is_no_change<C: Consul>(consul: &mut C) -> Verdict {
     let id = consul.session(LONG).await;
     consul.put("k", "locked").await;
@@ -84,8 +84,8 @@ pub(super) async fn the_same_again_is_no_change<C: Consul>(consul: &mut C) -> Ve
     same("released", released > counted, true)
 }
 
-/// If a key is deleted and written again with the same content, its index changes, and nothing else
-/// that can be seen.
+/// Deleting a key and rewriting the same content in one transaction raises its index, and changes
+/// nothing else that is visible.
 pub(super) async fn a_key_put_in_its_own_place_is_changed<C: Consul>(consul: &mut C) -> Verdict {
     consul.put("k", "x").await;
     let mut last = consul.changed("k").await;

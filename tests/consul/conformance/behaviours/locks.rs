@@ -1,4 +1,4 @@
-//! Who gets a lock, who keeps it, and what happens to the key.
+//! Consul's rules for acquiring and releasing a lock, and their effect on the key.
 
 use vip_core::election::call::FailureKind;
 use vip_sim::store::{Command, Write};
@@ -39,7 +39,7 @@ pub(super) async fn a_release_keeps_the_key_and_delays_nobody<C: Consul>(
     let value = consul.value("k").await;
     same("the value", value.as_deref(), Some("unlocked"))?;
     same("another's lock", consul.lock("k", &b).await, Ok(()))?;
-    // The death of the first session no longer affects the key.
+    // Destroying the first session, which has released the lock, must not affect the key.
     consul.destroy(&a).await;
     same("the holder", consul.holder("k").await, Some(b.clone()))?;
     same("its release", consul.unlock("k", &b).await, Ok(()))?;

@@ -9,13 +9,13 @@ use vip_sim::store::{Command, Health, Session};
 use super::{Deeds, LONG, TTL, Verdict, bound_to, holds, same};
 use crate::conformance::interface::{Consul, NODE};
 
-/// How much longer a wait may take on a busy machine.
+/// The extra time allowed for a wait on a busy machine.
 const NOISE: Duration = Duration::from_secs(5);
 
 const STEP: Duration = Duration::from_millis(250);
 
-/// Consul guarantees the lower limit. The upper limit is what all versions of Consul do, and what
-/// the model does.
+/// Consul guarantees that a session lives for at least its TTL. That it expires within twice the
+/// TTL is not guaranteed, but holds for all Consul versions and for the model.
 pub(super) async fn a_session_lives_for_its_ttl_and_no_more_than_twice<C: Consul>(
     consul: &mut C,
 ) -> Verdict {

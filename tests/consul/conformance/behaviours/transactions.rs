@@ -28,7 +28,7 @@ pub(super) async fn all_or_nothing<C: Consul>(consul: &mut C) -> Verdict {
                 Op::Lock(write("new", "x"), a.clone()),
                 Op::Delete(key("held")),
             ];
-            // If the held key were deleted first, the lock would succeed.
+            // Drop the deletion of the held key, because after it the lock operation would succeed.
             if matches!(fails, Op::Lock(..)) {
                 operations.pop();
             }
@@ -149,7 +149,7 @@ pub(super) async fn the_most_telling_reason_counts<C: Consul>(consul: &mut C) ->
         let what = format!("{operations:?}");
         same(&what, reason(consul, &operations).await, Some(expected))?;
     }
-    // The lock-delay is checked before anything else.
+    // A lock-delay is reported in preference to any other error in the transaction.
     consul.destroy(&b).await;
     for operations in [
         vec![stale.clone(), lock("held", &a)],

@@ -1,4 +1,4 @@
-//! One random operation, how it is carried out on one Consul, and what can be seen afterwards.
+//! Generates random Consul operations, applies them, and records the observable state after each.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use vip_store::consul::kv::Entry;
 
 use crate::conformance::interface::{Consul, NODE};
 
-/// An operation that names keys, checks and sessions by their numbers.
+/// A random operation. It refers to keys, checks and sessions by number, so that it can be applied
+/// to any Consul.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     Create { who: usize, lock_delay: Duration },
@@ -36,7 +37,8 @@ pub(super) enum Part {
     Delete(usize),
 }
 
-/// Which of the key's indexes a check compares with.
+/// Selects the index for a `check-index` operation: the key's current one, its previous one, or one
+/// it never had.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Seen {
     Last,
@@ -53,12 +55,13 @@ pub(super) struct Value {
 
 const KEYS: usize = 2;
 const CHECKS: usize = 2;
-/// The first two sessions are bound to one check each, the third one to its node's health.
+/// The number of session slots. The first two are each bound to one of the test's checks, and the
+/// third to `serfHealth`.
 const SESSIONS: usize = 3;
 
 impl Step {
-    /// Returns the operation at this place of the sequence. The first ones create what the others
-    /// need; the rest are random.
+    /// Generates the operation at position `place` of a sequence. The first five create the checks
+    /// and sessions; the rest are random.
     pub(super) fn draw(place: usize, draw: &mut Rng) -> Self {
         match place {
             0..CHECKS => return Self::SetCheck(place, Health::Passing),
@@ -116,27 +119,29 @@ impl Value {
     }
 }
 
-/// One Consul, with its own session ids and indexes.
+/// One of the two Consuls being compared, with the session IDs and indexes that it has assigned.
 pub(super) struct Side<'a, C> {
     consul: &'a mut C,
     seed: u64,
     /// All sessions that were ever created.
     made: Vec<SessionId>,
-    /// The last session of each number.
+    /// The most recently created session in each slot.
     latest: [Option<SessionId>; SESSIONS],
-    /// All modify indexes of each key, in order; 0 when it was missing.
+    /// The history of each key's modify index, oldest first. 0 stands for a time when the key was
+    /// missing.
     seen: [Vec<u64>; KEYS],
-    /// The indexes after the last step.
+    /// The modify index and read index of each key after the previous step.
     before: Vec<u64>,
 }
 
-/// What can be compared between two Consuls.
+/// The state observed after a step, in a form that can be compared between two Consuls.
 #[derive(Debug, PartialEq)]
 pub(super) struct View {
     outcome: Result<Vec<Key>, FailureKind>,
     keys: Vec<Option<Key>>,
     alive: Vec<bool>,
-    /// The order of the indexes from before the step, from the answer, and from after the step.
+    /// The relative order of the indexes seen before the step, in its response, and after it. Their
+    /// absolute values differ between Consuls.
     ranks: Vec<usize>,
 }
 
@@ -144,7 +149,8 @@ pub(super) struct View {
 struct Key {
     value: Option<Vec<u8>>,
     flags: u64,
-    /// The number of the holder; `Some(None)` for a session that this run has not created.
+    /// The holding session's position in creation order. `None` if the key is not held, and
+    /// `Some(None)` if this run did not create the session.
     holder: Option<Option<usize>>,
 }
 
@@ -236,7 +242,7 @@ impl<'a, C: Consul> Side<'a, C> {
                     Seen::Earlier => all.iter().nth_back(1),
                     Seen::Never => None,
                 };
-                // No key was ever changed at index 1.
+                // Fall back to index 1, at which no key is ever modified.
                 Op::CheckIndex(self.key(*key), index.copied().unwrap_or(1))
             }
             Part::CheckNotExists(key) => Op::CheckNotExists(self.key(*key)),
@@ -274,7 +280,7 @@ impl<'a, C: Consul> Side<'a, C> {
         }
     }
 
-    /// Returns the last session of a number, or an id that never existed.
+    /// Returns the latest session in the slot `who`, or a nonexistent ID if the slot is empty.
     fn id(&self, who: usize) -> SessionId {
         let never = || SessionId::new("00000000-0000-4000-8000-000000000000");
         self.latest[who].clone().unwrap_or_else(never)
@@ -288,7 +294,7 @@ impl<'a, C: Consul> Side<'a, C> {
         }
     }
 
-    /// Each sequence has its own keys and its own node, so that many sequences can use the same
+    /// Returns the name of key `number`. It includes the seed, so that many sequences can share one
     /// Consul.
     fn key(&self, number: usize) -> String {
         format!("random/{}/k{number}", self.seed)
@@ -303,7 +309,7 @@ fn check_id(number: usize) -> String {
     format!("c{number}")
 }
 
-/// Replaces each number by its rank: how many smaller values there are.
+/// Replaces each number with its rank: the count of distinct smaller values.
 fn ranks(numbers: &[u64]) -> Vec<usize> {
     let mut sorted = numbers.to_vec();
     sorted.sort_unstable();
