@@ -235,7 +235,8 @@ impl<'a> StatusReader<'a> {
 }
 
 impl StoreSource {
-    /// Returns all groups. If the store fails, returns what this host's daemon knows, and the failure.
+    /// Reads all groups from the store. If that fails, returns views built from the local daemon's
+    /// reports, together with the error.
     async fn read(&self, purpose: Purpose) -> (Vec<GroupView>, HostDrains, Option<Failure>) {
         let (groups, directories) = (&self.active.groups, &self.inspector.directories);
         let asking = async {
