@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_are_named_by_the_group_in_the_first_directory() {
+    fn group_file_has_escaped_name_in_first_runtime_directory() {
         let directory = RuntimeDirectory::of(Some("/run/first:/run/second"));
         assert_eq!(
             directory.file("service/pg cluster/leader", "session"),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_is_looked_for_in_the_directories_of_all_units() {
+    fn runtime_directories_of_all_template_instances_are_found() {
         let run = tempfile::tempdir().unwrap();
         for name in [
             "vip-elector@web",
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn long_groups_have_short_names_of_their_own() {
+    fn long_trigger_keys_get_short_distinct_file_names() {
         let directory = RuntimeDirectory::of(None);
         let named = |end: char| directory.file(&format!("{}{end}", "/".repeat(500)), "session");
         assert_ne!(named('a'), named('b'));
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_to_a_directory_that_is_gone_is_one_to_a_new_one() {
+    fn runtime_directory_is_created_at_dangling_symlink_target() {
         let run = tempfile::tempdir().unwrap();
         let path = run.path().join("vip-elector");
         for target in [Path::new("private/vip-elector"), &run.path().join("other")] {
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_has_a_path_that_the_kernel_takes() {
+    fn socket_path_fits_unix_socket_length_limit() {
         let directory = RuntimeDirectory::of(None);
         let path = directory.socket("service/pg/leader");
         assert_eq!(
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_replaced_whole_and_read_by_its_owner_alone() {
+    fn record_is_replaced_atomically_with_mode_0600() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("key.session");
         fs::write(directory.path().join("key.session.new"), "left by a crash").unwrap();
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_no_record() {
+    fn invalid_file_or_fifo_is_read_as_no_record() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("key.session");
         for garbage in [&b""[..], b"{", b"[300]", b"\xff\xfe", &[b' '; 100_000]] {

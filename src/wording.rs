@@ -271,7 +271,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sentences_of_the_core_name_etcd_on_etcd() {
+    fn core_messages_name_etcd_when_store_is_etcd() {
         for ending in [
             Ending::LeaseExpired,
             Ending::KeyDeleted,
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn only_on_the_private_etcd_does_etcdctl_get_flags() {
+    fn etcdctl_advice_gets_connection_flags_only_for_private_etcd() {
         let (advice, at) = ("delete it with `etcdctl del a/b`", "https://[::1]:8579");
         assert_eq!(ETCD.aim(advice, at), advice);
         assert_eq!(
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_is_called_consul_keeps_its_name() {
+    fn host_named_consul_is_not_renamed_in_etcd_messages() {
         let named = Ending::Preempted("consul".to_owned());
         assert_eq!(ETCD.say(&named), named.to_string());
     }

@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instants_are_written_in_utc() {
+    fn rfc3339_formats_times_in_utc() {
         // The expected values are those of `date -u -d @N`.
         for (seconds, written) in [
             (0, "1970-01-01T00:00:00.000Z"),
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fraction_is_left_out_and_nothing_else() {
+    fn whole_seconds_strips_only_fractional_seconds() {
         for (written, whole) in [
             ("2026-11-22T12:03:11.123Z", "2026-11-22T12:03:11Z"),
             ("2026-11-22T12:03:11Z", "2026-11-22T12:03:11Z"),
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read_again() {
+    fn parse_round_trips_rfc3339_and_rejects_other_formats() {
         for seconds in [0, 951_782_399, 951_782_400, 1_709_210_096, 4_107_542_400] {
             let at = UNIX_EPOCH + Duration::from_secs(seconds);
             assert_eq!(parse(&rfc3339(at)), Some(at));
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_after_9999_is_written_as_the_end_of_that_year() {
+    fn time_after_year_9999_is_clamped() {
         assert_eq!(rfc3339(UNIX_EPOCH + LATEST * 2), "9999-12-31T23:59:59.999Z");
     }
 }

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn ticks_that_begin_apart_end_together() {
+    async fn ticks_with_same_period_wake_at_same_instant() {
         let period = Duration::from_secs(1);
         tick(period).await;
         let begun = Instant::now();

@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_tells_the_encoding() {
+    fn byte_order_mark_selects_encoding() {
         let texts: [(&[u8], Option<&str>); 8] = [
             (b"ip", Some("ip")),
             (b"\xef\xbb\xbfip", Some("ip")),

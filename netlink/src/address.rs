@@ -228,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_prefix_longer_than_the_address_is_no_vip() {
+    fn prefix_longer_than_address_is_rejected() {
         let cases = [
             ("192.0.2.1", 0, true),
             ("192.0.2.1", 32, true),
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_is_as_long_as_the_name_of_an_interface() {
+    fn label_has_1_to_15_bytes_and_is_ipv4_only() {
         for (text, valid) in [
             ("", false),
             ("eth0", true),
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lifetime_is_between_one_second_and_the_longest() {
+    fn lifetime_rejects_zero_and_is_capped_at_15_seconds() {
         let cases = [
             (0, None),
             (1, Some(1)),

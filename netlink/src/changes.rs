@@ -136,7 +136,7 @@ mod tests {
     use crate::tables::AddressKey;
 
     #[test]
-    fn a_change_wakes_whom_it_concerns() {
+    fn change_wakes_only_affected_subscribers() {
         let interface = |name: &str| Touched::Interface(vec!["x".to_owned(), name.to_owned()]);
         let address = |text: &str, prefix| {
             let vip = Vip::new(text.parse().unwrap(), prefix).unwrap();
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_hears_of_the_end() {
+    fn subscriber_gets_error_after_sender_is_dropped() {
         let mut readers = Readers::default();
         let mut changes = readers.add("eth0", "192.0.2.9".parse().unwrap());
         assert!(changes.next().now_or_never().is_none());
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_gone_is_forgotten() {
+    fn dropped_subscribers_are_pruned() {
         let mut readers = Readers::default();
         for _ in 0..1000 {
             readers.add("eth0", "192.0.2.9".parse().unwrap());

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn announcements_are_claims_and_questions_are_none() {
+    fn announcements_parse_as_claims_but_probes_do_not() {
         let claim = |address: IpAddr| {
             Some(Claim {
                 address,
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_one_machine_receives_is_an_answer() {
+    fn only_unicast_reply_sets_is_answer() {
         let [_, mut reply] = wire::gratuitous_arp(MAC, V4).unwrap();
         // Set the target IP to 0.0.0.0, as in the reply to a probe.
         reply[38..42].fill(0);
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_to_this_hosts_request_is_no_announcement() {
+    fn solicited_reply_is_not_classified_as_announcement() {
         let [mut request, mut reply] = wire::gratuitous_arp(MAC, V4).unwrap();
         for frame in [&mut request, &mut reply] {
             frame[..6].copy_from_slice(&[2, 0, 0, 0, 0, 1]);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn without_the_option_the_sender_has_the_address() {
+    fn advertisement_without_link_layer_option_uses_source_mac() {
         let mut frame = advertised();
         // Replace the option by one of another kind.
         frame[78] = 200;
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_neighbour_would_believe_is_no_claim() {
+    fn invalid_frames_yield_no_claim() {
         // The offsets are those of version, next header, hop limit, type, code, checksum and
         // target.
         for (at, value) in [
@@ -258,7 +258,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_borne(bytes: Vec<u8>, cut in 0usize..100) {
+        fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>, cut in 0usize..100) {
             Claim::read(&bytes);
             let frame = advertised();
             Claim::read(&frame[..cut.min(frame.len())]);

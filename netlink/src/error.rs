@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn known_answers_of_the_kernel_are_sentences() {
+    fn known_errnos_produce_explanatory_messages() {
         let v4 = Vip::host("192.0.2.9".parse().unwrap());
         let v6 = Vip::host("2001:db8::9".parse().unwrap());
         let eth0 = || "eth0".to_owned();

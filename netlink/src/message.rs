@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_long_lifetime_is_no_lease() {
+    fn lease_age_ignores_nearly_expired_long_lifetime() {
         let vip = Vip::host("192.0.2.9".parse().unwrap());
         // The address has the timestamp 0, and 5 s of lifetime left.
         let message = add_message(3, vip, Lifetime::seconds(5).unwrap());
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_vip_is_never_preferred_and_skips_detection() {
+    fn ipv6_vip_is_deprecated_and_skips_dad_by_default() {
         let v4 = Vip::host("192.0.2.9".parse().unwrap());
         let v6 = Vip::host("2001:db8::9".parse().unwrap());
         let nodad = AddressAttribute::Flags(AddressFlags::Nodad);
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn detection_and_use_as_a_source_are_had_where_they_are_wanted() {
+    fn ipv6_options_enable_dad_and_preferred_lifetime() {
         let nodad = AddressAttribute::Flags(AddressFlags::Nodad);
         let vip = Vip::host("2001:db8::9".parse().unwrap());
         for (detects, is_source, expected) in [
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_sent_is_read_back() {
+    fn add_message_round_trips() {
         let vip = Vip::host("192.0.2.9".parse().unwrap());
         let read = address(&add_message(3, vip, Lifetime::MAX)).unwrap();
         assert!(read.is(vip) && read.is_ours());
@@ -380,7 +380,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_address_that_another_replaces_is_passing() {
+    fn temporary_or_deprecated_ipv6_address_is_transient() {
         let (v4, v6) = ("192.0.2.9", "2001:db8::9");
         for (of, flags, expected) in [
             (v4, AddressFlags::Secondary, false),
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn the_local_end_of_a_point_to_point_link_is_the_address() {
+    fn point_to_point_address_uses_local_end() {
         let mut message = exact(3, Vip::host("192.0.2.9".parse().unwrap()));
         message.attributes[1] = AddressAttribute::Address("198.51.100.1".parse().unwrap());
         let read = address(&message).unwrap();
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_leaves_its_bridge_is_still_there() {
+    fn bridge_port_messages_are_ignored() {
         let mut message = link_message("eth0");
         let gone = RouteNetlinkMessage::DelLink(message.clone());
         assert!(matches!(
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bond_whose_port_changes_asks_to_tell() {
+    fn bond_failover_and_notify_peers_request_announcement() {
         for (event, expected) in [
             (None, false),
             (Some(LinkEvent::Features), false),
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_of_a_vrf_has_its_table() {
+    fn vrf_port_reports_its_routing_table() {
         let port = |table| LinkInfo::PortData(InfoPortData::VrfPort(vec![table]));
         let mut message = link_message("eth0");
         assert_eq!(link(&message).unwrap().table, None);

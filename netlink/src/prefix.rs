@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_is_brought_by_an_address_of_others_in_it() {
+    fn address_is_covered_only_by_subnet_of_another_address() {
         // Each case has an address, the interface's addresses, and whether their subnets cover it.
         let cases: &[(&str, &[&str], bool)] = &[
             ("192.0.2.9", &[], false),
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_begins_where_its_host_part_is_zero() {
+    fn network_of_clears_host_bits() {
         for (address, prefix, expected) in [
             ("192.0.2.9", 24, "192.0.2.0"),
             ("192.0.2.9", 32, "192.0.2.9"),

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn it_leads_to_the_network_and_comes_last() {
+    fn subnet_route_has_vip_as_source_and_highest_metric() {
         let message = route("192.0.2.9", 24, None);
         let destination = RouteAddress::Inet([192, 0, 2, 0].into());
         let source = RouteAddress::Inet([192, 0, 2, 9].into());
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn ipv6_addresses_have_one_each() {
+    fn each_ipv6_vip_gets_distinct_metric() {
         let own = |address: &str| {
             let attributes = route(address, 64, None).attributes;
             attributes.into_iter().find_map(|attribute| {
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_of_a_vrf_is_in_its_table() {
+    fn route_on_vrf_port_uses_vrf_table() {
         let message = route("192.0.2.9", 24, Some(1001));
         assert!(message.attributes.contains(&RouteAttribute::Table(1001)));
     }

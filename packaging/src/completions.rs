@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn every_shell_completes_words_and_asks_the_daemon_for_names() {
+    fn every_shell_completes_values_hosts_and_groups() {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let script = script(shell).unwrap();
             for row in options::flags().filter(|row| !row.words.is_empty()) {

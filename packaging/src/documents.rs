@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_to_what_is_not_there_become_text() {
+    fn dead_links_become_plain_text() {
         let text = "[HOST] [a](a.md), [b `c`](../b.md#c), ![d](d.svg) and [e](https://e.example/)";
         let kept = without_dead_links(text, |link| link.starts_with('a') || link.starts_with('d'));
         let expected = "[HOST] [a](a.md), b `c`, ![d](d.svg) and [e](https://e.example/)";
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn every_page_is_installed_and_its_links_lead_somewhere() {
+    fn installed_pages_link_only_to_installed_files() {
         let documents = all(&files::root()).unwrap();
         let text = |place: &str| String::from_utf8(documents[Path::new(place)].clone()).unwrap();
         assert!(text("README.md").contains("](docs/install.md)"));

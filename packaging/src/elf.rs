@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_symbol_counts_by_number() {
+    fn glibc_versions_are_compared_numerically() {
         let symbols = "\
 0 DF *UND*	0 (GLIBC_2.9) a
 0 w  *UND*	0 (GLIBC_2.34) pthread_create
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_portable_program_needs_an_old_glibc_and_nothing_else() {
+    fn portable_binary_depends_only_on_old_glibc() {
         // Before version 2.34, glibc was split into several libraries.
         let headers = "\
   NEEDED               libm.so.6

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_and_command_is_in_the_page_with_its_help() {
+    fn man_page_documents_every_flag_and_command() {
         let page = page(&release());
         for mark in ["@date@", "@version@", "@commands@", "@options@"] {
             assert!(!page.contains(mark), "{mark} was left");
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn every_variable_that_is_read_is_in_the_page() {
+    fn man_page_lists_every_environment_variable() {
         let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../src");
         let page = page(&release());
         let mut seen = 0;

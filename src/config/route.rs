@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_belongs_to_the_address_that_it_needs() {
+    fn route_is_assigned_to_vip_matching_source_gateway_or_interface() {
         for (text, expected) in [
             (
                 "default via 192.0.2.1",
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named() {
+    fn invalid_route_returns_descriptive_error() {
         for (text, expected) in [
             ("via 192.0.2.1", "has no destination"),
             ("default via", "has nothing after `via`"),

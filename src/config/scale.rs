@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_rule_of_the_pace_begins_at_its_number_of_groups() {
+    fn pacing_changes_at_expected_group_counts() {
         let first = |applies: fn(Pacing) -> bool| {
             (0..=MOST_GROUPS).find(|groups| applies(pacing(*groups, true)))
         };

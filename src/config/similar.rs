@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_near_miss_finds_its_word_and_another_word_none() {
+    fn typo_gets_suggestion_but_unrelated_word_does_not() {
         const KNOWN: [&str; 8] = [
             "check-id",
             "check-mode",

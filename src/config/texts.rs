@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_other_settings_make_a_file_edited() {
+    fn file_is_edited_only_if_its_settings_change() {
         let of = |text: &str| {
             let mut texts = Texts::default();
             texts.add(Path::new("vip.yml"), text.as_bytes());
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_read_back_whole_or_not_at_all() {
+    fn buffer_round_trips_and_truncated_buffer_is_rejected() {
         let file = (Path::new("/etc/a b.yml"), &b"\xff\xfei\0p\0"[..]);
         let mut texts = Texts::default();
         texts.add(file.0, file.1);

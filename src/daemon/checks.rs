@@ -471,7 +471,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_is_broken_from_the_second_look_until_it_is_open() {
+    fn link_is_broken_from_second_failed_check_until_it_reopens() {
         use Link::{Closed, Open, Stuck, Unreached};
         let (mut memory, mut confirmed) = (ServerMemory::default(), Links::new());
         let found = [Closed, Open, Unreached, Unreached, Stuck, Open].map(|link| {
@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_slow_only_in_the_second_look_in_a_row() {
+    fn server_is_slow_only_after_two_consecutive_slow_checks() {
         let mut memory = ServerMemory::default();
         let found = [true, false, true, true, false].map(|is_slow| {
             let mut health = StoreHealth::from(Servers {
@@ -496,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_store_that_stays_slow_is_looked_at_seldom() {
+    fn store_is_checked_less_often_only_if_persistently_slow() {
         let pauses = |looks: [(bool, Duration); 4]| {
             let mut memory = ServerMemory::default();
             looks.map(|(is_in_time, took)| {
@@ -521,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_server_does_not_become_sound_by_missing_an_answer() {
+    fn slow_server_is_reported_at_once_if_previously_unreachable() {
         let mut memory = ServerMemory::default();
         for answers in [false, true] {
             let mut health = StoreHealth::from(Servers {
@@ -538,7 +538,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_store_that_is_slow_twice_gets_fewer_reports() {
+    fn report_writes_back_off_only_after_two_slow_writes() {
         let mut pace = WritePace::default();
         let took = [5, 2500, 5, 900, 800, 900].map(Duration::from_millis);
         let pauses = took.map(|it| pace.after(it).as_millis());

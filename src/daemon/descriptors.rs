@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_might_need_more_files_than_the_limit_is_refused() {
+    fn config_exceeding_open_file_limit_is_refused() {
         for (groups, has_hooks, limit, fits) in [
             (1, true, 1024, true),
             (832, false, 1024, true),

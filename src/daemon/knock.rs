@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_service_does_not_see_a_knock() {
+    async fn port_probe_does_not_complete_tcp_connection() {
         let service = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         service.set_nonblocking(true).unwrap();
         for _ in 0..20 {

@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chosen_lock_delay_is_only_that_of_the_direct_list_where_there_can_be_one() {
+    fn short_lock_delay_applies_only_to_fast_takeover_where_available() {
         for (options, has_fence, expected) in [
             ("lock-delay: 2s", true, (3000, 2000)),
             ("lock-delay: 1s", true, (3000, 1000)),
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn many_groups_lose_the_short_lease_first_and_then_their_voters() {
+    fn fast_takeover_ends_above_100_groups_and_vouching_above_2000() {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
         let features = |groups| {
             let plan = plan(&config, groups);
@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn session_terms_are_those_of_previous_release() {
+    fn session_settings_text_matches_previous_release() {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
         let sample = include_str!("../../tests/released/d600da71/live.session");
         let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
@@ -387,7 +387,7 @@ mod tests {
 
     /// The next process adopts a session only if this text is unchanged.
     #[test]
-    fn session_terms_match_version_0_8() {
+    fn session_settings_text_matches_version_0_8() {
         let config = config_with(
             "ip: 10.77.0.100, netmask: 24, vip-elector: {addresses: ['fd00::9/64'], \
              check-id: web, ttl: 15s, lock-delay: 2500ms, liveness-ttl: 4s}",
@@ -401,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_id_matches_version_0_8() {
+    fn vip_list_hash_matches_version_0_8() {
         let id = |settings| addresses_id(&config_with(settings).groups[0]).unwrap().0;
         assert_eq!(id("ip: 10.77.0.100, netmask: 24"), 0xa3d9_6a84_8dde_c8dd);
         assert_eq!(
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_with_rare_heartbeats_is_not_quick() {
+    fn long_heartbeat_interval_disables_fast_takeover() {
         let is_quick = |interval| {
             let config = config_with(&format!(
                 "ip: 10.77.0.9, netmask: 24, vip-elector: {{peer-interval: {interval}}}"
@@ -422,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn leases_get_longer_with_the_number_of_groups_and_of_ipv6_addresses() {
+    fn default_lease_grows_with_number_of_groups_and_ipv6_vips() {
         let span = |settings: &str, number: usize| {
             let config = config_with(settings);
             terms(&config, &plan(&config, number).group)

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_one_groups_until_that_lets_it_go() {
+    fn vip_reservation_is_exclusive_until_dropped() {
         let reservations = AddressReservations::new();
         let one = reservations
             .take(&addresses(&["192.0.2.1", "2001:db8::1"]))

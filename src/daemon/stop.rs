@@ -132,13 +132,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn leaders_stop_after_the_standbys_but_wait_for_no_silent_store() {
+    async fn leading_groups_wait_at_most_one_second_for_standbys_to_stop() {
         assert_eq!(leader_beside_standby_of(40).await, 40);
         assert_eq!(leader_beside_standby_of(4000).await, 1000);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stop_goes_on_while_groups_end_and_systemd_is_asked_to_wait() {
+    async fn shutdown_progress_extends_own_and_systemd_timeouts() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");
         let manager = UnixDatagram::bind(&path).unwrap();

@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_thread_is_started_later_and_none_ends() {
+    fn blocking_pool_keeps_fixed_set_of_threads() {
         let runtime = runtime().unwrap();
         let mut threads = HashSet::new();
         let all = Arc::new(Barrier::new(COUNT));

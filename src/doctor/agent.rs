@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_looks_for_its_address_is_warned_of() {
+    fn consul_agent_without_bind_address_causes_warning() {
         for (line, file, told) in [
             ("consul agent", "", false),
             ("consul agent -dev", "", true),
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn it_finds_private_ipv4_addresses_alone() {
+    fn bind_address_warning_applies_only_to_private_ipv4_vips() {
         let facts = agent("consul agent", "");
         for (vip, expected) in [
             ("192.168.0.9", 1),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_no_reason_to_warn() {
+    fn unreadable_agent_config_is_reported_as_unknown() {
         let mut facts = agent("consul agent", "");
         facts
             .files

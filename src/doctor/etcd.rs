@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_version_is_no_fault_while_hosts_vouch() {
+    fn old_etcd_version_is_accepted_if_leader_has_voters() {
         let facts = Facts {
             endpoints: vec![member("3.4.23")],
             ..Facts::default()
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn old_versions_and_a_single_endpoint_are_named() {
+    fn old_etcd_version_or_single_endpoint_causes_warning() {
         let good = || member("3.5.13");
         assert_eq!(worst(vec![good(), member("3.6.0")]), Some(Level::Ok));
         assert_eq!(worst(vec![good(), member("3.4.31")]), Some(Level::Ok));

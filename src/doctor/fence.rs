@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leftover_is_a_problem_once_it_mutes_an_address() {
+    fn leftover_fence_entry_is_problem_only_if_vip_is_assigned() {
         assert_eq!(
             levels(&[false, true], false, None),
             [Level::Warning, Level::Problem]
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_lifetime_is_advised_beside_ntpd() {
+    fn longer_vip_lifetime_is_advised_if_ntpd_runs() {
         let advice = [None, Some(4), Some(10)].map(|seconds| levels(&[], true, seconds).len());
         assert_eq!(advice, [1, 1, 0]);
     }

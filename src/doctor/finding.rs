@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ready_group_is_known_by_its_finding() {
+    fn only_ready_finding_sets_is_ready_flag() {
         let mut findings = Findings::default();
         findings.ready("web2 takes over");
         findings.ok(Subject::Verdict, "none yet");

@@ -70,7 +70,7 @@ mod tests {
     use crate::doctor::finding::Level;
 
     #[test]
-    fn the_remedy_names_a_lock_delay_with_which_there_is_no_warning() {
+    fn remedy_suggests_lock_delay_longer_than_measured_pause() {
         let ms = Duration::from_millis;
         for (pause, delay, level, remedy) in [
             (400, 850, Level::Ok, ""),

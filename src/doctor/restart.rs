@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_trouble_on_the_way_to_the_key_holds_a_restart_up() {
+    fn only_store_access_problems_block_restart() {
         let unfit = &[
             Cause::Tls {
                 remedy: String::new(),

@@ -73,14 +73,14 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_the_next_start_must_not_use_is_named() {
+    fn incompatible_installed_etcd_version_is_reported() {
         assert!(said(["3.4.23", "3.4.30"], "3.5.16").is_empty());
         assert!(said(["3.4.23"; 2], "3.6.13")[0].contains("would crash it"));
         assert!(said(["3.5.16"; 2], "3.4.23")[0].contains("would not accept"));
     }
 
     #[test]
-    fn a_half_done_upgrade_names_the_members_that_are_left() {
+    fn partial_etcd_upgrade_lists_outdated_members() {
         let said = said(["3.5.16", "3.4.23"], "3.4.23");
         assert!(matches!(&said[..], [only] if only.ends_with("at the member with 3.4.23")));
     }

@@ -80,7 +80,7 @@ mod tests {
     use crate::doctor::finding::Level;
 
     #[test]
-    fn the_remedy_names_what_has_to_be_raised() {
+    fn remedy_for_slow_store_suggests_longer_lock_delay_or_ttl() {
         let seconds = Duration::from_secs;
         let managed = |delay, ttl| LeaseTerms::managed(seconds(delay), seconds(ttl));
         let companion = |ttl| LeaseTerms::companion(seconds(2), seconds(ttl));

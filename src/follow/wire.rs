@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_counts_only_for_the_same_addresses_and_secret() {
+    fn datagram_is_rejected_for_different_vips_or_secret() {
         let bytes = codec(&["192.0.2.1", "2001:db8::1"], "s").write(&QUESTION);
         assert_eq!(
             codec(&["2001:db8::1", "192.0.2.1"], "s").read(&bytes),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_is_read_as_it_was_written_and_is_no_other_datagram() {
+    fn heartbeat_round_trips_and_is_not_parsed_as_other_kind() {
         let codec = codec(&["192.0.2.1"], "s");
         for claim in [
             Claim::Idle(Duration::from_millis(7)),
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn every_changed_bit_and_length_is_refused() {
+    fn datagram_with_flipped_bit_or_wrong_length_is_rejected() {
         let codec = codec(&["192.0.2.1"], "");
         let bytes = codec.write(&QUESTION);
         assert_eq!(bytes.len(), 66);

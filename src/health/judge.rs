@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn all_must_be_good() {
+    fn combined_health_is_good_only_if_all_parts_are() {
         let (good, unknown) = (Health::Good, Health::Unknown);
         let bad = |why: &str| Health::Bad(why.into());
         for (parts, expected) in [
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_checks_say() {
+    fn health_reflects_check_state_and_maintenance() {
         use CheckMode::{Session, Watch};
         use CheckState::{Critical, Passing, Warning};
         let serf = || check("serfHealth", None, Critical);
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_token_may_not_see_is_named() {
+    fn hidden_check_message_names_missing_acl_rule() {
         use CheckMode::{Session, Watch};
         let serf = || check("serfHealth", None, CheckState::Passing);
         let web = || check("web-http", Some("web"), CheckState::Passing);
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_that_nobody_can_see() {
+    fn unreadable_check_is_unhealthy_only_in_watch_mode() {
         let session = hidden(&wanted(CheckMode::Session, "web"));
         assert_eq!(session, Health::Good);
         let watch = hidden(&wanted(CheckMode::Watch, "web"));
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_output_is_cut() {
+    fn long_check_output_is_truncated() {
         let mut long = check("x", None, CheckState::Critical);
         long.output = "ä".repeat(1000);
         let Health::Bad(reason) = checks(&[long], &wanted(CheckMode::Watch, "x")) else {

@@ -154,7 +154,7 @@ mod tests {
     /// If an unknown state were treated as unhealthy here, losing the first of several remote
     /// agents would keep every host from leading.
     #[test]
-    fn where_the_session_suffices_only_a_warning_counts() {
+    fn only_warns_check_ignores_all_but_failing_health() {
         let (bad, failing) = (
             Health::Bad("".into()),
             Health::Failing {

@@ -196,13 +196,13 @@ mod tests {
     }
 
     #[test]
-    fn a_blip_is_no_illness_unless_the_catalog_has_it_too() {
+    fn briefly_missing_check_is_tolerated_unless_catalog_agrees() {
         assert_eq!(healths(CheckMode::Session, None, "pmspsssp"), "++++++-+");
         assert_eq!(healths(CheckMode::Watch, Some(Seen::Missing), "pm"), "+-");
     }
 
     #[test]
-    fn the_catalog_decides_only_about_a_watched_check_that_the_agent_never_had() {
+    fn catalog_is_used_until_agent_lists_watched_check() {
         assert_eq!(
             healths(CheckMode::Watch, Some(Seen::Missing), "mprsp"),
             "-+??+"
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_warning_of_a_script_lowers_the_priority() {
+    fn only_script_warning_makes_health_failing() {
         for mode in [CheckMode::Session, CheckMode::Watch] {
             assert_eq!(healths(mode, None, "pwpxpx"), "+!+<+<");
             // An agent reload does not make a failing host appear healthy.

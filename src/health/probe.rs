@@ -199,13 +199,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_interval_counts_from_start_to_start_and_a_long_try_delays_the_next() {
+    async fn probe_interval_runs_start_to_start_and_slow_run_delays_next() {
         let (asked, _) = play([(0, good()), (99, good()), (250, good()), (0, good())]).await;
         assert_eq!(asked, [0, 100, 200, 450, 550]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failure_is_noticed_after_interval_times_fall() {
+    async fn failure_is_detected_after_interval_times_fall() {
         let answers = [good(), bad(), bad(), bad(), bad(), good(), good()];
         let (_, changes) = play(answers.map(|answer| (0, answer))).await;
         let reason = "health-command broke, 3 times in a row".into();
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_cannot_ask_believes_what_it_knew_for_a_minute() {
+    async fn last_health_is_kept_for_60_s_if_probe_cannot_start() {
         // The probe cannot be started for 59.9 s, twice, with one success in between.
         let spell = || (0..600).map(|_| not_asked());
         let short = [good()].into_iter().chain(spell()).chain([good()]);

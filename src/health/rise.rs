@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_and_what_is_believed() {
+    fn health_changes_after_fall_or_rise_consecutive_results() {
         for (fall, rise, answers, expected) in [
             // The first result sets the health immediately.
             (3, 2, "+", "+"),
@@ -113,14 +113,14 @@ mod tests {
     }
 
     #[test]
-    fn what_was_believed_before_is_not_given_up_for_one_answer() {
+    fn initial_health_survives_single_contrary_result() {
         assert_eq!(believed_after(Health::Good, 3, 2, "---"), "++-");
         let bad = Health::Bad("x".into());
         assert_eq!(believed_after(bad, 3, 2, "++"), "-+");
     }
 
     #[test]
-    fn the_reason_is_the_last_one_and_says_how_often() {
+    fn reason_shows_last_error_and_failure_count() {
         let mut counter = HealthCounter::new(2, 1, Health::Unknown);
         let failed = |why: &str| Err(why.into());
         assert_eq!(counter.take(failed("a")), &Health::Bad("a".into()));

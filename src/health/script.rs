@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_usual_ways_to_stop_keepalived_are_found() {
+    fn common_commands_that_stop_keepalived_are_detected() {
         for line in [
             "  systemctl stop keepalived\nfi\nexit 1",
             "pidof nginx || sudo /bin/systemctl stop keepalived.service # gone",
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_that_fails_or_only_speaks_of_keepalived_is_left_alone() {
+    fn script_that_fails_or_only_mentions_keepalived_is_accepted() {
         for text in [
             "systemctl stop keepalived\n\necho stopped\nexit 1",
             "pidof nginx || { pkill keepalived; exit 2; }",
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_that_call_each_other_are_read_once_and_a_pipe_never() {
+    fn recursive_scripts_are_read_once_and_fifos_are_skipped() {
         let folder = tempfile::tempdir().unwrap();
         let path = |name| format!("{}/{name}", folder.path().display());
         fs::write(path("a b"), path("inner.sh")).unwrap();

@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_unit_that_starts_is_known_by_its_result() {
+    fn only_activating_state_has_unit_starting_cause() {
         for state in ["activating", "deactivating", "inactive", "failed"] {
             let ProbeResult::Answered(Err(why)) = judge(state) else {
                 panic!("{state} passes")

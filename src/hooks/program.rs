@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_program_that_is_sure_to_fail_is_named() {
+    fn obstacle_is_reported_only_for_unexecutable_absolute_path() {
         for command in [
             "/bin/sh -c true",
             "nothing",

@@ -145,14 +145,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_field_has_its_length_in_front() {
+    fn field_value_is_length_prefixed() {
         let mut entry = Vec::new();
         add(&mut entry, "MESSAGE", "two\nlines");
         assert_eq!(entry, b"MESSAGE\n\x09\0\0\0\0\0\0\0two\nlines\n");
     }
 
     #[test]
-    fn fields_have_names_that_the_journal_takes() {
+    fn field_names_are_converted_to_journal_syntax() {
         for (name, taken) in [
             ("group", "VIP_ELECTOR_GROUP"),
             ("lease_ms", "VIP_ELECTOR_LEASE_MS"),

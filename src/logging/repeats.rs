@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_are_written_and_the_rest_is_counted() {
+    fn first_warnings_are_written_and_repeats_are_counted() {
         let mut account = Account::default();
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn what_answers_a_warning_is_limited_with_it() {
+    fn recovery_message_is_rate_limited_like_warning() {
         let written = Arc::new(AtomicU32::new(0));
         let log = tracing_subscriber::registry()
             .with(Written(written.clone()))
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn the_account_is_bounded_and_what_is_beyond_it_is_written() {
+    fn warnings_beyond_kind_limit_are_always_written() {
         let mut account = Account::default();
         let now = Instant::now();
         for kind in 0..10 * KINDS {

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_a_stream_that_stands_still_and_what_is_lost_is_counted() {
+    fn blocked_stream_does_not_block_logging_and_lost_lines_are_counted() {
         let (mut reader, stream) = pipe().unwrap();
         let writer = Writer::start().unwrap();
         let standard = Standard::new(&writer, stream, notice);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_is_counted() {
+    fn failed_writes_are_reported_as_lost_lines() {
         let writer = Writer::start().unwrap();
         let full = File::options().write(true).open("/dev/full").unwrap();
         let full = Standard::new(&writer, full, notice);

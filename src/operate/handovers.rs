@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handover_is_judged_by_who_has_the_lock_and_whether_the_request_is_there() {
+    fn handover_outcome_depends_on_lock_holder_and_pending_request() {
         let outcome = |to, state: &LockState, below: &GroupRead| {
             super::outcome(
                 Some(&SessionId::new("of web1")),

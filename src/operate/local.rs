@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_is_as_long_as_the_answer_says() {
+    fn http_body_requires_status_200_and_honours_content_length() {
         for (answer, expected) in [
             ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", Some("{}")),
             (

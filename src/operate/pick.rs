@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_named_by_its_key_or_the_end_of_it() {
+    fn group_is_selected_by_trigger_key_or_its_suffix() {
         assert_eq!(pick(&["vip/web"]).unwrap(), ["vip/web"]);
         assert_eq!(pick(&["web"]).unwrap(), ["vip/web", "old/web"]);
         let both = ["web", "vip/web"].map(str::to_owned);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn who_mistypes_a_group_is_told_which_there_are() {
+    fn unknown_group_name_error_suggests_existing_groups() {
         let why = |name| pick(&[name]).unwrap_err();
         assert!(why("bd").ends_with("there are: vip/web, vip/db, old/web, service/mail/leader"));
         assert!(

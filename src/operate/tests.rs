@@ -250,7 +250,7 @@ fn shown(own: &str, from: GroupData) -> String {
 }
 
 #[test]
-fn a_group_that_is_well() {
+fn status_of_healthy_group_matches_snapshots() {
     insta::assert_snapshot!("elsewhere", shown("desk", usual()));
     let leader = GroupData {
         daemon: Some(daemon("web1", Own::Leader, None)),
@@ -267,7 +267,7 @@ fn a_group_that_is_well() {
 }
 
 #[test]
-fn a_terminal_shows_ages_and_whole_sentences() {
+fn terminal_output_shows_ages_and_wraps_long_lines() {
     let mut said = daemon("web2", Own::Standby, Some("web1 leads"));
     said.conflict = Some(AddressConflict {
         address: [192, 0, 2, 1].into(),
@@ -299,7 +299,7 @@ fn a_terminal_shows_ages_and_whole_sentences() {
 }
 
 #[test]
-fn the_daemon_is_heard_while_consul_is_away() {
+fn status_shows_local_daemon_report_if_store_is_unreachable() {
     let shown_alone = |daemon| {
         let groups = vec![alone::view(KEY, "no answer", Some(daemon))];
         show(&Survey { groups }, PLAIN)
@@ -311,7 +311,7 @@ fn the_daemon_is_heard_while_consul_is_away() {
 }
 
 #[test]
-fn the_leaders_own_daemon_is_enough_to_know_that_there_is_a_leader() {
+fn without_store_only_leaders_own_report_proves_leadership() {
     let silent = "no answer from http://127.0.0.1:8500 within 5000 ms";
     let alone = |daemon| alone::view(KEY, silent, daemon);
     let leading = alone(Some(daemon("web1", Own::Leader, None)));
@@ -325,7 +325,7 @@ fn the_leaders_own_daemon_is_enough_to_know_that_there_is_a_leader() {
 }
 
 #[test]
-fn a_witness_is_well_although_it_never_leads() {
+fn witness_is_shown_as_fit() {
     let mut group = usual();
     group.below.witnesses.push(candidate("web5", 0));
     let host = seen("desk", group).host("web5").cloned().unwrap();
@@ -334,7 +334,7 @@ fn a_witness_is_well_although_it_never_leads() {
 
 /// web1's session has ended, but its voter web2 still extends its lease.
 #[test]
-fn a_leader_that_goes_on_without_a_session_leads() {
+fn sessionless_leader_is_shown_as_leader_while_evidently_alive() {
     let number = ListNumber(NonZero::<u32>::MIN);
     let contact = Contact {
         address: ([10, 0, 0, 1], 8547).into(),
@@ -404,7 +404,7 @@ fn a_leader_that_goes_on_without_a_session_leads() {
 }
 
 #[test]
-fn a_twin_is_named_by_a_leader_and_by_a_standby() {
+fn duplicate_host_name_is_reported_on_leader_and_standby() {
     for role in [Own::Leader, Own::Standby] {
         let daemon = Some(GroupReport {
             session: None,
@@ -420,7 +420,7 @@ fn a_twin_is_named_by_a_leader_and_by_a_standby() {
 }
 
 #[test]
-fn an_address_that_does_not_answer_is_said_by_the_leader_and_by_a_standby() {
+fn unreachable_vip_is_reported_on_leader_and_standby() {
     for (host, role, standbys, expected) in [
         (
             "web1",
@@ -465,7 +465,7 @@ fn an_address_that_does_not_answer_is_said_by_the_leader_and_by_a_standby() {
 }
 
 #[test]
-fn a_standby_that_waits_for_a_dead_leader_advises_the_way_out_and_no_switchover() {
+fn standby_waiting_for_dead_leader_advises_failover_not_switchover() {
     let mut group = usual();
     edit(&mut group.services)[0].alive = false;
     group.lock = LockState::Abandoned {
@@ -491,7 +491,7 @@ fn a_standby_that_waits_for_a_dead_leader_advises_the_way_out_and_no_switchover(
 }
 
 #[test]
-fn a_host_whose_daemon_does_not_lead_is_no_leader() {
+fn lock_holder_is_not_shown_as_leader_unless_daemon_leads() {
     let mut dead = usual();
     edit(&mut dead.services)[0].alive = false;
     let view = seen("desk", dead);
@@ -512,7 +512,7 @@ fn a_host_whose_daemon_does_not_lead_is_no_leader() {
 }
 
 #[test]
-fn a_deleted_key_names_no_leader() {
+fn deleted_trigger_key_is_reported_without_vacant_placeholder() {
     let mut group = usual();
     group.lock = LockState::Abandoned {
         index: 42,
@@ -525,7 +525,7 @@ fn a_deleted_key_names_no_leader() {
 }
 
 #[test]
-fn why_not_is_said_with_its_time() {
+fn reason_for_not_leading_is_shown_with_its_time() {
     let mut sick = usual();
     // The daemons of web2 and web4 publish why they are not leading. web4's reason is shown only if
     // its health check cannot be read.
@@ -585,7 +585,7 @@ fn why_not_is_said_with_its_time() {
 /// The time must come from the voter list, because the Consul service only records when the process
 /// first led any of its groups.
 #[test]
-fn the_leader_itself_says_since_when_it_leads_a_group() {
+fn leadership_start_time_comes_from_current_voter_list() {
     let mut group = usual();
     let number = ListNumber(NonZero::<u32>::MIN);
     let hosts = Vec::new();
@@ -616,7 +616,7 @@ fn the_leader_itself_says_since_when_it_leads_a_group() {
 }
 
 #[test]
-fn a_group_in_trouble() {
+fn status_of_faulty_groups_matches_snapshots() {
     let below = |drained: &[&str]| GroupRead {
         candidates: Vec::new(),
         drained: drained.iter().map(ToString::to_string).collect(),
@@ -673,14 +673,14 @@ fn a_group_in_trouble() {
 }
 
 #[test]
-fn json_has_all_of_it_under_stable_names() {
+fn status_json_matches_snapshot() {
     let groups = vec![seen("desk", usual())];
     let text = serde_json::to_string_pretty(&Survey { groups }).unwrap();
     insta::assert_snapshot!("json", text);
 }
 
 #[test]
-fn what_a_host_has_registered_last_counts() {
+fn newest_service_registration_of_host_takes_precedence() {
     let mut again = usual();
     let services = edit(&mut again.services);
     for service in services.iter_mut() {
@@ -697,7 +697,7 @@ fn what_a_host_has_registered_last_counts() {
 }
 
 #[test]
-fn a_remedy_at_the_end_of_a_long_reason_is_shown() {
+fn remedy_at_end_of_long_message_is_not_truncated() {
     let remedy = "let its check pass";
     let why = format!("cannot create session '{}': {remedy}", "x".repeat(300));
     let here = GroupData {
@@ -708,7 +708,7 @@ fn a_remedy_at_the_end_of_a_long_reason_is_shown() {
 }
 
 #[test]
-fn a_session_may_be_named_after_another_group_of_its_process() {
+fn host_is_found_if_session_is_named_after_another_group() {
     let mut seen = usual();
     for session in edit(&mut seen.sessions) {
         session.name = session.name.replace(KEY, "another/key");
@@ -732,7 +732,7 @@ fn a_session_may_be_named_after_another_group_of_its_process() {
 }
 
 #[test]
-fn a_host_that_is_drained_everywhere_is_shown_in_each_group() {
+fn host_wide_drain_is_shown_in_every_group() {
     let note = Note {
         by: "ada@desk".to_owned(),
         since: "2026-11-22T12:00:00Z".to_owned(),

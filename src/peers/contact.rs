@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_is_the_hosts_own_one_nearest_to_the_vip() {
+    fn contact_address_prefers_stable_ip_in_vip_subnet() {
         let v4 = "192.0.2.100";
         let v6 = "2001:db8::100";
         for (listen, vip, addresses, expected) in [
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn without_an_interface_the_routes_tell() {
+    fn contact_address_without_interface_uses_route_source() {
         for (listen, sources, expected) in [
             ("198.51.100.7:99", &[][..], Some("198.51.100.7:99")),
             (

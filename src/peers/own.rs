@@ -94,12 +94,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_secrets_are_alike() {
+    fn fresh_secrets_differ() {
         assert_ne!(fresh_secret().unwrap(), fresh_secret().unwrap());
     }
 
     #[test]
-    fn towards_this_host_the_source_is_this_host() {
+    fn source_towards_localhost_is_localhost() {
         let here = IpAddr::V4(Ipv4Addr::LOCALHOST);
         assert_eq!(sources(&[here]).first(), Some(&here));
         assert!(!goes_through("lo", here), "it is no other machine");

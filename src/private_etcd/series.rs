@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_is_at_most_one_series_away_from_each_member() {
+    fn etcd_must_be_within_one_minor_version_of_each_member() {
         for own in ["3.4.0", "3.6.0-rc.1", "3.10.1"] {
             assert_eq!(judge(own, &site(&[], "")), None);
         }
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_series_of_the_cluster_counts_too() {
+    fn cluster_version_also_limits_accepted_etcd_versions() {
         advises("3.4.23", &site(&["3.5.16"], "3.5.0"), "3.5");
         let mut upgrading = site(&["3.5.16"], "3.4.0");
         for own in ["3.4.23", "3.6.13"] {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_program_is_refused_with_the_advice_for_that_system_and_site() {
+    fn missing_etcd_binary_gets_distribution_specific_install_advice() {
         for (release, advice) in [
             ("VERSION_ID=\"12\"\nID=debian", "apt install"),
             ("VERSION_ID=\"22.04\"\nID=ubuntu", "here: copy"),

@@ -47,7 +47,7 @@ fn machine(today: u64, change: impl FnOnce(&mut Member)) -> Facts {
 }
 
 #[test]
-fn a_crash_counts_until_the_next_process_has_lasted() {
+fn unit_is_crashing_until_restarted_process_stays_up() {
     assert_eq!(unit("", 1).run, Run::Running);
     assert_eq!(unit("NRestarts=3", 1).run, Run::Crashing);
     assert_eq!(unit("NRestarts=3", 60).run, Run::Running);
@@ -59,7 +59,7 @@ fn a_crash_counts_until_the_next_process_has_lasted() {
 }
 
 #[test]
-fn the_clock_is_judged_also_without_a_member() {
+fn certificate_dates_are_checked_on_host_without_etcd_member() {
     let on = |day| {
         troubles(&Facts {
             member: None,
@@ -76,7 +76,7 @@ fn the_clock_is_judged_also_without_a_member() {
 }
 
 #[test]
-fn only_a_member_needs_to_send_from_its_own_address() {
+fn wrong_source_address_is_reported_only_for_etcd_member() {
     let [own, to, used] = [11, 12, 99].map(|last| [192, 0, 2, last].into());
     let mut facts = machine(15, |_| ());
     facts.wrong_source = Some(WrongSource { own, to, used });
@@ -88,7 +88,7 @@ fn only_a_member_needs_to_send_from_its_own_address() {
 }
 
 #[test]
-fn no_repair_is_advised_on_a_full_disk() {
+fn full_disk_is_reported_instead_of_data_corruption() {
     let found = troubles(&machine(15, |member| {
         member.unit = unit("NRestarts=1", 1);
         (member.free_bytes, member.last_words) = (Some(0), Some(LastWords::Damaged));
@@ -97,7 +97,7 @@ fn no_repair_is_advised_on_a_full_disk() {
 }
 
 #[test]
-fn the_latest_ending_counts_with_the_error_before_its_panic() {
+fn exit_cause_uses_error_logged_before_latest_panic() {
     let log = r#"panic: failed to open database
 {"level":"panic","msg":"failed to open database","error":"permission denied\u001b"}
 {"level":"fatal","msg":"discovery failed","error":"walpb: crc mismatch"}"#;
@@ -110,7 +110,7 @@ fn the_latest_ending_counts_with_the_error_before_its_panic() {
 }
 
 #[test]
-fn a_member_that_cannot_apply_a_newer_entry_needs_the_next_series() {
+fn unknown_raft_entry_panic_advises_next_etcd_minor_version() {
     let remedy = |own, log| {
         let found = troubles(&machine(15, |member| {
             member.unit = unit("NRestarts=1", 1);
@@ -126,14 +126,14 @@ fn a_member_that_cannot_apply_a_newer_entry_needs_the_next_series() {
 }
 
 #[test]
-fn a_member_that_keeps_ending_without_an_error_was_removed() {
+fn repeated_clean_exits_are_diagnosed_as_removed_member() {
     let ending = "etcd.service: Scheduled restart job\netcd.service: Deactivated successfully.\n";
     assert_eq!(find(&format!("{ending}panic: earlier")), None);
     assert_eq!(find(&ending.repeat(2)), Some(LastWords::Removed));
 }
 
 #[test]
-fn only_the_goroutine_that_has_crashed_blames_the_database() {
+fn corruption_is_diagnosed_only_if_crashing_goroutine_is_in_bbolt() {
     let crash = |first, second| {
         find(&format!(
             "{second}\ngoroutine 2\n{first}\ngoroutine 1\nfatal error: fault"
@@ -148,7 +148,7 @@ fn only_the_goroutine_that_has_crashed_blames_the_database() {
 }
 
 #[test]
-fn a_trouble_neither_hides_an_outage_nor_says_that_the_address_is_served() {
+fn local_etcd_problem_does_not_improve_down_or_unknown_verdict() {
     let stopped = troubles(&machine(15, |member| {
         member.unit = unit("ActiveState=inactive", 1)
     }));

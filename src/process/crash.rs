@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_words_of_the_source_are_shown() {
+    fn panic_message_is_shown_only_if_static() {
         let here = Location::caller();
         let fixed: &(dyn Any + Send) = &"index out of reach";
         let made: &(dyn Any + Send) = &"token s3cr3t".to_owned();

@@ -92,7 +92,7 @@ mod tests {
     /// The test starts from a positive `oom_score_adj`, because setting a negative one needs
     /// privileges.
     #[test]
-    fn a_command_starts_with_the_usual_score_for_the_oom_killer() {
+    fn command_starts_with_default_oom_score() {
         let mut shell = Command::new(PATH);
         shell.args([
             "-c",
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn no_shell_shows_its_command() {
+    fn command_is_absent_from_shell_command_line() {
         // The program prints the command line of its parent, which is the shell or this test.
         const SHOW: &str = "/bin/sh -c 'cat /proc/$PPID/cmdline' webd";
         with_each_shell(|path| {
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_behaves_as_after_the_option_c() {
+    fn hidden_command_behaves_like_sh_c() {
         with_each_shell(|path| {
             for command in [
                 "exit 3",

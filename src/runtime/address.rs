@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_is_read_back() {
+    fn vip_record_round_trips_in_its_own_file() {
         let directory = tempfile::tempdir().unwrap();
         let made = directory.path().join("made");
         let directory = RuntimeDirectory::of(made.to_str());

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_sockets_of_running_processes_stay() {
+    fn listen_removes_only_stale_control_sockets() {
         let folder = tempfile::tempdir().unwrap();
         let directory = RuntimeDirectory::from(folder.path().to_owned());
         mknod(

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn work_is_done_in_order_and_also_where_nobody_waits() {
+    async fn jobs_run_in_order_even_if_futures_are_dropped() {
         let disk = Disk::start().unwrap();
         let (thaw, frozen) = channel::<()>();
         let done = Arc::new(Mutex::new(Vec::new()));

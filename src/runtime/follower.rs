@@ -90,7 +90,7 @@ mod tests {
     use crate::runtime::{boot_id, network};
 
     #[test]
-    fn the_record_of_a_released_version_is_read_and_written() {
+    fn cluster_record_from_released_version_round_trips() {
         let sample = include_str!("../../tests/released/d600da71/service_2fpg_2fleader.cluster");
         // Patch the sample so that it appears to have been written on this machine during the
         // current boot.

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_second_is_refused_until_the_first_is_gone() {
+    fn group_lock_is_exclusive_until_dropped() {
         let directory = tempfile::tempdir().unwrap();
         let directory = RuntimeDirectory::of(directory.path().to_str());
         let first = GroupLock::take(&directory, "service/vip").unwrap();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_cannot_be_made_is_told_apart() {
+    fn uncreatable_directory_returns_unusable_error() {
         let directory = RuntimeDirectory::of(Some("/proc/nowhere"));
         let refused = GroupLock::take(&directory, "key").unwrap_err();
         assert!(matches!(refused, Error::Unusable { .. }), "{refused}");

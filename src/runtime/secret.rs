@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_process_has_the_same_secret_unless_it_is_on_a_copy_of_the_host() {
+    fn secret_survives_restart_unless_boot_id_differs() {
         let directory = tempfile::tempdir().unwrap();
         let file = |group| {
             let path = directory.path().join("made");

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_decides_what_the_next_process_does() {
+    fn session_record_determines_whether_next_process_adopts_or_cleans_up() {
         let directory = tempfile::tempdir().unwrap();
         let file = file(directory.path(), "web1", TERMS);
         assert_eq!(file.before(), PreviousSession::Nothing);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_host_boot_and_terms_may_adopt() {
+    fn session_is_adoptable_only_with_same_host_boot_and_settings() {
         let directory = tempfile::tempdir().unwrap();
         let own = file(directory.path(), "web1", TERMS);
         own.remember(&live());
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_that_cannot_be_written_takes_the_one_before_away() {
+    fn failed_write_deletes_previous_session_record() {
         let directory = tempfile::tempdir().unwrap();
         let file = file(directory.path(), "web1", TERMS);
         assert_eq!(file.remember(&live()), (true, None));
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_says_nothing() {
+    fn truncated_session_file_is_ignored() {
         let directory = tempfile::tempdir().unwrap();
         let file = file(directory.path(), "web1", TERMS);
         file.remember(&live());

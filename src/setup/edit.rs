@@ -132,7 +132,7 @@ mod tests {
     use crate::setup::change::{Change, Kind};
 
     #[test]
-    fn only_the_whole_address_is_replaced() {
+    fn replace_matches_only_whole_ip_addresses() {
         let text =
             "ip: 10.0.0.1/24 # für\r\na: [10.0.0.11, 110.0.0.1, 10.0.0.1/32, http://10.0.0.1:80/]";
         assert_eq!(
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_netmask_of_the_changed_address_follows_it() {
+    fn only_netmask_of_replaced_vip_is_updated() {
         let change = Change {
             group: "vip".to_owned(),
             hosts: Vec::new(),
@@ -175,13 +175,13 @@ mod tests {
     }
 
     #[test]
-    fn a_name_stays() {
+    fn replace_skips_ip_inside_names_and_trigger_key() {
         let text = "trigger-key: vip/10.0.0.1\nETCD_NAME=10.0.0.1\non-leader: /opt/up_10.0.0.1 lb-10.0.0.1";
         assert_eq!(replace(text, "10.0.0.1", "10.0.0.2"), text);
     }
 
     #[test]
-    fn an_item_leaves_a_list_of_each_layout() {
+    fn vip_is_removed_from_yaml_list_in_any_layout() {
         let route = "- 10.0.0.1 via 10.0.0.9\n";
         for (before, after) in [
             ("addresses: [10.0.0.1/24] # x\n", "addresses: [] # x\n"),

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_member_that_takes_the_quorum_away_warns() {
+    fn member_warns_only_if_stopping_it_loses_quorum() {
         let warns = |(up, all): (Range<u8>, u8)| {
             let servers = (0..all).map(|number| Server {
                 name: format!("m{number}"),

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_ports_are_no_proof_once_there_has_been_a_cluster() {
+    fn closed_peer_ports_do_not_allow_bootstrap_if_cluster_existed() {
         let join = JoinFile {
             has_cluster: true,
             ..first_file()
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_begun_only_if_no_other_machine_can_have_one() {
+    fn cluster_is_bootstrapped_only_if_no_other_machine_can_have_one() {
         let (waiting, off) = (
             || Members(vec![member(2, "m2", false)]),
             || Unknown("m3".to_owned()),
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_has_lost_its_data_or_its_address_is_removed_first() {
+    fn member_with_lost_data_or_changed_ip_is_removed_first() {
         for old in [
             member(1, "m1", true),
             member(9, "m1", true),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_listed_and_has_never_served_only_starts() {
+    fn listed_member_that_never_ran_starts_without_membership_change() {
         let settings = "ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER=m1=https://10.0.0.1:2,2=https://10.0.0.2:2\n";
         for name in ["m1", ""] {
             assert_eq!(

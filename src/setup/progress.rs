@@ -229,13 +229,13 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_host_counts_until_it_is_retired() {
+    fn dropped_host_blocks_vip_reuse_until_retired() {
         assert!(waits_for_lb3(&["api", "vip"], &json!([])));
         assert!(!waits_for_lb3(&["api"], &json!([])));
     }
 
     #[test]
-    fn another_change_at_the_same_position_does_not_count() {
+    fn host_with_different_change_at_same_index_blocks_vip_reuse() {
         assert!(waits_for_lb3(&["api", "vip"], &removal("10.0.0.2")));
         assert!(!waits_for_lb3(&["api", "vip"], &removal("10.0.0.1")));
     }

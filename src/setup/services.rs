@@ -212,7 +212,7 @@ async fn is_first_set_up(join: &JoinFile, etcd: &Etcd<'_>) -> bool {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn started_groups_of_0_6_are_read() {
+    fn started_groups_file_from_0_6_is_readable() {
         let root = env!("CARGO_MANIFEST_DIR");
         let started = super::noted(&format!("{root}/tests/released/d5fe8649/started"));
         assert_eq!(started, Some(["vip".to_owned()].into()));

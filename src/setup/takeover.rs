@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_is_named_only_if_no_other_one_runs_keepalived() {
+    fn switchover_target_is_chosen_only_if_no_other_host_runs_keepalived() {
         let said = |codes: &[&str]| {
             statement_in(&serde_json::json!({ "not_leading": "", "not_leading_codes": codes }))
                 .unwrap()
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn record_of_0_8_is_understood_without_codes() {
+    fn daemon_record_from_0_8_is_parsed_without_reason_codes() {
         let record = serde_json::json!({ "not_leading": "in use; keepalived runs on this host" });
         assert_eq!(
             statement_in(&record).unwrap().states,

@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_go_into_the_first_bucket_that_holds_them() {
+    fn histogram_counts_duration_in_smallest_matching_bucket() {
         let mut histogram = Histogram::default();
         for micros in [1, 1_000, 1_001, 2_500_000, 2_500_001] {
             histogram.observe(Duration::from_micros(micros));

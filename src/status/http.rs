@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_a_path_and_perhaps_a_group() {
+    fn request_is_parsed_into_path_and_optional_group() {
         let request = asked("GET /status?x=1&group=service%2Fpg+one HTTP/1.1\r\nHost: a\r\n\r\n");
         assert_eq!(request.path, "/status");
         assert_eq!(request.group.as_deref(), Some("service/pg one"));
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_off_is_waited_for() {
+    fn incomplete_request_head_needs_more_input() {
         let whole = b"GET /leader HTTP/1.1\r\nHost: a\r\n\r\n";
         for length in 0..whole.len() {
             assert_eq!(parse(&whole[..length]), None);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_question_is_told_so() {
+    fn invalid_request_gets_matching_error_status() {
         assert_eq!(
             refused(b"POST /status HTTP/1.1\r\n\r\n"),
             Status::MethodNotAllowed
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_says_how_long_it_is() {
+    fn response_has_content_length_with_or_without_body() {
         let answer = Response::text(Status::Ok, "yes\n");
         let whole = answer.whole();
         assert_eq!(

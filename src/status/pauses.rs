@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_is_remembered_for_one_or_two_days() {
+    fn longest_pause_is_remembered_for_one_to_two_days() {
         let mut pauses = Pauses::default();
         let shown = [(23, 900), (25, 200), (47, 0), (48, 0), (120, 0)].map(|(hours, late)| {
             let due = Timestamp::from_boot(DAY / 24 * hours);

@@ -126,7 +126,7 @@ mod tests {
     use crate::status::why::NotLeading;
 
     #[test]
-    fn sentences_keep_the_phrases_that_0_8_recognises() {
+    fn status_messages_keep_phrases_parsed_by_version_0_8() {
         let read = |sentence: &dyn ToString| Statement::read(&sentence.to_string(), &[]).states;
         let foreign = &Blocker::Foreign;
         for (reason, states) in [
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_understood_whatever_the_sentence() {
+    fn state_codes_are_parsed_regardless_of_message_text() {
         let codes = "drained hold-down foreign-address prepared keepalived no-host-answers later";
         let codes = Vec::from_iter(codes.split(' ').map(str::to_owned));
         assert_eq!(Statement::read("reworded", &codes).states, Reported::ALL);

@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dated_sentence_is_read_as_it_was_written() {
+    fn timestamp_phrasing_round_trips_through_parser() {
         for (since, what) in [
             (Since::State, "web1 leads"),
             (Since::Aside, "it fails"),

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn how_soon_a_dead_leader_is_replaced_and_why_not_sooner() {
+    fn takeover_reports_lock_delay_and_why_fast_takeover_is_unavailable() {
         let none = Obstacles::default();
         let setting = Obstacles {
             setting: Some("--kernel-lease=off"),

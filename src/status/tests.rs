@@ -180,7 +180,7 @@ const FAULTS: &[(Kind, Fault)] = &[
 ];
 
 #[test]
-fn every_code_has_a_fault() {
+fn every_reason_code_has_test_case() {
     let covered = FAULTS.iter().map(|(kind, _)| kind).chain(&ONLY_IN_COMMANDS);
     assert_eq!(
         BTreeSet::from_iter(covered.map(|kind| kind.code())),
@@ -190,7 +190,7 @@ fn every_code_has_a_fault() {
 }
 
 #[test]
-fn every_reason_ends_with_its_cause() {
+fn every_reason_disappears_when_its_cause_is_fixed() {
     let mut problems = BTreeSet::new();
     for (row, (kind, fault)) in FAULTS.iter().enumerate() {
         let (mut site, code) = (Site::new(), kind.code());
@@ -208,7 +208,7 @@ fn every_reason_ends_with_its_cause() {
 }
 
 #[test]
-fn failed_hook_of_leader_is_reported_after_its_correction() {
+fn failed_leader_hook_is_still_reported_after_command_changes() {
     let mut site = Site::new();
     hook_has_failed(&mut site.a);
     site.a.checks.hooks[0].1.command += " --fixed";

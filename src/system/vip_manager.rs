@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn enabled_unit_is_stopped_until_any_instance_runs() {
+    fn enabled_vip_manager_is_reported_stopped_unless_any_instance_runs() {
         let mut host = Host::new();
         symlink("unit", host.path(ENABLED_UNIT)).unwrap();
         assert!(!host.is_stopped(), "systemd's links are not visible");
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn process_is_stopped_only_after_it_was_seen_in_own_namespace() {
+    fn vip_manager_is_reported_stopped_only_if_seen_running_in_own_namespace() {
         let mut host = Host::new();
         fs::write(host.path("proc/self/net/dev"), "").unwrap();
         fs::write(host.path("proc/6/net/dev"), "").unwrap();

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_told_with_its_reason() {
+    fn status_line_of_single_group_shows_role_and_reason() {
         let mut leader = report("service/db", Role::Leader, None);
         assert_eq!(
             line(&[leader.clone()]),
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_named_by_role() {
+    fn status_line_lists_or_counts_groups_by_role() {
         let groups = [
             report("a", Role::Standby, Some("web2 leads")),
             report("b", Role::Leader, None),
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_does_not_grow_with_what_goes_wrong() {
+    fn long_status_line_is_truncated() {
         let long = report("a", Role::Joining, Some(&"ä".repeat(1000)));
         assert_eq!(line(&[long]).chars().count(), MAX_LETTERS + 1);
     }

@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn news_go_before_what_was_told_before_and_nobody_waits_twice() {
+    fn first_announcements_precede_repeats_and_duplicates_are_merged() {
         let now = Timestamp::from_boot(Duration::from_secs(100));
         let mut queue = Queue::new();
         let admitted = (0..100).filter(|number| queue.admits(now, wanted(*number), Urgency::Again));

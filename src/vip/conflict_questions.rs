@@ -3,7 +3,7 @@
 //! A machine that has the VIP but sends nothing would otherwise go unnoticed. This module only
 //! sends; the conflict monitor receives the replies. Neither the probes nor their unicast replies
 //! change any neighbour's cache entry for the VIP.
-//! `a_holder_asks_who_else_has_its_address_and_keeps_its_clients` in `vip-netlink` tests that.
+//! `duplicate_probe_by_holder_does_not_redirect_clients` in `vip-netlink` tests that.
 //!
 //! A machine that also replies for this host's own IP is treated as a proxy for every address. So a
 //! machine on the network can hide its replies from the operator that way, but not its

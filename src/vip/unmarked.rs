@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_has_begun_leaves_no_record_behind_a_group_that_ends() {
+    fn drop_deletes_record_despite_write_in_progress() {
         let directory = tempfile::tempdir().unwrap();
         let (address, _, record) = absent(&directory);
         let (file, writer) = (address.file.clone(), Arc::clone(&address.writer));
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_has_not_begun_leaves_the_record_of_the_next_start_alone() {
+    fn queued_write_after_drop_leaves_newer_record_intact() {
         let directory = tempfile::tempdir().unwrap();
         let (address, vip, record) = absent(&directory);
         let file = address.file.clone();

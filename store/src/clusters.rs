@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_follower_goes_with_most_endpoints_to_a_new_cluster() {
+    fn only_patroni_mode_switches_to_new_majority_cluster() {
         for follows in [false, true] {
             let clusters = Clusters::new((0..3).map(|number: u8| number.to_string()));
             if follows {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_endpoint_delays_only_a_start_without_a_majority() {
+    async fn unresponsive_endpoint_delays_startup_only_without_majority() {
         for (endpoints, wait) in [(3, Duration::ZERO), (2, FIRST_WAIT)] {
             let clusters = Clusters::new((0..endpoints).map(|number: u8| number.to_string()));
             let start = Instant::now();

@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn each_group_has_its_own_news() {
+    fn listing_reports_only_groups_whose_keys_changed() {
         let mut tree = tree();
         assert_eq!((tree.key_at("vip/a"), tree.below_at("vip/a")), (0, 0));
         let first = [
@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_below_is_in_the_order_of_its_names() {
+    fn keys_below_trigger_key_stay_sorted_by_name() {
         let mut tree = tree();
         let names = |tree: &Tree| -> Vec<String> {
             let (_, below) = tree.below("vip/a");
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_cannot_be_read_stays_as_it_was() {
+    fn undecodable_key_keeps_cached_content() {
         let mut tree = tree();
         take(&mut tree, 5, &[("vip/a", 5), ("vip/b", 5)], Source::Any);
         let listing = [Key("vip/a", 6, "?"), Key("vip/b", 6, "v")];
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_goes_is_news_at_the_index_of_the_listing() {
+    fn deleted_key_is_reported_at_listing_index() {
         let mut tree = tree();
         take(&mut tree, 5, &[("vip/a", 5)], Source::Leader);
         assert_eq!(tree.key("vip/b").1, None);
@@ -473,7 +473,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_behind_is_not_listened_to_and_a_raft_leader_is() {
+    fn older_listing_is_accepted_only_from_raft_leader() {
         let mut tree = tree();
         take(&mut tree, 9, &[("vip/a", 9)], Source::Any);
         let old = [("vip/a", 5)];
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn between_two_steps_each_group_is_as_before_or_as_listed() {
+    fn stepwise_update_changes_each_group_atomically() {
         let mut tree = Tree::new("vip/".to_owned());
         let names: Vec<String> = (0..STEP + 1).map(|n| format!("vip/{n:03}")).collect();
         let names: Vec<&'static str> = names.into_iter().map(|name| &*name.leak()).collect();
@@ -512,7 +512,7 @@ mod tests {
     /// After a snapshot restore, the store reuses indexes, so an equal index does not imply equal
     /// content.
     #[test]
-    fn where_the_index_has_fallen_the_same_index_may_be_another_value() {
+    fn key_with_same_index_is_reread_after_store_restore() {
         let mut tree = tree();
         take(&mut tree, 9, &[("vip/a", 5)], Source::Any);
         update(&mut tree, 6, &[Key("vip/a", 5, "new")], Source::Leader);

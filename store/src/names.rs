@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_was_asked_is_asked_again_however_dns_shuffles() {
+    fn cached_addresses_survive_dns_shuffling_and_failures() {
         let host = NamedHost::of("shuffled.test");
         for (found, kept) in [
             ([1, 2, 3], [1, 2, 3]),
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_known_to_all_who_use_it() {
+    fn dns_cache_entry_is_shared_until_last_user_drops_it() {
         let before = NamedHost::of("used.test");
         before.learn(Ok(addresses([1])));
         let after = NamedHost::of("used.test");
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn another_agent_is_asked_when_one_is_silent_for_long() {
+    async fn addresses_rotate_after_agent_stays_unresponsive() {
         let host = NamedHost::of("silent.test");
         host.learn(Ok(addresses([1, 2])));
         let [one, two] = [1, 2].map(|last| addresses([last])[0]);

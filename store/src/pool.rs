@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_connections_that_serve_nothing_are_replaced() {
+    async fn connections_are_replaced_only_after_sustained_failures() {
         assert_eq!(replaced("served lost lost lost lost lost").await, [3, 5]);
         assert_eq!(replaced("lost refused lost served").await, [3]);
         let useful = "lost served lost late late late refused refused refused";

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_one_line_with_any_space_around_it() {
+    fn token_is_trimmed_and_must_be_one_ascii_line() {
         for (bytes, expected) in [
             (&b"abc"[..], Ok("abc")),
             (b" abc\r\n", Ok("abc")),

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_tells_group_host_and_process() {
+    fn session_name_encodes_group_host_and_process() {
         let name = session_name("vip/a b", "my host", 255, 7);
         assert_eq!(
             name,

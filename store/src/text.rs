@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_one_word_for_a_shell() {
+    fn shell_word_quotes_only_unsafe_text() {
         assert_eq!(shell_word("vip/db:1@a"), "vip/db:1@a");
         assert_eq!(shell_word("a b;'c"), r"'a b;'\''c'");
         assert_eq!(shell_word(""), "''");
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn names_fit_into_a_line() {
+    fn session_ids_and_node_names_must_be_short_and_printable() {
         for good in ["565fe19a-7a4f-4a3e-9d8b-5d0c3f1e2a4b", "s1"] {
             assert_eq!(session(good), Ok(SessionId::new(good)));
         }
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_text_becomes_one_short_line() {
+    fn shorten_turns_untrusted_text_into_one_short_line() {
         assert_eq!(shorten(b" a\r\n\tb\x1b[31m\0 "), "a b [31m");
         let long = shorten("ä".repeat(10_000).as_bytes());
         assert_eq!(long.chars().count(), SHOWN + 1);

@@ -29,13 +29,13 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         trial("each_missing_rule_is_named", each_missing_rule_is_named),
         trial(
-            "a_follower_needs_only_to_read",
-            a_follower_needs_only_to_read,
+            "patroni_mode_needs_only_read_permission",
+            patroni_mode_needs_only_read_permission,
         ),
     ]
 }
 
-async fn a_follower_needs_only_to_read() {
+async fn patroni_mode_needs_only_read_permission() {
     let (agent, root) = acl_agent();
     let policy = policy(&Site::follower(KEY, "db1"));
     assert!(!policy.contains("write"), "{policy}");

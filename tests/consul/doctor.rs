@@ -16,15 +16,15 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("the_doctor_names_each_right_that_is_missing", rights),
         trial("the_doctor_finds_what_is_wrong_in_consul", consul),
         trial(
-            "a_slow_store_is_named_with_the_lock_delay_that_fits",
+            "doctor_reports_slow_store_and_suggests_lock_delay",
             || async {
                 let agent = Agent::server();
-                findings::a_slow_store_is_named_with_the_lock_delay_that_fits(&agent.url());
+                findings::doctor_reports_slow_store_and_suggests_lock_delay(&agent.url());
             },
         ),
-        trial("an_error_of_tls_is_explained_once", || async {
+        trial("doctor_explains_tls_error_only_once", || async {
             let agent = Agent::server();
-            findings::an_error_of_tls_is_explained_once(&agent.url());
+            findings::doctor_explains_tls_error_only_once(&agent.url());
         }),
     ]
 }

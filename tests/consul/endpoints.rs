@@ -7,12 +7,12 @@ use crate::{clusters, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("the_cluster_of_most_endpoints_counts", async || {
+        trial("daemon_uses_cluster_of_most_endpoints", async || {
             let [ours, stranger] = [Agent::server(), Agent::server()];
             let by_name = ours.url().replace("127.0.0.1", "localhost");
             clusters::most_endpoints_count([&ours.url(), &by_name], &stranger.url());
         }),
-        trial("no_cluster_counts_in_a_tie", async || {
+        trial("daemon_uses_no_cluster_if_endpoints_are_tied", async || {
             let [one, other] = [Agent::server(), Agent::server()];
             clusters::none_counts_in_a_tie([&one.url(), &other.url()]);
         }),

@@ -18,29 +18,29 @@ const NAME: &str = "client.dc1.consul";
 pub(crate) fn trials() -> Vec<Trial> {
     let trials = [
         on_all(
-            "the_printed_role_is_enough_also_when_tokens_expire",
-            the_printed_role_is_enough_also_when_tokens_expire,
+            "acl_policy_role_suffices_even_after_tokens_expire",
+            acl_policy_role_suffices_even_after_tokens_expire,
         ),
         on_all(
-            "each_thing_that_is_missing_is_named",
-            each_thing_that_is_missing_is_named,
+            "errors_name_each_missing_tls_or_auth_setting",
+            errors_name_each_missing_tls_or_auth_setting,
         ),
         on_all(
-            "a_follower_needs_only_to_read",
-            a_follower_needs_only_to_read,
+            "patroni_mode_needs_only_read_permission",
+            patroni_mode_needs_only_read_permission,
         ),
         vec![
             trial(
-                "doctor_says_whose_rights_it_has_tried",
-                doctor_says_whose_rights_it_has_tried,
+                "doctor_permission_advice_depends_on_etcd_user",
+                doctor_permission_advice_depends_on_etcd_user,
             ),
             trial(
-                "the_ca_of_the_file_counts_as_for_the_go_tool",
-                the_ca_of_the_file_counts_as_for_the_go_tool,
+                "ca_in_config_file_overrides_etcdctl_cacert",
+                ca_in_config_file_overrides_etcdctl_cacert,
             ),
             trial(
-                "every_call_says_why_its_connection_has_failed",
-                every_call_says_why_its_connection_has_failed,
+                "all_concurrent_calls_report_cause_of_connection_failure",
+                all_concurrent_calls_report_cause_of_connection_failure,
             ),
         ],
     ];
@@ -82,7 +82,7 @@ fn site(member: &Member, value: &str, missing: &[&str]) -> Site {
 
 const USER: [&str; 2] = ["--etcd-user", "--etcd-password"];
 
-fn the_printed_role_is_enough_also_when_tokens_expire(part: Part) {
+fn acl_policy_role_suffices_even_after_tokens_expire(part: Part) {
     let member = secured(part);
     member.ctl(&["user", "add", "--no-password", NAME]);
     member.ctl(&["user", "grant-role", NAME, "vip-elector"]);
@@ -106,7 +106,7 @@ fn the_printed_role_is_enough_also_when_tokens_expire(part: Part) {
     );
 }
 
-fn each_thing_that_is_missing_is_named(part: Part) {
+fn errors_name_each_missing_tls_or_auth_setting(part: Part) {
     let member = secured(part);
     let without = |missing: &[&str]| site(&member, "web1", missing);
     let plain = format!("--etcd-endpoints={}", member.url.replace("https", "http"));
@@ -152,7 +152,7 @@ fn each_thing_that_is_missing_is_named(part: Part) {
     }
 }
 
-fn doctor_says_whose_rights_it_has_tried() {
+fn doctor_permission_advice_depends_on_etcd_user() {
     let member = secured(Part::Etcd35);
     let without_user = || site(&member, "web1", &USER);
     let as_user = |name| without_user().variable("ETCDCTL_USER", &format!("{name}:{PASSWORD}"));
@@ -167,7 +167,7 @@ fn doctor_says_whose_rights_it_has_tried() {
     }
 }
 
-fn a_follower_needs_only_to_read(part: Part) {
+fn patroni_mode_needs_only_read_permission(part: Part) {
     let key = "/service/pg/leader";
     let member = secured_for(part, &Site::follower(key, "db1"));
     let role = member.ctl(&["role", "get", "vip-elector"]);
@@ -190,7 +190,7 @@ fn a_follower_needs_only_to_read(part: Part) {
     );
 }
 
-fn the_ca_of_the_file_counts_as_for_the_go_tool() {
+fn ca_in_config_file_overrides_etcdctl_cacert() {
     let member = secured(Part::Etcd35);
     let site = site(&member, "web1", &["--etcd-ca"])
         .more(&format!("etcd-ca-file: {PKI}/ca.pem\n"))
@@ -200,7 +200,7 @@ fn the_ca_of_the_file_counts_as_for_the_go_tool() {
 
 /// Concurrent calls wait for the same connection. Each must get the real cause of the failure,
 /// since any of them may be the one that is logged.
-fn every_call_says_why_its_connection_has_failed() {
+fn all_concurrent_calls_report_cause_of_connection_failure() {
     let member = Member::with_tls(Part::Etcd35, &[]);
     let client = member.client();
     block_on(async {

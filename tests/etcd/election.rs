@@ -19,17 +19,17 @@ pub(crate) fn trials() -> Vec<Trial> {
         ($($test:ident),+ $(,)?) => { vec![$(trial(stringify!($test), $test)),+] };
     }
     let mut trials = named![
-        operators_see_the_group_and_move_its_leader,
-        a_killed_daemon_is_adopted_or_missed_by_its_liveness_check,
-        a_trigger_key_that_is_deleted_or_overwritten_is_put_back,
-        a_lost_liveness_check_is_no_failed_health_check,
-        members_that_are_gone_or_silent_are_passed_over,
-        a_change_does_not_go_to_a_member_that_is_silent,
-        a_member_of_another_cluster_makes_no_second_leader,
+        operator_commands_show_group_and_move_leader,
+        killed_leader_keeps_session_if_restarted_and_fails_over_otherwise,
+        leader_restores_deleted_or_overwritten_trigger_key,
+        lost_liveness_check_is_not_treated_as_health_failure,
+        dead_or_frozen_etcd_members_are_skipped,
+        write_avoids_frozen_etcd_member,
+        endpoint_of_other_cluster_does_not_cause_second_leader,
     ];
     trials.extend(on_both(
-        "without_space_the_leader_stays",
-        without_space_the_leader_stays,
+        "leader_keeps_lock_when_etcd_is_out_of_space",
+        leader_keeps_lock_when_etcd_is_out_of_space,
     ));
     trials
 }
@@ -53,7 +53,7 @@ fn sites(member: &Member) -> [Site; 2] {
     ["web1", "web2"].map(|value| member.site(value))
 }
 
-fn operators_see_the_group_and_move_its_leader() {
+fn operator_commands_show_group_and_move_leader() {
     let member = Member::start(Part::Etcd35, &[]);
     let sites = sites(&member);
     let [first, second] = pair(&member, &sites);
@@ -96,7 +96,7 @@ fn operators_see_the_group_and_move_its_leader() {
     assert_eq!(member.value(&left[0]), r#"{"value":""}"#);
 }
 
-fn a_killed_daemon_is_adopted_or_missed_by_its_liveness_check() {
+fn killed_leader_keeps_session_if_restarted_and_fails_over_otherwise() {
     let member = Member::start(Part::Etcd35, &[]);
     // With this TTL, only the liveness check can end a session while the test waits.
     let sites = sites(&member).map(|site| site.flag("--ttl=120s"));
@@ -117,7 +117,7 @@ fn a_killed_daemon_is_adopted_or_missed_by_its_liveness_check() {
     second.says(LEADS, 1);
 }
 
-fn a_trigger_key_that_is_deleted_or_overwritten_is_put_back() {
+fn leader_restores_deleted_or_overwritten_trigger_key() {
     let member = Member::start(Part::Etcd35, &[]);
     let sites = sites(&member);
     let [first, second] = pair(&member, &sites);
@@ -142,7 +142,7 @@ fn a_trigger_key_that_is_deleted_or_overwritten_is_put_back() {
     assert!(!second.said().contains(LEADS), "{}", second.said());
 }
 
-fn members_that_are_gone_or_silent_are_passed_over() {
+fn dead_or_frozen_etcd_members_are_skipped() {
     let [silent, member] = [(); 2].map(|()| Member::start(Part::Etcd35, &[]));
     silent.signal(Signal::SIGSTOP);
     let endpoints = format!(
@@ -164,7 +164,7 @@ fn members_that_are_gone_or_silent_are_passed_over() {
 }
 
 /// The write is not preceded by a read that would reveal which member is alive.
-fn a_change_does_not_go_to_a_member_that_is_silent() {
+fn write_avoids_frozen_etcd_member() {
     let members = [(); 2].map(|()| Member::start(Part::Etcd35, &[]));
     members[0].signal(Signal::SIGSTOP);
     let endpoints = members
@@ -180,7 +180,7 @@ fn a_change_does_not_go_to_a_member_that_is_silent() {
     });
 }
 
-fn without_space_the_leader_stays(part: Part) {
+fn leader_keeps_lock_when_etcd_is_out_of_space(part: Part) {
     let member = Member::start(part, &["--quota-backend-bytes=500000"]);
     let sites = sites(&member);
     let [first, _second] = pair(&member, &sites);
@@ -202,7 +202,7 @@ fn without_space_the_leader_stays(part: Part) {
     assert!(!first.said().contains(LOSES), "{}", first.said());
 }
 
-fn a_member_of_another_cluster_makes_no_second_leader() {
+fn endpoint_of_other_cluster_does_not_cause_second_leader() {
     let [member, stranger] = [(); 2].map(|()| Member::start(Part::Etcd35, &[]));
     let endpoints = format!("--etcd-endpoints={},{}", member.url, stranger.url);
     let sites = sites(&member).map(|site| site.flag(&endpoints));
@@ -216,7 +216,7 @@ fn a_member_of_another_cluster_makes_no_second_leader() {
     assert!(!second.said().contains(LEADS), "{}", second.said());
 }
 
-fn a_lost_liveness_check_is_no_failed_health_check() {
+fn lost_liveness_check_is_not_treated_as_health_failure() {
     let member = Member::start(Part::Etcd35, &[]);
     let site = member.site("web1");
     let daemon = site.start();

@@ -14,10 +14,10 @@ pub(crate) fn trials() -> Vec<Trial> {
         ($($test:ident),+ $(,)?) => { [$(on_both(stringify!($test), $test)),+] };
     }
     let trials = named![
-        the_cluster_of_most_endpoints_counts,
-        no_cluster_counts_in_a_tie,
-        a_cluster_that_answers_late_outvotes_a_stranger_that_has_no_users,
-        a_reload_does_not_change_the_cluster,
+        daemon_uses_cluster_of_most_endpoints,
+        daemon_uses_no_cluster_if_endpoints_are_tied,
+        late_majority_cluster_replaces_other_cluster_without_auth,
+        reload_does_not_switch_to_other_cluster,
     ];
     trials.into_iter().flatten().collect()
 }
@@ -30,17 +30,17 @@ fn by_name(member: &Member) -> String {
     member.url.replace("127.0.0.1", "localhost")
 }
 
-fn the_cluster_of_most_endpoints_counts(part: Part) {
+fn daemon_uses_cluster_of_most_endpoints(part: Part) {
     let [ours, stranger] = two(part);
     clusters::most_endpoints_count([&ours.url, &by_name(&ours)], &stranger.url);
 }
 
-fn no_cluster_counts_in_a_tie(part: Part) {
+fn daemon_uses_no_cluster_if_endpoints_are_tied(part: Part) {
     let [one, other] = two(part);
     clusters::none_counts_in_a_tie([&one.url, &other.url]);
 }
 
-fn a_cluster_that_answers_late_outvotes_a_stranger_that_has_no_users(part: Part) {
+fn late_majority_cluster_replaces_other_cluster_without_auth(part: Part) {
     let [mut ours, stranger] = two(part);
     ours.ctl(&["user", "add", "root:secret"]);
     ours.ctl(&["auth", "enable"]);
@@ -56,7 +56,7 @@ fn a_cluster_that_answers_late_outvotes_a_stranger_that_has_no_users(part: Part)
     assert_eq!(ours.value("service/web/leader"), "web1");
 }
 
-fn a_reload_does_not_change_the_cluster(part: Part) {
+fn reload_does_not_switch_to_other_cluster(part: Part) {
     let [ours, stranger] = two(part);
     let site = site("web1", &[&ours.url]);
     let daemon = site.start();

@@ -26,26 +26,26 @@ pub(crate) fn trials() -> Vec<Trial> {
         ($($test:ident),+ $(,)?) => { vec![$(trial(concat!("healing::", stringify!($test)), $test)),+] };
     }
     let mut trials = named![
-        a_member_that_is_cut_off_behind_a_balancer_is_left,
-        a_member_that_is_frozen_behind_a_balancer_is_left,
-        a_token_from_before_a_restore_is_replaced,
-        a_refused_login_is_repeated_ever_more_rarely,
-        a_renewed_password_is_used_without_a_reload,
-        a_half_written_password_does_not_replace_one_that_works,
-        a_read_that_has_lost_the_race_is_not_cancelled,
+        daemon_reconnects_if_member_behind_balancer_is_partitioned,
+        daemon_reconnects_if_member_behind_balancer_is_frozen,
+        auth_token_is_replaced_after_snapshot_restore,
+        rejected_login_is_retried_with_backoff,
+        changed_password_file_is_used_without_reload,
+        half_written_password_does_not_replace_working_password,
+        slower_hedged_read_is_not_cancelled,
     ];
     trials.extend(on_all(
-        "healing::hosts_elect_through_a_grpc_proxy",
-        hosts_elect_through_a_grpc_proxy,
+        "healing::election_works_through_grpc_proxy",
+        election_works_through_grpc_proxy,
     ));
     trials
 }
 
-fn a_member_that_is_cut_off_behind_a_balancer_is_left() {
+fn daemon_reconnects_if_member_behind_balancer_is_partitioned() {
     is_left_behind_a_balancer(|trio| trio.cut_off(0));
 }
 
-fn a_member_that_is_frozen_behind_a_balancer_is_left() {
+fn daemon_reconnects_if_member_behind_balancer_is_frozen() {
     is_left_behind_a_balancer(|trio| trio.members[0].signal(Signal::SIGSTOP));
 }
 
@@ -62,7 +62,7 @@ fn is_left_behind_a_balancer(harm_first: fn(&Trio)) {
 
 /// An etcd "simple" token ends with a raft index, and etcd waits for that index before it validates
 /// the token. After a restore, the raft log starts again from a low index.
-fn a_token_from_before_a_restore_is_replaced() {
+fn auth_token_is_replaced_after_snapshot_restore() {
     let mut member = Member::start(Part::Etcd35, &[]);
     let client = member.client();
     block_on(async {
@@ -78,7 +78,7 @@ fn a_token_from_before_a_restore_is_replaced() {
     assert_reaches(&daemon, &member);
 }
 
-fn a_refused_login_is_repeated_ever_more_rarely() {
+fn rejected_login_is_retried_with_backoff() {
     let mut member = Member::start(Part::Etcd35, &[]);
     let site = with_user(&mut member);
     let daemon = leader(&site);
@@ -95,7 +95,7 @@ fn a_refused_login_is_repeated_ever_more_rarely() {
     assert_reaches(&daemon, &member);
 }
 
-fn a_renewed_password_is_used_without_a_reload() {
+fn changed_password_file_is_used_without_reload() {
     let mut member = Member::start(Part::Etcd35, &[]);
     let site = with_user(&mut member);
     let daemon = leader(&site);
@@ -106,7 +106,7 @@ fn a_renewed_password_is_used_without_a_reload() {
     assert_reaches(&daemon, &member);
 }
 
-fn a_half_written_password_does_not_replace_one_that_works() {
+fn half_written_password_does_not_replace_working_password() {
     let mut member = Member::start(Part::Etcd35, &[]);
     let site = with_user(&mut member);
     let daemon = leader(&site);
@@ -120,7 +120,7 @@ fn a_half_written_password_does_not_replace_one_that_works() {
 }
 
 /// etcd 3.5.0 to 3.5.4 panics if a read transaction is cancelled during execution.
-fn a_read_that_has_lost_the_race_is_not_cancelled() {
+fn slower_hedged_read_is_not_cancelled() {
     let member = Member::start(Part::Etcd35, &[]);
     // Both endpoints are slower than the hedge delay, so reads are sent to both.
     let relays = [(); 2].map(|()| Relay::start(&member.url, Duration::from_millis(120)));
@@ -161,7 +161,7 @@ fn reads_and_resets(relay: &Relay) -> (usize, usize) {
     (reads.len(), reads.intersection(&resets).count())
 }
 
-fn hosts_elect_through_a_grpc_proxy(part: Part) {
+fn election_works_through_grpc_proxy(part: Part) {
     let member = Member::start(part, &[]);
     let (url, directory) = (free_url("http", 1), tempfile::tempdir().unwrap());
     let mut command = Command::new(part.path().unwrap());

@@ -22,13 +22,13 @@ pub(crate) fn trials() -> Vec<Trial> {
         ($($test:ident),+ $(,)?) => { vec![$(trial(concat!("v3_5_30::", stringify!($test)), $test)),+] };
     }
     named![
-        a_user_learns_where_the_leader_of_etcd_is,
-        doctor_sees_the_version_and_the_alarms_as_a_user,
-        doctor_says_what_it_costs_if_there_are_no_metrics_either,
+        non_root_user_finds_raft_leader_through_metrics,
+        doctor_reports_version_and_alarms_as_non_root_user,
+        doctor_reports_missing_metrics_if_status_is_denied,
     ]
 }
 
-fn a_user_learns_where_the_leader_of_etcd_is() {
+fn non_root_user_finds_raft_leader_through_metrics() {
     let mut trio = Trio::start(Part::Etcd3530);
     trio.members[0].add_user("secret");
     let members = &trio.members;
@@ -82,7 +82,7 @@ fn a_user_learns_where_the_leader_of_etcd_is() {
     finds(&all, address(leader_but(Some(first))));
 }
 
-fn doctor_sees_the_version_and_the_alarms_as_a_user() {
+fn doctor_reports_version_and_alarms_as_non_root_user() {
     let mut member = Member::start(Part::Etcd3530, &["--quota-backend-bytes=500000"]);
     member.add_user("secret");
     let (code, said) = doctor(&member);
@@ -96,7 +96,7 @@ fn doctor_sees_the_version_and_the_alarms_as_a_user() {
     assert!(code != 0 && said.contains("alarm:NOSPACE"), "{said}");
 }
 
-fn doctor_says_what_it_costs_if_there_are_no_metrics_either() {
+fn doctor_reports_missing_metrics_if_status_is_denied() {
     let apart = format!("--listen-client-http-urls={}", free_url("http", 1));
     let mut member = Member::start(Part::Etcd3530, &[&apart]);
     member.add_user("secret");

@@ -48,13 +48,13 @@ fn main() -> ExitCode {
     let trials = [
         store::trials::<Version<4>>(),
         store::trials::<Version<5>>(),
-        on_all("the_model_answers_as_etcd_does", |part| {
+        on_all("simulation_model_matches_real_etcd", |part| {
             let member = Member::start(part, &[]);
-            block_on(model::the_model_answers_as_etcd_does(&member.client()));
+            block_on(model::simulation_model_matches_real_etcd(&member.client()));
         }),
         on_all(
-            "a_proof_is_an_entry_of_the_log",
-            a_proof_is_an_entry_of_the_log,
+            "lock_confirmation_goes_through_raft_log",
+            lock_confirmation_goes_through_raft_log,
         ),
         access::trials(),
         election::trials(),
@@ -62,20 +62,17 @@ fn main() -> ExitCode {
         healing::trials(),
         hidden_status::trials(),
         vec![
-            trial(
-                "a_slow_store_is_named_with_the_lock_delay_that_fits",
-                || {
-                    let member = Member::start(Part::Etcd35, &[]);
-                    findings::a_slow_store_is_named_with_the_lock_delay_that_fits(&member.url);
-                },
-            ),
-            trial(
-                "a_follower_is_told_of_a_slow_store",
-                a_follower_is_told_of_a_slow_store,
-            ),
-            trial("an_error_of_tls_is_explained_once", || {
+            trial("doctor_reports_slow_store_and_suggests_lock_delay", || {
                 let member = Member::start(Part::Etcd35, &[]);
-                findings::an_error_of_tls_is_explained_once(&member.url);
+                findings::doctor_reports_slow_store_and_suggests_lock_delay(&member.url);
+            }),
+            trial(
+                "doctor_reports_slow_store_in_patroni_mode",
+                doctor_reports_slow_store_in_patroni_mode,
+            ),
+            trial("doctor_explains_tls_error_only_once", || {
+                let member = Member::start(Part::Etcd35, &[]);
+                findings::doctor_explains_tls_error_only_once(&member.url);
             }),
         ],
         others::trials(),
@@ -88,7 +85,7 @@ fn main() -> ExitCode {
 
 /// Lock confirmations must go through the raft log, because an ordinary linearizable read may be
 /// stale on these etcd versions.
-fn a_proof_is_an_entry_of_the_log(part: Part) {
+fn lock_confirmation_goes_through_raft_log(part: Part) {
     let member = Member::start(part, &[]);
     let status = || {
         let status = member.ctl(&["endpoint", "status", "--write-out=json"]);
@@ -107,7 +104,7 @@ fn a_proof_is_an_entry_of_the_log(part: Part) {
     assert_eq!(revision_now, revision);
 }
 
-fn a_follower_is_told_of_a_slow_store() {
+fn doctor_reports_slow_store_in_patroni_mode() {
     let (member, key) = (Member::start(Part::Etcd35, &[]), "/service/pg/leader");
     member.ctl(&["put", key, "db2"]);
     let slow = relay::Relay::start(&member.url, Duration::from_millis(850));

@@ -30,7 +30,7 @@ const VALUES: [&str; 5] = [
 ];
 
 /// Uses keys and leases that are unique to this run, so other tests may share the same etcd.
-pub(crate) async fn the_model_answers_as_etcd_does(client: &Client) {
+pub(crate) async fn simulation_model_matches_real_etcd(client: &Client) {
     let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let mut outcomes = Vec::new();
     for seed in 0..SEEDS {

@@ -13,27 +13,30 @@ const LONG: Duration = Duration::from_secs(600);
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("patronis_key_is_left_alone", patronis_key_is_left_alone),
         trial(
-            "a_key_without_a_lease_is_no_lock",
-            a_key_without_a_lease_is_no_lock,
+            "patroni_leader_key_is_refused_and_not_modified",
+            patroni_leader_key_is_refused_and_not_modified,
         ),
         trial(
-            "a_leader_of_the_go_tool_is_waited_for",
-            a_leader_of_the_go_tool_is_waited_for,
+            "trigger_key_without_lease_is_refused_and_not_modified",
+            trigger_key_without_lease_is_refused_and_not_modified,
         ),
         trial(
-            "the_log_of_the_go_tool_speaks_of_leases",
-            the_log_of_the_go_tool_speaks_of_leases,
+            "daemon_waits_for_go_implementation_leader_and_lock_delay",
+            daemon_waits_for_go_implementation_leader_and_lock_delay,
         ),
         trial(
-            "nothing_is_said_of_the_health_of_the_go_tool",
-            nothing_is_said_of_the_health_of_the_go_tool,
+            "go_log_format_reports_leases_instead_of_sessions",
+            go_log_format_reports_leases_instead_of_sessions,
+        ),
+        trial(
+            "status_omits_health_of_go_implementation_leader",
+            status_omits_health_of_go_implementation_leader,
         ),
     ]
 }
 
-fn patronis_key_is_left_alone() {
+fn patroni_leader_key_is_refused_and_not_modified() {
     const LEADER: &str = "/service/pg/leader";
     let member = Member::start(Part::Etcd35, &[]);
     member.ctl(&["put", "/service/pg/initialize", "7"]);
@@ -53,7 +56,7 @@ fn patronis_key_is_left_alone() {
     }
 }
 
-fn a_key_without_a_lease_is_no_lock() {
+fn trigger_key_without_lease_is_refused_and_not_modified() {
     let member = Member::start(Part::Etcd35, &[]);
     member.ctl(&["put", KEY, "by hand"]);
     for command in [&[][..], &["doctor"]] {
@@ -68,7 +71,7 @@ fn a_key_without_a_lease_is_no_lock() {
 
 /// The Go implementation creates the trigger key with its own lease if the key is missing, and
 /// ignores all keys below it.
-fn a_leader_of_the_go_tool_is_waited_for() {
+fn daemon_waits_for_go_implementation_leader_and_lock_delay() {
     let member = Member::start(Part::Etcd35, &[]);
     let site = member.site("web1").flag("--lock-delay=2s");
     for _ in ["before any of ours has led", "after that"] {
@@ -99,7 +102,7 @@ fn a_leader_of_the_go_tool_is_waited_for() {
 
 /// The leader runs the Go implementation, on a host that has a `hosts/` record from running this
 /// program earlier.
-fn nothing_is_said_of_the_health_of_the_go_tool() {
+fn status_omits_health_of_go_implementation_leader() {
     let member = Member::start(Part::Etcd35, &[]);
     member.ctl(&["put", &format!("{KEY}/hosts/go"), "{}"]);
     member.hold(KEY, "go", LONG);
@@ -110,7 +113,7 @@ fn nothing_is_said_of_the_health_of_the_go_tool() {
     );
 }
 
-fn the_log_of_the_go_tool_speaks_of_leases() {
+fn go_log_format_reports_leases_instead_of_sessions() {
     let member = Member::start(Part::Etcd35, &[]);
     let site = member.site("web1").flag("--log-format=go");
     let daemon = site.start();

@@ -21,15 +21,15 @@ use crate::{GENEROUS, on_all, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     let lacks_strace = Command::new("strace").arg("-V").output().is_err();
-    on_all("servers::a_slow_or_hanging_disk_is_seen", disk)
+    on_all("servers::slow_or_hanging_disk_is_detected", disk)
         .into_iter()
         .map(|trial| trial.with_ignored_flag(lacks_strace))
         .chain([trial(
-            "v3_4::servers::a_broken_link_between_followers_is_seen",
+            "v3_4::servers::broken_link_between_raft_followers_is_detected",
             link,
         )])
         .chain(on_all(
-            "servers::the_last_member_names_the_others",
+            "servers::last_running_member_is_leaderless_and_all_are_reported_down",
             last_member,
         ))
         .collect()

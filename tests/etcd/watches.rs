@@ -27,20 +27,20 @@ const READS: &str = r#"grpc_server_started_total{grpc_method="Txn""#;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let trials = [
-        on_both("all_groups_share_a_stream_and_its_reads", |part| {
-            block_on(all_groups_share_a_stream_and_its_reads(part));
+        on_both("groups_share_one_watch_stream_and_batch_reads", |part| {
+            block_on(groups_share_one_watch_stream_and_batch_reads(part));
         }),
-        on_both("a_change_is_seen_while_any_member_answers", |part| {
-            block_on(a_change_is_seen_while_any_member_answers(part));
+        on_both("watch_sees_change_after_first_endpoint_hangs", |part| {
+            block_on(watch_sees_change_after_first_endpoint_hangs(part));
         }),
-        on_both("a_stream_leaves_a_connection_that_was_replaced", |part| {
-            block_on(a_stream_leaves_a_connection_that_was_replaced(part));
+        on_both("watch_stream_moves_to_replacement_connection", |part| {
+            block_on(watch_stream_moves_to_replacement_connection(part));
         }),
     ];
     trials.into_iter().flatten().collect()
 }
 
-async fn all_groups_share_a_stream_and_its_reads(part: Part) {
+async fn groups_share_one_watch_stream_and_batch_reads(part: Part) {
     const GROUPS: usize = 30;
     let member = Member::start(part, &[]);
     let host = Host::on(EtcdConnection::new(member.client()), "web1");
@@ -65,7 +65,7 @@ async fn all_groups_share_a_stream_and_its_reads(part: Part) {
 }
 
 /// The first endpoint stops responding during the watch, and no other call detects that.
-async fn a_change_is_seen_while_any_member_answers(part: Part) {
+async fn watch_sees_change_after_first_endpoint_hangs(part: Part) {
     let member = Member::start(part, &[]);
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let urls = [
@@ -98,7 +98,7 @@ async fn a_change_is_seen_while_any_member_answers(part: Part) {
 
 /// After a network outage, watches must move to the new connection. Otherwise a host could read
 /// keys but get no events, and miss that the last leader is back.
-async fn a_stream_leaves_a_connection_that_was_replaced(part: Part) {
+async fn watch_stream_moves_to_replacement_connection(part: Part) {
     const LAST_WORD: &str = "this-connection-is-lost";
     let member = Member::start(part, &[]);
     let relay = Relay::start(&member.url, Duration::ZERO);

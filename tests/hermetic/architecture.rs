@@ -55,7 +55,7 @@ fn dependencies(package: &str) -> BTreeSet<String> {
 /// Being `no_std` with almost no dependencies is what prevents the core crate from doing I/O or
 /// reading a clock.
 #[test]
-fn the_pure_core_imports_nothing_that_acts() {
+fn core_crate_is_no_std_and_has_no_async_code() {
     assert_eq!(Vec::from_iter(dependencies("vip-core")), ["fastrand"]);
     let (_, root) = &sources("core/src/lib.rs")[0];
     assert!(root.contains("#![cfg_attr(not(test), no_std)]"));
@@ -69,7 +69,7 @@ fn the_pure_core_imports_nothing_that_acts() {
 }
 
 #[test]
-fn the_store_the_simulator_and_the_lab_do_not_know_the_daemon() {
+fn store_simulator_and_lab_do_not_depend_on_daemon() {
     for package in ["vip-store", "vip-sim", "vip-lab"] {
         let needs = dependencies(package);
         assert!(needs.contains("vip-core"), "{package}: {needs:?}");
@@ -81,7 +81,7 @@ fn the_store_the_simulator_and_the_lab_do_not_know_the_daemon() {
 /// If any dependency got different features, `cargo pack` would recompile what
 /// `cargo build --release` has already built.
 #[test]
-fn the_daemon_is_built_alike_whichever_package_is_selected() {
+fn dependency_features_do_not_depend_on_selected_package() {
     let libraries = |selection: &[&str]| -> BTreeSet<String> {
         let tree = [
             "tree",
@@ -177,7 +177,7 @@ fn folders(folder: PathBuf, path: String) -> Vec<(PathBuf, String)> {
 }
 
 #[test]
-fn no_modules_import_each_other_in_a_circle() {
+fn modules_have_no_import_cycles() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let packages = PRODUCT.split(' ').chain(["packaging/src"]);
     let folders = packages.flat_map(|it| folders(root.join(it), "crate::".to_owned()));
@@ -206,7 +206,7 @@ fn no_modules_import_each_other_in_a_circle() {
 /// A component with access to `MachineContext` could modify every other component of the state
 /// machine.
 #[test]
-fn election_components_do_not_know_the_context() {
+fn election_components_do_not_use_machine_context() {
     for folder in ["heartbeats", "host", "probes", "store_state", "voters"] {
         for (path, text) in sources(&format!("core/src/election/machine/{folder}")) {
             assert!(!text.contains("MachineContext"), "{}", path.display());
@@ -215,7 +215,7 @@ fn election_components_do_not_know_the_context() {
 }
 
 #[test]
-fn a_circle_is_seen() {
+fn cycle_detector_finds_import_cycle() {
     let code = "use crate::a::{b::{c, d}, e};\nuse crate::a::f::g;\nfn h() { super::i::j(); }";
     let named: Vec<_> = named_after(code, "crate::a::").collect();
     assert_eq!(named, ["b", "e", "f"]);
@@ -232,7 +232,7 @@ fn a_circle_is_seen() {
 }
 
 #[test]
-fn the_daemon_does_not_import_the_setup() {
+fn daemon_does_not_import_setup_module() {
     let modules = modules(
         &Path::new(env!("CARGO_MANIFEST_DIR")).join("src"),
         "crate::",
@@ -256,7 +256,7 @@ fn only(library: &str, homes: &[&str]) {
 }
 
 #[test]
-fn every_library_has_one_home() {
+fn each_library_is_used_only_in_designated_modules() {
     only("rtnetlink", &[]);
     only("netlink_packet_route", &[]);
     only("pnet", &[]);
@@ -338,7 +338,7 @@ fn only_in(home: &str, words: &[&str]) {
 }
 
 #[test]
-fn one_place_asks_the_network_and_one_reads_each_fact_of_the_machine() {
+fn network_probes_and_system_queries_stay_in_designated_modules() {
     only_in(
         "src/vip/ask/",
         &[".solicit(", "announcer.probe(", ".ping(", "DISCARD"],
@@ -352,7 +352,7 @@ fn one_place_asks_the_network_and_one_reads_each_fact_of_the_machine() {
 }
 
 #[test]
-fn what_happens_to_an_address_does_not_depend_on_the_verdict() {
+fn vip_and_driver_modules_do_not_import_verdict() {
     for (path, text) in sources("src/vip src/driver.rs src/driver") {
         assert!(!text.contains("status::verdict"), "{}", path.display());
     }
@@ -361,7 +361,7 @@ fn what_happens_to_an_address_does_not_depend_on_the_verdict() {
 /// The verdict code must not read the process-wide Consul or etcd wording, because its unit tests
 /// could not control that global.
 #[test]
-fn the_verdict_depends_only_on_its_facts() {
+fn verdict_code_does_not_read_global_store_wording() {
     for (path, text) in sources("src/status/verdict.rs src/status/verdict src/status/checks.rs") {
         let named = BTreeSet::from_iter(named_after(&text.replace("crate::", ""), "wording::"));
         let allowed: &[_] = match path.ends_with("verdict/facts.rs") {
@@ -395,7 +395,7 @@ fn reads_remedy(code: &str) -> bool {
 /// Other code rewrites and extends remedy texts, so matching on them would make the result depend
 /// on the order of calls.
 #[test]
-fn no_reason_is_recognised_by_its_remedy() {
+fn product_code_never_matches_on_remedy_text() {
     for code in [
         "a.remedy != B",
         "a == b.remedy",
@@ -413,7 +413,7 @@ fn no_reason_is_recognised_by_its_remedy() {
 
 /// `cargo install --git URL` refuses a repository in which several packages have programs.
 #[test]
-fn only_one_package_has_a_program_to_install() {
+fn only_main_package_has_installable_binary() {
     let metadata = metadata();
     assert!(metadata.packages.len() > 4);
     let is_program = |target: &Target| target.kind.iter().any(|kind| kind == "bin");
@@ -426,7 +426,7 @@ fn only_one_package_has_a_program_to_install() {
 }
 
 #[test]
-fn product_code_has_no_way_to_panic_on_purpose() {
+fn product_code_has_no_unwrap_expect_or_panic() {
     for (path, text) in sources(PRODUCT) {
         let product = text
             .split("#[cfg(test)]\nmod tests {")

@@ -88,7 +88,7 @@ fn needed(paths: &[&str]) -> Vec<String> {
 /// Each test binary must be in the `test-quick` or `test-real` Cargo alias. Otherwise neither the
 /// documented commands nor CI would run it.
 #[test]
-fn every_test_binary_is_in_one_tier() {
+fn every_test_binary_is_in_exactly_one_cargo_alias() {
     for (alias, is_quick) in [("test-quick", true), ("test-real", false)] {
         let mut lines = include_str!("../../.cargo/config.toml").lines();
         let line = lines.find(|it| it.starts_with(alias)).unwrap();
@@ -105,7 +105,7 @@ fn every_test_binary_is_in_one_tier() {
 }
 
 #[test]
-fn every_suite_that_cargo_test_leaves_out_is_in_one_part() {
+fn every_non_default_suite_runs_in_exactly_one_ci_job() {
     let suites = suites();
     for suite in &suites {
         let (name, parts) = (source(suite).display(), parts_with(suite));
@@ -120,7 +120,7 @@ fn every_suite_that_cargo_test_leaves_out_is_in_one_part() {
 /// Unit tests in a non-default package would never run: the CI gate runs plain `cargo test`, and
 /// the other jobs run only integration suites.
 #[test]
-fn a_package_that_cargo_test_leaves_out_has_no_tests() {
+fn non_default_packages_contain_no_unit_tests() {
     let Metadata {
         packages,
         workspace_default_members: taken,
@@ -141,7 +141,7 @@ fn a_package_that_cargo_test_leaves_out_has_no_tests() {
 }
 
 #[test]
-fn the_headings_of_the_gate_are_suites() {
+fn ci_gate_headings_name_existing_suites() {
     let suites = suites();
     let sources = suites.iter().map(|it| source(it).with_extension(""));
     let mut headings = BTreeSet::from_iter(sources.map(|it| format!("[{}]", it.display())));
@@ -154,7 +154,7 @@ fn the_headings_of_the_gate_are_suites() {
 }
 
 #[test]
-fn the_hosted_workflow_and_the_guide_have_every_part() {
+fn github_workflow_and_contributing_guide_list_every_ci_job() {
     let (workflow, guide) = (read(".github/workflows/ci.yml"), read("CONTRIBUTING.md"));
     let matrix = format!("part: [gate, {}]\n", parts().join(", "));
     assert!(workflow.contains(&matrix), "the workflow lacks {matrix}");
@@ -164,7 +164,7 @@ fn the_hosted_workflow_and_the_guide_have_every_part() {
 }
 
 #[test]
-fn every_row_of_the_paths_can_match_and_names_parts() {
+fn ci_path_rules_are_reachable_and_name_existing_jobs() {
     let (rows, parts) = (rows(".ci/paths"), parts());
     for (place, (path, named)) in rows.iter().enumerate() {
         let full = root().join(path);
@@ -178,7 +178,7 @@ fn every_row_of_the_paths_can_match_and_names_parts() {
 }
 
 #[test]
-fn a_change_needs_the_parts_of_all_its_paths() {
+fn change_selects_ci_jobs_of_all_changed_paths() {
     for (paths, parts) in [
         (&[][..], ""),
         (&["README.md", "docs/terms.md"], ""),
@@ -203,7 +203,7 @@ fn a_change_needs_the_parts_of_all_its_paths() {
 }
 
 #[test]
-fn a_change_of_a_suite_or_of_a_page_that_it_names_needs_its_part() {
+fn changing_suite_or_its_docs_selects_its_ci_job() {
     let pages = fs::read_dir(root().join("docs")).unwrap();
     let pages = Vec::from_iter(pages.map(|it| it.unwrap().file_name().into_string().unwrap()));
     let mut read_pages = 0;

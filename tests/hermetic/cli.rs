@@ -100,7 +100,7 @@ fn version() {
 }
 
 #[test]
-fn the_version_is_a_switch_as_in_go() {
+fn version_flag_accepts_go_style_boolean_value() {
     let version = typed(&["--version"]).unwrap_err().to_string();
     let asked = typed(&["-version=true"]).unwrap_err();
     assert_eq!((asked.to_string(), exit_code(&asked)), (version, 0));
@@ -109,7 +109,7 @@ fn the_version_is_a_switch_as_in_go() {
 }
 
 #[test]
-fn help_is_no_mistake() {
+fn help_flags_exit_with_success() {
     for flag in ["--help", "-help", "-h"] {
         assert_eq!(exit_code(&typed(&[flag]).unwrap_err()), 0);
     }
@@ -120,7 +120,7 @@ fn help_is_no_mistake() {
 }
 
 #[test]
-fn the_flags_of_the_go_tool_with_one_dash_and_two() {
+fn go_tool_flags_accept_one_or_two_dashes() {
     for dashes in ["-", "--"] {
         let cli = good(
             &[
@@ -153,14 +153,14 @@ fn the_flags_of_the_go_tool_with_one_dash_and_two() {
 }
 
 #[test]
-fn a_value_may_follow_its_flag() {
+fn flag_value_may_be_separate_argument() {
     let flags = good(&["-check-id", "vip-http", "--ttl", "10s"]).flags;
     assert_eq!(flags.get("check-id"), Some("vip-http"));
     assert_eq!(flags.get("ttl"), Some("10s"));
 }
 
 #[test]
-fn manage_vip_with_and_without_a_value() {
+fn manage_vip_flag_takes_optional_value() {
     for (argument, value) in [
         ("--manage-vip", "true"),
         ("-manage-vip", "true"),
@@ -181,7 +181,7 @@ fn manage_vip_with_and_without_a_value() {
 }
 
 #[test]
-fn a_priority_may_be_negative_and_stand_apart() {
+fn negative_priority_is_accepted_as_separate_argument() {
     for arguments in [&["--priority=-5"][..], &["-priority", "-5"]] {
         let flags = good(arguments).flags;
         assert_eq!(flags.get("priority"), Some("-5"), "{arguments:?}");
@@ -189,14 +189,14 @@ fn a_priority_may_be_negative_and_stand_apart() {
 }
 
 #[test]
-fn preempt_with_and_without_a_value() {
+fn preempt_flag_takes_optional_value() {
     for (argument, value) in [("--preempt", "true"), ("-preempt=false", "false")] {
         assert_eq!(good(&[argument]).flags.get("preempt"), Some(value));
     }
 }
 
 #[test]
-fn a_flag_given_twice_counts_as_last_written() {
+fn repeated_flag_uses_last_value() {
     assert_eq!(
         good(&["--ttl=10s", "-ttl=20s"]).flags.get("ttl"),
         Some("20s")
@@ -204,7 +204,7 @@ fn a_flag_given_twice_counts_as_last_written() {
 }
 
 #[test]
-fn check_config_takes_flags_before_and_after() {
+fn flags_are_accepted_before_and_after_check_config() {
     for arguments in [
         &["check-config", "--vip-manager-config=a", "--ttl=5s"][..],
         &["--vip-manager-config=a", "--ttl=5s", "check-config"],
@@ -222,7 +222,7 @@ fn check_config_takes_flags_before_and_after() {
 }
 
 #[test]
-fn a_host_may_follow_what_is_done_with_it() {
+fn subcommands_accept_positional_host_and_group_names() {
     for (arguments, command, host) in [
         (&["drain"][..], Command::Drain, None),
         (&["drain", "web1"], Command::Drain, Some("web1")),
@@ -248,7 +248,7 @@ fn a_host_may_follow_what_is_done_with_it() {
 }
 
 #[test]
-fn files_before_and_after_the_command_all_count() {
+fn config_files_before_and_after_subcommand_are_combined() {
     let cli = good(&[
         "--vip-manager-config=a",
         "check-config",
@@ -261,13 +261,13 @@ fn files_before_and_after_the_command_all_count() {
 }
 
 #[test]
-fn a_file_that_is_named_twice_is_one_group() {
+fn config_file_named_twice_is_deduplicated() {
     let files = good(&["--vip-manager-config=a", "-vip-manager-config", "a"]).flags;
     assert_eq!(files.vip_manager_config, [std::path::Path::new("a")]);
 }
 
 #[test]
-fn what_is_written_behind_the_flags_of_a_unit_is_ignored_as_in_go() {
+fn trailing_non_flag_arguments_are_ignored_as_in_go() {
     const UNIT: [&str; 3] = ["--vip-manager-config=a", "--check-id", "#"];
     for behind in [
         &["#", "the", "leader"][..],
@@ -336,7 +336,7 @@ fn help_suggests_similar_command() {
 }
 
 #[test]
-fn each_command_has_a_help_of_its_own() {
+fn each_subcommand_has_its_own_help_page() {
     let pages = listed_commands().into_iter().map(|command| {
         let help = help_for(&[command.get_name(), "--help"]);
         assert_eq!(help_for(&["help", command.get_name()]), help);
@@ -368,7 +368,7 @@ fn examples_in_help_are_accepted() {
 }
 
 #[test]
-fn init_refuses_repeated_check_and_flags_of_daemon() {
+fn init_rejects_repeated_health_flag_and_daemon_flags() {
     for mistake in [
         &["init", "--health-url=http://a/", "--health-url=http://b/"][..],
         &["init", "--ttl=10s"],
@@ -383,7 +383,7 @@ fn init_refuses_repeated_check_and_flags_of_daemon() {
 }
 
 #[test]
-fn config_names_the_files_of_an_elector_unless_a_follower_is_meant() {
+fn config_flag_selects_election_files_except_in_patroni_mode() {
     for (arguments, of_elector) in [
         (&["--config=a.yml", "--config", "b.yml"][..], 2),
         (&["status", "--config=a.yml"], 1),

@@ -179,7 +179,7 @@ fn missing() -> io::Error {
 }
 
 #[test]
-fn a_file_of_variables_is_named_as_one() {
+fn environment_file_used_as_config_is_rejected_with_hint() {
     let said = Host::with_file("# Debian's.\nVIP_IP=\"10.0.0.9\"\nVIP_KEY=/a/leader\n").refusal();
     assert!(
         said.contains("add --follow") && said.contains("EnvironmentFile="),
@@ -188,7 +188,7 @@ fn a_file_of_variables_is_named_as_one() {
 }
 
 #[test]
-fn check_config_says_how_soon_a_dead_leader_is_replaced() {
+fn check_config_reports_expected_failover_time() {
     let said_with = |flags: &[&str]| {
         let host = Host::minimal("ip: 192.168.0.10\nnetmask: 24\ninterface: bond0\n");
         let host = flags.iter().fold(host, |host, flag| host.argument(*flag));

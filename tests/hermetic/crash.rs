@@ -11,11 +11,11 @@ const CHILD: &str = "VIP_ELECTOR_TEST_PANICS";
 const SECRET: &str = "s3cr3t-mark";
 
 #[test]
-fn a_panic_in_a_task_ends_the_process_and_shows_no_secret() {
+fn panic_in_task_aborts_process_without_printing_secrets() {
     if std::env::var_os(CHILD).is_some() {
         panic_in_a_task();
     }
-    let name = "crash::a_panic_in_a_task_ends_the_process_and_shows_no_secret";
+    let name = "crash::panic_in_task_aborts_process_without_printing_secrets";
     let output = crate::once_more(name, CHILD);
     let said = String::from_utf8_lossy(&output.stderr);
     let aborted = Some(Signal::SIGABRT as i32);

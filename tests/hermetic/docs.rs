@@ -61,7 +61,7 @@ fn anchors(text: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_link_leads_somewhere() {
+fn documentation_has_no_broken_links() {
     let mut dead = Vec::new();
     for (path, text) in pages() {
         let prose = prose(&text);
@@ -88,7 +88,7 @@ fn every_link_leads_somewhere() {
 }
 
 #[test]
-fn the_places_that_released_messages_name_are_there() {
+fn pages_cited_by_released_versions_still_exist() {
     assert!(anchors(&page("docs/stores.md")).contains("restore-the-store"));
     assert!(page("docs/safety.md").contains("](design/safety.md)"));
     assert!(root().join("docs/keepalived.md").exists());
@@ -106,7 +106,7 @@ fn options_of_the_file() -> Vec<String> {
 }
 
 #[test]
-fn every_option_has_its_line() {
+fn every_option_is_documented() {
     let text = page("docs/configuration.md");
     let lines = text.lines().filter(|line| line.starts_with("| `"));
     let names: String = lines.filter_map(|line| line.split(" | ").next()).collect();
@@ -126,7 +126,7 @@ fn every_option_has_its_line() {
 }
 
 #[test]
-fn every_variable_of_a_store_is_named() {
+fn every_consul_and_etcd_variable_is_documented() {
     let text = page("docs/configuration.md");
     let mut names = BTreeSet::new();
     for file in [
@@ -148,7 +148,7 @@ fn every_variable_of_a_store_is_named() {
 }
 
 #[test]
-fn the_commands_of_the_manual_are_there() {
+fn commands_in_manual_use_existing_flags() {
     let mut command = cli::command();
     command.build();
     let mut wrong = Vec::new();
@@ -213,7 +213,7 @@ fn words_of_the_lab() -> BTreeSet<String> {
 }
 
 #[test]
-fn the_commands_of_the_lab_are_there() {
+fn documented_cargo_lab_commands_exist() {
     let known = words_of_the_lab();
     let (mut calls, mut wrong) = (0, Vec::new());
     for (path, text) in pages() {
@@ -286,7 +286,7 @@ fn units_in_commands(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_command_of_systemd_names_a_unit_that_its_reader_has() {
+fn documented_systemctl_commands_name_applicable_units() {
     let others = [
         "docs/monitoring",
         "packaging/vip-elector.8",
@@ -352,7 +352,7 @@ fn replaces_a_file(line: &str) -> bool {
 }
 
 #[test]
-fn no_command_of_the_manual_replaces_a_file_of_the_owner() {
+fn commands_in_manual_never_overwrite_user_files() {
     let docs = root().join("docs");
     let mut scripts = Vec::new();
     for (path, text) in pages() {

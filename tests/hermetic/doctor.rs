@@ -41,7 +41,7 @@ fn text() {
 }
 
 #[test]
-fn what_is_well_takes_one_line() {
+fn passed_checks_are_summarised_in_one_line() {
     let mut report = report();
     assert_eq!(
         report.text(Style::Plain),
@@ -66,7 +66,7 @@ warning  name   another  [31mhost  has it
 }
 
 #[test]
-fn what_many_groups_share_stands_once_after_what_is_worse() {
+fn shared_findings_are_merged_and_sorted_by_severity() {
     let mut findings = Findings::of(None);
     findings.unknown(Subject::Agent, "it does not say", "see its files");
     let mut found = findings.done();
@@ -117,7 +117,7 @@ unknown  agent    it does not say
 }
 
 #[test]
-fn colours_are_on_the_levels_alone() {
+fn coloured_report_differs_from_plain_only_in_level_colours() {
     let text = report().text(Style::Coloured);
     let plain = ["32", "36", "33", "1;31"]
         .iter()
@@ -134,7 +134,7 @@ fn json() {
 }
 
 #[test]
-fn levels_are_counted() {
+fn findings_are_counted_by_severity() {
     let report = report();
     for (level, count) in [
         (Level::Ok, 2),
@@ -147,7 +147,7 @@ fn levels_are_counted() {
 }
 
 #[test]
-fn who_may_not_read_the_configuration_is_told_from_who_has_none() {
+fn unreadable_config_is_distinguished_from_missing_config() {
     let cli = ["vip-elector", "doctor", "--vip-manager-config=/v.yml"];
     let cli = cli::parse(cli.map(Into::into)).unwrap();
     for (kind, expected) in [
@@ -168,7 +168,7 @@ fn who_may_not_read_the_configuration_is_told_from_who_has_none() {
 }
 
 #[test]
-fn a_limit_of_open_files_that_is_too_low_is_said() {
+fn doctor_reports_too_low_open_file_limit() {
     let nobody = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = nobody.local_addr().unwrap();
     drop(nobody);
@@ -193,7 +193,7 @@ fn a_limit_of_open_files_that_is_too_low_is_said() {
 }
 
 #[test]
-fn what_cannot_be_started_is_said() {
+fn doctor_reports_exhausted_process_limit() {
     // The process limit does not apply to root, so the program runs as another user. That user may
     // have no access to the directory where the program was built, so run a copy.
     let directory = tempfile::tempdir().unwrap();
@@ -226,7 +226,7 @@ fn what_cannot_be_started_is_said() {
 }
 
 #[test]
-fn a_followers_file_needs_its_flag() {
+fn doctor_suggests_follow_flag_for_patroni_config() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("pg.yml");
     fs::write(&file, "dcs-type: patroni\n").unwrap();

@@ -168,7 +168,7 @@ fn elapsed(since: tokio::time::Instant) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_takes_the_address_off_before_the_lock_is_given_up() {
+async fn shutdown_removes_vip_before_releasing_lock() {
     let consul = MemoryConsul::with_released_key();
     let mut host = Host::start("web1", &consul);
     host.until_held().await;
@@ -195,7 +195,7 @@ async fn a_stop_takes_the_address_off_before_the_lock_is_given_up() {
 /// A stopping group keeps the VIP and renews its lease until it gets a handover permit from the
 /// semaphore.
 #[tokio::test(start_paused = true)]
-async fn a_group_leads_until_it_is_its_turn_to_give_up_its_lock() {
+async fn stopping_group_keeps_leading_until_it_gets_handover_permit() {
     let consul = Arc::new(MemoryConsul::default());
     let turns = Arc::new(Semaphore::new(1));
     let options = (Options::default(), Pacing::SEVERAL);
@@ -229,7 +229,7 @@ async fn a_group_leads_until_it_is_its_turn_to_give_up_its_lock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_promise_that_the_socket_has_made_is_kept() {
+async fn host_does_not_take_lock_while_socket_vouches_for_leader() {
     let (consul, turns) = (Arc::default(), Arc::new(Semaphore::new(0)));
     let start = tokio::time::Instant::now();
     let vouches_until = Some(start + 10 * D);
@@ -248,7 +248,7 @@ async fn a_promise_that_the_socket_has_made_is_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consul_that_falls_silent_costs_the_address_at_the_leases_end() {
+async fn vip_is_removed_at_lease_end_if_consul_is_unreachable() {
     let consul = MemoryConsul::with_released_key();
     let mut host = Host::start("web1", &consul);
     host.until_held().await;
@@ -268,7 +268,7 @@ async fn a_consul_that_falls_silent_costs_the_address_at_the_leases_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consul_that_was_silent_is_found_again() {
+async fn host_leads_again_after_consul_recovers() {
     let consul = MemoryConsul::with_released_key();
     let mut host = Host::start("web1", &consul);
     host.until_held().await;
@@ -288,7 +288,7 @@ async fn a_consul_that_was_silent_is_found_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_standby_takes_over_at_once_when_the_leader_stops() {
+async fn standby_takes_over_immediately_when_leader_stops() {
     let consul = MemoryConsul::with_released_key();
     let mut first = Host::start("web1", &consul);
     first.until_held().await;
@@ -309,7 +309,7 @@ async fn a_standby_takes_over_at_once_when_the_leader_stops() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_standby_waits_the_lock_delay_when_the_leaders_session_dies() {
+async fn standby_waits_for_lock_delay_after_leader_session_ends() {
     let consul = MemoryConsul::with_released_key();
     let mut first = Host::start("web1", &consul);
     first.until_held().await;
@@ -334,7 +334,7 @@ async fn a_standby_waits_the_lock_delay_when_the_leaders_session_dies() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn transitions_are_logged_once_and_a_healthy_standby_is_silent() {
+async fn transitions_are_logged_once_and_steady_state_logs_nothing() {
     let log = Lines::default();
     let guard = lines::capture(&log);
     let consul = MemoryConsul::with_released_key();
@@ -359,7 +359,7 @@ async fn transitions_are_logged_once_and_a_healthy_standby_is_silent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_driver_says_of_itself_follows_what_it_does() {
+async fn status_snapshot_tracks_role_term_and_counters() {
     let consul = MemoryConsul::with_released_key();
     let mut first = Host::start("web1", &consul);
     first.until_held().await;
@@ -414,7 +414,7 @@ async fn what_a_driver_says_of_itself_follows_what_it_does() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_driver_wakes_others_for_news_alone_and_goes_round_all_the_same() {
+async fn driver_loop_keeps_running_but_notifies_only_on_changes() {
     let consul = MemoryConsul::with_released_key();
     let mut host = Host::start("web1", &consul);
     host.until_held().await;
@@ -441,7 +441,7 @@ async fn a_driver_wakes_others_for_news_alone_and_goes_round_all_the_same() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_stands_still_keeps_nobody_from_leading() {
+async fn stalled_disk_does_not_prevent_leading() {
     let consul = MemoryConsul::with_released_key();
     let disk = Freezing::default();
     disk.freeze();
@@ -464,7 +464,7 @@ async fn a_disk_that_stands_still_keeps_nobody_from_leading() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_release_goes_out_before_it_is_written_down() {
+async fn lock_release_is_recorded_on_disk_before_being_sent() {
     for thaws in [true, false] {
         let consul = MemoryConsul::with_released_key();
         let disk = Freezing::default();

@@ -120,7 +120,7 @@ fn command(command: &str) -> Probe {
 }
 
 #[tokio::test]
-async fn a_url_that_answers_well_and_badly() {
+async fn health_follows_http_status_of_url() {
     let lines = Lines::default();
     let capturing = capture(&lines);
     let (consul, web) = (Server::consul(), Server::of_one_page());
@@ -154,7 +154,7 @@ async fn a_url_that_answers_well_and_badly() {
 }
 
 #[tokio::test]
-async fn a_url_that_does_not_answer() {
+async fn unreachable_health_url_makes_host_unhealthy() {
     let (consul, silent) = (Server::consul(), Server::silent());
     let hurried = Probe {
         timeout: Duration::from_millis(50),
@@ -184,7 +184,7 @@ async fn a_url_that_does_not_answer() {
 }
 
 #[tokio::test]
-async fn a_command_that_succeeds_and_fails() {
+async fn health_follows_exit_status_of_command() {
     let consul = Server::consul();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("well");
@@ -238,7 +238,7 @@ async fn soon(what: oneshot::Receiver<()>) {
 }
 
 #[tokio::test]
-async fn a_command_that_takes_too_long_is_killed_with_what_it_started() {
+async fn timed_out_health_command_is_killed_with_its_children() {
     let consul = Server::consul();
     let directory = tempfile::tempdir().unwrap();
     let pipe = directory.path().join("pipe");
@@ -307,7 +307,7 @@ async fn abort_kills_own_descendants_and_spares_those_of_other_commands() {
 }
 
 #[tokio::test]
-async fn an_abort_leaves_no_process_behind() {
+async fn aborting_health_task_kills_running_command() {
     let consul = Server::consul();
     let directory = tempfile::tempdir().unwrap();
     let pipe = directory.path().join("pipe");
@@ -319,7 +319,7 @@ async fn an_abort_leaves_no_process_behind() {
 }
 
 #[tokio::test]
-async fn nothing_is_known_before_all_have_spoken() {
+async fn health_is_unknown_until_all_sources_have_reported() {
     let (silent, web) = (Server::silent(), Server::of_one_page());
     let host = Host::start(Some(url(&web)), None, &silent);
     tokio::time::timeout(GENEROUS, web.asked_again(3))
@@ -329,7 +329,7 @@ async fn nothing_is_known_before_all_have_spoken() {
 }
 
 #[tokio::test]
-async fn maintenance_and_a_watched_check() {
+async fn health_follows_watched_consul_check_and_maintenance_mode() {
     let consul = Server::consul();
     let web = |status| check("web-http", "web", status, "HTTP 503");
     let show = |checks: &[String]| consul.show(200, &format!("[{}]", checks.join(",")));
@@ -358,14 +358,14 @@ async fn maintenance_and_a_watched_check() {
 }
 
 #[tokio::test]
-async fn the_reason_of_the_probe_comes_first() {
+async fn local_check_failure_takes_precedence_over_consul_check() {
     let consul = Server::consul();
     let mut host = Host::start(Some(command("exit 7")), Some("web"), &consul);
     host.is_bad("health-command exited with status 7").await;
 }
 
 #[tokio::test]
-async fn what_consul_said_last_stays_while_it_is_away() {
+async fn last_health_state_is_kept_during_consul_outage() {
     let consul = Server::consul();
     let mut host = Host::start(None, None, &consul);
     host.is_good().await;
@@ -381,7 +381,7 @@ async fn what_consul_said_last_stays_while_it_is_away() {
 }
 
 #[tokio::test]
-async fn a_consul_that_refuses() {
+async fn denied_check_read_makes_host_unhealthy_only_in_watch_mode() {
     let lines = Lines::default();
     let capturing = capture(&lines);
     let consul = Server::consul();
@@ -409,7 +409,7 @@ async fn a_consul_that_refuses() {
 }
 
 #[tokio::test]
-async fn it_ends_when_nobody_listens() {
+async fn health_task_ends_when_receiver_is_dropped() {
     let consul = Server::consul();
     let host = Host::start(None, None, &consul);
     drop(host.health);
@@ -420,7 +420,7 @@ async fn it_ends_when_nobody_listens() {
 }
 
 #[tokio::test]
-async fn another_probe_goes_on_from_what_is_believed() {
+async fn replaced_health_check_starts_from_current_health_state() {
     let (consul, web) = (Server::consul(), Server::of_one_page());
     let mut host = Host::start(Some(url(&web)), None, &consul);
     host.is_good().await;
@@ -439,7 +439,7 @@ async fn another_probe_goes_on_from_what_is_believed() {
 }
 
 #[tokio::test]
-async fn every_part_of_a_probe_must_pass() {
+async fn host_is_healthy_only_if_all_checks_pass() {
     let (consul, directory) = (Server::consul(), tempfile::tempdir().unwrap());
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (port, broken) = (
@@ -474,7 +474,7 @@ async fn every_part_of_a_probe_must_pass() {
 }
 
 #[tokio::test]
-async fn what_a_command_starts_in_the_background_may_print() {
+async fn background_process_of_health_command_can_keep_printing() {
     let (consul, directory) = (Server::consul(), tempfile::tempdir().unwrap());
     // The health command's first run starts a background process, which prints only after the
     // second run has begun.

@@ -118,7 +118,7 @@ fn counted(runs: &HookRuns, role: HookKind) -> (u64, u64) {
 const WRITE: &str = "echo \"$VIP_ELECTOR_ROLE $VIP_ELECTOR_TERM\" >>$d/told";
 
 #[tokio::test]
-async fn hooks_that_come_later_are_told_what_happens_from_then_on() {
+async fn hooks_started_later_run_only_for_new_changes() {
     for (then, told) in [(HookKind::Leader, ""), (HookKind::Standby, "standby 7\n")] {
         let before = Some(standing(HookKind::Leader, 7));
         let group = Group::start_after(before, WRITE, GENEROUS);
@@ -130,7 +130,7 @@ async fn hooks_that_come_later_are_told_what_happens_from_then_on() {
 }
 
 #[tokio::test]
-async fn a_hook_is_told_everything_and_its_output_is_logged() {
+async fn hook_gets_all_variables_and_its_output_is_logged() {
     let lines = Lines::default();
     let capturing = capture(&lines);
     let group = Group::start(
@@ -165,7 +165,7 @@ async fn a_hook_is_told_everything_and_its_output_is_logged() {
 }
 
 #[tokio::test]
-async fn one_at_a_time_and_the_newest_of_what_happens_meanwhile() {
+async fn hooks_run_sequentially_and_intermediate_states_are_coalesced() {
     let group = Group::start(
         &format!("{WRITE}; while [ ! -e $d/go ]; do sleep 0.01; done; echo end >>$d/told"),
         GENEROUS,
@@ -184,7 +184,7 @@ async fn one_at_a_time_and_the_newest_of_what_happens_meanwhile() {
 }
 
 #[tokio::test]
-async fn a_leader_in_trouble_is_told_that_it_leads_no_longer_first() {
+async fn standby_hook_runs_before_fault_hook_on_leader() {
     let group = Group::start(WRITE, GENEROUS);
     group.stands(HookKind::Leader, 1);
     group.shows("told", "leader 1\n").await;
@@ -198,7 +198,7 @@ async fn a_leader_in_trouble_is_told_that_it_leads_no_longer_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_fault_that_passes_is_none() {
+async fn brief_fault_does_not_run_fault_hook() {
     // Remove the hooks that would run here, because a real process would not follow the paused
     // clock.
     let group = Group::start(WRITE, GENEROUS);
@@ -220,7 +220,7 @@ async fn a_fault_that_passes_is_none() {
 }
 
 #[tokio::test]
-async fn a_hook_that_hangs_is_killed_with_all_that_it_started() {
+async fn hanging_hook_is_killed_with_its_descendants() {
     let lines = Lines::default();
     let capturing = capture(&lines);
     // Reading the pipe ends only when every process that has it open for writing is gone.
@@ -249,7 +249,7 @@ async fn a_hook_that_hangs_is_killed_with_all_that_it_started() {
 }
 
 #[tokio::test]
-async fn what_a_hook_leaves_in_the_background_delays_nobody() {
+async fn background_process_of_hook_does_not_delay_shutdown() {
     let group = Group::start(
         &format!(
             "mkfifo $d/end; (read x <$d/end; seq 100000 && echo background >>$d/told) & {WRITE}"
@@ -275,7 +275,7 @@ async fn what_a_hook_leaves_in_the_background_delays_nobody() {
 }
 
 #[tokio::test]
-async fn a_hook_that_prints_without_end_fills_no_log() {
+async fn logged_hook_output_is_limited() {
     let lines = Lines::default();
     let capturing = capture(&lines);
     let group = Group::start(
@@ -295,7 +295,7 @@ async fn a_hook_that_prints_without_end_fills_no_log() {
 }
 
 #[tokio::test]
-async fn a_reload_names_other_hooks() {
+async fn reload_replaces_hook_commands() {
     let group = Group::start(WRITE, GENEROUS);
     let told = group.path("told");
     group.stands(HookKind::Leader, 1);
@@ -308,14 +308,14 @@ async fn a_reload_names_other_hooks() {
 }
 
 #[tokio::test]
-async fn a_hook_does_not_find_itself_in_the_command_line_of_its_shell() {
+async fn hook_command_is_not_visible_in_shell_command_line() {
     let group = Group::start("grep -c webd /proc/$$/cmdline >$d/found; true", GENEROUS);
     group.stands(HookKind::Leader, 1);
     group.shows("found", "0\n").await;
 }
 
 #[tokio::test]
-async fn after_a_time_without_a_role_the_hook_of_the_old_one_runs_again() {
+async fn standby_hook_runs_again_after_period_without_role() {
     let group = Group::start(WRITE, GENEROUS);
     group.stands(HookKind::Leader, 1);
     group.shows("told", "leader 1\n").await;

@@ -25,7 +25,7 @@ const READS: usize = 8;
 const LIMIT: Duration = Duration::from_secs(60);
 
 #[test]
-fn a_hostile_consul_costs_a_bounded_amount_of_memory_and_a_retry() {
+fn daemon_retries_with_bounded_memory_against_malicious_consul() {
     let measured: Vec<(&str, u64)> = std::thread::scope(|scope| {
         let all: Vec<_> = Trick::ALL
             .map(|trick| scope.spawn(move || (trick.name(), peak_beside(trick))))

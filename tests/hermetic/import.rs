@@ -68,7 +68,7 @@ pub(crate) fn has(text: &str, parts: &[&str]) {
 }
 
 #[test]
-fn an_instance_becomes_a_file_that_says_the_same() {
+fn vrrp_instance_is_converted_to_equivalent_config() {
     let expected = r#"ip: 192.0.2.10/24
 interface: lo
 trigger-key: vip/vip
@@ -104,7 +104,7 @@ vip-elector:
 }
 
 #[test]
-fn every_directive_changes_the_result_or_is_named_with_its_line() {
+fn every_directive_is_converted_or_reported_with_line_number() {
     let file = PAIR.replace("script_user root", "script_user daemon daemon");
     let whole = import(&file).unwrap();
     let is_named = |text: &str, at: usize| text.contains(&format!("k:{}: ", at + 1));
@@ -128,7 +128,7 @@ fn every_directive_changes_the_result_or_is_named_with_its_line() {
 }
 
 #[test]
-fn a_host_preempts_where_keepalived_would() {
+fn imported_config_preempts_exactly_when_keepalived_would() {
     has(&accepted(&instance("state MASTER")), &["priority: 255"]);
     for (lines, preempts) in [
         ("", true),
@@ -148,7 +148,7 @@ fn a_host_preempts_where_keepalived_would() {
 }
 
 #[test]
-fn only_scripts_that_certainly_ask_the_same_become_options() {
+fn only_exactly_equivalent_scripts_become_built_in_checks() {
     let text = accepted(CHECKS);
     has(
         &settings(&text),
@@ -166,13 +166,13 @@ fn only_scripts_that_certainly_ask_the_same_become_options() {
 }
 
 #[test]
-fn checks_that_all_have_a_weight_only_prefer() {
+fn weighted_checks_are_imported_as_health_mode_prefer() {
     let file = instance("track_script { s }") + "vrrp_script s {\nscript /bin/true\nweight 2\n}";
     has(&settings(&accepted(&file)), &["health-mode: prefer"]);
 }
 
 #[test]
-fn the_shell_passes_on_the_arguments_that_keepalived_would() {
+fn imported_hook_receives_same_arguments_as_under_keepalived() {
     let text = accepted(&instance(
         r##"notify_master "printf [%s] 'a b' $HOME | `id` * 1\.2 #!" # no"##,
     ));
@@ -187,7 +187,7 @@ fn the_shell_passes_on_the_arguments_that_keepalived_would() {
 }
 
 #[test]
-fn several_groups_are_accepted_one_by_one_and_never_as_one_file() {
+fn multiple_groups_must_be_imported_as_separate_files() {
     check(import(GATEWAY).unwrap()).unwrap_err();
     let folder = folder_with(GATEWAY);
     let only = |name| run_in(folder.path(), &["import", "k", "--name", name]);
@@ -208,7 +208,7 @@ fn several_groups_are_accepted_one_by_one_and_never_as_one_file() {
 }
 
 #[test]
-fn all_placeholders_are_named_at_once() {
+fn all_template_placeholders_are_reported_together() {
     has(
         &import(TEMPLATE).unwrap_err(),
         &[
@@ -223,7 +223,7 @@ fn all_placeholders_are_named_at_once() {
 }
 
 #[test]
-fn a_file_is_known_however_it_was_saved() {
+fn keepalived_config_is_recognised_in_any_encoding() {
     let wide = format!("\u{feff}{PAIR}")
         .encode_utf16()
         .flat_map(u16::to_le_bytes)
@@ -241,7 +241,7 @@ fn a_file_is_known_however_it_was_saved() {
 }
 
 #[test]
-fn no_password_is_shown_wherever_it_stands() {
+fn import_never_prints_passwords() {
     for lines in [
         "auth_pass a{'hunter2",
         "auth_pass=hunter2",
@@ -262,7 +262,7 @@ fn no_password_is_shown_wherever_it_stands() {
 }
 
 #[test]
-fn includes_are_read_in_order_from_the_folder_of_their_file() {
+fn includes_are_read_in_order_relative_to_including_file() {
     let folder = folder_with(instance("include d/*.conf\ninclude none/*"));
     fs::create_dir(folder.path().join("d")).unwrap();
     for (name, text) in [
@@ -284,7 +284,7 @@ fn includes_are_read_in_order_from_the_folder_of_their_file() {
 }
 
 #[test]
-fn what_is_broken_or_endless_is_refused() {
+fn malformed_or_unbounded_keepalived_config_is_rejected() {
     for (file, why) in [
         ("", "no `vrrp_instance`"),
         ("vrrp_instance a {\n", "k:1: this `{` is never closed"),
@@ -318,7 +318,7 @@ fn what_is_broken_or_endless_is_refused() {
 }
 
 #[test]
-fn what_changes_behaviour_comes_first_and_once_and_the_manual_lists_it() {
+fn behaviour_changes_are_listed_first_with_documented_tags() {
     let weighted = instance("track_interface { eth9 weight 2 }\nadvert_int 1");
     let mut tags = Vec::new();
     for file in [PAIR, &weighted] {
@@ -347,7 +347,7 @@ fn what_changes_behaviour_comes_first_and_once_and_the_manual_lists_it() {
 const SITE: &str = "--host a=192.0.2.11 --host b=192.0.2.12 --witness w=192.0.2.13";
 
 #[test]
-fn init_reads_a_file_as_each_host_would() {
+fn init_evaluates_keepalived_config_separately_for_each_host() {
     let addresses = |lines| instance(&format!("virtual_ipaddress {{\n{lines}\n}}"));
     let folder = folder_with(instance("@a priority 7\n@^a priority 9\n@c nopreempt"));
     let init = |flags| crate::init::run(folder.path(), &format!("init {SITE} {flags}"));
@@ -379,7 +379,7 @@ fn init_reads_a_file_as_each_host_would() {
 }
 
 #[test]
-fn init_and_join_repeat_what_changes_and_nothing_else() {
+fn init_and_join_print_only_notes_about_behaviour_changes() {
     let folder = folder_with(instance(
         "advert_int 1\ntrack_file { f }\ntrack_interface { eth9 }\nnotify_master /bin/true",
     ));

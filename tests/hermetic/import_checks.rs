@@ -14,7 +14,7 @@ fn checked_by(script: &str) -> String {
 }
 
 #[test]
-fn a_weight_beside_another_check_is_refused_where_keepalived_applies_it() {
+fn effective_weight_combined_with_another_check_is_rejected() {
     let scripts = "vrrp_script s { script /bin/true }\nvrrp_script t { script /bin/false }\n";
     let sync = |lines| format!("vrrp_sync_group g {{\ngroup {{ a }}\n{lines}\n}}");
     for (tracked, more, is_refused) in [
@@ -55,7 +55,7 @@ fn check_defined_after_its_use_is_reported_as_newly_active() {
 }
 
 #[test]
-fn a_question_to_systemd_needs_no_root() {
+fn simple_systemctl_check_becomes_health_unit_without_root() {
     for (script, option) in [
         (
             "/bin/systemctl --no-pager status nginx",
@@ -82,7 +82,7 @@ fn a_question_to_systemd_needs_no_root() {
 }
 
 #[test]
-fn import_join_and_doctor_name_the_line_that_stops_keepalived_and_never_run_it() {
+fn script_that_stops_keepalived_is_reported_and_never_run() {
     let folder = folder_with("");
     let (here, script) = (folder.path(), folder.path().join("check"));
     fs::write(
@@ -117,7 +117,7 @@ fn import_join_and_doctor_name_the_line_that_stops_keepalived_and_never_run_it()
 }
 
 #[test]
-fn a_tracked_process_is_counted_while_it_lives() {
+fn imported_track_process_passes_only_while_process_runs() {
     let folder = folder_with("");
     let name = format!("w+{}", std::process::id());
     let path = format!("{}/{name}", folder.path().display());
@@ -157,7 +157,7 @@ fn a_tracked_process_is_counted_while_it_lives() {
 }
 
 #[test]
-fn a_check_that_would_find_the_daemon_and_a_hook_that_stops_keepalived_are_named() {
+fn import_reports_pgrep_matching_daemon_and_hook_stopping_keepalived() {
     let other = "\nvrrp_instance b {\nvirtual_ipaddress { 192.0.2.9 dev lo }\nnotify_fault \"pkill keepalived\"\n}";
     let file = checked_by("pgrep -f nginx").replace("instance a", "instance VI_nginx") + other;
     has(

@@ -32,7 +32,7 @@ pub(crate) fn run(folder: &Path, line: &str) -> Result<String, String> {
 }
 
 #[test]
-fn each_machine_gets_a_private_file_with_only_its_own_key() {
+fn each_machine_gets_private_join_file_with_only_its_key() {
     let folder = tempfile::tempdir().unwrap();
     insta::assert_snapshot!(run(folder.path(), THREE).unwrap());
     let paths =
@@ -57,7 +57,7 @@ fn each_machine_gets_a_private_file_with_only_its_own_key() {
 }
 
 #[test]
-fn an_address_gets_one_file_for_all_machines_which_stays_the_owners() {
+fn shared_vip_config_is_written_once_and_never_overwritten() {
     let folder = tempfile::tempdir().unwrap();
     let read = |path| fs::read_to_string(folder.path().join(path));
     let alone = "init --ip 127.0.0.9/8 --host one=127.0.0.1";
@@ -90,7 +90,7 @@ fn an_address_gets_one_file_for_all_machines_which_stays_the_owners() {
 }
 
 #[test]
-fn an_update_that_changes_nothing_gives_the_steps_to_renew_or_replace() {
+fn update_without_changes_prints_renewal_and_replacement_steps() {
     let folder = tempfile::tempdir().unwrap();
     run(folder.path(), THREE).unwrap();
     let said = run(folder.path(), "init --update ca --output new").unwrap();
@@ -100,7 +100,7 @@ fn an_update_that_changes_nothing_gives_the_steps_to_renew_or_replace() {
 }
 
 #[test]
-fn all_problems_are_named_and_nothing_is_written() {
+fn invalid_init_reports_all_errors_and_writes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     run(folder.path(), THREE).unwrap();
     let lines = [
@@ -127,7 +127,7 @@ fn all_problems_are_named_and_nothing_is_written() {
 }
 
 #[test]
-fn a_list_of_addresses_is_not_taken_for_its_first() {
+fn comma_separated_vip_list_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     run(
         folder.path(),
@@ -150,7 +150,7 @@ fn a_list_of_addresses_is_not_taken_for_its_first() {
 }
 
 #[test]
-fn addresses_keep_their_ports_through_all_changes() {
+fn groups_keep_their_ports_across_updates() {
     let folder = tempfile::tempdir().unwrap();
     run(folder.path(), &format!("{THREE} --output 0")).unwrap();
     let updates = [
@@ -186,7 +186,7 @@ fn addresses_keep_their_ports_through_all_changes() {
 
 /// Also pins format 1 of the `.join` file, which later versions must be able to read.
 #[test]
-fn a_file_of_the_first_format_gives_a_configuration() {
+fn join_installs_config_from_format_1_file() {
     let folder = tempfile::tempdir().unwrap();
     run(
         folder.path(),
@@ -255,7 +255,7 @@ fn update_of_format_1_site_writes_format_3() {
 }
 
 #[test]
-fn a_new_site_is_patient_and_an_update_keeps_its_times() {
+fn new_site_gets_2s_lock_delay_and_update_preserves_timings() {
     let patient = json!([
         ["lock-delay", "2s"],
         ["peer-interval", "150ms"],
@@ -317,7 +317,7 @@ fn new_certificates_are_valid_in_1970() {
 }
 
 #[test]
-fn a_file_past_its_limits_is_refused_in_few_words() {
+fn invalid_or_oversized_join_file_is_rejected_with_short_error() {
     let folder = tempfile::tempdir().unwrap();
     run(folder.path(), THREE).unwrap();
     let good = read_json(&folder.path().join("lb1.join"));

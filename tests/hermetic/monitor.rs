@@ -25,7 +25,7 @@ fn is_unknown(words: &[&str], why: &str) {
 }
 
 #[test]
-fn any_failure_is_one_line_and_status_3() {
+fn status_check_failure_prints_one_line_and_exits_3() {
     is_unknown(&["--json"], "--json");
     is_unknown(&["--no-such-flag"], "--no-such-flag");
     is_unknown(&["--config=/no/such.yml"], "/no/such.yml");
@@ -42,7 +42,7 @@ fn any_failure_is_one_line_and_status_3() {
 }
 
 #[test]
-fn a_file_that_hangs_is_unknown_in_time() {
+fn status_check_times_out_as_unknown_if_config_read_hangs() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("vip.yml");
     nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();

@@ -72,7 +72,7 @@ impl Drop for Daemon {
 }
 
 #[test]
-fn the_requests_of_status_do_not_grow_with_the_square_of_the_groups() {
+fn status_reads_200_groups_with_few_requests() {
     let names: Vec<String> = (0..GROUPS).map(|number| format!("vip/{number}")).collect();
     let content = names
         .iter()
@@ -92,7 +92,7 @@ fn the_requests_of_status_do_not_grow_with_the_square_of_the_groups() {
 }
 
 #[test]
-fn the_doctor_reads_each_group_once() {
+fn doctor_reads_each_group_once() {
     let names: Vec<String> = (0..20).map(|number| format!("vip/{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let (consul, folder) = (Consul::with(led(&names)), folder(names.iter().copied()));
@@ -120,7 +120,7 @@ fn led(groups: &[&str]) -> Content {
 /// Scripts and SSH commands have no terminal for a confirmation prompt, so they use `--unless-last`
 /// instead.
 #[test]
-fn a_drain_that_leaves_nobody_is_refused_if_the_script_wants_that() {
+fn drain_of_last_host_is_refused_with_unless_last() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
         let folder = folder(groups.iter().copied());
         let alone = |content: Content, name: &&str| content.group(name, &["web1"]);
@@ -161,7 +161,7 @@ fn drain_to_failing_host_is_refused_with_unless_last() {
 }
 
 #[test]
-fn a_drain_that_endangers_the_quorum_is_refused_if_the_script_wants_that() {
+fn drain_endangering_quorum_is_refused_with_unless_last() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
         // The hosts have the names of Consul's three servers.
         let add = |content: Content, name: &&str| content.group(name, &["s1", "s2", "s3"]);
@@ -180,7 +180,7 @@ fn a_drain_that_endangers_the_quorum_is_refused_if_the_script_wants_that() {
 }
 
 #[test]
-fn a_leader_that_is_being_drained_does_not_stand_in_for_the_last_candidate() {
+fn drained_leader_is_no_replacement_for_last_candidate() {
     let groups = ["vip/a", "vip/b"];
     let consul = Consul::with(led(&groups).drained("web1").drained("web3"));
     let (_, text) = said(&consul.run(folder(groups).path(), &["drain", "web2", "--unless-last"]));
@@ -188,7 +188,7 @@ fn a_leader_that_is_being_drained_does_not_stand_in_for_the_last_candidate() {
 }
 
 #[test]
-fn an_empty_folder_is_not_passed_over_in_silence() {
+fn empty_config_directory_is_reported() {
     let (consul, folder) = (Consul::with(Content::default()), folder([]));
     for (command, expected) in [("status", 0), ("drain", 64)] {
         let (status, text) = said(&consul.run(folder.path(), &[command]));
@@ -198,7 +198,7 @@ fn an_empty_folder_is_not_passed_over_in_silence() {
 }
 
 #[test]
-fn a_host_that_is_drained_in_all_groups_is_known_in_each() {
+fn switchover_to_drained_host_is_refused_in_every_group() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder(groups);
     let consul = Consul::with(led(&groups).drained("web3"));
@@ -213,7 +213,7 @@ fn a_host_that_is_drained_in_all_groups_is_known_in_each() {
 }
 
 #[test]
-fn who_names_a_group_in_place_of_the_next_leader_is_told_so() {
+fn switchover_with_group_name_as_host_prints_usage_hint() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder(groups);
     let consul = Consul::with(led(&groups));
@@ -224,7 +224,7 @@ fn who_names_a_group_in_place_of_the_next_leader_is_told_so() {
 }
 
 #[test]
-fn a_bare_switchover_asks_on_a_terminal_before_it_moves_all_groups() {
+fn bare_switchover_prompts_on_terminal_before_moving_all_groups() {
     let groups = ["vip/a", "vip/b"];
     for (count, words, answer, moves) in [
         (2, &["switchover"][..], Some("\n"), false),
@@ -253,7 +253,7 @@ fn a_bare_switchover_asks_on_a_terminal_before_it_moves_all_groups() {
 }
 
 #[test]
-fn a_group_is_switched_over_by_its_address() {
+fn switchover_accepts_vip_as_group_name() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder([]);
     for (group, ip) in groups.into_iter().zip(["192.0.2.1", "2001:db8::2"]) {
@@ -294,7 +294,7 @@ fn groups_with_thousands_of_stale_hosts_are_readable() {
 }
 
 #[test]
-fn a_group_whose_file_has_a_mistake_by_now_is_still_operated() {
+fn commands_work_on_running_group_whose_file_became_invalid() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder(groups);
     let consul = Consul::with(led(&groups));
@@ -326,7 +326,7 @@ fn a_group_whose_file_has_a_mistake_by_now_is_still_operated() {
 /// The daemon was started with `--hostname=web2`. A command without that flag must still use the
 /// daemon's name for this host.
 #[test]
-fn this_host_is_the_one_that_its_daemon_calls_so() {
+fn drain_uses_host_name_of_running_daemon() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder(groups);
     let consul = Consul::with(led(&groups));
@@ -338,7 +338,7 @@ fn this_host_is_the_one_that_its_daemon_calls_so() {
 }
 
 #[test]
-fn the_doctor_reports_a_bad_file_and_checks_the_rest() {
+fn doctor_reports_invalid_file_and_checks_other_groups() {
     let folder = folder(["vip/a", "vip/b"]);
     write(
         folder.path(),
@@ -353,7 +353,7 @@ fn the_doctor_reports_a_bad_file_and_checks_the_rest() {
 }
 
 #[test]
-fn many_groups_are_listed_and_searched() {
+fn status_lists_groups_and_filters_by_vip_or_leader() {
     let names: Vec<String> = (1..=20).map(|number| format!("vip/{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let folder = folder(names.iter().copied());
@@ -397,7 +397,7 @@ fn many_groups_are_listed_and_searched() {
 }
 
 #[test]
-fn a_service_that_could_not_start_says_why() {
+fn commands_report_why_systemd_service_failed_to_start() {
     let folder = tempfile::tempdir().unwrap();
     let systemctl = folder.path().join("systemctl");
     let script = "#!/bin/sh\nprintf 'Id=vip-elector.service\nLoadState=loaded\nActiveState=activating\nResult=exit-code\n\
@@ -434,7 +434,7 @@ fn a_service_that_could_not_start_says_why() {
 
 /// `status --json | head` closes the pipe before everything is written.
 #[test]
-fn a_reader_that_has_seen_enough_is_no_error() {
+fn closed_stdout_pipe_is_not_reported_as_error() {
     let folder = folder(["vip/a"]);
     let consul = Consul::with(led(&["vip/a"]));
     let (reader, writer) = std::io::pipe().unwrap();

@@ -117,7 +117,7 @@ fn attacker(target: SocketAddr) -> UdpSocket {
 }
 
 #[tokio::test]
-async fn what_one_host_says_the_other_one_hears() {
+async fn heartbeats_are_delivered_in_both_directions() {
     let (one, mut one_box, one_counts, _) = Host::new().await.deliver();
     let (other, mut other_box, other_counts, _) = Host::at("[::]:0").await.deliver();
     one_box.send(&other, &heartbeat(1));
@@ -131,7 +131,7 @@ async fn what_one_host_says_the_other_one_hears() {
 }
 
 #[tokio::test]
-async fn each_group_hears_what_is_said_to_it() {
+async fn each_group_receives_only_its_own_datagrams() {
     let host = Host::new().await;
     let secret = own::fresh_secret().unwrap();
     let mut second = host.post.open(&secret, GroupId(1));
@@ -149,7 +149,7 @@ async fn each_group_hears_what_is_said_to_it() {
 }
 
 #[tokio::test]
-async fn a_flood_costs_its_reading() {
+async fn flood_of_forged_datagrams_does_not_displace_valid_ones() {
     let (_, mut sender, _, _) = Host::new().await.deliver();
     let (contact, mut letterbox, counts, _) = Host::new().await.deliver();
     let (attacker, key) = (attacker(contact.address), Key::new(&contact.secret));
@@ -170,7 +170,7 @@ async fn a_flood_costs_its_reading() {
 }
 
 #[tokio::test]
-async fn others_have_their_turn_during_a_flood() {
+async fn socket_task_yields_to_other_tasks_during_flood() {
     let host = Host::new().await;
     let (attacker, key) = (
         attacker(host.contact.address),
@@ -186,7 +186,7 @@ async fn others_have_their_turn_during_a_flood() {
 }
 
 #[tokio::test]
-async fn a_full_letterbox_keeps_the_newest() {
+async fn full_inbox_keeps_newest_datagrams() {
     let (_, mut sender, _, _) = Host::new().await.deliver();
     let (contact, mut letterbox, counts, _) = Host::new().await.deliver();
     for number in 1..=100 {
@@ -206,7 +206,7 @@ async fn a_full_letterbox_keeps_the_newest() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_sent_is_counted() {
+async fn failed_sends_are_counted() {
     let (contact, mut letterbox, counts, _) = Host::new().await.deliver();
     let mut nameless = heartbeat(1);
     nameless.leader = SessionId::new("not a uuid");
@@ -220,7 +220,7 @@ async fn what_cannot_be_sent_is_counted() {
 }
 
 #[tokio::test]
-async fn without_a_post_nothing_is_heard() {
+async fn inbox_stays_pending_after_socket_task_ends() {
     let (_, mut letterbox, _, delivering) = Host::new().await.deliver();
     delivering.abort();
     assert!(delivering.await.unwrap_err().is_cancelled());
@@ -228,7 +228,7 @@ async fn without_a_post_nothing_is_heard() {
 }
 
 #[tokio::test]
-async fn a_port_that_is_taken_is_named() {
+async fn bind_error_names_address_in_use() {
     let taken = Host::new().await.contact.address;
     let _holder = UdpSocket::bind(taken).unwrap();
     let error = PeerSocket::bind(taken).await.unwrap_err();
@@ -239,7 +239,7 @@ async fn a_port_that_is_taken_is_named() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_socket_of_a_single_group_sleeps_until_a_datagram_comes() {
+async fn socket_of_single_group_is_not_polled_while_idle() {
     let host = Host::new().await;
     let (mut delivering, mut polls) = (Box::pin(host.post.clone().deliver()), 0);
     let counted = std::future::poll_fn(|context| {
@@ -251,7 +251,7 @@ async fn the_socket_of_a_single_group_sleeps_until_a_datagram_comes() {
 }
 
 #[tokio::test]
-async fn a_socket_that_sleeps_repeats_the_heartbeat_of_a_group_that_comes_later() {
+async fn idle_socket_repeats_heartbeats_of_group_added_later() {
     let (contact, mut standby, ..) = Host::new().await.deliver();
     let leader = Host::new().await;
     tokio::spawn(leader.post.clone().deliver());

@@ -61,7 +61,7 @@ fn text<'a>(package: &'a Value, field: &str) -> &'a str {
 }
 
 #[test]
-fn every_dependency_is_one_that_deny_toml_allows() {
+fn every_dependency_is_allowed_by_deny_toml() {
     let (licenses, banned) = (list("licenses", "allow"), list("bans", "deny"));
     let sources = list("sources", "allow-registry");
     let mut versions: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
@@ -110,7 +110,7 @@ fn is_allowed(expression: &str, allowed: &BTreeSet<String>) -> bool {
 }
 
 #[test]
-fn license_expressions_are_understood() {
+fn spdx_license_expressions_are_evaluated_correctly() {
     let allowed = ["MIT", "ISC"].map(str::to_owned).into();
     for (expression, good) in [
         ("MIT", true),
@@ -130,7 +130,7 @@ fn license_expressions_are_understood() {
 /// The daemon has no unsafe code. In netlink/ and in the lab, every unsafe block has a comment that
 /// says why it is sound.
 #[test]
-fn unsafe_code_is_where_it_is_argued_for() {
+fn unsafe_code_is_confined_and_has_safety_comments() {
     for file in ["src/lib.rs", "src/main.rs", "fuzz/src/lib.rs"] {
         assert!(read(file).contains("#![forbid(unsafe_code)]"), "{file}");
     }

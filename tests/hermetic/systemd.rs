@@ -62,7 +62,7 @@ fn hear(socket: &UnixDatagram) -> Option<String> {
 }
 
 #[test]
-fn each_word_is_one_message() {
+fn each_notification_is_sent_as_one_datagram() {
     let manager = Manager::new();
     let systemd = manager.find();
     for (word, message) in [
@@ -82,7 +82,7 @@ fn each_word_is_one_message() {
 }
 
 #[test]
-fn a_reload_says_since_when() {
+fn reload_notification_includes_monotonic_timestamp() {
     let manager = Manager::new();
     manager.find().reloading();
     let said = manager.hears().unwrap();
@@ -91,7 +91,7 @@ fn a_reload_says_since_when() {
 }
 
 #[test]
-fn an_abstract_socket_is_found() {
+fn abstract_notify_socket_is_supported() {
     let name = format!("vip-elector-test-{}", std::process::id());
     let address = SocketAddr::from_abstract_name(&name).unwrap();
     let socket = UnixDatagram::bind_addr(&address).unwrap();
@@ -102,7 +102,7 @@ fn an_abstract_socket_is_found() {
 }
 
 #[test]
-fn without_systemd_nothing_is_said_and_nothing_goes_wrong() {
+fn notifications_are_ignored_without_valid_notify_socket() {
     for address in ["", "relative", "/nowhere/at/all", "@"] {
         let systemd = Systemd::find(|name| (name == "NOTIFY_SOCKET").then(|| address.into()));
         assert!(!systemd.is_there(), "{address}");
@@ -114,7 +114,7 @@ fn without_systemd_nothing_is_said_and_nothing_goes_wrong() {
 }
 
 #[test]
-fn a_manager_that_does_not_listen_is_not_waited_for() {
+fn full_notify_socket_does_not_block_sender() {
     let manager = Manager::new();
     let systemd = manager.find();
     // Send more messages than any queue holds.
@@ -170,7 +170,7 @@ async fn one_look() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_watchdog_is_fed_only_while_every_group_turns() {
+async fn watchdog_is_fed_only_while_every_group_loop_runs() {
     let manager = Manager::new().watching(std::process::id());
     let (one, one_seen) = group("one");
     let (other, other_seen) = group("other");
@@ -208,7 +208,7 @@ async fn the_watchdog_is_fed_only_while_every_group_turns() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watchdog_of_another_process_is_not_fed() {
+async fn watchdog_of_another_process_is_not_fed() {
     let manager = Manager::new().watching(1);
     let (_one, seen) = group("one");
     manager.find().feed(board(vec![seen]).1).await;
@@ -216,7 +216,7 @@ async fn a_watchdog_of_another_process_is_not_fed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_status_line_follows_the_groups_once_a_second_at_most() {
+async fn status_line_updates_at_most_once_per_second() {
     let manager = Manager::new();
     let (one, seen) = group("service/one");
     let (seats, board) = board(vec![seen]);

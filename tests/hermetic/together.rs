@@ -173,7 +173,7 @@ impl Group {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_are_held_and_all_are_off_before_it_is_told() {
+async fn report_waits_until_all_vips_are_added_or_removed() {
     let mut group = Group::start();
     group.told(|report| !report.held).await;
     group.hold();
@@ -192,7 +192,7 @@ async fn all_are_held_and_all_are_off_before_it_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whatever_keeps_one_from_being_held_keeps_all() {
+async fn blocker_on_one_vip_blocks_all_vips() {
     type Change = fn(&mut State, bool);
     let troubles: [(Change, Blocker); 3] = [
         (|state, is| state.gone = is, Blocker::InterfaceMissing),
@@ -222,7 +222,7 @@ async fn whatever_keeps_one_from_being_held_keeps_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_that_loses_its_interface_takes_the_others_off() {
+async fn losing_interface_of_one_vip_removes_all_vips() {
     let mut group = Group::start();
     group.hold();
     group.told(|report| report.held).await;
@@ -236,7 +236,7 @@ async fn one_that_loses_its_interface_takes_the_others_off() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_that_was_removed_comes_back_alone() {
+async fn externally_removed_vip_is_restored_without_touching_others() {
     let mut group = Group::start();
     group.hold();
     group.told(|report| report.held).await;
@@ -254,7 +254,7 @@ async fn one_that_was_removed_comes_back_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_told_to_be_off_that_nobody_can_see() {
+async fn removal_is_not_reported_while_one_vip_is_unreadable() {
     let mut group = Group::start();
     group.hold();
     group.told(|report| report.held).await;

@@ -84,7 +84,7 @@ impl Hand {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_vip_task_follows_its_orders_and_takes_the_address_off_when_the_driver_is_gone() {
+async fn vip_task_adds_vip_and_removes_it_when_driver_exits() {
     let mut hand = Hand::start(VipTarget::Absent);
     hand.is(false).await;
     hand.order(1, VipTarget::HeldUntil(memory::lease_from_now(D, T)));
@@ -106,7 +106,7 @@ async fn the_vip_task_follows_its_orders_and_takes_the_address_off_when_the_driv
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_vip_task_ends_a_lease_that_nobody_prolongs() {
+async fn vip_task_removes_vip_when_lease_expires() {
     let lease = memory::lease_from_now(Duration::from_secs(1), T);
     let started = tokio::time::Instant::now();
     let mut hand = Hand::start(VipTarget::HeldUntil(lease));
@@ -129,7 +129,7 @@ fn thousand_new_leaders() -> Vec<Hand> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn other_work_waits_for_a_few_adds_only() {
+async fn adding_many_vips_yields_to_other_tasks_after_each_batch() {
     let started = tokio::time::Instant::now();
     let mut hands = thousand_new_leaders();
     let kernels: Vec<_> = hands.iter().map(|hand| hand.kernel.clone()).collect();
@@ -142,7 +142,7 @@ async fn other_work_waits_for_a_few_adds_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_that_waits_for_its_turn_follows_a_new_order_and_holds_nobody_up() {
+async fn queued_vip_add_can_be_cancelled_without_blocking_others() {
     let mut hands = thousand_new_leaders();
     let (resigning, leading) = hands.split_at_mut(900);
     let resigning = &mut resigning[500..];
@@ -182,7 +182,7 @@ impl Kernel for StalledKernel {
 }
 
 #[tokio::test(start_paused = true)]
-async fn groups_whose_adds_stall_hold_nobody_up() {
+async fn stalled_vip_adds_do_not_block_other_groups() {
     let turns = AddPermits::default();
     let held = VipTarget::HeldUntil(memory::lease_from_now(D, T));
     let (_orders, orders) = watch::channel(VipOrder::first(held));

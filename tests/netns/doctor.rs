@@ -30,7 +30,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .map(|(name, test)| Trial::test(name, move || run(test)))
         .into();
     trials.push(Trial::test(
-        "an_agent_that_looks_for_its_address_is_warned_of",
+        "consul_agent_without_bind_address_causes_warning",
         || {
             run_on(
                 Setup::new().consul(json!({ "bind_addr": "0.0.0.0" })),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::daemon::Site;
 use crate::relay::Relay;
 
-pub(crate) fn a_slow_store_is_named_with_the_lock_delay_that_fits(url: &str) {
+pub(crate) fn doctor_reports_slow_store_and_suggests_lock_delay(url: &str) {
     // This delay is more than half of the store latency that the default lock-delay tolerates when
     // the VIP is fenced.
     let slow = Relay::start(url, Duration::from_millis(750));
@@ -23,7 +23,7 @@ pub(crate) fn a_slow_store_is_named_with_the_lock_delay_that_fits(url: &str) {
 }
 
 /// Connects with `https://` to the store at `url`, which must not use TLS.
-pub(crate) fn an_error_of_tls_is_explained_once(url: &str) {
+pub(crate) fn doctor_explains_tls_error_only_once(url: &str) {
     let (_, port) = url.rsplit_once(':').unwrap();
     let said = doctor(&site(&format!(
         "https://127.0.0.1:{port}, https://localhost:{port}"

@@ -57,21 +57,21 @@ pub(crate) fn trials<S: Server>() -> Vec<Trial> {
         };
     }
     named![
-        locks::the_id_of_a_session_fits_into_a_heartbeat,
-        locks::a_session_is_found_and_renewed_until_it_is_ended,
-        locks::an_acquire_fails_if_anybody_has_led_since_its_read,
-        locks::the_end_of_a_session_does_not_look_like_a_release,
-        locks::only_the_holder_hands_over_and_only_to_a_candidate,
-        locks::a_list_of_voters_changes_only_with_its_lock,
-        locks::a_held_lock_is_taken_over_only_if_its_holder_has_not_written,
-        locks::a_request_for_a_switchover_is_not_overwritten,
-        operators::an_operator_sees_the_leader_and_the_candidates,
-        operators::two_hosts_are_not_drained_in_favour_of_each_other,
-        operators::a_forced_failover_changes_only_the_lock_that_was_seen,
-        sharing::groups_share_a_session_and_leave_it_alone,
-        sharing::one_that_is_refused_leaves_the_others_alone,
-        sharing::a_folder_is_watched_for_all_its_groups,
-        sharing::what_is_lost_on_its_way_is_let_go_of,
+        locks::session_id_fits_into_heartbeat,
+        locks::session_can_be_found_and_renewed_until_destroyed,
+        locks::acquire_fails_if_lock_was_held_since_read,
+        locks::destroyed_session_does_not_leave_lock_cleanly_released,
+        locks::handover_requires_lock_holder_and_registered_successor,
+        locks::voter_list_changes_atomically_with_lock,
+        locks::takeover_fails_if_holder_has_written_since_read,
+        locks::pending_switchover_request_is_not_overwritten,
+        operators::read_groups_returns_leader_and_candidates,
+        operators::drain_fails_if_replacement_host_is_drained,
+        operators::forced_failover_fails_if_lock_changed_since_read,
+        sharing::shared_session_survives_until_last_group_leaves,
+        sharing::rejected_change_does_not_fail_rest_of_batch,
+        sharing::shared_prefix_watch_wakes_only_changed_group,
+        sharing::delayed_acquire_fails_after_group_leaves_session,
     ]
 }
 

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_five_seconds_and_stay_within_their_jitter() {
+    fn delay_doubles_up_to_five_seconds_within_jitter_bounds() {
         let mut rng = fastrand::Rng::with_seed(1);
         let mut backoff = Backoff::default();
         for expected in [100, 200, 400, 800, 1600, 3200, 5000, 5000, 5000, 5000, 5000] {

@@ -175,14 +175,14 @@ mod tests {
     }
 
     #[test]
-    fn a_running_agent_is_believed() {
+    fn check_state_applies_immediately_if_agent_has_not_restarted() {
         assert_eq!(verdicts("pcpspmp"), "PCPCPDP");
         assert_eq!(verdicts("p..s"), "PPPC");
         assert_eq!(verdicts("pips"), "PPPC");
     }
 
     #[test]
-    fn a_restarted_agent_gets_time_to_run_the_check() {
+    fn restarted_agent_gets_grace_period_to_run_check() {
         assert_eq!(verdicts("pimsp"), "PP??P");
         assert_eq!(verdicts("pisssss"), "PP??SSC");
         assert_eq!(verdicts("pimmmmm"), "PP??SSD");
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn without_answers_everything_but_illness_becomes_stale() {
+    fn verdict_becomes_stale_without_responses_unless_check_failed() {
         assert_eq!(verdicts("piiiip"), "PPPPSP");
         assert_eq!(verdicts("mmmmm....m"), "NNNNNNNNSN");
         assert_eq!(verdicts("si...."), "CCCCCC");

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn summary_of_refused_check_marks_its_output() {
+    fn summary_of_refused_check_can_omit_check_output() {
         let refused = Cause::RefusedCheck {
             summary: "check 'db' is critical".into(),
             output: "secret".into(),

@@ -106,7 +106,7 @@ impl Bench {
 }
 
 #[test]
-fn a_new_leader_waits_for_the_lock_delay_and_a_handover_ends_that() {
+fn new_leader_waits_for_lock_delay_unless_lease_is_handed_over() {
     let mut bench = Bench::new(Source::Key);
     bench.run(4000, Some(OWN), says(200, true));
     assert!(!bench.holds());
@@ -145,7 +145,7 @@ fn handed_over_lease_counts_from_earlier_confirmation() {
 /// Another host may have extended its lease with a 503 from this host's Patroni after this host
 /// last queried that Patroni.
 #[test]
-fn a_wait_ends_only_when_its_own_patroni_has_agreed_after_it() {
+fn wait_does_not_complete_if_local_patroni_responds_503() {
     let mut bench = Bench::new(Source::Key);
     bench.run(4000, Some(OWN), says(200, true));
     bench.run(250, Some(OWN), says(503, false));
@@ -154,7 +154,7 @@ fn a_wait_ends_only_when_its_own_patroni_has_agreed_after_it() {
 
 /// A starting Patroni briefly responds 503, and that may fall between two of this host's queries.
 #[test]
-fn a_wait_begins_anew_when_its_own_patroni_is_back() {
+fn wait_restarts_when_local_patroni_responds_again() {
     let mut bench = Bench::new(Source::Key);
     bench.run(3000, Some(OWN), None);
     bench.run(4000, Some(OWN), says(200, true));
@@ -166,7 +166,7 @@ fn a_wait_begins_anew_when_its_own_patroni_is_back() {
 /// During the gap, another member may have held a VIP for replicas, and Patroni's responses have no
 /// index that would show it.
 #[test]
-fn a_time_without_patronis_answers_is_no_part_of_a_wait() {
+fn wait_restarts_after_gap_in_patroni_responses() {
     let mut bench = Bench::new(Source::Patroni);
     bench.run(250, Some(OWN), None);
     bench.run(5000, None, None);
@@ -177,14 +177,14 @@ fn a_time_without_patronis_answers_is_no_part_of_a_wait() {
 }
 
 #[test]
-fn without_patronis_api_the_key_alone_counts() {
+fn leader_key_suffices_if_patroni_api_is_unreachable() {
     let mut bench = Bench::new(Source::Key);
     bench.run(4250, Some(OWN), None);
     assert!(bench.holds());
 }
 
 #[test]
-fn without_a_key_the_address_stays_on_a_primary_and_returns_without_a_wait() {
+fn vip_follows_primary_role_while_leader_key_is_missing() {
     let mut bench = Bench::holder(Source::Key);
     bench.run(20_000, Some(Seen::Vacant), says(503, true));
     assert!(bench.holds());
@@ -195,7 +195,7 @@ fn without_a_key_the_address_stays_on_a_primary_and_returns_without_a_wait() {
 }
 
 #[test]
-fn a_stopped_patroni_costs_the_address_with_its_key_unless_in_pause() {
+fn stopped_patroni_loses_vip_when_key_expires_unless_paused() {
     for is_paused in [false, true] {
         let mut bench = Bench::holder(Source::Key);
         bench.step(Event::Paused(is_paused));
@@ -207,7 +207,7 @@ fn a_stopped_patroni_costs_the_address_with_its_key_unless_in_pause() {
 }
 
 #[test]
-fn a_leader_gives_nothing_and_one_that_was_replaced_gives_once() {
+fn only_replaced_leader_hands_over_and_only_to_one_requester() {
     let mut bench = Bench::holder(Source::Key);
     bench.step(Event::Asked(asker(1)));
     bench.run(250, Some(OWN), says(200, true));
@@ -220,7 +220,7 @@ fn a_leader_gives_nothing_and_one_that_was_replaced_gives_once() {
 }
 
 #[test]
-fn a_holder_with_a_foreign_copy_of_the_address_gives_nothing() {
+fn foreign_copy_of_vip_prevents_lease_handover() {
     let mut bench = Bench::holder(Source::Key);
     bench.is_bypassed = true;
     bench.run(250, Some(Seen::Other(None)), says(503, false));
@@ -232,7 +232,7 @@ fn a_holder_with_a_foreign_copy_of_the_address_gives_nothing() {
 }
 
 #[test]
-fn a_holder_gives_way_when_its_patroni_is_silent_and_not_when_its_store_is() {
+fn holder_hands_over_if_patroni_is_unreachable_but_not_if_store_is() {
     for (source, gives) in [(Source::Patroni, true), (Source::Key, false)] {
         let mut bench = Bench::holder(source);
         bench.step(Event::Asked(asker(1)));
@@ -250,7 +250,7 @@ fn a_holder_gives_way_when_its_patroni_is_silent_and_not_when_its_store_is() {
 
 /// Another replica may have begun its own wait while this host was not chosen.
 #[test]
-fn a_lease_that_has_seen_another_leader_does_not_come_back() {
+fn lease_is_not_resumed_after_another_leader_was_seen() {
     let mut bench = Bench::holder(Source::Patroni);
     bench.run(250, Some(Seen::Other(None)), None);
     bench.run(4000, Some(OWN), None);
@@ -258,7 +258,7 @@ fn a_lease_that_has_seen_another_leader_does_not_come_back() {
 }
 
 #[test]
-fn a_process_that_is_stopped_between_two_leaders_stays_to_hand_over() {
+fn stop_during_leader_change_waits_to_hand_over_lease() {
     let mut bench = Bench::holder(Source::Key);
     bench.step(Event::Stop);
     assert_eq!(
@@ -281,7 +281,7 @@ fn a_process_that_is_stopped_between_two_leaders_stays_to_hand_over() {
 }
 
 #[test]
-fn a_probe_takes_the_address_off_and_never_puts_it_on() {
+fn health_probe_can_remove_vip_but_never_grants_it() {
     let mut bench = Bench::holder(Source::Key);
     bench.step(Event::Fit(false));
     assert!(!bench.holds());
@@ -291,7 +291,7 @@ fn a_probe_takes_the_address_off_and_never_puts_it_on() {
 }
 
 #[test]
-fn a_patroni_in_pause_proves_nothing_without_its_store() {
+fn http_200_from_paused_patroni_without_leader_key_is_ignored() {
     let answer = Answer {
         status: 200,
         is_paused: true,
@@ -309,7 +309,7 @@ fn a_patroni_in_pause_proves_nothing_without_its_store() {
 }
 
 #[test]
-fn at_most_two_reads_wait_for_a_patroni_that_hangs() {
+fn hanging_patroni_gets_at_most_two_concurrent_reads() {
     let mut bench = Bench::new(Source::Patroni);
     for _ in 0..100 {
         bench.now = bench.now + Duration::from_millis(100);
@@ -321,7 +321,7 @@ fn at_most_two_reads_wait_for_a_patroni_that_hangs() {
 /// A response may describe the moment just before it arrived, and another host may have extended
 /// its lease until that moment.
 #[test]
-fn a_wait_begins_when_a_late_answer_has_arrived() {
+fn wait_counts_from_arrival_of_late_response() {
     let mut bench = Bench::new(Source::Patroni);
     let (sent, seen) = (bench.now, Some(OWN));
     bench.now = bench.now + Duration::from_secs(1);

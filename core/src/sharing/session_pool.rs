@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn three_sessions_cost_no_more_than_one_and_each_is_renewed_every_three_seconds() {
+    fn up_to_three_sessions_need_no_more_renewals_than_one() {
         let in_a_minute = |count| {
             let (mut pool, sessions) = pool_of(count);
             // Stagger the first renewals, because a process creates its sessions at different
@@ -382,14 +382,14 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_nobody_renews_does_not_keep_the_others_from_asking_the_store() {
+    fn idle_session_does_not_block_renewal_of_other_sessions() {
         let (mut pool, sessions) = pool_of(2);
         let sent = [0, 2000, 3000].map(|at| requests(&mut pool, &sessions[1..], at));
         assert_eq!(sent, [1, 0, 1]);
     }
 
     #[test]
-    fn when_a_session_is_gone_the_others_are_asked_for() {
+    fn lost_session_forces_renewal_of_all_other_sessions() {
         let (mut pool, sessions) = pool_of(4);
         assert_eq!(requests(&mut pool, &sessions, 0), 4);
         pool.mark_gone(&sessions[0]);

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_what_any_of_its_addresses_is() {
+    fn group_report_combines_reports_of_all_vips() {
         for (each, together) in [
             ("", ""),
             ("1", "1"),
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_blocker_is_the_groups() {
+    fn group_report_has_blocker_of_first_blocked_vip() {
         let foreign = VipReport {
             blocker: Some(Blocker::Foreign),
             ..said("1").unwrap()
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_held_beside_what_cannot_be() {
+    fn vip_is_not_held_while_another_vip_is_blocked() {
         let terms = LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10));
         let held = VipTarget::HeldUntil(Lease::new(terms, Timestamp::ZERO));
         for (target, others, expected) in [

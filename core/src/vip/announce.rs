@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv4_address_is_announced_five_times_and_then_each_minute() {
+    fn ipv4_vip_is_announced_five_times_then_every_minute() {
         assert_eq!(
             sent_at("192.0.2.1", 7),
             [0, 1100, 2200, 3300, 4400, 64_400, 124_400]
@@ -126,12 +126,12 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_address_is_announced_three_times_and_then_each_minute() {
+    fn ipv6_vip_is_announced_three_times_then_every_minute() {
         assert_eq!(sent_at("2001:db8::1", 5), [0, 1100, 2200, 62_200, 122_200]);
     }
 
     #[test]
-    fn an_address_is_announced_as_it_was_asked_for() {
+    fn announcements_follow_configured_count_and_intervals() {
         let mut announcing = Announcing {
             count: 2,
             interval: Duration::from_millis(200),
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_usual_refresh_by_arp_may_wait() {
+    fn only_periodic_arp_at_default_interval_may_be_delayed() {
         let waits = |address: &str| {
             [1, 30, 60]
                 .map(|pause| is_routine(address.parse().unwrap(), Duration::from_secs(pause)))

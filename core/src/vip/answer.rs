@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn only_several_missing_answers_in_a_row_make_a_silence() {
+    fn vip_is_unreachable_after_five_consecutive_missed_probes() {
         let answers = Some(-1);
         assert_eq!(verdicts("aammmma")[1..], [answers; 6]);
         assert_eq!(verdicts("aammmmm")[5..], [answers, Some(2)]);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silence_ends_with_two_answers_in_a_row() {
+    fn vip_is_reachable_again_after_two_consecutive_replies() {
         let silent = Some(0);
         assert_eq!(
             verdicts("mmmmmamaa")[4..],
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_cut_off_itself_has_no_opinion_and_begins_anew() {
+    fn unknown_probe_outcome_resets_verdict_and_miss_count() {
         assert_eq!(verdicts("mmmmmu")[4..], [Some(0), None]);
         assert_eq!(
             verdicts("mmmmummmmm")[4..],
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_of_up_to_three_seconds_delays_no_verdict() {
+    fn probe_interval_up_to_three_seconds_does_not_delay_detection() {
         let at = |millis| Timestamp::from_boot(Duration::from_millis(millis));
         for (round, expected) in [(1000, 5000), (1560, 4560), (3000, 5000), (52_000, 54_000)] {
             let mut count = AnswerCount::default();

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_loss_is_borne_and_a_long_one_is_not() {
+    fn carrier_loss_is_tolerated_only_within_delay() {
         let mut carrier = Carrier::new(Duration::from_millis(300));
         // The columns are the time in ms, whether there is a carrier, the expected result of
         // `seen`, the expected deadline, and how many times the carrier has come back.
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_delay_nothing_is_borne() {
+    fn zero_delay_tolerates_no_carrier_loss() {
         let mut carrier = Carrier::new(Duration::ZERO);
         assert!(!carrier.seen(at(0), false));
         assert_eq!(carrier.deadline(at(0)), None);

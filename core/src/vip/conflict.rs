@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_conflict_is_told_each_time_and_answered_each_ten_seconds() {
+    fn conflict_is_always_logged_but_defended_every_ten_seconds() {
         let start = Timestamp::from_boot(Duration::from_secs(100));
         let mut guard = AddressDefence::new(start);
         // The milliseconds since the VIP was added, and the expected reaction.
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_told_and_keeps_no_claim_from_being_answered() {
+    fn probe_reply_is_logged_and_does_not_delay_defence() {
         let start = Timestamp::from_boot(Duration::from_secs(100));
         let mut guard = AddressDefence::new(start);
         assert_eq!(guard.hear(start, true), Verdict::Ignore);
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_machine_that_has_stopped_answering_has_gone() {
+    fn conflicting_host_is_gone_only_after_its_replies_stop() {
         assert_eq!(gone_at(|ms| ms <= 300_000), Some(309_600));
         assert_eq!(gone_at(|_| true), None);
         assert_eq!(gone_at(|ms| ms % 9000 == 0), None, "most frames are lost");
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_is_answered_when_it_may_be_and_again_when_the_machine_has_gone() {
+    fn vip_is_announced_after_claims_and_after_conflicting_host_leaves() {
         let after = [500, 510, 520, 530, 540, 550, 560];
         assert_eq!(announced(&[], 500), after);
         assert_eq!(announced(&[5, 7], 500), [&[5, 15][..], &after].concat());

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_host_or_an_answer_for_all_holds_back_the_lock() {
+    fn takeover_waits_if_known_host_replies_or_all_vips_answer() {
         for (question, of_old_and_new_process) in [
             ("---", [false, false]),
             ("ccc", [false, false]),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn beside_a_duplicate_only_what_was_asked_and_silent_is_added() {
+    fn duplicate_limits_leader_to_vips_probed_as_free() {
         for (before_lock, questions, added) in [
             ("", "--?", "+++"),
             ("", "cs-", "+.+"),
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_withheld_address_needs_an_unbroken_silence() {
+    fn withheld_vip_is_added_only_after_consecutive_unanswered_probes() {
         let duplicates = &mut Duplicates::default();
         assert_eq!(lead(duplicates, "-s ?- ?- ?s ?- ?- ?- ?-"), "+..");
         duplicates.end_tenure();
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_whose_ping_is_lost_goes_by_the_last_report() {
+    fn successor_withholds_duplicates_reported_by_previous_leader() {
         for (of_leader, added) in [("-s-", "+.+"), ("---", "+++")] {
             let (leader, standby) = (&mut Duplicates::default(), &mut Duplicates::default());
             lead(leader, of_leader);

@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn the_neighbours_tell_whose_port_is_dead() {
+    fn neighbour_replies_decide_which_host_has_dead_port() {
         for (neighbours, leader_reaches_one, expected) in [
             (Neighbours::Others(at(0)), None, "ammmmsdsa"),
             (Neighbours::Nobody, None, "aaaaaiiaa"),
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_counts_only_until_the_leader_has_answered_itself() {
+    fn proxy_reply_is_accepted_only_until_leader_has_replied() {
         let (watch, others) = (&mut watch(None), Neighbours::Others(at(0)));
         assert_eq!(play(watch, "pplplp", others), "aaamam");
         watch.hear_report(LeaderReport::default());
@@ -385,14 +385,14 @@ mod tests {
     }
 
     #[test]
-    fn only_an_address_that_has_answered_shows_a_dead_port() {
+    fn dead_leader_port_is_reported_only_if_vip_answered_before() {
         let others = Neighbours::Others(at(0));
         assert_eq!(play(&mut watch(None), "-------", others), "????sss");
         assert_eq!(play(&mut watch(None), "lpppppp", others), "ammmmsd");
     }
 
     #[test]
-    fn an_old_answer_counts_as_none() {
+    fn expired_probe_reply_is_ignored() {
         let watch = &mut watch(None);
         play(watch, "l-", Neighbours::Alone);
         let answerers = [5, 6].map(|second| watch.answerer(at(second)));

@@ -321,14 +321,14 @@ mod tests {
     }
 
     #[test]
-    fn a_single_address_needs_no_question_of_its_leader() {
+    fn leader_adds_single_vip_without_probe() {
         let mut others = OtherMachines::new(vec![address(0)], true);
         assert!(others.next_question().is_none());
         assert_eq!(ordered(&others, 1), [0]);
     }
 
     #[test]
-    fn of_several_addresses_none_is_added_that_is_or_may_be_removed() {
+    fn vip_is_withheld_if_removed_or_tombstones_are_unread() {
         let mut others = OtherMachines::new(vec![address(0), address(1)], false);
         others.note_removed(None);
         assert_eq!(ordered(&others, 2), [0; 0]);
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_address_is_added_once_it_is_free_and_holds_no_other_back() {
+    fn new_vip_waits_until_free_without_blocking_other_vips() {
         let mut others = OtherMachines::new(vec![address(0), address(1)], false);
         let mut new = NewAddresses {
             all: vec![address(1)],
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn beside_a_printer_each_batch_is_asked_for_at_once_and_then_only_its_address() {
+    fn vips_are_probed_in_batches_then_only_duplicate_is_reprobed() {
         let mut others = OtherMachines::new((0..10).map(address).collect(), true);
         for _tenure in 0..2 {
             assert_eq!(ordered(&others, 10), [0; 0]);

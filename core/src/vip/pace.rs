@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_goes_at_once_and_the_rest_in_turn() {
+    fn rate_limit_allows_burst_then_spaces_out_actions() {
         let mut pace = RateLimit::new(32, Duration::from_millis(1));
         let sent = sent_at(&mut pace, 1000, 1000);
         assert!(sent[..32].iter().all(|at| *at == 1000), "{sent:?}");

@@ -60,7 +60,7 @@ mod tests {
 
     /// Each row describes a kind of machine that exists on real networks.
     #[test]
-    fn a_machine_is_told_by_what_else_it_answers() {
+    fn proxy_is_detected_by_replies_to_control_requests() {
         for (what, for_own, for_others, to_probe, is_proxy) in [
             ("a holder", false, false, true, false),
             (
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_is_asked_for_addresses_that_are_no_virtual_ips() {
+    fn control_addresses_for_proxy_detection_skip_vips() {
         let at = |last| IpAddr::from([10, 0, 0, last]);
         assert_eq!(
             far_from(at(100), |other| *other == at(100)),

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_holder_answers_both_ways_and_a_host_also_for_its_own_address() {
+    fn holder_probe_classifies_machines_by_ping_and_arp_replies() {
         let (silence, host, stranger) = (
             Reply::Silence,
             Reply::Host(MACHINE),
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_held_the_group_back_counts_as_a_host_until_it_is_checked_again() {
+    fn previous_holder_is_treated_as_known_host_until_rechecked() {
         assert_eq!(survey("pc", true, false), (vec![Reply::Host(MACHINE)], 1));
         assert_eq!(
             survey("pc", true, true),

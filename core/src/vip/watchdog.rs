@@ -81,7 +81,7 @@ mod tests {
     use crate::election::lease::{Lease, LeaseTerms};
 
     #[test]
-    fn only_a_leader_whose_address_is_not_up_after_a_lock_delay_is_unable() {
+    fn blocker_is_reported_only_if_vip_stays_down_for_lock_delay() {
         let terms = LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10));
         for (version, held, is_adding, unable_at) in [
             (1, false, false, Some(3)),

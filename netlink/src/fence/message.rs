@@ -271,7 +271,7 @@ mod tests {
 
     /// The expected bytes assume a little-endian machine.
     #[test]
-    fn a_batch_byte_for_byte() {
+    fn batch_encodes_to_expected_bytes() {
         let begin = [
             20, 0, 0, 0, 16, 0, 1, 0, 9, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 10,
         ];
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_and_ends_are_read() {
+    fn errno_is_parsed_from_error_and_done_messages() {
         let datagram = |kind: u8, code: i32| {
             let code = code.to_ne_bytes();
             [
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_may_have_more_but_not_other_values() {
+    fn attribute_comparison_ignores_extra_types_but_not_different_values() {
         let one = |attributes: &[Attribute]| {
             let mut bytes = Vec::new();
             attributes.iter().for_each(|it| it.encode(&mut bytes));

@@ -297,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_kernel_lacks_is_named() {
+    fn error_names_missing_kernel_feature() {
         let messages = Table::Arp.make(|_| false);
         let first = |kind| messages.iter().position(|message| message.kind == kind);
         for (message, errno, expected) in [

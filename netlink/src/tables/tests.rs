@@ -85,7 +85,7 @@ fn addresses_are_found_by_interface_by_address_and_by_network() {
 }
 
 #[test]
-fn the_same_address_with_another_end_is_another_entry() {
+fn same_address_with_different_peer_is_separate_entry() {
     let mut tables = Tables::default();
     put(&mut tables, 3, "192.0.2.9/32", 9);
     let (place, address) = entry(3, "192.0.2.9/32", 9);
@@ -101,7 +101,7 @@ fn the_same_address_with_another_end_is_another_entry() {
 }
 
 #[test]
-fn a_prolonged_address_is_nothing_new() {
+fn lifetime_refresh_is_not_reported_as_change() {
     let mut tables = Tables::default();
     let (place, mut address) = entry(3, "192.0.2.9/32", 3);
     assert_eq!(
@@ -133,7 +133,7 @@ fn a_prolonged_address_is_nothing_new() {
 }
 
 #[test]
-fn names_follow_their_interfaces() {
+fn name_lookup_tracks_renamed_interfaces() {
     let mut tables = Tables::default();
     let index = |tables: &Tables, name: &str| tables.link(name).map(|link: &Link| link.index);
     tables.apply(link(3, "eth0", &["uplink"]));
@@ -153,7 +153,7 @@ fn names_follow_their_interfaces() {
 }
 
 #[test]
-fn an_interface_takes_its_addresses_along() {
+fn deleting_interface_removes_its_addresses() {
     let mut tables = Tables::default();
     tables.apply(link(3, "eth0", &[]));
     tables.apply(link(4, "eth1", &[]));
@@ -169,7 +169,7 @@ fn an_interface_takes_its_addresses_along() {
 }
 
 #[test]
-fn an_interface_that_asks_to_tell_the_neighbours_is_counted() {
+fn notify_peers_events_are_counted() {
     let mut tables = Tables::default();
     let asking = |asks| {
         let TableChange::Link { link, .. } = link(3, "bond0", &[]) else {
@@ -189,7 +189,7 @@ fn an_interface_that_asks_to_tell_the_neighbours_is_counted() {
 
 /// The kernel only keeps the protocol ID of the last program that modified an address.
 #[test]
-fn an_address_that_somebody_changes_is_still_of_who_added_it() {
+fn address_stays_ours_after_external_modification() {
     let mut tables = Tables::default();
     let (place, address) = entry(3, "192.0.2.9/32", 3);
     let by = |protocol, created| Address {
@@ -230,7 +230,7 @@ fn an_address_that_somebody_changes_is_still_of_who_added_it() {
 }
 
 #[test]
-fn who_was_there_first_is_known() {
+fn comes_first_reflects_order_of_addition() {
     let mut tables = Tables::default();
     let first = |tables: &Tables| tables.comes_first(3, "192.0.2.9".parse().unwrap());
     put(&mut tables, 3, "192.0.2.9/32", 3);

@@ -74,7 +74,7 @@ fn unsolicited_na_golden_bytes() {
 }
 
 #[test]
-fn questions_golden_bytes() {
+fn arp_request_and_solicitation_golden_bytes() {
     #[rustfmt::skip]
     let expected = [
         0xff, 0xff, 0xff, 0xff, 0xff, 0xff,
@@ -148,7 +148,7 @@ fn checksum_by_hand(frame: &[u8]) -> u16 {
 
 proptest! {
     #[test]
-    fn every_arp_frame_reads_back(mac: [u8; 6], vip: Ipv4Addr) {
+    fn gratuitous_arp_round_trips(mac: [u8; 6], vip: Ipv4Addr) {
         for frame in gratuitous_arp(Mac(mac), vip).unwrap() {
             let ethernet = EthernetPacket::new(&frame).unwrap();
             prop_assert_eq!(ethernet.get_source(), MacAddr::from(mac));
@@ -161,7 +161,7 @@ proptest! {
     }
 
     #[test]
-    fn every_advertisement_reads_back_and_its_checksum_verifies(mac: [u8; 6], vip: Ipv6Addr) {
+    fn advertisement_round_trips_with_valid_checksum(mac: [u8; 6], vip: Ipv6Addr) {
         for kind in [NodeKind::Host, NodeKind::Router] {
             let frame = unsolicited_na(Mac(mac), vip, kind, Audience::Nodes).unwrap();
             // If the checksum is correct, the sum is all ones, and its complement zero.

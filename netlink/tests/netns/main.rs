@@ -28,191 +28,224 @@ fn main() -> ExitCode {
     };
     let trials = vec![
         trial(
-            "an_address_has_the_lifetime_it_was_given",
+            "added_address_has_requested_lifetime",
             addresses::has_its_lifetime,
         ),
         trial(
-            "an_ipv6_address_is_usable_at_once_and_no_source",
+            "ipv6_vip_is_usable_immediately_but_not_as_source",
             addresses::usable_at_once,
         ),
         trial(
-            "an_administrators_address_stays_as_it_is",
+            "add_leaves_existing_static_address_unchanged",
             addresses::leaves_static_alone,
         ),
         trial(
-            "the_kernel_removes_an_address_by_itself",
+            "kernel_removes_address_when_lifetime_expires",
             addresses::expires,
         ),
-        trial("a_refresh_happens_in_place", addresses::refreshes_in_place),
-        trial("a_refresh_brings_nothing_back", addresses::stays_gone),
         trial(
-            "only_the_exact_prefix_is_removed",
+            "refresh_does_not_delete_and_re_add_address",
+            addresses::refreshes_in_place,
+        ),
+        trial(
+            "refresh_fails_for_expired_or_removed_address",
+            addresses::stays_gone,
+        ),
+        trial(
+            "remove_matches_exact_prefix_length",
             addresses::removes_exactly,
         ),
-        trial("a_later_process_knows_its_own", addresses::known_again),
         trial(
-            "a_shared_prefix_takes_the_others_along",
+            "later_process_recognises_own_addresses",
+            addresses::known_again,
+        ),
+        trial(
+            "removing_primary_address_removes_secondaries",
             addresses::shared_prefix,
         ),
         trial(
-            "a_route_does_what_a_prefix_does_and_disturbs_nobody",
+            "subnet_route_is_independent_of_other_addresses",
             addresses::has_a_route,
         ),
-        trial("a_route_goes_with_its_address", addresses::route_goes_along),
         trial(
-            "an_address_that_somebody_changes_is_known_again",
+            "ipv4_route_is_removed_with_expired_address",
+            addresses::route_goes_along,
+        ),
+        trial(
+            "externally_modified_address_is_still_recognised",
             addresses::known_when_changed,
         ),
-        trial("a_removal_by_somebody_wakes", links::removal_wakes),
-        trial("a_lost_carrier_wakes", links::carrier_wakes),
-        trial("waiting_ends_with_the_connection", links::waiting_ends),
-        trial("a_missing_interface_is_none", links::missing),
-        trial("flags_follow_the_interface", links::flags),
-        trial("settings_are_read", links::settings),
         trial(
-            "the_gateway_and_who_has_answered_are_known",
+            "external_address_removal_wakes_subscriber",
+            links::removal_wakes,
+        ),
+        trial("carrier_loss_wakes_subscriber", links::carrier_wakes),
+        trial(
+            "subscriber_gets_error_when_connection_is_dropped",
+            links::waiting_ends,
+        ),
+        trial("missing_interface_lookup_returns_none", links::missing),
+        trial("link_flags_track_interface_state", links::flags),
+        trial("ipv6_sysctls_are_read", links::settings),
+        trial(
+            "gateways_and_reachable_neighbours_are_listed",
             links::who_is_there,
         ),
         trial(
-            "an_overrun_wakes_and_everything_is_listed_anew",
+            "notification_overflow_triggers_dump_and_wakes_subscribers",
             mirror::overrun,
         ),
         trial(
-            "an_acknowledged_change_is_seen_at_once",
+            "acknowledged_change_is_immediately_visible_in_cache",
             mirror::acknowledged,
         ),
         trial(
-            "what_is_seen_is_what_the_kernel_lists",
+            "cache_matches_kernel_after_random_changes",
             mirror::same_as_listed,
         ),
-        trial("a_change_wakes_nobody_else", mirror::wakes_nobody_else),
-        trial("an_interface_made_again_is_another", mirror::made_again),
-        trial("a_vanished_interface_is_an_answer", limits::vanished),
         trial(
-            "without_capabilities_it_says_which",
+            "change_does_not_wake_unaffected_subscribers",
+            mirror::wakes_nobody_else,
+        ),
+        trial("recreated_interface_gets_new_index", mirror::made_again),
+        trial(
+            "deleted_interface_yields_no_interface_error",
+            limits::vanished,
+        ),
+        trial(
+            "permission_error_names_missing_capability",
             limits::no_capabilities,
         ),
-        trial("ipv6_switched_off_is_an_answer", limits::ipv6_disabled),
-        trial("many_addresses_and_many_listings", limits::many),
-        trial("gratuitous_arp_byte_for_byte", announcing::arp_frames),
-        trial("unsolicited_na_byte_for_byte", announcing::na_frames),
-        trial("what_others_say_of_an_address_is_heard", conflicts::heard),
-        trial("who_has_an_address_answers", conflicts::answered),
         trial(
-            "a_holder_asks_who_else_has_its_address_and_keeps_its_clients",
+            "add_fails_with_specific_error_if_ipv6_is_disabled",
+            limits::ipv6_disabled,
+        ),
+        trial("concurrent_reads_see_all_of_1500_addresses", limits::many),
+        trial(
+            "gratuitous_arp_arrives_with_expected_bytes",
+            announcing::arp_frames,
+        ),
+        trial(
+            "unsolicited_na_arrives_with_expected_bytes",
+            announcing::na_frames,
+        ),
+        trial(
+            "listener_receives_announcements_of_other_hosts",
+            conflicts::heard,
+        ),
+        trial("host_with_address_replies_to_probe", conflicts::answered),
+        trial(
+            "duplicate_probe_by_holder_does_not_redirect_clients",
             conflicts::asked_by_holder,
         ),
         trial(
-            "detection_delays_an_address_and_finds_another_holder",
+            "dad_delays_address_and_detects_duplicate",
             conflicts::detected,
         ),
         trial("neighbours_follow", announcing::neighbours_follow),
-        trial("an_announcer_says_why_it_cannot", announcing::refusals),
         trial(
-            "a_client_gives_up_what_nobody_knows_and_nothing_else",
+            "announce_fails_on_down_or_non_ethernet_interface",
+            announcing::refusals,
+        ),
+        trial(
+            "reset_closes_stale_connection_but_not_live_one",
             clients::given_up,
         ),
         trial(
-            "the_kernel_lists_only_the_connections_that_are_asked_for",
+            "connection_list_is_filtered_by_local_address",
             clients::filtered,
         ),
         trial(
-            "an_address_in_a_vrf_is_muted_and_its_clients_are_reset",
+            "vip_in_vrf_is_muted_and_its_clients_are_reset",
             vrf::muted_and_reset,
         )
         .with_kind("needs cargo lab --kernel")
         // Only the lab's virtual machine is known to have the `vrf` module.
         .with_ignored_flag(!vip_lab::busy::may_hold_rtnl()),
+        trial("fence_mutes_vip_when_lease_expires", fence::ends),
         trial(
-            "a_fenced_address_is_mute_when_its_lease_is_over",
-            fence::ends,
-        ),
-        trial(
-            "a_renewal_of_the_fence_keeps_an_address_and_revives_none",
+            "fence_renewal_extends_lease_but_does_not_unmute",
             fence::renewed,
         ),
+        trial("delayed_fence_renewal_is_shortened", fence::corrected),
+        trial("fence_stops_muting_released_vip", fence::released),
+        trial("fence_lets_former_leader_learn_new_mac", fence::standby),
+        trial("two_processes_can_share_fence", fence::shared),
+        trial("fence_damage_is_detected_and_restored", fence::put_back),
         trial(
-            "a_renewal_of_the_fence_that_was_late_is_corrected",
-            fence::corrected,
-        ),
-        trial("a_released_address_is_fenced_no_more", fence::released),
-        trial("a_standby_with_a_fence_follows_an_address", fence::standby),
-        trial("two_processes_share_a_fence", fence::shared),
-        trial("a_fence_that_somebody_removes_is_put_back", fence::put_back),
-        trial(
-            "without_capabilities_there_is_no_fence",
+            "fence_fails_to_open_without_capabilities",
             fence::no_capabilities,
         ),
         trial(
-            "the_fence_covers_a_second_interface",
+            "fence_mutes_vip_on_every_interface",
             fence::beside::second_interface,
         ),
-        trial(
-            "the_fence_needs_no_route_to_the_address",
-            fence::beside::no_route,
-        ),
+        trial("fence_works_without_route_to_vip", fence::beside::no_route),
         with_nft(trial(
-            "the_fence_notices_a_lost_element",
+            "fence_detects_lost_set_element",
             fence::beside::lost_element,
         )),
         with_nft(trial(
-            "the_fence_covers_translated_addresses",
+            "fence_mutes_vip_used_by_nat",
             fence::beside::translated,
         )),
         with_nft(trial(
-            "the_fence_needs_no_open_loopback",
+            "fence_renewal_works_if_firewall_blocks_loopback",
             fence::beside::strict_firewall,
         )),
         with_nft(trial(
-            "a_saved_fence_loads_and_is_corrected",
+            "fence_works_after_saved_ruleset_is_reloaded",
             fence::beside::saved,
         )),
         with_nft(trial(
-            "an_address_leaves_the_fence_of_an_earlier_version",
+            "vip_is_removed_from_legacy_netdev_fence",
             fence::beside::earlier_table,
         )),
         with_nft(trial(
-            "a_fence_that_does_not_renew_is_not_used",
+            "fence_fails_to_open_if_renewals_are_dropped",
             fence::beside::tried,
         )),
         trial(
-            "an_address_stays_mute_until_it_is_released",
+            "fence_mutes_vip_of_dead_process_until_released",
             fence::leftover::stays_mute,
         ),
-        trial("a_long_lease_needs_no_renewal", fence::leftover::long_lease),
         trial(
-            "a_leftover_harms_no_client_on_the_host_or_behind_it",
+            "long_fence_lease_lasts_without_renewal",
+            fence::leftover::long_lease,
+        ),
+        trial(
+            "leftover_fence_does_not_block_local_or_routed_clients",
             fence::leftover::clients,
         ),
         with_nft(trial(
-            "the_rules_of_0_4_do_not_shorten_the_muting",
+            "fence_rules_of_version_0_4_do_not_end_muting",
             fence::leftover::beside_earlier,
         )),
         with_nft(trial(
-            "the_fence_of_0_5_is_taken_over",
+            "fence_of_version_0_5_is_adopted",
             fence::leftover::of_version_5,
         )),
         with_nft(trial(
-            "a_saved_fence_without_a_daemon_ends_or_is_listed",
+            "reloaded_fence_without_daemon_expires_or_lists_muted_vips",
             fence::leftover::saved,
         )),
         with_nft(trial(
-            "a_fence_that_has_failed_is_back_only_when_it_works",
+            "fence_restore_fails_until_renewals_work_again",
             fence::leftover::failed,
         )),
         trial(
-            "the_fence_and_the_tables_are_right_while_rtnl_is_held",
+            "fence_and_cache_stay_correct_while_rtnl_is_held",
             fence::busy::rtnl,
         )
         .with_kind("needs cargo lab --kernel")
         .with_ignored_flag(!vip_lab::busy::may_hold_rtnl()),
         trial(
-            "the_fence_and_the_tables_are_right_while_nftables_is_held",
+            "fence_and_cache_stay_correct_while_nftables_is_held",
             fence::busy::held_nftables,
         )
         .with_kind("on demand: stalls nftables in all namespaces")
         .with_ignored_flag(true),
-        trial("renewals_cost_little", fence::cost),
+        trial("fence_renewal_takes_under_one_millisecond", fence::cost),
     ];
     vip_lab::runner::main(&[], trials)
 }

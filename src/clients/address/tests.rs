@@ -60,7 +60,7 @@ fn resets(address: &mut Address, now: Timestamp) -> (Vec<u16>, Vec<u16>) {
 }
 
 #[test]
-fn clients_of_the_last_holder_are_reset_at_once_and_again() {
+fn previous_leaders_clients_are_reset_immediately_then_with_backoff() {
     let mut address = away();
     hear(&mut address, list(1, 1, 1..4));
     assert_eq!(address.reset_at(), None, "it is another host's");
@@ -86,7 +86,7 @@ fn clients_of_the_last_holder_are_reset_at_once_and_again() {
 }
 
 #[test]
-fn an_ipv6_address_settles_first() {
+fn first_reset_is_delayed_for_ipv6_vip() {
     let mut address = Address::new(at(0), true);
     hear(&mut address, list(1, 1, 1..2));
     address.announced(at(0));
@@ -96,7 +96,7 @@ fn an_ipv6_address_settles_first() {
 }
 
 #[test]
-fn who_has_lost_the_address_resets_nobody() {
+fn losing_vip_cancels_pending_resets() {
     let mut address = away();
     hear(&mut address, list(1, 1, 1..4));
     address.announced(at(0));
@@ -106,7 +106,7 @@ fn who_has_lost_the_address_resets_nobody() {
 }
 
 #[test]
-fn the_newest_list_counts_and_the_one_before_until_it_is_whole() {
+fn previous_connection_list_is_kept_until_newest_is_complete() {
     // With 300 clients, a list is split into two datagrams.
     let parts = |sequence, clients: std::ops::Range<u16>| list(1, sequence, clients);
     assert_eq!(parts(1, 0..300).len(), 2);
@@ -144,7 +144,7 @@ fn the_newest_list_counts_and_the_one_before_until_it_is_whole() {
 }
 
 #[test]
-fn connections_that_are_left_end_where_another_host_leads() {
+fn leftover_sockets_are_closed_only_once_another_host_leads() {
     let mut address = away();
     let listed = |address: &mut Address, own| address.has_listed_last(at(1010), connections(own));
     assert_eq!(address.last_list_at(), None);
@@ -176,7 +176,7 @@ fn connections_that_are_left_end_where_another_host_leads() {
 }
 
 #[test]
-fn connections_that_a_process_before_has_left_end_as_well() {
+fn sockets_left_by_previous_daemon_process_are_closed() {
     let mut address = Address::new(at(0), false);
     assert_eq!(address.last_list_at(), Some(at(5)));
     address.has_listed_last(at(5), connections(1..3));
@@ -184,7 +184,7 @@ fn connections_that_a_process_before_has_left_end_as_well() {
 }
 
 #[test]
-fn whoever_says_twice_that_it_holds_the_address_has_reset_the_clients_of_the_last_holder() {
+fn second_connection_list_from_leader_discards_earlier_leaders_lists() {
     let mut address = away();
     hear_at(&mut address, at(0), list(1, 1, 1..2));
     hear_at(&mut address, at(1000), list(2, 1, 2..3));
@@ -206,7 +206,7 @@ fn whoever_says_twice_that_it_holds_the_address_has_reset_the_clients_of_the_las
 }
 
 #[test]
-fn the_last_holder_is_heard_after_any_number_of_short_tenures() {
+fn connection_lists_of_three_latest_leaders_are_kept() {
     let mut address = away();
     for holder in 1..=9 {
         let parts = list(holder, 1, [holder.into()].into_iter());
@@ -217,7 +217,7 @@ fn the_last_holder_is_heard_after_any_number_of_short_tenures() {
 }
 
 #[test]
-fn clients_of_the_last_holder_come_first() {
+fn clients_of_latest_leader_are_reset_first() {
     let mut address = away();
     hear_at(&mut address, at(0), list(1, 1, 1..2));
     hear_at(&mut address, at(1000), list(2, 1, 2..3));
@@ -227,7 +227,7 @@ fn clients_of_the_last_holder_come_first() {
 }
 
 #[test]
-fn an_address_that_a_process_before_has_left_up_goes_later() {
+fn sockets_of_inherited_vip_are_closed_after_its_removal() {
     let mut address = Address::new(at(0), false);
     // The VIP is still on the interface, so the first list is empty and its clients stay connected.
     address.has_listed_last(at(5), Vec::new());
@@ -239,7 +239,7 @@ fn an_address_that_a_process_before_has_left_up_goes_later() {
 }
 
 #[test]
-fn whoever_says_too_much_costs_no_more() {
+fn number_of_tracked_connections_is_capped() {
     let mut address = away();
     address.announced(at(0));
     for port in 0..200 {

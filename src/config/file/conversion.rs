@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn as_go_reads_it() {
+    fn unquoted_scalars_are_converted_as_in_vip_manager() {
         for (plain, text) in [
             ("007", "7"),
             ("010", "8"),
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_stays_one() {
+    fn plain_strings_and_canonical_numbers_are_not_converted() {
         for plain in [
             "7",
             "-1",

@@ -55,7 +55,7 @@ fn with(name: &str, value: &str) -> Option<Config> {
 /// Guards against a table row that reads the wrong `Group` field, and against an option missing
 /// from the hand-written comparisons in `change.rs`.
 #[test]
-fn a_reload_does_with_each_option_what_its_row_says() {
+fn reload_behaviour_of_each_option_matches_option_table() {
     for row in ROWS {
         let (name, reload) = (row.name, row.reload);
         let flag = flags().find(|flag| flag.name == name);
@@ -78,7 +78,7 @@ fn a_reload_does_with_each_option_what_its_row_says() {
 }
 
 #[test]
-fn a_value_is_named_by_the_word_of_its_row() {
+fn enum_names_match_keywords_in_option_table() {
     fn same<T: Copy>(option: &OwnOption<T>, name: fn(T) -> &'static str) {
         for word in option.syntax.words {
             assert_eq!((option.syntax.parse)(word).ok().map(name), Some(*word));
@@ -89,7 +89,7 @@ fn a_value_is_named_by_the_word_of_its_row() {
 }
 
 #[test]
-fn every_default_is_accepted_as_the_help_prints_it() {
+fn every_default_shown_in_help_is_valid_input() {
     let defaults = flags().filter_map(|flag| Some((flag.name, (flag.default)()?)));
     let defaults = Vec::from_iter(defaults);
     assert!(defaults.len() > 25, "{defaults:?}");

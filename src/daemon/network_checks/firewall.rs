@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_difference_counts_and_it_outlasts_the_other_host() {
+    fn one_way_probe_failure_marks_port_closed_even_after_peer_leaves() {
         let report = |host: &str, passes| NetworkReport {
             service_port: Some(80),
             listens: true,

@@ -70,7 +70,7 @@ fn carried(interface: &str, ours: bool) -> Vec<VipCopy> {
 }
 
 #[test]
-fn what_is_as_it_should_be() {
+fn correct_vip_setups_produce_no_warnings() {
     let leading = Facts {
         vip_copies: carried("eth0", true),
         leadership: led_by(Some("web1")),
@@ -116,7 +116,7 @@ fn what_is_as_it_should_be() {
 }
 
 #[test]
-fn what_is_wrong_and_how_much() {
+fn each_vip_fault_is_reported_with_expected_severity() {
     let (problem, warning) = (Level::Problem, Level::Warning);
     let addressed = |networks: &[(&str, &str)]| Facts {
         networks: networks
@@ -278,7 +278,7 @@ fn what_is_wrong_and_how_much() {
 }
 
 #[test]
-fn a_leader_without_a_session_may_have_the_address() {
+fn vip_answering_after_leader_lost_session_is_only_warning() {
     let lost = Facts {
         leadership: Leadership {
             lost_leader: Some("web2".to_owned()),
@@ -298,7 +298,7 @@ fn a_leader_without_a_session_may_have_the_address() {
 }
 
 #[test]
-fn an_address_that_stands_alone_needs_more_of_the_kernel() {
+fn arp_ignore_2_is_reported_only_for_vip_outside_local_subnets() {
     let alone = Facts {
         networks: Vec::new(),
         arp_ignore: Some(2),
@@ -314,7 +314,7 @@ fn an_address_that_stands_alone_needs_more_of_the_kernel() {
 }
 
 #[test]
-fn an_address_on_loopback_is_in_the_network_of_another_interface() {
+fn vip_on_loopback_may_be_in_subnet_of_another_interface() {
     let mut facts = good();
     facts.vip.interface = "lo".to_owned();
     facts.ethernet = false;
@@ -331,7 +331,7 @@ fn remedies(facts: &Facts) -> Vec<String> {
 }
 
 #[test]
-fn nobody_is_told_to_take_a_hosts_own_address_off() {
+fn remedy_never_advises_removing_hosts_own_ip() {
     let [stray] = <[VipCopy; 1]>::try_from(carried("eth0", false)).unwrap();
     let with = |carried: VipCopy, file: Option<&str>| Facts {
         leadership: led_by(None),
@@ -370,7 +370,7 @@ fn nobody_is_told_to_take_a_hosts_own_address_off() {
 }
 
 #[test]
-fn an_address_of_others_is_only_taken_off_where_it_is_no_hosts_own() {
+fn remedy_for_ip_conflict_first_suggests_choosing_another_vip() {
     let answered = Facts {
         leadership: led_by(None),
         answers: Some(true),
@@ -389,7 +389,7 @@ fn an_address_of_others_is_only_taken_off_where_it_is_no_hosts_own() {
 }
 
 #[test]
-fn a_copy_on_another_interface_keeps_nobody_from_leading() {
+fn duplicate_vip_on_another_interface_is_only_warning() {
     let leading = Facts {
         vip_copies: [carried("lo", false), carried("eth0", true)].concat(),
         leadership: led_by(Some("web1")),
@@ -399,7 +399,7 @@ fn a_copy_on_another_interface_keeps_nobody_from_leading() {
 }
 
 #[test]
-fn what_is_not_to_be_seen_is_no_problem() {
+fn unreadable_vip_facts_are_reported_as_unknown() {
     let unknown_owner = VipCopy {
         ours: None,
         ..carried("eth0", true).remove(0)

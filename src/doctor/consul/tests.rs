@@ -83,12 +83,12 @@ fn bad(facts: &Facts) -> Vec<Bad> {
 }
 
 #[test]
-fn nothing_is_wrong() {
+fn healthy_consul_produces_no_warnings() {
     assert_eq!(bad(&good()), []);
 }
 
 #[test]
-fn what_is_wrong_and_how_much() {
+fn each_consul_fault_is_reported_with_expected_severity() {
     let agent = || good().agent.unwrap();
     let with_agent = |agent| Facts {
         agent: Ok(agent),
@@ -247,7 +247,7 @@ fn what_is_wrong_and_how_much() {
 }
 
 #[test]
-fn what_is_well_although_it_looks_otherwise() {
+fn expiring_token_file_and_check_in_warning_state_are_accepted() {
     let silent = Facts {
         token: Ok(Some(Token {
             expiration_time: Some("2027-01-01T00:00:00Z".to_owned()),
@@ -260,7 +260,7 @@ fn what_is_well_although_it_looks_otherwise() {
 }
 
 #[test]
-fn an_agent_that_tells_nothing_costs_no_more_than_that() {
+fn unreadable_agent_settings_are_reported_as_unknown() {
     let silent = Facts {
         agent: Err(failure(FailureKind::Denied, "Permission denied")),
         ..good()
@@ -277,7 +277,7 @@ fn an_agent_that_tells_nothing_costs_no_more_than_that() {
 }
 
 #[test]
-fn one_of_two_endpoints_is_enough() {
+fn one_unreachable_endpoint_of_two_is_only_warning() {
     let mut facts = good();
     facts.endpoints.push(Endpoint {
         label: "http://10.0.0.9:8500".to_owned(),
@@ -291,7 +291,7 @@ fn one_of_two_endpoints_is_enough() {
 }
 
 #[test]
-fn without_acl_a_check_that_is_not_shown_is_not_there() {
+fn missing_check_is_problem_if_acls_are_disabled() {
     let facts = Facts {
         checks: checked(Ok(None)),
         lacks_daemons_token: true,
@@ -302,7 +302,7 @@ fn without_acl_a_check_that_is_not_shown_is_not_there() {
 }
 
 #[test]
-fn who_was_given_no_token_says_nothing_of_the_daemons() {
+fn token_permissions_are_unknown_if_doctor_has_no_token() {
     let denied = || failure(FailureKind::Denied, "ACL not found");
     let anonymous = Token {
         expiration_time: None,
@@ -319,7 +319,7 @@ fn who_was_given_no_token_says_nothing_of_the_daemons() {
 }
 
 #[test]
-fn maintenance_is_told_as_the_daemon_finds_it() {
+fn node_maintenance_is_reported_with_its_reason() {
     let node = Facts {
         maintenance: Ok(Health::Bad("node maintenance is on: new disks".into())),
         ..good()

@@ -105,7 +105,7 @@ fn bad(case: &Case) -> Vec<Bad> {
 }
 
 #[test]
-fn groups_and_what_is_wrong_with_them() {
+fn lock_and_host_name_faults_have_expected_severity() {
     let lock = LOCK_FLAG;
     let (problem, warning) = (Level::Problem, Level::Warning);
     type Row = (Case, Option<(Level, &'static str, &'static str)>);
@@ -164,7 +164,7 @@ fn groups_and_what_is_wrong_with_them() {
 }
 
 #[test]
-fn a_guarded_lock_is_a_lock() {
+fn lock_with_voter_list_flags_is_recognised_as_lock() {
     let flags = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
     let found = bad(&facts(Some((flags, "web2", Some("n2"))), &[]));
     assert_eq!(found, [], "{flags:x}");
@@ -215,7 +215,7 @@ fn standby() -> GroupReport {
 }
 
 #[test]
-fn a_drained_host_is_told_how_to_end_that() {
+fn drained_host_gets_advice_to_run_resume() {
     let drained = GroupReport {
         drained: true,
         healthy: Some(false),
@@ -228,7 +228,7 @@ fn a_drained_host_is_told_how_to_end_that() {
 }
 
 #[test]
-fn a_leader_without_a_session_is_known_where_it_is_vouched_for() {
+fn sessionless_leader_is_recognised_only_if_local_daemon_reports_it() {
     let vouching = GroupReport {
         leader: Some("web2".to_owned()),
         ..standby()
@@ -241,7 +241,7 @@ fn a_leader_without_a_session_is_known_where_it_is_vouched_for() {
 }
 
 #[test]
-fn what_keeps_the_hosts_from_vouching_is_said() {
+fn missing_machine_id_is_reported_if_vouching_is_enabled() {
     let two = || facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
     assert_eq!(bad(&two()), []);
     let mut earlier = two();
@@ -265,7 +265,7 @@ fn what_keeps_the_hosts_from_vouching_is_said() {
 }
 
 #[test]
-fn a_leader_that_nobody_hears_is_looked_at_again_on_each_host() {
+fn unanswered_leader_heartbeats_are_detected_on_leader_and_standby() {
     let both = [("web1", Some("n1")), ("web2", Some("n2"))];
     let guarded = guard_flags(ListNumber(NonZero::new(7).expect("not zero")));
     let leader = |no_voters: Option<&str>| GroupReport {
@@ -296,7 +296,7 @@ fn a_leader_that_nobody_hears_is_looked_at_again_on_each_host() {
 }
 
 #[test]
-fn a_leader_names_the_one_host_that_does_not_hear_it() {
+fn warning_on_leader_names_unresponsive_peer_and_port() {
     let both = [("web1", Some("n1")), ("web2", Some("n2"))];
     let daemon = Some(GroupReport {
         role: Role::Leader,
@@ -313,7 +313,7 @@ fn a_leader_names_the_one_host_that_does_not_hear_it() {
 }
 
 #[test]
-fn what_cannot_be_read_is_said() {
+fn denied_lock_read_is_problem_unless_doctor_lacks_token() {
     let denied = Failure::new(FailureKind::Denied, "Permission denied");
     let mut hidden = facts(None, &[]);
     (hidden.read.key, hidden.read.entries) = (Err(denied.clone()), Err(denied));
@@ -331,7 +331,7 @@ fn what_cannot_be_read_is_said() {
 }
 
 #[test]
-fn a_twin_is_a_problem() {
+fn duplicate_host_name_is_reported_as_problem() {
     let daemon = Some(GroupReport {
         twin: "192.0.2.9:8547".parse().ok(),
         ..standby()
@@ -342,7 +342,7 @@ fn a_twin_is_a_problem() {
 }
 
 #[test]
-fn a_member_that_is_no_candidate_is_expected_to_vouch() {
+fn non_candidate_host_is_expected_to_answer_heartbeats() {
     let mut led = facts(
         Some((LOCK_FLAG, "web1", Some("n1"))),
         &[("web1", Some("n1"))],
@@ -374,7 +374,7 @@ fn only_denied_read_points_to_credentials() {
 }
 
 #[test]
-fn group_with_unread_entries_is_not_new() {
+fn group_is_not_considered_new_if_store_read_fails() {
     let mut case = facts(None, &[]);
     assert!(is_new(&case.read));
     case.read.entries = Err(Failure::new(FailureKind::Unavailable, "no answer"));
@@ -382,7 +382,7 @@ fn group_with_unread_entries_is_not_new() {
 }
 
 #[test]
-fn remedy_for_host_that_cannot_vouch_follows_its_entry() {
+fn remedy_names_setting_that_prevents_host_from_vouching() {
     let advice = |change: fn(&mut Candidate)| {
         let mut case = facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
         change(&mut case.entries().candidates[1]);

@@ -321,7 +321,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_names_an_address_only_as_a_whole() {
+    fn config_line_matches_only_complete_ip_address() {
         for (line, expected) in [
             ("  address 192.0.2.1/24", true),
             ("address1=192.0.2.1/24,192.0.2.254", true),

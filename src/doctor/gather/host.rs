@@ -295,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lock_is_read_as_the_kernel_writes_it() {
+    fn proc_locks_parser_accepts_only_held_flock_entries() {
         let line = "1: FLOCK  ADVISORY  WRITE 1234 fd:1a:5678 0 EOF";
         assert_eq!(flock(line), Some(((0xfd1a, 5678), 1234)));
         assert_eq!(
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_that_cannot_be_looked_at_is_not_taken_for_a_free_one() {
+    fn inaccessible_lock_file_is_error_rather_than_unlocked() {
         let directory = tempfile::tempdir().unwrap();
         let lock = directory.path().join("k.lock");
         assert!(matches!(holder(&lock, &[]), Ok(None)), "there is none");
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_on_another_file_system_is_not_the_daemons() {
+    fn lock_with_same_inode_on_other_device_is_ignored() {
         let lock = tempfile::NamedTempFile::new().unwrap();
         let about = fs::metadata(&lock).unwrap();
         let [here, elsewhere] = [0, 1].map(|it| (about.dev() + it, about.ino()));
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_is_told_from_a_command() {
+    fn command_line_distinguishes_daemon_from_subcommand() {
         let process = |line: &str| SeenProcess {
             shown: Process {
                 name: "vip-elector".to_owned(),
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_be_written_is_told_without_writing() {
+    fn writability_check_does_not_create_directory() {
         let directory = tempfile::tempdir().unwrap();
         let below = directory.path().join("a/b");
         writable(&below).unwrap();

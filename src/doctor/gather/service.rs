@@ -186,7 +186,7 @@ mod tests {
     use super::is_store;
 
     #[test]
-    fn a_tool_for_a_store_is_no_store() {
+    fn is_store_matches_consul_and_etcd_units_but_not_tools() {
         for unit in [
             "consul",
             "consul-agent@dc1",

@@ -38,7 +38,7 @@ fn bad(facts: &Facts) -> Vec<Bad> {
 }
 
 #[test]
-fn a_probe_that_fails_is_a_problem_unless_the_daemon_says_otherwise() {
+fn failed_health_check_is_problem_unless_daemon_reports_healthy() {
     let (ok, failed) = (Ok(()), Err("answered 503"));
     let (problem, warning) = (Level::Problem, Level::Warning);
     for (answer, daemon, expected) in [
@@ -64,7 +64,7 @@ fn a_probe_that_fails_is_a_problem_unless_the_daemon_says_otherwise() {
 }
 
 #[test]
-fn what_another_user_may_not_run_says_nothing_of_the_host() {
+fn health_command_failing_as_other_user_is_reported_as_unknown() {
     let by_nobody = |what| Facts {
         is_daemons_user: false,
         ..facts(what, Err("failed"), None)
@@ -79,7 +79,7 @@ fn what_another_user_may_not_run_says_nothing_of_the_host() {
 }
 
 #[test]
-fn of_a_daemon_that_is_not_heard_nothing_is_claimed() {
+fn daemon_health_is_described_as_unknown_without_its_report() {
     let unheard = Facts {
         runs: true,
         ..facts(url(), Err("failed"), None)
@@ -88,7 +88,7 @@ fn of_a_daemon_that_is_not_heard_nothing_is_claimed() {
 }
 
 #[test]
-fn a_frozen_daemon_is_a_problem() {
+fn unresponsive_daemon_is_reported_as_problem() {
     let frozen = Facts {
         runs: true,
         is_silent: true,
@@ -98,7 +98,7 @@ fn a_frozen_daemon_is_a_problem() {
 }
 
 #[test]
-fn a_daemon_that_is_not_healthy_is_heard_without_a_probe() {
+fn unhealthy_daemon_is_reported_even_without_probe() {
     let ill = Facts {
         probe: None,
         ..facts(url(), Ok(()), Some(false))
@@ -107,7 +107,7 @@ fn a_daemon_that_is_not_healthy_is_heard_without_a_probe() {
 }
 
 #[test]
-fn a_unit_that_is_starting_need_not_be_started() {
+fn remedy_omits_systemctl_start_if_unit_is_starting() {
     let unit = ProbeTarget::Unit("db.service".to_owned());
     let stopped = Explanation::from("does not run");
     assert!(remedy(&unit, &stopped).contains("systemctl start"));

@@ -40,7 +40,7 @@ fn bad(facts: &Facts) -> Vec<Bad> {
 }
 
 #[test]
-fn what_is_as_it_should_be() {
+fn correct_host_setups_produce_no_warnings() {
     let before = Facts {
         daemons: running(Ok(None)),
         heartbeats: Some(("0.0.0.0:8547".parse().unwrap(), Some(false))),
@@ -63,7 +63,7 @@ fn what_is_as_it_should_be() {
 }
 
 #[test]
-fn what_is_wrong_and_how_much() {
+fn each_host_fault_is_reported_with_expected_severity() {
     let (problem, warning) = (Level::Problem, Level::Warning);
     let listen = "0.0.0.0:8547".parse().unwrap();
     let rows = [
@@ -233,7 +233,7 @@ fn what_is_wrong_and_how_much() {
 }
 
 #[test]
-fn what_this_user_may_not_see_is_no_problem() {
+fn facts_hidden_from_current_user_are_reported_as_unknown() {
     let hidden = || running(Err("Permission denied".to_owned()));
     let elsewhere = |name| {
         let mut processes = rival(name);
@@ -329,7 +329,7 @@ fn what_this_user_may_not_see_is_no_problem() {
 }
 
 #[test]
-fn modprobe_is_advised_only_for_a_module() {
+fn modprobe_is_advised_only_for_missing_kernel_module() {
     for helps in [true, false] {
         let facts = Facts {
             takeover: Some(Takeover::KernelLacks {

@@ -22,7 +22,7 @@ fn codes(log: impl FnOnce()) -> Vec<&'static str> {
 }
 
 #[test]
-fn the_code_of_an_outage_follows_the_request_and_not_the_message() {
+fn outage_log_code_depends_on_failed_operation() {
     for (doing, phase, code) in [
         (StoreOperation::Renewing, Phase::Standby, code::RENEW_FAILED),
         (StoreOperation::Living, Phase::Standby, code::RENEW_FAILED),
@@ -60,7 +60,7 @@ fn the_code_of_an_outage_follows_the_request_and_not_the_message() {
 }
 
 #[test]
-fn the_code_of_a_lost_lock_follows_the_ending() {
+fn lost_lock_log_code_depends_on_step_down_reason() {
     for (ending, code) in [
         (Some(Ending::Stopping), code::LEADER_STOPPING),
         (Some(Ending::SessionGone), code::LEADER_SESSION_LOST),

@@ -70,7 +70,7 @@ fn reported(state: Option<HookState>) -> String {
 }
 
 #[test]
-fn a_leader_is_one_when_its_term_is_known_and_its_address_is_up() {
+fn leader_state_requires_known_term_and_added_vip() {
     let mut follower = Follower::default();
     let after =
         |follower: &mut Follower, term, held| reported(follower.take(OWN, &leading(), term, held));
@@ -88,7 +88,7 @@ fn a_leader_is_one_when_its_term_is_known_and_its_address_is_up() {
 }
 
 #[test]
-fn the_last_term_is_told_to_the_end() {
+fn standby_state_keeps_term_of_last_leadership() {
     let mut follower = Follower::default();
     follower.take(OWN, &leading(), Some(7), None);
     let after = reported(follower.take(OWN, &standby(Some("web2")), None, None));
@@ -101,7 +101,7 @@ fn the_last_term_is_told_to_the_end() {
 }
 
 #[test]
-fn each_status_and_what_it_is_told_as() {
+fn status_maps_to_expected_hook_state() {
     let blocked = Status {
         blocker: Some(Blocker::InterfaceDown),
         ..standby(Some("web2"))
@@ -208,7 +208,7 @@ fn state(role: HookKind, term: u64, leader: &str) -> HookState {
 }
 
 #[test]
-fn what_is_told_after_what() {
+fn next_skips_repeats_and_reports_standby_after_leader() {
     let (leader, standby, fault) = (HookKind::Leader, HookKind::Standby, HookKind::Fault);
     let rows = [
         (None, (fault, 1, "a"), Some(fault)),
@@ -252,7 +252,7 @@ fn snapshot() -> Snapshot {
 }
 
 #[test]
-fn beside_another_program_a_host_has_no_role_until_it_is_clear_who_follows() {
+fn no_hook_state_after_foreign_vip_until_successor_is_known() {
     let address = [192, 0, 2, 7].into();
     let overtaken = Status {
         occupant: Some(Occupant {
@@ -296,7 +296,7 @@ fn beside_another_program_a_host_has_no_role_until_it_is_clear_who_follows() {
 }
 
 #[test]
-fn a_group_in_which_nothing_runs_is_a_fault() {
+fn failed_group_is_reported_as_fault() {
     let (mut group, at) = (snapshot(), std::time::UNIX_EPOCH);
     let mut follower = Follower::default();
     assert_eq!(follower.follow(&group), None);

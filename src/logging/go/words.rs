@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outage_is_told_by_what_was_asked_of_consul() {
+    fn store_failure_codes_map_to_go_messages() {
         for (code, message) in [
             (code::RENEW_FAILED, "Failed to renew session, retrying"),
             (code::DESTROY_FAILED, "Failed to destroy session"),

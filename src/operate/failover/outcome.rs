@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_shown_together_if_only_their_addresses_differ() {
+    fn results_differing_only_in_vip_are_merged() {
         let answers = |last| {
             let place = "on this host".to_owned();
             Outcome::Refused(Refusal::AddressAnswers([192, 0, 2, last].into(), place))
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn advice_for_new_address_names_each_group() {
+    fn advice_for_new_vip_names_each_group() {
         let lines = ["vip/a", "vip/b c"].map(crate::operate::failover::waits_for_new_address);
         let shown = show(lines.into());
         for command in ["failover --force vip/a`", "failover --force 'vip/b c'`"] {
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_that_are_named_by_their_addresses_are_told_apart() {
+    fn results_for_hosts_named_by_ip_are_not_merged() {
         let led = |host: &str| Outcome::Led(host.to_owned());
         assert_eq!(
             show(vec![("a", led("10.0.0.1")), ("b", led("10.0.0.2"))]),

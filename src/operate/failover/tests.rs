@@ -49,7 +49,7 @@ fn daemon(left: u64, is_unlisted: bool) -> GroupReport {
 }
 
 #[test]
-fn only_a_long_wait_is_ended() {
+fn failover_applies_only_while_waiting_for_unreachable_leader() {
     let guarded = abandoned("web1", Some(NUMBER));
     let released = LockState::Released { index: 7 };
     let held = LockState::Held {
@@ -92,7 +92,7 @@ fn only_a_long_wait_is_ended() {
 }
 
 #[test]
-fn whoever_may_have_led_is_asked() {
+fn failover_probes_every_host_that_may_have_been_leader() {
     for (value, addresses, is_here, expected) in [
         ("web1", BOTH, false, &["web1"][..]),
         (VACANT, BOTH, false, &["web1", "web2"]),
@@ -116,7 +116,7 @@ fn whoever_may_have_led_is_asked() {
 }
 
 #[test]
-fn the_address_must_be_known_and_only_a_candidate_knows_its_interface() {
+fn failover_requires_known_vip_and_uses_interface_only_on_candidates() {
     let lock = abandoned("web1", Some(NUMBER));
     let wait = |daemon: Option<&GroupReport>| plan::wait(&lock, None, daemon, &[], |_| false);
     assert_eq!(wait(None), Err(Refusal::NoAddress));

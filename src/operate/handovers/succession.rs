@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_that_has_lost_its_session_does_not_count_as_the_leader() {
+    fn successor_without_session_is_not_reported_as_leader() {
         let mut one = Succession::new(&GroupView::default(), None);
         let mut now = held_by_web2(true, None);
         one.see(&now);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn removal_fails_only_if_same_leader_stops_leaving() {
+    fn vip_removal_fails_only_if_leader_cancels_step_down() {
         let removal_after = |reads: &[(&str, bool)]| {
             let view = GroupView {
                 session: Some(SessionId::new("old")),
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_successor_leads_only_once_it_has_given_a_sign() {
+    fn successor_is_pending_until_it_writes_voter_list_or_history() {
         for (lists_voters, records_move, has_list, moved_to, is_open) in [
             (true, false, false, None, true),
             (true, false, true, None, false),

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handover_has_nothing_between_the_hands() {
+    fn direct_handover_reports_no_leaderless_time() {
         let mut timer = HandoverTimer::new(Some(SessionId::new("a")));
         assert_eq!(timer.see(ms(100), &held("a")), None);
         let passed = timer.see(ms(210), &held("b")).unwrap();
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_that_was_free_was_so_from_the_first_sight_of_it() {
+    fn leaderless_time_starts_when_lock_is_first_seen_free() {
         let mut timer = HandoverTimer::new(Some(SessionId::new("a")));
         let index = 7;
         assert_eq!(timer.see(ms(100), &LockState::Released { index }), None);

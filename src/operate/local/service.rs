@@ -205,7 +205,7 @@ mod tests {
          ignore_errors=no ; start_time=[n/a] }";
 
     #[test]
-    fn a_unit_that_could_not_start_says_why_and_how_to_check_its_files() {
+    fn failed_unit_is_reported_with_error_and_check_config_command() {
         let said = why(FAILED).unwrap();
         assert!(
             said.contains("(/etc/vip/a.yml line 3) is no address"),
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_enabled_unit_is_missed() {
+    fn stopped_unit_is_reported_only_if_enabled() {
         let is_missed = |state: &str, file: &str| {
             let shown = format!(
                 "Id=vip-elector@a.service\nLoadState=loaded\nActiveState={state}\nUnitFileState={file}"
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_daemon_said_before_it_was_stopped_is_no_reason() {
+    fn status_text_of_cleanly_stopped_unit_is_ignored() {
         let stopped = FAILED
             .replace("vip-elector.service", "vip-elector@a.service")
             .replace("exit-code", "success")

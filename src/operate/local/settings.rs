@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flags_of_the_daemon_come_before_those_that_were_typed() {
+    fn command_line_flags_override_running_daemons_flags() {
         let startup =
             startup(b"/usr/bin/vip-elector\0--vip-manager-config=vip.yml\0-ttl\0" as &[u8]);
         assert!(startup.with(&typed(&["vip-elector", "status"])).is_none());
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_variables_of_the_daemon_count() {
+    fn daemon_settings_use_only_daemons_environment() {
         let settings = Settings {
             cli: cli::parse(typed(&["vip-elector", "status"])).unwrap(),
             daemon: Some((RunningDaemon::default(), startup(b"vip-elector\0"))),

@@ -83,7 +83,7 @@ mod tests {
     };
 
     #[test]
-    fn shortening_command_output_keeps_advice_behind_it() {
+    fn shortening_command_output_keeps_trailing_advice() {
         let failed = Explanation::from(Failed {
             why: "health-command exited with status 1".to_owned(),
             code: Some(1),
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn only_check_output_is_found() {
+    fn before_output_matches_only_messages_quoting_health_check() {
         for state in [
             "check 'web' is critical",
             "check web is critical since 2026-11-22T12:04:05Z",

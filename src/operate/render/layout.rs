@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn times_become_ages() {
+    fn timestamps_are_replaced_by_relative_ages() {
         for (text, expected) in [
             (
                 "web1 leads since 2026-11-22T12:02:30Z, 2.1 s",
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lines_go_on_below_their_beginning_and_nothing_is_lost() {
+    fn long_lines_wrap_with_hanging_indent() {
         let text =
             "  the check says that \x1b[31mthe database\x1b[0m is not there, start it\n\nshort\n";
         let fitted = layout(30).fit(text);

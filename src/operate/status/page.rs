@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_daemon_that_listens_everywhere_is_asked_here() {
+    fn page_url_uses_localhost_for_wildcard_listen_address() {
         for (listen, page) in [
             ("127.0.0.1:8548", "http://127.0.0.1:8548/"),
             ("0.0.0.0:80", "http://127.0.0.1:80/"),

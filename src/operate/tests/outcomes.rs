@@ -411,7 +411,7 @@ async fn play(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_ends_alike_with_one_group_and_with_three_whichever_read_fails() {
+async fn command_outcome_is_unaffected_by_group_count_or_one_failed_read() {
     let drain = OperatorCommand::Drain(Some("web1".to_owned()));
     let resume = OperatorCommand::Resume(Some("web1".to_owned()));
     let to = |host: &str| OperatorCommand::Switchover {

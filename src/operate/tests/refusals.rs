@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn what_cannot_work_is_refused_with_the_reason() {
+fn impossible_switchover_or_drain_is_refused_with_reason() {
     let view = seen("desk", usual());
     let none_fit = seen(
         "desk",
@@ -57,7 +57,7 @@ fn what_cannot_work_is_refused_with_the_reason() {
 }
 
 #[test]
-fn a_host_that_has_just_handed_over_may_be_ready_in_a_moment() {
+fn switchover_refusal_is_temporary_if_target_is_not_yet_candidate() {
     let mut early = usual();
     early.below.candidates.retain(|one| one.value != "web2");
     let view = seen("desk", early);
@@ -68,7 +68,7 @@ fn a_host_that_has_just_handed_over_may_be_ready_in_a_moment() {
 }
 
 #[test]
-fn who_drains_an_unknown_host_everywhere_is_told_which_there_are() {
+fn draining_unknown_host_lists_known_hosts() {
     let views = [seen("desk", usual()), seen("desk", usual())];
     refuse::drain(&views, "web1").unwrap();
     let why = refuse::drain(&views, "web9").unwrap_err();
@@ -78,7 +78,7 @@ fn who_drains_an_unknown_host_everywhere_is_told_which_there_are() {
 }
 
 #[test]
-fn health_is_no_reason_why_a_host_is_not_ready() {
+fn why_not_ready_is_none_for_healthy_leader_and_candidate() {
     let view = seen("desk", usual());
     let why = |host| refuse::why_not_ready(&view, host);
     assert_eq!((why("web1"), why("web2")), (None, None));
@@ -87,7 +87,7 @@ fn health_is_no_reason_why_a_host_is_not_ready() {
 }
 
 #[test]
-fn drain_needs_consent_if_only_failing_hosts_remain() {
+fn drain_needs_confirmation_if_only_unhealthy_hosts_remain() {
     const FAILING: i32 = -vip_core::election::candidate::DEMOTION;
     let group = |priorities: &[i32], drained: &[&str]| {
         let hosts = ["web1", "web2", "web5"].into_iter().zip(priorities);

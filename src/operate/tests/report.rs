@@ -36,7 +36,7 @@ fn after_failed_check() -> GroupData {
 }
 
 #[test]
-fn check_output_appears_once_and_short() {
+fn health_check_output_is_printed_once_and_truncated() {
     let text = shown("web2", after_failed_check());
     assert_eq!(text.matches("<html>").count(), 1, "{text}");
     assert_eq!(text.matches("<p>").count(), 3, "{text}");
@@ -47,7 +47,7 @@ fn check_output_appears_once_and_short() {
 }
 
 #[test]
-fn last_move_quotes_check_that_has_recovered() {
+fn last_move_shows_check_output_after_host_has_recovered() {
     let last_move = after_failed_check().last_move;
     let text = shown(
         "web1",
@@ -63,7 +63,7 @@ fn last_move_quotes_check_that_has_recovered() {
 }
 
 #[test]
-fn details_need_verbose() {
+fn status_details_are_shown_only_with_verbose() {
     let groups = vec![seen("web2", after_failed_check())];
     let survey = Survey { groups };
     let (plain, verbose) = (show(&survey, PLAIN), show(&survey, Style::Plain));

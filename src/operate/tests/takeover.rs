@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn how_soon_a_dead_leader_is_replaced() {
+fn status_predicts_takeover_time_after_leader_death() {
     let number = ListNumber(NonZero::<u32>::MIN);
     let hosts = ["web1", "web2"].map(|value| Host {
         value: value.to_owned(),
@@ -87,7 +87,7 @@ fn how_soon_a_dead_leader_is_replaced() {
 }
 
 #[test]
-fn a_daemon_whose_session_is_named_after_another_group_says_itself_why_it_is_no_candidate() {
+fn local_daemon_supplies_unfit_reason_if_session_is_shared() {
     let own = GroupReport {
         session: Some("shared".to_owned()),
         candidate: false,

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_whole_question_is_one() {
+    fn inquiry_parses_only_exact_length_request() {
         let inquiry = Inquiry {
             group: GroupId(1),
             nonce: 2,

@@ -41,7 +41,7 @@ fn signed(mut bytes: [u8; LENGTH]) -> [u8; LENGTH] {
 }
 
 #[test]
-fn the_layout_is_as_documented() {
+fn datagram_layout_matches_documentation() {
     let bytes = sealed();
     assert_eq!(LENGTH, 106);
     assert_eq!(bytes[..6], *b"vipe\x01\x01");
@@ -57,7 +57,7 @@ fn the_layout_is_as_documented() {
 /// `Asked` needs a kind of its own, because early releases know only the kinds 1 to 4 and drop all
 /// others.
 #[test]
-fn what_a_standby_has_found_is_nothing_to_the_released_version() {
+fn asked_message_is_encoded_as_kind_7() {
     let asked = Datagram {
         message: Message::Asked {
             group: GroupId(9),
@@ -76,7 +76,7 @@ fn what_a_standby_has_found_is_nothing_to_the_released_version() {
 /// Compares the id and the signature of one datagram with those of another implementation of
 /// HMAC-SHA256.
 #[test]
-fn the_signature_is_hmac_sha256() {
+fn signature_matches_reference_hmac_sha256() {
     let bytes = sealed();
     assert_eq!(hex(&bytes[6..22]), ID_BY_ANOTHER);
     assert_eq!(hex(&bytes[SIGNED..]), SIGNATURE_BY_ANOTHER);
@@ -91,7 +91,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn every_changed_bit_is_refused() {
+fn datagram_with_any_flipped_bit_is_rejected() {
     for place in 0..8 * LENGTH {
         let mut bytes = sealed();
         bytes[place / 8] ^= 1 << (place % 8);
@@ -101,7 +101,7 @@ fn every_changed_bit_is_refused() {
 
 /// A wrong header is refused before the signature is verified, even if that is valid.
 #[test]
-fn what_is_no_datagram_is_not_looked_at_any_further() {
+fn bad_header_is_rejected_before_signature_check() {
     let bytes = sealed();
     assert!(Unverified::parse(&bytes).is_some());
     let changed = |place: usize, value: u8| {
@@ -122,7 +122,7 @@ fn what_is_no_datagram_is_not_looked_at_any_further() {
 }
 
 #[test]
-fn every_other_length_is_refused() {
+fn datagram_with_wrong_length_is_rejected() {
     let long: Vec<u8> = sealed().into_iter().chain([0; 2000]).collect();
     for length in (0..LENGTH)
         .chain(LENGTH + 1..LENGTH + 64)
@@ -136,7 +136,7 @@ fn every_other_length_is_refused() {
 }
 
 #[test]
-fn another_secret_reads_nothing() {
+fn datagram_is_rejected_with_wrong_secret() {
     let mut other = OURS;
     other.0[31] ^= 1;
     let bytes = sealed();
@@ -149,7 +149,7 @@ fn another_secret_reads_nothing() {
 }
 
 #[test]
-fn only_the_text_of_a_uuid_as_consul_writes_it_can_be_sent() {
+fn signing_requires_lowercase_uuid_session_ids() {
     for session in [
         "",
         "a name",
@@ -189,7 +189,7 @@ fn times_are_rounded_up() {
 }
 
 #[test]
-fn a_key_does_not_show_its_secret() {
+fn key_debug_output_hides_secret() {
     let shown = format!("{:?}", Key::new(&OURS));
     assert!(shown.starts_with("Key { id: SecretId(["), "{shown}");
     assert!(shown.ends_with("]), .. }"), "{shown}");
@@ -223,7 +223,7 @@ fn any_message() -> impl Strategy<Value = Message> {
 
 proptest! {
     #[test]
-    fn what_is_sent_is_heard(
+    fn signed_datagram_round_trips(
         from in any_session(),
         leader in any_session(),
         sequence in any::<u64>(),
@@ -236,12 +236,12 @@ proptest! {
     }
 
     #[test]
-    fn noise_is_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn random_bytes_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         prop_assert_eq!(read(&bytes, &OURS), None);
     }
 
     #[test]
-    fn noise_in_the_right_shape_is_refused(noise in any::<[u8; 32]>(), body in any::<[u8; 32]>()) {
+    fn random_signature_with_valid_header_is_rejected(noise in any::<[u8; 32]>(), body in any::<[u8; 32]>()) {
         let mut bytes = sealed();
         bytes[22..54].copy_from_slice(&body);
         bytes[SIGNED..].copy_from_slice(&noise);

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sealed_is_opened_with_the_same_secret_only() {
+    fn vouch_verifies_only_unmodified_and_with_same_secret() {
         let (ours, theirs) = (Key::new(&Secret([1; 32])), Key::new(&Secret([2; 32])));
         let kinds = [
             VoterKind::Seldom,

@@ -24,7 +24,7 @@ fn released(machine: &str) -> JoinFile {
 }
 
 #[test]
-fn a_released_file_installs_what_it_did() {
+fn join_file_from_old_release_installs_same_files() {
     for machine in ["lb1", "arb"] {
         let join = released(machine);
         let mut groups = join.machine.groups.clone();
@@ -41,7 +41,7 @@ fn a_released_file_installs_what_it_did() {
 }
 
 #[test]
-fn a_file_of_0_5_installs_what_it_did_on_a_member_and_on_a_further_host() {
+fn join_file_from_0_5_installs_same_files_with_and_without_etcd_member() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/280bdfea/setup");
     for machine in ["lb1", "lb3"] {
         let join: JoinFile = read(&samples.join(format!("{machine}.join"))).unwrap();
@@ -55,7 +55,7 @@ fn a_file_of_0_5_installs_what_it_did_on_a_member_and_on_a_further_host() {
 }
 
 #[test]
-fn a_file_of_0_6_has_the_changes_that_its_machine_has_recorded() {
+fn join_file_from_0_6_matches_recorded_vip_changes() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0.6.0");
     let (join, then) = (
         read(&samples.join("lb1.join")).unwrap(),
@@ -71,7 +71,7 @@ fn a_file_of_0_6_has_the_changes_that_its_machine_has_recorded() {
 }
 
 #[test]
-fn a_file_of_0_7_installs_the_shared_file_and_that_of_its_machine() {
+fn join_file_from_0_7_installs_shared_config_and_machine_file() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0.7.0");
     let join: JoinFile = read(&samples.join("a.join")).unwrap();
     let root = tempfile::tempdir().unwrap();
@@ -80,7 +80,7 @@ fn a_file_of_0_7_installs_the_shared_file_and_that_of_its_machine() {
 }
 
 #[test]
-fn a_file_of_0_7_installs_the_local_file_of_a_host_and_none_on_a_witness() {
+fn join_file_from_0_7_installs_local_override_except_on_witness() {
     let samples = Path::new(SAMPLES_OF_0_7).join("setup");
     for machine in ["b", "c"] {
         let join: JoinFile = read(&samples.join(format!("{machine}.join"))).unwrap();
@@ -93,7 +93,7 @@ fn a_file_of_0_7_installs_the_local_file_of_a_host_and_none_on_a_witness() {
 }
 
 #[test]
-fn file_of_0_8_installs_same_files_on_host_witness_and_further_host() {
+fn join_file_from_0_8_installs_same_files_on_host_witness_and_added_host() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/d600da71/setup");
     for file in ["lb1.join", "arb.join", "later/lb3.join"] {
         let join: JoinFile = read(&samples.join(file)).unwrap();
@@ -104,7 +104,7 @@ fn file_of_0_8_installs_same_files_on_host_witness_and_further_host() {
 }
 
 #[tokio::test]
-async fn a_file_of_0_7_writes_the_marks_and_the_steps_that_it_did() {
+async fn join_file_from_0_7_writes_same_tombstones_and_sequence_numbers() {
     let samples = Path::new(SAMPLES_OF_0_7);
     for (file, is_back) in [
         ("etcd-join-removed.json", false),
@@ -181,7 +181,7 @@ fn collect_puts(transaction: &Value, puts: &mut BTreeMap<String, String>) {
 }
 
 #[test]
-fn a_released_installation_is_recognised_by_the_next_join() {
+fn join_recognises_installation_from_old_release() {
     let installed = |path: &str| fs::read_to_string(format!("{SAMPLES}/lb1{path}")).unwrap();
     let (mut join, settings) = (released("lb1"), installed(files::SETTINGS));
     for line in files::identity(&join).lines() {

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints_are_found_in_each_layout() {
+    fn endpoints_are_extracted_from_any_yaml_layout() {
         let text = "a: [https://10.0.0.1:1, \"https://[fd00::2]:1\"] # https://10.0.0.9:1\nb:\n  - 'https://10.0.0.3:1/'\n";
         let found = Vec::from_iter(urls(text).map(|socket| socket.ip().to_string()));
         assert_eq!(found, ["10.0.0.1", "fd00::2", "10.0.0.3"]);

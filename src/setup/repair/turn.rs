@@ -56,7 +56,7 @@ pub(super) async fn give_back(join: &JoinFile, etcd: &Etcd<'_>) {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn a_released_repair_takes_its_turn_by_the_same_key() {
+    fn repair_lock_key_matches_released_version() {
         let sample = include_str!("../../../tests/released/280bdfea/etcd-repair.json");
         let sample: serde_json::Value = sample.parse().unwrap();
         assert_eq!(sample[0]["key"], super::KEY);

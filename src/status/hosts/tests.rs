@@ -50,7 +50,7 @@ fn shown(hosts: &Hosts) -> Vec<String> {
 }
 
 #[test]
-fn each_change_of_a_host_is_remembered() {
+fn host_role_changes_are_recorded_in_order() {
     let mut hosts = Hosts::default();
     hosts.lead(at(1), Some("a"), true, unknown);
     hosts.read(at(1), &entries(&["a", "b"], &[]), unknown);
@@ -80,7 +80,7 @@ fn each_change_of_a_host_is_remembered() {
 }
 
 #[test]
-fn what_lasts_for_a_moment_only_is_left_out() {
+fn transient_role_changes_are_omitted_from_history() {
     let moment = |ms: u64| at(10) + Duration::from_millis(ms);
     let died = |_: &str| Some("it died".to_owned());
     let mut hosts = Hosts::default();
@@ -102,7 +102,7 @@ fn what_lasts_for_a_moment_only_is_left_out() {
 }
 
 #[test]
-fn what_is_known_already_is_no_news() {
+fn unchanged_entries_and_leader_are_not_reported_as_changes() {
     let mut hosts = Hosts::default();
     assert!(hosts.is_news(&entries(&[], &[])), "the first read");
     hosts.read(at(1), &entries(&["b", "a"], &["c"]), unknown);
@@ -119,7 +119,7 @@ fn what_is_known_already_is_no_news() {
 }
 
 #[test]
-fn a_group_that_never_rests_needs_no_more_memory() {
+fn host_history_stays_bounded_under_constant_changes() {
     let mut hosts = Hosts::default();
     let long = "ü".repeat(100_000);
     for second in 0..10_000 {

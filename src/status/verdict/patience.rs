@@ -80,7 +80,7 @@ mod tests {
     use crate::status::verdict::State;
 
     #[test]
-    fn a_kind_lasts_only_if_no_look_has_missed_it() {
+    fn problem_is_persistent_only_if_seen_at_every_check() {
         let mut symptoms = Symptoms::default();
         let looks = [
             (0, Kind::StoreQuorum),

@@ -144,7 +144,7 @@ fn assert_only(verdict: &Verdict, state: State, kind: Kind, machine: Option<&str
 }
 
 #[test]
-fn the_time_of_a_sound_site_counts_the_stores_election_only_where_one_is_needed() {
+fn failover_estimate_includes_raft_election_only_if_leader_hosts_raft_leader() {
     let sound = Site::sound().verdict();
     assert_eq!(
         (sound.state, sound.within_ms, sound.unchecked.len()),
@@ -155,7 +155,7 @@ fn the_time_of_a_sound_site_counts_the_stores_election_only_where_one_is_needed(
 }
 
 #[test]
-fn the_store_must_keep_its_quorum_without_any_one_machine() {
+fn group_is_not_ready_unless_store_survives_any_machine_failure() {
     let off = after(|site| site.servers.voters[2].is_up = Some(false));
     assert_only(&off, AtRisk, Kind::StoreQuorum, Some("a"));
     assert!(!off.replaces_leader);
@@ -183,7 +183,7 @@ fn the_store_must_keep_its_quorum_without_any_one_machine() {
 }
 
 #[test]
-fn a_pair_needs_a_witness_if_its_standby_runs_a_server() {
+fn two_hosts_need_witness_if_standby_runs_store_server() {
     assert_only(
         &after(|site| site.stop("c")),
         AtRisk,
@@ -204,7 +204,7 @@ fn a_pair_needs_a_witness_if_its_standby_runs_a_server() {
 }
 
 #[test]
-fn a_report_counts_only_for_the_session_and_the_role_that_it_was_written_in() {
+fn host_report_is_ignored_if_malformed_or_from_old_session_or_role() {
     let reasons =
         json!([{"state": "down", "code": "two-holders", "what": "a\u{1b}[2J\nb", "remedy": "r"}]);
     let down = after(|site| site.says("a", "reasons", reasons.clone()));
@@ -229,7 +229,7 @@ fn a_report_counts_only_for_the_session_and_the_role_that_it_was_written_in() {
 }
 
 #[test]
-fn a_leader_that_nobody_vouches_for_is_at_risk() {
+fn leader_without_voters_is_at_risk() {
     assert_only(
         &after(|site| site.keys.remove("voters")),
         AtRisk,
@@ -239,7 +239,7 @@ fn a_leader_that_nobody_vouches_for_is_at_risk() {
 }
 
 #[test]
-fn a_host_that_no_longer_writes_is_not_counted_on() {
+fn outdated_host_report_makes_verdict_unknown() {
     assert_eq!(after(|site| site.says("b", "at", json!(900))).state, Ready);
     assert_only(
         &after(|site| site.says("b", "at", json!(800))),
@@ -250,7 +250,7 @@ fn a_host_that_no_longer_writes_is_not_counted_on() {
 }
 
 #[test]
-fn nothing_is_ready_without_facts() {
+fn verdict_is_unknown_without_data() {
     assert_eq!(judge(&Facts::of(None)).state, Unknown);
     assert_only(
         &judge(&Facts {
@@ -265,7 +265,7 @@ fn nothing_is_ready_without_facts() {
 }
 
 #[test]
-fn the_line_of_a_check_is_about_the_worst_group() {
+fn monitoring_line_reports_worst_group() {
     let all = [
         ("x".to_owned(), Site::sound().verdict()),
         ("y|z".to_owned(), after(|site| site.stop("c"))),
@@ -285,7 +285,7 @@ fn the_line_of_a_check_is_about_the_worst_group() {
 }
 
 #[test]
-fn a_certificate_is_near_its_end_by_the_measure_of_its_own_life() {
+fn certificate_expiry_warning_scales_with_lifetime() {
     let hour = |number: u64| UNIX_EPOCH + Duration::from_secs(number * 3600);
     let warns = |life, left| {
         let validity = Validity {
@@ -304,7 +304,7 @@ fn a_certificate_is_near_its_end_by_the_measure_of_its_own_life() {
 }
 
 #[test]
-fn a_check_that_only_prefers_must_pass_on_the_leader_and_on_one_standby() {
+fn prefer_mode_requires_healthy_leader_and_one_healthy_standby() {
     for (hosts, state) in [(&["a"][..], AtRisk), (&["b"], Ready), (&["b", "c"], AtRisk)] {
         let verdict = after(|site| {
             for host in hosts {
@@ -324,7 +324,7 @@ fn a_check_that_only_prefers_must_pass_on_the_leader_and_on_one_standby() {
 }
 
 #[test]
-fn a_standby_that_has_just_returned_is_not_ready_before_it_was_checked() {
+fn verdict_is_unknown_until_returning_standby_passes_network_checks() {
     let verdict = |session: &str, awaits_answer: bool, passes: Value| {
         after(|site| {
             site.says("a", "at", json!(1000));
@@ -350,13 +350,13 @@ fn a_standby_that_has_just_returned_is_not_ready_before_it_was_checked() {
 }
 
 #[test]
-fn a_site_whose_third_host_is_off_is_not_told_to_get_one() {
+fn remedy_for_missing_third_host_is_to_switch_it_on() {
     let verdict = after(|site| site.stop("c"));
     assert!(verdict.reasons[0].remedy.starts_with("switch on c,"));
 }
 
 #[test]
-fn a_missing_host_whose_server_answers_is_not_to_be_switched_on() {
+fn remedy_is_to_start_daemon_if_missing_hosts_store_server_is_up() {
     let verdict = after(|site| {
         site.stop("c");
         site.servers.voters[2].name = "c".to_owned();
@@ -366,7 +366,7 @@ fn a_missing_host_whose_server_answers_is_not_to_be_switched_on() {
 }
 
 #[test]
-fn ready_says_that_nobody_tries_a_health_port_at_the_address() {
+fn vip_firewall_is_listed_as_unchecked_without_service_port() {
     for is_health_port in [false, true] {
         let verdict = after(|site| {
             let network = json!({"service-port": 80, "is-health-port": is_health_port});
@@ -378,7 +378,7 @@ fn ready_says_that_nobody_tries_a_health_port_at_the_address() {
 }
 
 #[test]
-fn a_host_that_runs_is_the_first_remedy_for_the_lack_of_a_standby() {
+fn no_standby_remedy_prefers_resuming_drained_host() {
     let verdict = after(|site| {
         site.stop("b");
         site.keys.insert("drain/c".to_owned(), json!(""))
@@ -390,7 +390,7 @@ fn a_host_that_runs_is_the_first_remedy_for_the_lack_of_a_standby() {
 }
 
 #[test]
-fn the_codes_that_came_with_0_5_stay() {
+fn reason_codes_of_version_0_5_are_unchanged() {
     for (name, kinds) in [
         ("defects", &[Kind::Firewall, Kind::Hook][..]),
         ("disk-full", &[Kind::DiskFull]),
@@ -407,7 +407,7 @@ fn the_codes_that_came_with_0_5_stay() {
 }
 
 #[test]
-fn the_codes_that_came_with_0_7_and_0_8_stay() {
+fn reason_codes_of_versions_0_7_and_0_8_are_unchanged() {
     for (name, place, kind) in [
         ("6908982d/status-marks", "reasons/1", Kind::Removed),
         ("6908982d/status-marks", "reasons/2", Kind::NewAddress),
@@ -436,7 +436,7 @@ fn the_codes_that_came_with_0_7_and_0_8_stay() {
 }
 
 #[test]
-fn a_host_that_serves_by_hand_says_that_the_others_wait_for_the_lost_leader() {
+fn remedy_for_manual_vip_mentions_wait_for_lost_leader() {
     for list in [None, Some(ListNumber(NonZero::<u32>::MIN))] {
         let mut verdict = judge(&Facts {
             election: Some(Election {
@@ -463,7 +463,7 @@ fn a_host_that_serves_by_hand_says_that_the_others_wait_for_the_lost_leader() {
 }
 
 #[test]
-fn a_witness_does_not_call_for_the_lost_leader_while_a_host_serves_by_hand() {
+fn leaderless_verdict_is_unknown_while_another_host_has_manual_vip() {
     let why = crate::status::reported::Statement::read("", &["foreign-address".to_owned()]);
     let verdict = judge(&Facts {
         election: Some(Election {
@@ -483,7 +483,7 @@ fn a_witness_does_not_call_for_the_lost_leader_while_a_host_serves_by_hand() {
 }
 
 #[test]
-fn an_address_that_misses_one_standby_is_down_only_if_it_answers_no_other() {
+fn vip_is_not_down_while_another_standby_gets_probe_replies() {
     let mut sample: Value = include_str!("../../../tests/released/d600da71/status-standby.json")
         .parse()
         .unwrap();
@@ -522,7 +522,7 @@ fn an_address_that_misses_one_standby_is_down_only_if_it_answers_no_other() {
 }
 
 #[test]
-fn only_the_hosts_of_a_private_etcd_are_sent_to_join() {
+fn remedies_suggest_init_and_join_only_for_private_etcd() {
     let mut alone = Site::sound();
     alone.stop("b");
     alone.stop("c");
@@ -561,7 +561,7 @@ fn only_the_hosts_of_a_private_etcd_are_sent_to_join() {
 }
 
 #[test]
-fn a_worse_group_does_not_hide_an_address_that_is_served_by_hand() {
+fn monitoring_line_mentions_manual_vip_even_if_another_group_is_worse() {
     let down = Verdict::of(State::Down.because(Kind::NoLeader, "nobody leads", "switch on lb1"));
     let mut served = down.clone();
     served.add_hand_made("192.0.2.10", None, true);
@@ -573,7 +573,7 @@ fn a_worse_group_does_not_hide_an_address_that_is_served_by_hand() {
 }
 
 #[test]
-fn a_reason_from_json_has_the_kind_of_its_code_and_an_unknown_code_is_shown_unchanged() {
+fn reason_from_json_gets_general_kind_and_keeps_unknown_code() {
     let written = Down.because(Kind::NotUp, "what", "remedy");
     let read: Reason = serde_json::from_value(json!(written)).unwrap();
     assert!(written.is(Kind::NotUp) && written.is(Kind::NoAddress));

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_service_answers_while_somebody_listens() {
+    async fn connect_succeeds_only_while_port_is_listening() {
         let here = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let service = TcpListener::bind((here, 0)).await.unwrap();
         let port = service.local_addr().unwrap().port();

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_settled_address_of_the_same_network_comes_first_and_no_virtual_ip_is_used() {
+    fn source_prefers_same_subnet_and_skips_vips_and_tentative() {
         for (own, asked, expected) in [
             ("10.1.0.1/24 10.0.0.1/24", "10.0.0.9", "10.0.0.1 near"),
             ("10.1.0.1/24 10.2.0.1/24", "10.0.0.9", "10.1.0.1"),

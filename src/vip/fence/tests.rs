@@ -120,7 +120,7 @@ async fn release(fence: &AddressFence<Kernel>, address: IpAddr) {
 
 /// The test runs all its tasks on one thread, as the daemon does for all groups.
 #[tokio::test]
-async fn other_groups_go_on_while_a_change_waits_and_its_address_does_not() {
+async fn blocked_fence_change_delays_only_its_own_vip() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
     let end = clock::now() + WAIT_TIMEOUT;
@@ -157,7 +157,7 @@ async fn other_groups_go_on_while_a_change_waits_and_its_address_does_not() {
 }
 
 #[tokio::test]
-async fn unmuting_ends_only_when_the_kernel_has_released_the_address() {
+async fn unmute_waits_until_kernel_releases_vip() {
     let (kernel, fence) = open();
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();
@@ -171,7 +171,7 @@ async fn unmuting_ends_only_when_the_kernel_has_released_the_address() {
 }
 
 #[tokio::test]
-async fn an_address_is_not_muted_if_the_kernel_has_not_said_so_before_its_lease_ends() {
+async fn mute_at_fails_if_kernel_is_busy_past_lease_end() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
     for _ in 0..2 {
@@ -183,7 +183,7 @@ async fn an_address_is_not_muted_if_the_kernel_has_not_said_so_before_its_lease_
 }
 
 #[tokio::test]
-async fn a_fence_that_cannot_be_put_back_is_told_until_it_is() {
+async fn failed_restore_is_reported_until_it_succeeds() {
     let (kernel, fence) = open();
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();
@@ -220,7 +220,7 @@ async fn a_fence_that_cannot_be_put_back_is_told_until_it_is() {
 
 /// A restarted daemon may find its VIP on the interface, but does not know when its lease expires.
 #[tokio::test]
-async fn an_address_of_an_earlier_process_is_mute_once_its_fence_was_removed() {
+async fn inherited_vip_is_muted_after_fence_is_restored() {
     let (kernel, fence) = open();
     fence.inherit(&eth0(), address());
     let removed = async {
@@ -236,7 +236,7 @@ async fn an_address_of_an_earlier_process_is_mute_once_its_fence_was_removed() {
 }
 
 #[tokio::test]
-async fn an_address_that_needs_no_fence_is_taken_out_of_a_saved_ruleset() {
+async fn exempt_vip_is_released_again_after_restore() {
     let (kernel, fence) = open();
     let [gone, fenced_again] = ["192.0.2.10", "192.0.2.11"].map(|address| address.parse().unwrap());
     for address in [address(), gone, fenced_again] {
@@ -258,7 +258,7 @@ async fn an_address_that_needs_no_fence_is_taken_out_of_a_saved_ruleset() {
 }
 
 #[tokio::test]
-async fn an_address_that_is_up_waits_for_no_change_and_is_pinned_after_it() {
+async fn prolong_does_not_block_and_pins_vip_later() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
     fence
@@ -271,7 +271,7 @@ async fn an_address_that_is_up_waits_for_no_change_and_is_pinned_after_it() {
 }
 
 #[tokio::test]
-async fn a_late_step_does_not_undo_a_newer_order() {
+async fn stale_prolong_does_not_override_newer_lease_end() {
     let (_, fence) = open();
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();
@@ -281,7 +281,7 @@ async fn a_late_step_does_not_undo_a_newer_order() {
 }
 
 #[test]
-fn why_there_is_no_fence_is_said_in_a_few_words() {
+fn open_error_names_missing_kernel_feature() {
     let opened = AddressFence::<Kernel>::start(|| {
         Err(Error::Unsupported {
             operation: Operation::OpenFence,

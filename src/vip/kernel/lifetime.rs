@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_outlasts_its_lease_only_behind_a_fence() {
+    fn lifetime_exceeds_lease_only_with_fence() {
         assert_eq!(seconds(request(0, 1900, true)), Some(3));
         assert_eq!(seconds(request(0, 1900, false)), Some(1));
     }
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chosen_lifetime_is_renewed_at_its_halves_whenever_the_address_was_added() {
+    fn configured_lifetime_is_refreshed_at_fixed_half_intervals() {
         for (added, lease) in [(100, 0), (4900, 0), (100, 1), (4900, 1)] {
             let mut given = quiet(added, true)[lease].grant().unwrap();
             let mut renewed = Vec::new();
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_covered_exactly_while_it_needs_no_lifetime() {
+    fn covered_until_agrees_with_is_met_by() {
         let kinds: [fn(u64) -> Request; 2] =
             [|now| request(now, 790, true), |now| quiet(now, true)[0]];
         for request in kinds {
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chosen_lifetime_ends_with_the_fence() {
+    fn configured_lifetime_is_shortened_when_fence_is_lost() {
         for (before, after) in quiet(0, true).into_iter().zip(quiet(100, false)) {
             assert!(!after.is_met_by(before.grant().unwrap()));
             assert_eq!([before, after].map(seconds), [Some(10), Some(1)]);
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn no_address_is_added_after_its_lease() {
+    fn no_lifetime_is_granted_after_lease_expiry() {
         assert_eq!(seconds(request(0, 0, true)), None);
     }
 }

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_cannot_be_read_still_drains_or_registers_its_host() {
+    fn malformed_entry_still_drains_or_registers_host() {
         let keys = vec![
             key("web/candidates/gone", "", None),
             key("web/candidates/odd", "?", Some("s")),

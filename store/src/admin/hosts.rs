@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_names_its_group_and_its_host() {
+    fn service_id_is_parsed_into_group_and_host() {
         assert_eq!(place("vip-elector/a/b/web1"), Some(("a/b", "web1")));
         assert_eq!(place("vip-elector/a/b#2/web1"), Some(("a/b", "web1")));
         assert_eq!(place("vip-elector/a#b/web1"), Some(("a#b", "web1")));

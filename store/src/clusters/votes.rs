@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cluster_with_the_most_votes_counts() {
+    fn cluster_with_most_endpoint_votes_is_chosen() {
         for (case, answers, expected) in [
             ("the others are down", "A1", "A"),
             ("a tie", "A1 B2", ""),
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reload_keeps_the_cluster_and_may_end_a_tie() {
+    fn reload_keeps_majority_cluster_and_can_resolve_tie() {
         for (before, labels, after, expected) in [
             ("A1 B1", "DEF", "D2 E2 F1", "F"),
             ("A1 B2", "B", "B2", "B"),

@@ -245,7 +245,7 @@ mod tests {
     use crate::admin::READ_SESSIONS;
 
     #[test]
-    fn the_right_to_read_sessions_is_a_rule_of_a_policy() {
+    fn read_sessions_constant_matches_acl_rule_format() {
         assert_eq!(READ_SESSIONS, Rule::read("session_prefix", "").to_string());
     }
 }

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_index_follows_the_rules_of_blocking_reads() {
+    fn next_index_is_never_zero_and_resets_if_it_goes_backwards() {
         for (previous, answered, next) in [
             (None, 0, 1),
             (None, 7, 7),
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn the_server_answers_before_the_client_gives_up() {
+    fn blocking_query_wait_ends_before_client_timeout() {
         for timeout in [100, 500, 1_000, 4_000, 11_625, 60_000].map(Duration::from_millis) {
             let wait = longest_wait(timeout);
             assert!(wait * 17 / 16 < timeout, "{timeout:?}: {wait:?}");

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conditions_of_edit_become_checks() {
+    fn edit_conditions_become_transaction_checks() {
         let write = Write::plain("g/a", b"x");
         let mut put = Edit::put("g", "g/a".to_owned(), "x");
         assert_eq!(operations(&put.clone().if_at(0)), [Op::Cas(write, 0)]);

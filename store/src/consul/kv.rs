@@ -355,7 +355,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_read_as_consul_writes_it() {
+    fn kv_entry_is_parsed_from_consul_json() {
         let wire: WireEntry<'_> = serde_json::from_str(
             r#"{"LockIndex":1,"Key":"k","Flags":3304740253564472344,"Value":"aG9zdDE=",
                 "Session":"565fe19a","CreateIndex":17,"ModifyIndex":19}"#,

@@ -304,7 +304,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn definitions_of_checks_are_found_wherever_they_stand() {
+    fn check_definitions_are_found_at_top_level_and_in_services() {
         let settings = json!({
             "Checks": [{ "ID": "node", "Interval": "5s", "Timeout": "0s", "Status": "" }],
             "Services": [

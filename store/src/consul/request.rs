@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_keeps_its_slashes_and_everything_else_is_encoded() {
+    fn key_is_percent_encoded_except_for_slashes() {
         let request = Request::get(Operation::ReadKey, "kv", String::new())
             .path("service/my cluster/a?b#c%d/lock")
             .query("consistent", "");
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_cannot_climb_out_of_its_place() {
+    fn url_segment_cannot_cause_path_traversal() {
         let request =
             Request::get(Operation::ReadSession, "session/info", String::new()).segment("a/../b");
         assert_eq!(
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_may_have_a_path_in_front() {
+    fn endpoint_path_prefix_is_kept_in_url() {
         let request = Request::get(Operation::ReadAgent, "agent/self", String::new());
         assert_eq!(
             url_of(&request, "https://h/consul/"),
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn namespace_and_partition_go_everywhere() {
+    fn namespace_and_partition_are_appended_to_query() {
         let request = Request::get(Operation::ReadKey, "kv", String::new())
             .path("k")
             .query("index", "7")

@@ -299,7 +299,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_instance_is_read_as_consul_writes_it() {
+    fn service_instance_is_parsed_from_consul_json() {
         let read_on = |node: &str, tags: &str, meta: &str, status: &str| {
             let text = format!(
                 r#"{{"Node":{{"Node":"n1","Address":"10.0.0.1"}},
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_written_as_consul_reads_it() {
+    fn service_registration_is_serialized_as_consul_json() {
         let new = NewService {
             id: "vip-elector/a/k/host1",
             name: "vip-elector",

@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_is_bound_where_it_belongs_and_gossip_always() {
+    fn session_binds_checks_by_type_and_always_includes_serf_health() {
         assert!(
             written(&[BoundCheck::Node("c")], None)
                 .contains(r#""NodeChecks":["serfHealth","c"],"ServiceChecks":[]"#)
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_is_bound_in_its_namespace() {
+    fn bound_service_check_includes_namespace() {
         let team = Tenancy {
             namespace: Some("team".to_owned()),
             partition: Some("west".to_owned()),
@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_delay_is_read_however_json_writes_the_number() {
+    fn lock_delay_is_parsed_from_any_json_number_and_clamped() {
         let session = |number: &str| {
             let wire: WireSession = serde_json::from_str(&format!(
                 r#"{{"ID":"i","Name":"n","Node":"h","LockDelay":{number}}}"#

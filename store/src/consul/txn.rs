@@ -358,7 +358,7 @@ mod tests {
     use crate::consul::lock::LOCK_FLAG;
 
     #[test]
-    fn each_operation_is_written_as_consul_reads_it() {
+    fn each_operation_is_serialized_as_consul_json() {
         let session = SessionId::new("s1");
         let host = Write {
             key: "a/k",
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn each_operation_names_its_namespace_and_its_partition() {
+    fn each_operation_includes_namespace_and_partition() {
         let written = |namespace: Option<&str>, partition: Option<&str>| {
             let tenancy = Tenancy {
                 namespace: namespace.map(String::from),

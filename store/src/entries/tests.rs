@@ -43,7 +43,7 @@ fn read_all(entries: Vec<(&str, Entry)>) -> (GroupRead, Vec<String>) {
 }
 
 #[test]
-fn an_entry_is_written_for_people_and_programs() {
+fn candidate_entry_is_serialized_as_expected_json() {
     let text = describe(&candidate("s1", Some(contact())), &[], UNIX_EPOCH);
     let text = String::from_utf8(text);
     let zeros = "0".repeat(60);
@@ -59,7 +59,7 @@ fn an_entry_is_written_for_people_and_programs() {
 }
 
 #[test]
-fn what_is_written_is_read_back() {
+fn candidate_entry_round_trips() {
     for contact in [None, Some(contact())] {
         let own = SessionId::new("as consul says");
         let text = describe(&candidate("as it says itself", contact), &[], UNIX_EPOCH);
@@ -95,7 +95,7 @@ fn what_is_written_is_read_back() {
 }
 
 #[test]
-fn an_entry_without_a_session_is_no_candidate() {
+fn candidate_entry_without_session_is_ignored() {
     let good = br#"{"priority":0,"lock_delay_ms":1000}"#;
     let (group, ignored) = read_all(vec![
         ("candidates/dead", entry(good, None)),
@@ -108,7 +108,7 @@ fn an_entry_without_a_session_is_no_candidate() {
 }
 
 #[test]
-fn a_bad_entry_is_left_out_and_says_why() {
+fn malformed_candidate_entry_is_skipped_with_reason() {
     let good = r#"{"priority":1,"lock_delay_ms":1000,"from":"the future"}"#;
     let secret = "0f".repeat(32);
     let with = |more: &str| format!(r#"{{"priority":1,"lock_delay_ms":1000,{more}}}"#);
@@ -174,7 +174,7 @@ fn a_bad_entry_is_left_out_and_says_why() {
 /// The lock-delay is capped at Consul's maximum, so that a candidate cannot make other hosts wait
 /// longer than Consul would.
 #[test]
-fn numbers_and_lengths_are_bounded() {
+fn candidate_count_and_lock_delay_are_capped() {
     let text = format!(r#"{{"priority":1,"lock_delay_ms":{}}}"#, u64::MAX);
     let many = (0..=MAX_CANDIDATES).map(|number| {
         let key = format!("{KEY}/candidates/host{number:03}");
@@ -187,7 +187,7 @@ fn numbers_and_lengths_are_bounded() {
 }
 
 #[test]
-fn a_request_is_a_trigger_value_or_nothing() {
+fn switchover_request_must_be_host_name_or_empty() {
     let longest = "x".repeat(MAX_VALUE);
     for (text, to) in [
         ("", None),
@@ -210,7 +210,7 @@ fn a_request_is_a_trigger_value_or_nothing() {
 }
 
 #[test]
-fn a_host_is_drained_whatever_is_written_there() {
+fn drain_key_drains_host_regardless_of_content() {
     let (group, ignored) = read_all(vec![
         ("drain/", entry(b"", None)),
         ("drain/a/b", entry(b"", None)),
@@ -244,7 +244,7 @@ fn voters() -> Voters {
 }
 
 #[test]
-fn a_list_of_voters_is_read_back() {
+fn voter_list_round_trips() {
     let text = describe_voters(&voters(), &[], None);
     assert_eq!(
         String::from_utf8_lossy(&text),
@@ -259,7 +259,7 @@ fn a_list_of_voters_is_read_back() {
 /// A host that finds itself on the voter list waits only one lock-delay before a takeover, so a
 /// malformed list must be read as empty.
 #[test]
-fn a_list_that_cannot_be_read_names_nobody() {
+fn malformed_voter_list_is_read_as_empty() {
     let long = vec![b' '; MAX_VOTERS + 1];
     let without_delay = br#"{"number":0,"hosts":{"host1":"1"}}"#;
     for text in [b"".as_slice(), b"garbage", b"[]", &long, without_delay] {
@@ -270,7 +270,7 @@ fn a_list_that_cannot_be_read_names_nobody() {
 }
 
 #[test]
-fn a_witness_is_no_candidate() {
+fn witness_entry_is_not_read_as_candidate() {
     let text = describe(&candidate("s1", Some(contact())), &[], UNIX_EPOCH);
     let (group, ignored) = read_all(vec![
         ("witnesses/third", entry(&text, Some("s1"))),
@@ -285,7 +285,7 @@ fn a_witness_is_no_candidate() {
 }
 
 #[test]
-fn a_member_is_read_back_without_a_session() {
+fn member_entry_round_trips_without_session() {
     let contact = Contact {
         address: "10.0.0.1:8547".parse().unwrap(),
         secret: Secret([7; 32]),
@@ -319,7 +319,7 @@ fn a_member_is_read_back_without_a_session() {
 
 /// Released versions also ignore candidate entries that are longer than `MAX_ENTRY`.
 #[test]
-fn an_entry_names_all_its_addresses_or_none_and_is_never_too_long() {
+fn entry_omits_all_vips_if_they_exceed_size_limit() {
     let address = "[ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff%4294967295]:65535"
         .parse()
         .unwrap();

@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_missing_right_or_user_makes_the_election_give_something_up() {
+    fn only_missing_permission_or_user_is_classified_as_denied() {
         let kind = |said: &str| Error::of_status(b"3", said.as_bytes()).failure("").kind;
         assert_eq!(kind("etcdserver: permission denied"), FailureKind::Denied);
         assert_eq!(kind("etcdserver: user name is empty"), FailureKind::Denied);
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_certainly_not_carried_out_is_sent_again_or_final() {
+    fn grpc_errors_are_classified_by_code_and_text() {
         for (code, said, cause) in [
             ("16", "etcdserver: invalid auth token", ErrorKind::Token),
             (

@@ -230,7 +230,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_records_of_released_versions_are_read_and_written() {
+    fn status_records_from_released_versions_round_trip() {
         for sample in [
             include_str!("../../../tests/released/8e77146c/etcd.json"),
             include_str!("../../../tests/released/597231f5/etcd.json"),

@@ -339,7 +339,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_session_holds_a_lock_at_the_index_at_which_it_was_free() {
+    fn overwritten_trigger_key_does_not_give_free_lock_to_our_session() {
         let key = |name: &str, value: &str, changed, lease| KeyValue {
             key: name.to_owned(),
             value: value.into(),

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_index_changes_with_its_own_keys_and_falls_with_the_store() {
+    fn watch_index_changes_only_on_key_change_or_store_restore() {
         let key = |changed| KeyValue {
             key: "k".to_owned(),
             value: Vec::new(),

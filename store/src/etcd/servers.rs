@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_endpoint_is_left_behind_only_if_the_others_are_at_their_members_addresses() {
+    fn endpoint_is_obsolete_only_if_responding_endpoints_match_member_addresses() {
         let at = |last: u8| IpAddr::from([192, 0, 2, last]);
         let count = |endpoints: [(u8, bool); 2]| {
             let endpoints = endpoints.map(|(last, has_answered)| (Some(at(last)), has_answered));

@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_that_may_have_arrived_is_not_sent_again() {
+    async fn write_that_may_have_arrived_is_not_resent() {
         assert_eq!(
             past_first(true, Some(ErrorKind::Unreached)).await,
             Some('2')
@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_read_goes_on_to_the_next_member_unless_it_is_refused() {
+    async fn read_fails_over_to_next_member_unless_denied() {
         for first in [
             Some(ErrorKind::Unreached),
             Some(ErrorKind::Unanswered),
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_without_time_says_nothing_about_its_member() {
+    async fn write_with_zero_timeout_keeps_preferred_member() {
         let transport = three_members();
         let sent = transport.send(Deadline::within(Duration::ZERO), |_| {
             pending::<Result<(), Error>>()
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_member_that_answers_others_is_not_passed_over() {
+    async fn read_is_not_hedged_while_member_answers_other_requests() {
         for (busy_for, expected) in [(10, '1'), (3, '2')] {
             let (transport, deadline) = (three_members(), Deadline::within(Duration::from_secs(2)));
             let call = async |member: &Member| {
@@ -508,7 +508,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_member_that_has_died_costs_one_call_at_most() {
+    async fn dead_member_with_long_hedge_delay_fails_at_most_one_call() {
         for (timeout, expected) in [(4, Some('2')), (1, None)] {
             let transport = three_members();
             let call = async |member: &Member| match member.label.chars().last().unwrap() {
@@ -522,7 +522,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_head_start_is_that_of_the_slowest_recent_answer() {
+    async fn hedge_delay_is_twice_highest_recent_latency() {
         let (transport, slow) = (three_members(), Duration::from_secs(2));
         let member = &transport.members()[0];
         for (took, expected) in [(slow, slow * 2), (Duration::ZERO, slow * 2)] {

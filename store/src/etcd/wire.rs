@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_is_taken_only_when_all_of_it_has_arrived() {
+    fn grpc_frame_is_returned_only_when_complete() {
         let body = frames(&[Lease { id: 300 }, Lease { id: 7 }]);
         let (mut arrived, mut taken) = (Vec::new(), Vec::new());
         for (at, byte) in body.into_iter().enumerate() {

@@ -38,7 +38,7 @@ fn after(writes: &[(&str, &[Event])]) -> Vec<String> {
 }
 
 #[test]
-fn either_leader_may_write_first() {
+fn old_and_new_leader_can_write_history_in_either_order() {
     let (old, new) = ([ended("ill")], [began(5, Some("a"), Sign::None)]);
     assert_eq!(after(&[("a", &old), ("b", &new)]), ["a>b ill"]);
     assert_eq!(after(&[("b", &new), ("a", &old)]), ["a>b ill"]);
@@ -110,7 +110,7 @@ fn move_is_failover_only_if_previous_leader_failed() {
 }
 
 #[test]
-fn a_reason_is_not_given_to_another_move() {
+fn step_down_reason_is_not_attached_to_unrelated_move() {
     let back = [ended("ill"), began(5, Some("old"), Sign::None)];
     let next = [began(9, Some("a"), Sign::Silent)];
     assert_eq!(
@@ -120,7 +120,7 @@ fn a_reason_is_not_given_to_another_move() {
 }
 
 #[test]
-fn a_move_that_is_written_late_takes_its_place() {
+fn late_move_is_inserted_in_chronological_order() {
     let late = [began(5, Some("a"), Sign::None), ended("cut off")];
     let next = [began(9, Some("b"), Sign::Silent)];
     assert_eq!(
@@ -130,13 +130,13 @@ fn a_move_that_is_written_late_takes_its_place() {
 }
 
 #[test]
-fn an_adoption_is_a_move_only_if_the_lock_came_during_the_restart() {
+fn session_adoption_is_recorded_only_if_leader_changed() {
     let adopted = [began(5, None, Sign::Adopted)];
     assert_eq!(after(&[("a", &adopted), ("b", &adopted)]), ["a>b ?"]);
 }
 
 #[test]
-fn many_groups_keep_fewer_moves_and_always_the_last() {
+fn history_shrinks_with_group_count_but_keeps_latest_move() {
     let mut history = History::default();
     for (second, host) in (1..80).zip(["a", "b"].iter().cycle()) {
         history.add(
@@ -164,7 +164,7 @@ fn many_groups_keep_fewer_moves_and_always_the_last() {
 }
 
 #[test]
-fn what_is_read_is_checked() {
+fn parse_rejects_malformed_history_and_sanitizes_names() {
     for garbage in ["", "[", r#"{"texts":[],"moves":[[1,null,7,null]]}"#] {
         assert_eq!(History::parse(garbage.as_bytes()), None);
     }
@@ -175,7 +175,7 @@ fn what_is_read_is_checked() {
 }
 
 #[test]
-fn the_history_of_a_released_version_is_read_and_written() {
+fn history_from_released_versions_round_trips() {
     let consul = include_str!("../../../tests/released/597231f5/consul.json");
     let etcd = include_str!("../../../tests/released/597231f5/etcd.json");
     let consul_0_8 = include_str!("../../../tests/released/d600da71/consul.json");

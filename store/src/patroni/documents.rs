@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_answer_that_names_a_scope_is_patronis() {
+    fn status_response_without_patroni_scope_is_rejected() {
         assert_eq!(
             Status::parse(503, b"<html>no server is available</html>"),
             None
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promotion_keeps_the_run_and_a_restart_does_not() {
+    fn run_id_changes_on_postgres_restart_but_not_on_promotion() {
         let run = |role: &str, start: &str| {
             let body = format!(
                 r#"{{"role": "{role}", "postmaster_start_time": "{start}", "patroni": {{"scope": "pg"}}}}"#
@@ -231,7 +231,7 @@ mod tests {
     /// A member whose API URL is unusable must stay in the list, so that it is treated as not
     /// responding rather than ignored.
     #[test]
-    fn a_member_without_a_usable_api_is_still_one() {
+    fn member_with_unusable_api_url_stays_listed() {
         let members = failsafe(br#"{"a": "https://a:8008/patroni", "b": "ftp://b/patroni", "c": "http://u:p@c/patroni"}"#);
         let urls: Vec<_> = members
             .values()
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_take_patronis_words() {
+    fn settings_accept_patroni_boolean_spellings() {
         let settings = Settings::parse(br#"{"ttl": 30, "failsafe_mode": "on", "pause": null}"#);
         assert_eq!((settings.failsafe_mode, settings.pause), (true, false));
     }

@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_error_of_tls_comes_with_its_remedy() {
+    fn every_tls_error_is_explained_with_advice() {
         let other = Bad::Other(OtherError(Arc::new(std::fmt::Error)));
         for (error, remedy) in [
             (Bad::UnknownIssuer.into(), "name it with --ca-file"),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_away_is_no_matter_of_certificates() {
+    fn unreachable_server_is_not_reported_as_tls_error() {
         assert_eq!(
             Server::Etcd.explain("Connection refused", false, true),
             None

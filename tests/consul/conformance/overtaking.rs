@@ -31,8 +31,8 @@ pub(crate) fn trials() -> Vec<Trial> {
             a_lock_under_way_overtakes_a_death_unless_it_checks_the_index,
         ),
         trial(
-            "conformance::the_first_of_two_lock_delays_ends_both",
-            the_first_of_two_lock_delays_ends_both,
+            "conformance::overlapping_lock_delays_end_when_earlier_one_ends",
+            overlapping_lock_delays_end_when_earlier_one_ends,
         ),
     ]
 }
@@ -53,7 +53,7 @@ async fn a_lock_under_way_overtakes_a_death_unless_it_checks_the_index() {
 /// If a second holder's session is destroyed during the first holder's lock-delay, the key becomes
 /// free when the first lock-delay ends, even if the second is longer. The model's own tests check
 /// that it behaves the same.
-async fn the_first_of_two_lock_delays_ends_both() {
+async fn overlapping_lock_delays_end_when_earlier_one_ends() {
     let short = Duration::from_secs(4);
     let mut real = Real::start();
     let second = real.create(&session("second", LONG)).await.unwrap();

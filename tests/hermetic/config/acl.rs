@@ -9,12 +9,12 @@ fn policy(host: Host) -> String {
 }
 
 #[test]
-fn of_the_usual_configuration() {
+fn acl_policy_for_typical_config_matches_snapshot() {
     insta::assert_snapshot!(policy(Host::minimal("").argument("--check-id=vip-http")));
 }
 
 #[test]
-fn of_a_watched_check_and_two_groups() {
+fn acl_policy_for_watched_check_and_two_groups_matches_snapshot() {
     let host = Host::with_two_files("trigger-key: db/leader\n", "trigger-key: web/leader\n")
         .argument("--check-id=vip-http")
         .argument("--check-mode=watch")
@@ -23,7 +23,7 @@ fn of_a_watched_check_and_two_groups() {
 }
 
 #[test]
-fn of_the_barest_configuration() {
+fn acl_policy_for_minimal_config_matches_snapshot() {
     let host = Host::minimal("").argument("--liveness-ttl=0s");
     insta::assert_snapshot!(policy(host));
 }

@@ -43,7 +43,7 @@ fn all_are(expected: Verdict, cases: &[(&str, &str)]) {
 }
 
 #[test]
-fn a_port_needs_no_address() {
+fn listen_and_health_options_accept_bare_port() {
     all_are(
         Verdict::Taken,
         &[
@@ -69,7 +69,7 @@ fn a_port_needs_no_address() {
 }
 
 #[test]
-fn a_list_may_be_a_block_of_lines() {
+fn list_options_accept_multiline_yaml_block() {
     all_are(
         Verdict::Taken,
         &[
@@ -98,7 +98,7 @@ fn a_list_may_be_a_block_of_lines() {
 }
 
 #[test]
-fn a_route_that_cannot_work_is_refused_with_the_cause() {
+fn invalid_route_is_rejected_with_reason() {
     all_are(
         Verdict::Refused,
         &[
@@ -120,7 +120,7 @@ fn a_route_that_cannot_work_is_refused_with_the_cause() {
 }
 
 #[test]
-fn a_network_without_a_prefix_length_warns_and_stays_one_address() {
+fn route_without_prefix_length_warns_and_becomes_host_route() {
     all_are(
         Verdict::Warned,
         &[
@@ -140,7 +140,7 @@ fn a_network_without_a_prefix_length_warns_and_stays_one_address() {
 }
 
 #[test]
-fn a_route_that_cannot_be_told_from_the_hosts_own_warns() {
+fn route_indistinguishable_from_system_route_causes_warning() {
     all_are(
         Verdict::Warned,
         &[(
@@ -158,7 +158,7 @@ fn a_route_that_cannot_be_told_from_the_hosts_own_warns() {
 }
 
 #[test]
-fn a_weight_warns_and_is_no_name() {
+fn keepalived_weight_in_health_check_is_ignored_with_warning() {
     all_are(
         Verdict::Warned,
         &[
@@ -181,7 +181,7 @@ fn a_weight_warns_and_is_no_name() {
 }
 
 #[test]
-fn brackets_are_said_to_need_quotes() {
+fn unquoted_brackets_are_rejected_with_quoting_hint() {
     let advice = "the whole command in quotes";
     all_are(
         Verdict::Refused,
@@ -197,7 +197,7 @@ fn brackets_are_said_to_need_quotes() {
 }
 
 #[test]
-fn words_after_an_address_are_given_their_keys() {
+fn ip_command_syntax_in_vip_is_rejected_with_yaml_hint() {
     all_are(
         Verdict::Refused,
         &[
@@ -221,7 +221,7 @@ fn words_after_an_address_are_given_their_keys() {
 }
 
 #[test]
-fn a_directive_of_keepalived_is_named_wherever_it_stands() {
+fn keepalived_directive_in_config_gets_migration_hint() {
     let stays = "the address stays where it is";
     all_are(
         Verdict::Refused,

@@ -7,7 +7,7 @@ use super::{Host, MINIMAL};
 const MANAGED: &str = "ip: 192.168.227.200\nnetmask: 24\ninterface: bond0\n";
 
 #[test]
-fn every_bad_input_has_its_message() {
+fn error_message_for_each_bad_input_matches_snapshot() {
     for (name, host) in cases() {
         let message = host.refusal();
         assert!(!message.is_empty(), "{name}: refused without a word");
@@ -30,7 +30,7 @@ fn all_problems_are_reported_together() {
 }
 
 #[test]
-fn the_same_problem_of_two_groups_is_told_once() {
+fn error_shared_by_two_groups_is_reported_once() {
     let host = Host::with_two_files("trigger-key: a\n", "trigger-key: b\n").named("");
     assert_eq!(host.refusal().lines().count(), 1);
 }
@@ -558,6 +558,6 @@ fn secrets() -> Vec<(&'static str, Host)> {
 }
 
 #[test]
-fn the_minimal_file_alone_is_no_bad_input() {
+fn minimal_config_file_is_accepted() {
     assert_eq!(Host::with_file(MINIMAL).good().groups.len(), 1);
 }

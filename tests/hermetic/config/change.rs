@@ -21,13 +21,13 @@ fn refused(from: &Config, to: &Config) -> String {
 }
 
 #[test]
-fn nothing_has_changed() {
+fn unchanged_config_needs_no_restart() {
     let config = managed("vip-elector: {ttl: 20s, check-id: web, preempt: true}\n").good();
     assert_eq!(refused(&config, &config.clone()), "");
 }
 
 #[test]
-fn a_file_may_have_another_name() {
+fn renamed_config_file_needs_no_restart() {
     let host = |file: &str| {
         let text = "dcs-type: consul\ntrigger-key: a\n";
         let flag = format!("--vip-manager-config={file}");
@@ -37,7 +37,7 @@ fn a_file_may_have_another_name() {
 }
 
 #[test]
-fn groups_may_come_and_go() {
+fn adding_or_removing_group_needs_no_restart() {
     let both = Host::with_two_files("trigger-key: a\n", "trigger-key: b\n").good();
     let one = Host::with_file("dcs-type: consul\ntrigger-key: a\n").good();
     assert_eq!(both.restart_for(&one), []);
@@ -45,7 +45,7 @@ fn groups_may_come_and_go() {
 }
 
 #[test]
-fn an_address_more_is_another_list() {
+fn adding_vip_restarts_group() {
     let more = "vip-elector: {addresses: [2001:db8::1]}\n";
     let said = refused(&managed("").good(), &managed(more).good());
     assert_eq!(
@@ -56,7 +56,7 @@ fn an_address_more_is_another_list() {
 }
 
 #[test]
-fn an_address_that_is_announced_otherwise() {
+fn changing_announcement_settings_restarts_group() {
     let more = "vip-elector: {announce-count: 1, announce-interval: 1s, announce-refresh: 0s}\n";
     let said = refused(&managed("").good(), &managed(more).good());
     assert_eq!(
@@ -67,7 +67,7 @@ fn an_address_that_is_announced_otherwise() {
 }
 
 #[test]
-fn the_way_to_consul_the_probe_and_the_log_may_change() {
+fn store_access_health_and_log_changes_need_no_restart() {
     let from = managed("").good();
     let to = managed(
         "dcs-endpoints: https://consul:8501\nvip-elector:\n  health-url: http://127.0.0.1/\n  \
@@ -89,7 +89,7 @@ fn the_way_to_consul_the_probe_and_the_log_may_change() {
 }
 
 #[test]
-fn everything_that_cannot_be_put_into_force_as_it_is_is_named_with_the_reason() {
+fn every_change_needing_restart_is_listed_with_reason() {
     let from = managed("vip-elector: {preempt: true, preempt-delay: 1m}\n").good();
     let to = Host::with_file(
         "dcs-type: consul\ntrigger-key: other\ntrigger-value: node-b\nip: 192.168.0.10\nnetmask: 25\n\
@@ -105,7 +105,7 @@ fn everything_that_cannot_be_put_into_force_as_it_is_is_named_with_the_reason() 
 }
 
 #[test]
-fn what_is_turned_off_is_told_once() {
+fn disabling_feature_is_reported_as_one_change() {
     let from = managed("vip-elector: {preempt: true}\n").good();
     let to =
         Host::minimal("trigger-value: node-a\nvip-elector: {peer-watch: off, lock-delay: 3s}\n")
@@ -114,7 +114,7 @@ fn what_is_turned_off_is_told_once() {
 }
 
 #[test]
-fn an_address_that_nobody_holds_here_may_change() {
+fn changing_unmanaged_vip_needs_no_restart() {
     let from = Host::minimal(&format!("trigger-value: a\n{MANAGED}")).good();
     let to = Host::minimal("trigger-value: a\nip: 192.168.0.10\n").good();
     assert_eq!(refused(&from, &to), "");

@@ -19,7 +19,7 @@ fn taken(option: &str) -> Option<BTreeSet<String>> {
 }
 
 #[test]
-fn every_option_with_a_few_words_has_them_in_the_completions() {
+fn shell_completions_offer_all_keywords_of_each_option() {
     let mut seen = 0;
     for flag in daemon_flags() {
         let is_switch = |names: &[clap::builder::Str]| names.iter().any(|name| name == "BOOL");
@@ -46,7 +46,7 @@ fn every_option_with_a_few_words_has_them_in_the_completions() {
 }
 
 #[test]
-fn a_near_miss_gets_the_word_that_was_meant() {
+fn misspelled_option_or_keyword_gets_suggestion() {
     for (text, expected) in [
         (
             "vip-elector: {check_id: web}",
@@ -76,7 +76,7 @@ fn a_near_miss_gets_the_word_that_was_meant() {
 }
 
 #[test]
-fn reclaim_after_takes_its_default_which_overrides_a_file() {
+fn reclaim_after_never_flag_overrides_config_file() {
     let file = |time| {
         Host::with_file(format!(
             "dcs-type: consul\ntrigger-key: a/b\nvip-elector: {{reclaim-after: {time}}}\n"

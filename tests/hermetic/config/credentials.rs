@@ -24,7 +24,7 @@ fn all() -> Host {
 }
 
 #[test]
-fn they_are_used_where_nothing_else_is_said() {
+fn systemd_credentials_are_used_by_default() {
     let config = all().good();
     let access = &config.access;
     let token = access.token.as_ref().unwrap();
@@ -37,7 +37,7 @@ fn they_are_used_where_nothing_else_is_said() {
 }
 
 #[test]
-fn they_give_way_to_what_was_written() {
+fn explicit_settings_override_systemd_credentials() {
     let config = all()
         .file("/ca", PEM_CERTIFICATE)
         .file("/cert", PEM_STRANGER)
@@ -64,7 +64,7 @@ fn they_give_way_to_what_was_written() {
 }
 
 #[test]
-fn half_a_pair_is_not_made_whole_by_another_pair() {
+fn explicit_certificate_is_not_paired_with_systemd_credential_key() {
     let refusal = all()
         .file("/cert", PEM_CERTIFICATE)
         .variable("CONSUL_CLIENT_CERT", "/cert")
@@ -76,7 +76,7 @@ fn half_a_pair_is_not_made_whole_by_another_pair() {
 }
 
 #[test]
-fn nothing_is_looked_for_without_the_directory() {
+fn systemd_credential_needs_both_directory_variable_and_file() {
     let host = passed("consul-token", "passed-token\n")(Host::minimal(""));
     assert!(host.good().access.token.is_none());
     let host = Host::minimal("").variable("CREDENTIALS_DIRECTORY", DIRECTORY);
@@ -84,7 +84,7 @@ fn nothing_is_looked_for_without_the_directory() {
 }
 
 #[test]
-fn one_that_cannot_be_used_is_refused() {
+fn invalid_systemd_credential_is_rejected() {
     let host = Host::minimal("").variable("CREDENTIALS_DIRECTORY", DIRECTORY);
     let host = passed("consul-token", "\n")(passed("consul-ca.pem", "none")(host));
     insta::assert_snapshot!(host.refusal());

@@ -22,7 +22,7 @@ interval: 1000
 "#;
 
 #[test]
-fn the_sample_file() {
+fn vip_manager_sample_file_loads_without_manage_vip() {
     let config = Host::with_file(SAMPLE)
         .argument("--check-id=vip-http")
         .good();
@@ -32,7 +32,7 @@ fn the_sample_file() {
 }
 
 #[test]
-fn the_sample_file_all_in_one() {
+fn vip_manager_sample_file_loads_with_manage_vip() {
     let config = Host::with_file(SAMPLE).argument("--manage-vip").good();
     insta::assert_snapshot!(config.describe());
     let address = IpAddr::from([192, 168, 227, 200]);
@@ -84,7 +84,7 @@ verbose: false
 }
 
 #[test]
-fn older_names_are_taken_with_a_hint() {
+fn legacy_option_names_are_accepted_with_warning() {
     let text = "\
 type: consul
 endpoints: [http://127.0.0.1:8500]
@@ -104,7 +104,7 @@ etcd_user: patroni
 }
 
 #[test]
-fn each_older_name_alone() {
+fn each_legacy_option_name_causes_one_warning() {
     for (older, line) in [
         ("endpoint_type", "endpoint_type: consul\ntrigger-key: a\n"),
         ("endpoint", "endpoint: http://127.0.0.1:8500\n"),
@@ -124,7 +124,7 @@ fn each_older_name_alone() {
 }
 
 #[test]
-fn of_two_names_the_present_one_counts() {
+fn current_option_name_overrides_legacy_name() {
     for (text, warned) in [("key: service/db/leader\n", 1), ("key: other\n", 2)] {
         for text in [format!("{text}{MINIMAL}"), format!("{MINIMAL}{text}")] {
             let config = Host::with_file(&text).good();
@@ -135,7 +135,7 @@ fn of_two_names_the_present_one_counts() {
 }
 
 #[test]
-fn windows_writes_files_too() {
+fn config_with_bom_utf16_or_crlf_is_accepted() {
     let text = format!("{MINIMAL}trigger-value: bär\n").replace('\n', "\r\n");
     let units: Vec<u16> = text.encode_utf16().collect();
     let little = units.iter().flat_map(|unit| unit.to_le_bytes());
@@ -159,7 +159,7 @@ fn unknown_keys_get_one_warning_each() {
 }
 
 #[test]
-fn a_misspelled_key_is_named_where_another_one_is_missing() {
+fn missing_key_error_mentions_misspelled_key() {
     let text = "dcs-type: consul\ntriger-key: service/web/leader\n";
     let refusal = Host::with_file(text).refusal();
     assert!(refusal.contains("trigger-key"), "{refusal}");
@@ -170,7 +170,7 @@ fn a_misspelled_key_is_named_where_another_one_is_missing() {
 }
 
 #[test]
-fn numbers_and_texts_are_taken_alike() {
+fn quoted_and_unquoted_scalars_are_equivalent() {
     let text = "ip: \"192.168.0.1\"\nnetmask: \"24\"\ninterface: bond0\ntrigger-value: 007\n";
     let config = Host::minimal(text).argument("--manage-vip").good();
     assert_eq!(config.groups[0].vips[0].prefix, 24);
@@ -183,7 +183,7 @@ fn numbers_and_texts_are_taken_alike() {
 /// vip-manager would convert the unquoted value, so it would never match the leader's name and the
 /// host would never get the VIP.
 #[test]
-fn a_value_that_vip_manager_reads_as_another_is_refused_beside_it() {
+fn unquoted_value_that_vip_manager_would_convert_is_rejected() {
     for (written, read) in [
         ("007", "7"),
         ("1.10", "1.1"),
@@ -208,19 +208,19 @@ fn a_value_that_vip_manager_reads_as_another_is_refused_beside_it() {
 }
 
 #[test]
-fn keys_are_taken_in_any_case_as_by_vip_manager() {
+fn config_keys_are_case_insensitive() {
     let config = Host::with_file("DCS-Type: consul\nTrigger-Key: a\n").good();
     assert_eq!(config.groups[0].trigger_key, "a");
 }
 
 #[test]
-fn a_key_without_a_value_says_nothing() {
+fn empty_config_value_is_treated_as_unset() {
     let config = Host::minimal("ip:\nnetmask:\ntrigger-value: \"\"\nvip-elector:\n").good();
     assert_eq!(config.groups[0].trigger_value, "node-a");
 }
 
 #[test]
-fn the_leading_slash_is_not_part_of_the_key() {
+fn leading_slashes_are_stripped_from_consul_trigger_key() {
     for written in [
         "service/db/leader",
         "/service/db/leader",
@@ -235,7 +235,7 @@ fn the_leading_slash_is_not_part_of_the_key() {
 }
 
 #[test]
-fn endpoints_in_every_form() {
+fn endpoints_are_accepted_with_or_without_scheme() {
     for (written, meant) in [
         ("http://127.0.0.1:8500", "http://127.0.0.1:8500/"),
         ("127.0.0.1:8500", "http://127.0.0.1:8500/"),
@@ -260,7 +260,7 @@ fn endpoints_in_every_form() {
 }
 
 #[test]
-fn endpoints_as_a_list_and_as_a_comma_text_are_the_same() {
+fn endpoint_list_and_comma_separated_string_are_equivalent() {
     let list = Host::minimal("dcs-endpoints: [\"a:8500\", 'https://b:8501']\n").good();
     let text = Host::minimal("dcs-endpoints: a:8500, https://b:8501\n").good();
     let variable = Host::minimal("")
@@ -272,7 +272,7 @@ fn endpoints_as_a_list_and_as_a_comma_text_are_the_same() {
 }
 
 #[test]
-fn the_prefix_length_when_none_is_written() {
+fn prefix_length_defaults_to_host_or_address_class() {
     for (address, netmask, prefix) in [
         ("192.168.0.9", "", 32),
         ("2001:db8::9", "", 128),
@@ -291,7 +291,7 @@ fn the_prefix_length_when_none_is_written() {
 }
 
 #[test]
-fn without_manage_vip_the_interface_is_not_looked_at() {
+fn interface_is_not_validated_without_manage_vip() {
     assert!(
         Host::minimal("ip: 192.168.0.9\ninterface: eth7\n")
             .load()
@@ -302,14 +302,14 @@ fn without_manage_vip_the_interface_is_not_looked_at() {
 
 /// A witness never holds the VIP, and may be on a different network.
 #[test]
-fn a_witness_needs_no_interface() {
+fn witness_does_not_need_existing_interface() {
     let managed = Host::minimal("ip: 192.168.0.9\ninterface: eth7\n").argument("--manage-vip");
     assert!(managed.load().is_err());
     assert!(managed.argument("--witness").load().is_ok());
 }
 
 #[test]
-fn a_file_that_is_not_readable_as_text_does_not_hide_the_others() {
+fn unreadable_file_does_not_hide_other_config_errors() {
     let host = Host::new()
         .file(FILE, MINIMAL)
         .argument("--vip-manager-config=/none")
@@ -320,12 +320,12 @@ fn a_file_that_is_not_readable_as_text_does_not_hide_the_others() {
 
 proptest! {
     #[test]
-    fn no_file_makes_the_reader_panic(bytes in any::<Vec<u8>>()) {
+    fn config_loader_never_panics_on_arbitrary_bytes(bytes in any::<Vec<u8>>()) {
         let _ = Host::with_file(bytes).load();
     }
 
     #[test]
-    fn nor_one_that_looks_like_yaml(text in "([a-z-]{0,8}[:{}\\[\\],&*!|>'\"% \n-]{0,3}){0,30}") {
+    fn config_loader_never_panics_on_yaml_like_text(text in "([a-z-]{0,8}[:{}\\[\\],&*!|>'\"% \n-]{0,3}){0,30}") {
         let _ = Host::minimal(&text).load();
     }
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use vip_elector::config::duration::{Go, ParseError, parse};
 
 #[test]
-fn reads_what_go_reads() {
+fn valid_go_durations_are_parsed() {
     for (text, nanoseconds) in [
         ("10s", 10_000_000_000),
         ("1m30s", 90_000_000_000),
@@ -35,7 +35,7 @@ fn reads_what_go_reads() {
 }
 
 #[test]
-fn refuses_the_rest() {
+fn invalid_durations_are_rejected() {
     for (text, error) in [
         ("10", without_unit("10", 10_000)),
         ("1.5", without_unit("1.5", 1_500)),
@@ -68,7 +68,7 @@ fn without_unit(number: &str, milliseconds: u128) -> ParseError {
 }
 
 #[test]
-fn prints_the_shortest_spelling() {
+fn durations_are_printed_in_shortest_form() {
     for text in [
         "0s", "10s", "1m30s", "1.5s", "250ms", "24h", "1h1s", "3us", "1.25us", "52ns",
     ] {
@@ -80,24 +80,24 @@ fn prints_the_shortest_spelling() {
 
 proptest! {
     #[test]
-    fn what_is_printed_is_read_back(nanoseconds in 0..=i64::MAX.unsigned_abs()) {
+    fn printed_duration_round_trips(nanoseconds in 0..=i64::MAX.unsigned_abs()) {
         let duration = Duration::from_nanos(nanoseconds);
         prop_assert_eq!(parse(&Go(duration).to_string()), Ok(duration));
     }
 
     #[test]
-    fn small_values_are_read_back_too(nanoseconds in 0_u64..5_000_000_000) {
+    fn printed_short_duration_round_trips(nanoseconds in 0_u64..5_000_000_000) {
         let duration = Duration::from_nanos(nanoseconds);
         prop_assert_eq!(parse(&Go(duration).to_string()), Ok(duration));
     }
 
     #[test]
-    fn no_text_makes_the_parser_panic(text in any::<String>()) {
+    fn duration_parser_never_panics_on_arbitrary_text(text in any::<String>()) {
         let _ = parse(&text);
     }
 
     #[test]
-    fn nor_one_that_looks_like_a_duration(text in "[-+0-9.nuµmsh]{0,40}") {
+    fn duration_parser_never_panics_on_duration_like_text(text in "[-+0-9.nuµmsh]{0,40}") {
         let _ = parse(&text);
     }
 }

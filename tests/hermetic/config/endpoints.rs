@@ -21,7 +21,7 @@ fn told(text: &str) -> [Host; 2] {
 }
 
 #[test]
-fn an_address_means_what_it_says() {
+fn valid_consul_addresses_are_normalised_to_urls() {
     for (text, expected) in [
         ("consul", "http://consul"),
         ("consul:8500", "http://consul:8500"),
@@ -41,7 +41,7 @@ fn an_address_means_what_it_says() {
 }
 
 #[test]
-fn what_is_no_address_is_refused_with_what_to_write() {
+fn invalid_consul_address_is_rejected_with_advice() {
     let decimal = "write its four numbers in decimal, without leading zeros, like 10.20.30.40";
     let forms = "write host:port, http://host:port, https://host:port or unix:///path";
     let brackets = "write it in brackets, like http://[2001:db8::1]:8500";
@@ -89,7 +89,7 @@ fn what_is_no_address_is_refused_with_what_to_write() {
 /// A URL path in `dcs-endpoints` is ignored to match vip-manager, which does not support a proxy in
 /// front of Consul.
 #[test]
-fn a_path_is_left_out_of_dcs_endpoints_alone() {
+fn url_path_is_ignored_only_in_dcs_endpoints() {
     let (proxy, plain) = ("http://127.0.0.1:8500/v1/kv", "http://127.0.0.1:8500");
     let by_file = Host::minimal(&format!("dcs-endpoints: {proxy}\n"));
     let by_variable = Host::minimal("").variable("VIP_DCS_ENDPOINTS", proxy);

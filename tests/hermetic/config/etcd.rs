@@ -33,7 +33,7 @@ fn two_files(first: &str, second: &str) -> Host {
 }
 
 #[test]
-fn the_store_is_named_by_flag_variable_or_file() {
+fn store_is_selected_by_flag_variable_or_file() {
     let store = |host: Host| host.good().store;
     let typed = || {
         Host::new()
@@ -62,7 +62,7 @@ fn the_store_is_named_by_flag_variable_or_file() {
 }
 
 #[test]
-fn a_file_that_names_no_store_means_etcd_unless_it_looks_like_consuls() {
+fn missing_dcs_type_means_etcd_unless_endpoint_has_consul_port() {
     let with = |endpoint| Host::with_file(format!("trigger-key: a\ndcs-endpoints: {endpoint}\n"));
     let config = with("http://10.0.0.1:2379").good();
     assert_eq!(config.store, StoreKind::Etcd);
@@ -75,7 +75,7 @@ fn a_file_that_names_no_store_means_etcd_unless_it_looks_like_consuls() {
 }
 
 #[test]
-fn a_process_has_one_store_and_keeps_it() {
+fn store_type_cannot_be_mixed_or_changed_by_reload() {
     let mixed = two_files(
         "{dcs-type: etcd, trigger-key: a}",
         "{dcs-type: consul, trigger-key: b}",
@@ -91,7 +91,7 @@ fn a_process_has_one_store_and_keeps_it() {
 /// A TTL below 10 s must be accepted, because a systemd unit written for the Go version of
 /// vip-elector may set one.
 #[test]
-fn a_ttl_that_only_etcd_would_take_is_raised_with_a_warning() {
+fn etcd_ttl_below_10s_is_raised_with_warning() {
     for (ttl, is_raised) in [("1s", true), ("9s", true), ("10s", false)] {
         let config = etcd("").argument(format!("--ttl={ttl}")).good();
         assert_eq!(config.groups[0].session.ttl.as_secs(), 10);
@@ -100,7 +100,7 @@ fn a_ttl_that_only_etcd_would_take_is_raised_with_a_warning() {
 }
 
 #[test]
-fn the_key_is_taken_as_it_is_written() {
+fn etcd_trigger_key_is_not_normalised() {
     let with = |key: &str| etcd("").variable("VIP_TRIGGER_KEY", key);
     for key in ["/a/b", "a/b", "//a", "a/../b/", "/vip-elector/a"] {
         assert_eq!(with(key).good().groups[0].trigger_key, key);
@@ -113,7 +113,7 @@ fn the_key_is_taken_as_it_is_written() {
 }
 
 #[test]
-fn an_endpoint_has_tls_and_etcds_port_unless_it_says_otherwise() {
+fn etcd_endpoint_defaults_to_https_and_port_2379() {
     assert_eq!(endpoints(&etcd("")), ["http://127.0.0.1:2379/"]);
     let all = "dcs-endpoints: [a, 'b:1,http://c/', 'https://d:443', '[::1]', 'HTTP://[::1]:80']\n";
     assert_eq!(
@@ -130,7 +130,7 @@ fn an_endpoint_has_tls_and_etcds_port_unless_it_says_otherwise() {
 }
 
 #[test]
-fn the_endpoints_come_from_the_highest_level() {
+fn etcd_endpoints_come_from_highest_precedence_source() {
     let variable = |host: Host| host.variable("ETCDCTL_ENDPOINTS", "etcdctl");
     let both = || etcd("dcs-endpoints: shared\nvip-elector: {etcd-endpoints: [own]}\n");
     let vip = || both().variable("VIP_DCS_ENDPOINTS", "vip");
@@ -149,7 +149,7 @@ fn the_endpoints_come_from_the_highest_level() {
 }
 
 #[test]
-fn the_password_comes_from_the_highest_level() {
+fn etcd_password_comes_from_highest_precedence_source() {
     let credential = |own: &str| {
         etcd(&format!("vip-elector: {{{own}}}\n"))
             .variable("CREDENTIALS_DIRECTORY", "/c")
@@ -176,7 +176,7 @@ const SHARED: &str = "dcs-endpoints: [https://a:2379, b]\netcd-user: reader\netc
      etcd-ca-file: /ca\netcd-cert-file: /unread\netcd-key-file: /unread\n";
 
 #[test]
-fn of_vip_managers_settings_only_the_ca_counts() {
+fn vip_manager_etcd_credentials_are_ignored_except_ca() {
     let config = etcd(SHARED).file("/ca", PEM_CA).good();
     assert!(config.access.http_auth.is_none() && config.access.tls.identity.is_none());
     assert_eq!(config.access.tls.roots, [PEM_CA.as_bytes()]);
@@ -184,7 +184,7 @@ fn of_vip_managers_settings_only_the_ca_counts() {
 }
 
 #[test]
-fn our_own_credentials_are_shown_and_end_the_warnings() {
+fn own_etcd_credentials_are_used_and_silence_warnings() {
     let config = etcd(SHARED)
         .variable("ETCDCTL_USER", "vip")
         .variable("CREDENTIALS_DIRECTORY", "/c")
@@ -199,7 +199,7 @@ fn our_own_credentials_are_shown_and_end_the_warnings() {
 }
 
 #[test]
-fn the_variables_of_the_other_store_are_ignored() {
+fn environment_variables_of_other_store_are_ignored() {
     let with = |host: Host, prefix: &str, names: &str| {
         let before = host.good().describe();
         let names = names.split(' ').map(|name| format!("{prefix}_{name}"));
@@ -217,7 +217,7 @@ fn the_variables_of_the_other_store_are_ignored() {
 }
 
 #[test]
-fn the_options_of_the_other_store_are_refused_together() {
+fn options_of_other_store_are_all_rejected() {
     let with = |host: Host, flags: &str| {
         let flags = flags.split(' ').map(|flag| format!("--{flag}=a"));
         flags.fold(host, Host::argument).refusal()
@@ -236,7 +236,7 @@ fn the_options_of_the_other_store_are_refused_together() {
 }
 
 #[test]
-fn no_mistake_or_warning_speaks_of_consul() {
+fn etcd_errors_and_warnings_never_mention_consul() {
     let said = [
         "--etcd-endpoints=,",
         "--etcd-endpoints=unix:///run/etcd.sock,a/v3,2001:db8::1,2379,a:0,u:p@a",

@@ -34,7 +34,7 @@ fn assert_has(host: &Host, expected: &[&str]) {
 }
 
 #[test]
-fn every_form_says_the_same() {
+fn all_config_formats_give_same_settings() {
     let pairs = [
         ("ip", "10.9.0.5"),
         ("netmask", "24"),
@@ -93,7 +93,7 @@ fn every_form_says_the_same() {
 }
 
 #[test]
-fn the_defaults_are_vip_managers() {
+fn patroni_mode_defaults_match_vip_manager() {
     let etcd = [
         "dcs-type: etcd",
         "etcd-endpoints: http://127.0.0.1:2379",
@@ -109,7 +109,7 @@ fn the_defaults_are_vip_managers() {
 }
 
 #[test]
-fn a_flag_wins_over_a_variable_and_that_over_the_file() {
+fn flag_overrides_variable_which_overrides_file() {
     let host = with_keys("trigger-key: /db/main/leader\ntrigger-value: file\n");
     let host = host.variable("VIP_TRIGGER_VALUE", "");
     assert_has(&host, &["trigger-value: file"]);
@@ -122,7 +122,7 @@ fn a_flag_wins_over_a_variable_and_that_over_the_file() {
 }
 
 #[test]
-fn older_names_work_and_are_told_their_successors() {
+fn legacy_names_work_and_warnings_give_current_names() {
     let text = "ip: 172.20.0.5\nmask: 0\niface: bond1\ntype: consul\nkey: /db/main/leader\nhost: old\ntrigger-value: new\n";
     let host = follower("/etc/pg.yml", text);
     assert_has(
@@ -147,7 +147,7 @@ fn older_names_work_and_are_told_their_successors() {
 }
 
 #[test]
-fn the_keys_of_etcd_serve_both_sources_and_no_secret_is_shown() {
+fn etcd_tls_settings_also_apply_to_patroni_and_hide_password() {
     let keys = "etcd-ca-file: /ca\netcd-cert-file: /cert\netcd-key-file: /key\netcd-user: reader\netcd-password: 00420042\n";
     for source in ["trigger-key: /db/main/leader\n", "dcs-type: patroni\n"] {
         let host = with_keys(&format!(
@@ -167,7 +167,7 @@ fn the_keys_of_etcd_serve_both_sources_and_no_secret_is_shown() {
 }
 
 #[test]
-fn everything_that_is_wrong_is_said_at_once() {
+fn all_patroni_mode_config_errors_are_reported_together() {
     let text = "ip: 10.9.0.5\nnetmask: 255.255.0.0\ninterface: bond0\ndcs-type: patroni\ntrigger-value: pg-a\ninterval: soon\n\
                 vip-elector:\n  preempt: true\n  lock-delay: 1s\n  peer-secret-file: /secret\n";
     insta::assert_snapshot!(
@@ -178,7 +178,7 @@ fn everything_that_is_wrong_is_said_at_once() {
 }
 
 #[test]
-fn what_is_not_patronis_way_is_told_what_to_use() {
+fn unsupported_store_or_misplaced_patroni_url_gets_hint() {
     let said = with_keys("dcs-type: zookeeper\ntrigger-key: /db/main/leader\n").refusal();
     assert!(said.contains("dcs-type: patroni"), "{said}");
     let said = Host::minimal("vip-elector:\n  patroni-url: http://127.0.0.1:8008\n").refusal();

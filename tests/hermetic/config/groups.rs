@@ -18,7 +18,7 @@ fn with_directory(files: &[(&str, &str)]) -> Host {
 }
 
 #[test]
-fn the_files_of_a_directory_are_groups_in_the_order_of_their_names() {
+fn config_dir_yields_one_group_per_file_in_name_order() {
     let host = with_directory(&[
         ("20-b.yml", "trigger-key: b\n"),
         ("10-a.yaml", "trigger-key: a\n"),
@@ -40,14 +40,14 @@ fn the_files_of_a_directory_are_groups_in_the_order_of_their_names() {
 }
 
 #[test]
-fn a_directory_without_groups_is_waited_with() {
+fn config_dir_without_groups_is_accepted() {
     let config = with_directory(&[("README", "put groups here")]).good();
     assert_eq!(config.groups, []);
     assert_eq!(warnings(&config), "");
 }
 
 #[test]
-fn each_group_has_what_its_file_says_and_flags_count_for_all() {
+fn file_options_apply_per_group_and_flags_apply_to_all() {
     let host = with_directory(&[
         (
             "a.yml",
@@ -80,7 +80,7 @@ fn each_group_has_what_its_file_says_and_flags_count_for_all() {
 }
 
 #[test]
-fn a_time_that_is_longer_for_many_groups_says_so() {
+fn lock_delay_scaled_for_many_groups_is_labelled_as_such() {
     let host = (1..=251).fold(with_directory(&[]), |host, number| {
         let text = format!("{{dcs-type: consul, trigger-key: v/{number}, ip: 192.168.7.{number}, netmask: 32, interface: bond0}}");
         host.file(&format!("{D}/{number}.yml"), text)
@@ -101,7 +101,7 @@ fn a_time_that_is_longer_for_many_groups_says_so() {
 }
 
 #[test]
-fn several_addresses_of_both_families() {
+fn group_accepts_several_ipv4_and_ipv6_vips() {
     let text = "trigger-key: a\nip: 192.168.0.9\nnetmask: 24\ninterface: bond0\nvip-elector:\n  label: bond0:web\n  \
                 addresses:\n  - 2001:db8::9\n  - {ip: 192.168.1.9, netmask: 24, interface: lo, label: lo}\n  - ip: \
                 2001:db8:1::9\n    netmask: 64\n";
@@ -130,7 +130,7 @@ fn several_addresses_of_both_families() {
 }
 
 #[test]
-fn each_address_is_announced_as_its_file_says() {
+fn announcement_settings_can_be_overridden_per_vip() {
     let text = "trigger-key: a\nip: 192.168.0.9\ninterface: bond0\nvip-elector:\n  announce-count: 2\n  \
                 announce-refresh: 0s\n  addresses:\n  - 2001:db8::9\n  - {ip: 192.168.1.9, announce-count: 1, \
                 announce-interval: 200ms, announce-refresh: 30s}\n";
@@ -158,7 +158,7 @@ fn each_address_is_announced_as_its_file_says() {
 }
 
 #[test]
-fn a_group_that_has_to_wait_for_its_interface_keeps_no_other_from_its_address() {
+fn missing_interface_in_one_of_several_groups_only_warns() {
     let host = with_directory(&[
         (
             "a.yml",
@@ -193,7 +193,7 @@ fn with_keys(keys: &[String]) -> Host {
 }
 
 #[test]
-fn too_many_groups_are_refused_and_can_still_be_operated() {
+fn too_many_groups_are_rejected_except_by_operator_commands() {
     let keys: Vec<_> = (0..10_001).map(|number| format!("vips/{number}")).collect();
     assert_eq!(with_keys(&keys[1..]).good().groups.len(), 10_000);
     let host = with_keys(&keys);
@@ -208,7 +208,7 @@ fn too_many_groups_are_refused_and_can_still_be_operated() {
 }
 
 #[test]
-fn thousands_of_groups_are_worth_a_word() {
+fn more_than_2000_groups_cause_warning() {
     let keys: Vec<_> = (0..2_001).map(|number| format!("vips/{number}")).collect();
     assert_eq!(warnings_of(&keys[1..]), "");
     assert_eq!(
@@ -219,7 +219,7 @@ fn thousands_of_groups_are_worth_a_word() {
 }
 
 #[test]
-fn hundreds_of_ipv6_addresses_are_worth_a_word() {
+fn more_than_500_ipv6_vips_cause_warning() {
     let group = |number: usize| {
         let text = format!(
             "trigger-key: v/{number}\nip: fd00::{number:x}\nnetmask: 128\ninterface: bond0\n"
@@ -241,7 +241,7 @@ fn hundreds_of_ipv6_addresses_are_worth_a_word() {
 }
 
 #[test]
-fn keys_that_are_all_over_the_place_are_worth_a_word() {
+fn trigger_keys_under_many_prefixes_cause_warning() {
     let together: Vec<_> = (0..20)
         .map(|number| format!("service/vips/{number}"))
         .collect();
@@ -254,7 +254,7 @@ fn keys_that_are_all_over_the_place_are_worth_a_word() {
 }
 
 #[test]
-fn a_mistake_in_one_file_keeps_no_operator_from_the_other_groups() {
+fn operator_commands_skip_invalid_file_and_load_other_groups() {
     let good = ("a.yml", "trigger-key: a\n");
     let host = with_directory(&[good, ("b.yml", "trigger-key: b\ninterval: soon\n")]);
     let (config, left_out) = host.usable().unwrap();
@@ -277,7 +277,7 @@ fn a_mistake_in_one_file_keeps_no_operator_from_the_other_groups() {
 /// A dangling or inaccessible symlink must still be listed, or its group would appear to have been
 /// removed.
 #[test]
-fn a_file_that_cannot_be_looked_at_is_there() {
+fn dangling_symlink_is_listed_as_config_file() {
     let directory = tempfile::tempdir().expect("a directory");
     let at = |name: &str| directory.path().join(name);
     std::os::unix::fs::symlink("nowhere", at("a.yml")).expect("a link");

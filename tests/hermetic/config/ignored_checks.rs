@@ -25,7 +25,7 @@ fn assert_warns(host: &Host, name: &str, text: &str) {
 }
 
 #[test]
-fn a_negation_is_refused_with_the_spelling_that_works() {
+fn unquoted_shell_negation_is_rejected_with_working_alternative() {
     for command in ["! test -e /m", "! grep -q 'a b' /m", "! false"] {
         let refusal = own(&format!("health-command: {command}")).refusal();
         let spelling = refusal.rsplit('`').nth(1).unwrap();
@@ -40,7 +40,7 @@ fn a_negation_is_refused_with_the_spelling_that_works() {
 }
 
 #[test]
-fn a_negation_is_refused_however_it_gets_into_a_check_or_a_hook() {
+fn unquoted_negation_is_rejected_in_every_check_and_hook() {
     for host in [
         own("health-command: ! 'test -e /m'"),
         own("health-command:\n    ! test -e /m"),
@@ -59,7 +59,7 @@ fn a_negation_is_refused_however_it_gets_into_a_check_or_a_hook() {
 }
 
 #[test]
-fn other_tags_warn_and_are_not_quoted() {
+fn yaml_tags_cause_warning_that_omits_their_text() {
     for value in ["!test -e /m", "!/bin/check a", "!!str a", "!vault |\n    a"] {
         assert_warns(
             &own(&format!("health-command: {value}")),
@@ -159,7 +159,7 @@ fn repeated_flag_is_accepted_if_no_health_value_is_lost() {
 }
 
 #[test]
-fn a_check_that_another_one_replaces_warns() {
+fn overridden_health_check_causes_warning() {
     for (name, a, b) in CHECKS {
         let flag = |value| format!("--{name}={value}");
         let file = || own(&format!("{name}: {a}"));
@@ -175,7 +175,7 @@ fn a_check_that_another_one_replaces_warns() {
 }
 
 #[test]
-fn a_check_in_a_variable_warns_unless_a_flag_passes_it_on() {
+fn health_environment_variable_warns_unless_also_given_as_flag() {
     for variable in ["VIP_HEALTH_UNIT", "VIP_ELECTOR_HEALTH_UNIT"] {
         let host = own("").variable(variable, "a");
         assert_warns(&host, "health-unit", "is not read");
@@ -184,7 +184,7 @@ fn a_check_in_a_variable_warns_unless_a_flag_passes_it_on() {
 }
 
 #[test]
-fn the_messages_say_what_to_write() {
+fn ignored_health_check_messages_match_snapshot() {
     let refusal = own("health-command: ! test -e /m\n  health-unit: ! a\n  health-url:")
         .argument("--health-port=1")
         .argument("--health-port=2")

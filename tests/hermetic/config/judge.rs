@@ -154,7 +154,7 @@ const ANYWHERE: &[&str] = &[
 ];
 
 #[test]
-fn what_is_accepted_can_be_run_with() {
+fn every_accepted_config_is_usable_at_runtime() {
     let option = (0..OPTIONS.len(), any::<prop::sample::Index>(), 0..8u8).prop_map(
         |(number, value, odd)| {
             let (name, good) = OPTIONS[number];

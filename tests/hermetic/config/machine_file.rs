@@ -15,7 +15,7 @@ fn host(shared: &str) -> Host {
 }
 
 #[test]
-fn the_machine_adds_its_name_its_address_and_its_interface() {
+fn machine_file_supplies_host_name_ip_and_interface() {
     let config = host(SHARED).good();
     assert_eq!(config.groups[0].trigger_value, "lb1");
     assert_eq!(config.groups[0].vips[0].interface, "bond1");
@@ -24,7 +24,7 @@ fn the_machine_adds_its_name_its_address_and_its_interface() {
 }
 
 #[test]
-fn an_interface_follows_from_a_network_only_with_that_line_and_once_the_network_is_there() {
+fn interface_is_inferred_only_with_machine_file_and_unique_subnet() {
     let whole = SHARED.replace("machine-file", "#") + "dcs-type: consul\n";
     assert!(host(&whole).refusal().contains("interface"));
 
@@ -45,7 +45,7 @@ fn an_interface_follows_from_a_network_only_with_that_line_and_once_the_network_
 }
 
 #[test]
-fn a_local_file_wins_but_keeps_the_key() {
+fn local_file_overrides_shared_file_except_trigger_key() {
     let with = |local| host(SHARED).file("/etc/v/local/api.yml", local);
     let config =
         with("interface: bond0\nvip-elector: {priority: 7, peer-listen: '10.2.0.1:9'}").good();
@@ -57,7 +57,7 @@ fn a_local_file_wins_but_keeps_the_key() {
 }
 
 #[test]
-fn a_file_must_not_name_a_machine() {
+fn shared_file_must_not_contradict_machine_file() {
     for shared in [
         format!("trigger-value: lb2\n{SHARED}"),
         format!("{SHARED}  witness: true\n"),
@@ -72,7 +72,7 @@ fn a_file_must_not_name_a_machine() {
 }
 
 #[test]
-fn a_witness_ignores_checks_and_hooks_and_needs_no_interface() {
+fn witness_ignores_checks_and_hooks_and_needs_no_interface() {
     let config = host(&SHARED.replace("10.1.9.9", "10.8.9.9"))
         .file("/etc/v/etcd/machine.yml", MACHINE.replace("false", "true"))
         .good();
@@ -85,7 +85,7 @@ fn a_witness_ignores_checks_and_hooks_and_needs_no_interface() {
 }
 
 #[test]
-fn a_key_port_or_address_that_another_service_has_is_refused() {
+fn key_port_or_vip_used_by_another_service_is_rejected() {
     let parts = [("vip/api", "vip/web"), ("8549", "8550"), ("9.9/", "9.8/")];
     let beside = |same: &str| {
         let others = parts.iter().filter(|(old, _)| *old != same);
@@ -114,7 +114,7 @@ fn a_key_port_or_address_that_another_service_has_is_refused() {
 }
 
 #[test]
-fn a_local_file_that_nothing_reads_is_named() {
+fn unused_local_file_causes_warning() {
     for (name, is_named) in [
         ("api.yml", false),
         ("api.yml~", false),

@@ -17,7 +17,7 @@ fn ca(pem: impl AsRef<[u8]>) -> Host {
 }
 
 #[test]
-fn a_bundle_is_read_whole() {
+fn ca_bundle_is_read_completely_in_any_encoding() {
     let two = format!("{PEM_CA}{PEM_STRANGER}");
     let commented = format!(
         "# {}\n{two}",
@@ -54,7 +54,7 @@ fn a_bundle_is_read_whole() {
 }
 
 #[test]
-fn what_would_be_passed_over_is_refused_with_its_line() {
+fn malformed_pem_block_is_rejected_with_line_number() {
     let second = PEM_CA.lines().count() + 1;
     let own_line = |line| format!("line {line} holds more than `-----BEGIN");
     let glued = format!("{}{PEM_STRANGER}", PEM_CA.trim_end());
@@ -96,7 +96,7 @@ fn what_would_be_passed_over_is_refused_with_its_line() {
 }
 
 #[test]
-fn a_key_is_found_wherever_its_file_comes_from() {
+fn private_key_is_read_from_file_with_bom_or_utf16() {
     let host = |key: &[u8]| {
         Host::minimal("")
             .argument("--client-cert=/cert")

@@ -13,7 +13,7 @@ type Layer = (&'static str, fn(Host) -> Host);
 /// Starts with a host on which every config source sets the Consul address, and removes the sources
 /// one by one in order of precedence.
 #[test]
-fn the_address() {
+fn consul_address_comes_from_highest_precedence_source() {
     let layers: [Layer; 5] = [
         ("flag", |host| host.argument("--addr=flag")),
         ("vip-variable", |host| {
@@ -52,7 +52,7 @@ fn the_address() {
 }
 
 #[test]
-fn the_token() {
+fn consul_token_comes_from_highest_precedence_source() {
     let layers: [Layer; 8] = [
         ("flag", |host| host.argument("--token=flag")),
         ("flag-file", |host| host.argument("--token-file=/flag")),
@@ -101,7 +101,7 @@ fn the_token() {
 }
 
 #[test]
-fn two_variables_with_different_tokens_are_worth_a_warning() {
+fn conflicting_token_variables_cause_warning() {
     for (in_file, warns) in [("hunter2\n", false), ("hunter3\n", true)] {
         let host = Host::minimal("")
             .file("/token", in_file)
@@ -114,7 +114,7 @@ fn two_variables_with_different_tokens_are_worth_a_warning() {
 }
 
 #[test]
-fn our_options_stand_in_the_file_and_flags_win() {
+fn flags_override_vip_elector_section_of_file() {
     let text = "vip-elector:\n  ttl: 20s\n  lock-delay: 0s\n  check-id: web\n  manage-vip: false\n  \
                 log-format: json\n  log-level: debug\n";
     let config = Host::minimal(text).good();
@@ -139,7 +139,7 @@ fn our_options_stand_in_the_file_and_flags_win() {
 }
 
 #[test]
-fn manage_vip_in_the_file_can_be_turned_off_by_a_flag() {
+fn flag_can_disable_manage_vip_set_in_file() {
     let text = "ip: 192.168.0.9\ninterface: bond0\nvip-elector: {manage-vip: true}\n";
     assert!(Host::minimal(text).good().manage_vip);
     assert!(
@@ -151,7 +151,7 @@ fn manage_vip_in_the_file_can_be_turned_off_by_a_flag() {
 }
 
 #[test]
-fn vip_variables_win_over_the_file() {
+fn vip_environment_variables_override_file() {
     let config = Host::minimal("ip: 192.168.0.1\nnetmask: 8\ninterface: lo\ntrigger-value: a\n")
         .variable("VIP_IP", "192.168.0.2")
         .variable("VIP_NETMASK", "16")
@@ -165,7 +165,7 @@ fn vip_variables_win_over_the_file() {
 }
 
 #[test]
-fn vip_variables_alone_are_enough() {
+fn vip_environment_variables_work_without_config_file() {
     let host = Host::new()
         .variable("VIP_DCS_TYPE", "consul")
         .variable("VIP_TRIGGER_KEY", "a");
@@ -175,7 +175,7 @@ fn vip_variables_alone_are_enough() {
 }
 
 #[test]
-fn three_flags_are_enough_to_hold_an_address() {
+fn ip_interface_and_key_flags_suffice_to_manage_vip() {
     let host = Host::new()
         .argument("--ip=192.168.0.10/24")
         .argument("--interface=bond0")
@@ -191,7 +191,7 @@ fn three_flags_are_enough_to_hold_an_address() {
 }
 
 #[test]
-fn older_variables_are_taken_with_a_hint() {
+fn legacy_environment_variables_are_accepted_with_warning() {
     let config = Host::with_file("dcs-type: consul\n")
         .variable("VIP_KEY", "other")
         .good();
@@ -214,7 +214,7 @@ fn older_variables_are_taken_with_a_hint() {
 }
 
 #[test]
-fn empty_variables_and_flags_say_nothing() {
+fn empty_variables_and_flags_are_treated_as_unset() {
     let config = Host::minimal("")
         .variable("CONSUL_HTTP_ADDR", "")
         .variable("CONSUL_HTTP_TOKEN", "")
@@ -230,7 +230,7 @@ fn empty_variables_and_flags_say_nothing() {
 }
 
 #[test]
-fn the_value_written() {
+fn trigger_value_comes_from_flag_then_file_then_host_name() {
     let value = |host: &Host| host.good().groups[0].trigger_value.clone();
     let file = Host::minimal("trigger-value: by-file\n").named("web1.example.org");
     assert_eq!(value(&file), "by-file");
@@ -249,7 +249,7 @@ fn the_value_written() {
 }
 
 #[test]
-fn a_host_name_counts_for_every_group() {
+fn hostname_flag_applies_to_every_group() {
     let config = Host::with_two_files("trigger-key: a\n", "trigger-key: b\ntrigger-value: x\n")
         .argument("--hostname=me")
         .good();
@@ -264,7 +264,7 @@ fn a_host_name_counts_for_every_group() {
 }
 
 #[test]
-fn one_file_may_speak_for_the_other() {
+fn process_wide_setting_in_one_file_applies_to_all_groups() {
     let config = Host::with_two_files(
         "trigger-key: a\ndcs-endpoints: http://one:8500\nvip-elector: {log-format: json}\n",
         "trigger-key: b\n",
@@ -275,7 +275,7 @@ fn one_file_may_speak_for_the_other() {
 }
 
 #[test]
-fn a_flag_settles_what_files_disagree_about() {
+fn flag_resolves_conflict_between_config_files() {
     let host = Host::with_two_files(
         "trigger-key: a\ndcs-endpoints: http://one:8500\n",
         "trigger-key: b\ndcs-endpoints: http://two:8500\n",
@@ -285,7 +285,7 @@ fn a_flag_settles_what_files_disagree_about() {
 }
 
 #[test]
-fn only_the_daemon_knows_whether_the_kernel_keeps_to_a_lock_delay() {
+fn short_lock_delay_causes_no_config_warning() {
     let managed = |lock_delay: &str| {
         Host::minimal("ip: 192.168.0.9\ninterface: bond0\n")
             .argument("--manage-vip")
@@ -298,7 +298,7 @@ fn only_the_daemon_knows_whether_the_kernel_keeps_to_a_lock_delay() {
 }
 
 #[test]
-fn vip_manager_has_time_to_notice() {
+fn lock_delay_exceeds_vip_manager_interval_or_warns() {
     for (interval, typed, lock_delay, warned) in [
         ("1000", None, 2000, 0),
         ("250", None, 1250, 0),
@@ -320,7 +320,7 @@ fn vip_manager_has_time_to_notice() {
 }
 
 #[test]
-fn the_kernel_lease_can_be_turned_off_with_a_warning() {
+fn disabling_kernel_lease_causes_warning() {
     let managed = |file: &str| {
         let file = format!("ip: 192.168.0.9\ninterface: bond0\n{file}");
         Host::minimal(&file).argument("--manage-vip")
@@ -339,7 +339,7 @@ fn the_kernel_lease_can_be_turned_off_with_a_warning() {
 }
 
 #[test]
-fn a_health_url_at_the_virtual_ip_is_worth_a_warning() {
+fn health_url_pointing_at_vip_causes_warning() {
     let asks = |url: &str, more: &str| {
         let host = Host::minimal("ip: 192.168.0.9\ninterface: bond0\n");
         let host = host.argument(format!("--health-url={url}"));
@@ -356,7 +356,7 @@ fn a_health_url_at_the_virtual_ip_is_worth_a_warning() {
 }
 
 #[test]
-fn the_ends_of_what_consul_takes() {
+fn ttl_and_lock_delay_are_limited_to_consul_ranges() {
     for argument in [
         "--ttl=10s",
         "--ttl=24h",

@@ -21,7 +21,7 @@ fn read(flag: &str, bytes: &[u8], of: fn(Access) -> Option<SecretString>) -> Str
 }
 
 #[test]
-fn a_token_stands_in_its_file_alone() {
+fn token_file_must_contain_only_bare_token() {
     let file = |holds: &str| {
         format!(
             "token-file \"/s\" (flag --token-file) holds {holds}; write the value alone into it"
@@ -56,7 +56,7 @@ fn a_token_stands_in_its_file_alone() {
 /// Basic authentication is base64-encoded (RFC 7617), so a password may contain characters that a
 /// plain HTTP header cannot.
 #[test]
-fn a_password_may_hold_any_letter() {
+fn http_password_may_contain_non_ascii_characters() {
     let no_line =
         "http-auth-file \"/s\" (flag --http-auth-file) cannot be sent; write one line of text";
     for (bytes, expected) in [

@@ -104,7 +104,7 @@ fn hosts() -> Vec<Host> {
 }
 
 #[test]
-fn nothing_shows_it() {
+fn secrets_never_appear_in_config_output_or_errors() {
     for (number, host) in hosts().into_iter().enumerate() {
         let shown = match host.load() {
             Ok(config) => format!("{}\n{config:?}\n{:?}", config.describe(), config.warnings),
@@ -115,7 +115,7 @@ fn nothing_shows_it() {
 }
 
 #[test]
-fn the_command_line_does_not_show_it_either() {
+fn secrets_never_appear_in_cli_debug_output_or_errors() {
     for flag in ["--token", "--etcd-user", "--etcd-password"] {
         let arguments = ["vip-elector", flag, MARK].map(Into::into);
         let cli = vip_elector::cli::parse(arguments).expect("any text is a secret");
@@ -135,7 +135,7 @@ fn the_command_line_does_not_show_it_either() {
 }
 
 #[test]
-fn a_masked_line_says_where_the_secret_comes_from() {
+fn masked_secret_is_shown_with_its_source() {
     let host = Host::minimal("").argument(format!("--token={MARK}"));
     let described = host.good().describe();
     let line = described

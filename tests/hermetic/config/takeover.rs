@@ -15,7 +15,7 @@ fn milliseconds(milliseconds: u64) -> Duration {
 }
 
 #[test]
-fn nothing_is_said() {
+fn health_peer_and_priority_options_have_expected_defaults() {
     let config = Host::minimal("").good();
     assert_eq!(config.probe, None);
     assert_eq!(config.check_mode, CheckMode::Session);
@@ -29,7 +29,7 @@ fn nothing_is_said() {
 }
 
 #[test]
-fn everything_is_said_in_the_file() {
+fn health_peer_and_priority_options_are_read_from_file() {
     let text = "vip-elector:\n  check-id: web\n  check-mode: watch\n  health-url: \
                 https://127.0.0.1/health\n  health-interval: 50ms\n  health-timeout: 200ms\n  \
                 health-fall: 1\n  health-rise: 100\n  liveness-ttl: 1s\n  peer-watch: on\n  \
@@ -56,7 +56,7 @@ fn everything_is_said_in_the_file() {
 }
 
 #[test]
-fn flags_win_over_the_file() {
+fn health_peer_and_priority_flags_override_file() {
     let text = "vip-elector:\n  check-id: web\n  check-mode: watch\n  health-command: a\n  \
                 health-interval: 2s\n  health-timeout: 3s\n  health-fall: 4\n  health-rise: 5\n  \
                 liveness-ttl: 4s\n  peer-watch: off\n  peer-listen: 127.0.0.1:1\n  peer-interval: \
@@ -95,14 +95,14 @@ fn flags_win_over_the_file() {
 }
 
 #[test]
-fn peers_can_be_told_not_to_watch() {
+fn peer_watch_off_disables_peer_settings() {
     let config = Host::minimal("").argument("--peer-watch=off").good();
     assert_eq!(config.peers, None);
     assert!(!config.describe().contains("peer-listen"));
 }
 
 #[test]
-fn options_that_mean_nothing_alone() {
+fn options_of_disabled_features_cause_warnings() {
     let config = Host::minimal("vip-elector: {health-fall: 1}\n")
         .argument("--health-interval=1s")
         .argument("--health-timeout=1s")
@@ -118,7 +118,7 @@ fn options_that_mean_nothing_alone() {
 }
 
 #[test]
-fn the_liveness_ttl_the_session_and_the_kernel() {
+fn liveness_ttl_warns_if_too_long_for_session_ttl() {
     let host = |more: &str, ttl: &str| {
         let file = format!("ip: 192.168.0.9\ninterface: bond0\nvip-elector: {{{more}}}\n");
         Host::minimal(&file).argument(format!("--liveness-ttl={ttl}"))

@@ -8,7 +8,7 @@ use vip_store::access::Access;
 use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_STRANGER, PEM_STRANGERS_KEY, warnings};
 
 #[test]
-fn certificates_and_names() {
+fn tls_settings_are_read_from_consul_environment_variables() {
     let config = Host::minimal("dcs-endpoints: https://consul:8501\n")
         .file("/ca", PEM_CERTIFICATE)
         .file("/cert", PEM_CERTIFICATE)
@@ -39,7 +39,7 @@ type Setting = (&'static str, &'static str, fn(&Access) -> Option<String>);
 
 /// For each setting, a flag overrides the environment variable, which overrides the config file.
 #[test]
-fn what_consuls_tools_read_is_a_flag_and_an_option_too() {
+fn consul_variables_have_equivalent_flags_and_file_options() {
     let settings: [Setting; 3] = [
         ("namespace", "CONSUL_NAMESPACE", |access| {
             access.namespace.clone()
@@ -72,7 +72,7 @@ fn what_consuls_tools_read_is_a_flag_and_an_option_too() {
 }
 
 #[test]
-fn the_password_comes_from_a_file_or_a_variable() {
+fn http_auth_comes_from_highest_precedence_source() {
     let auth = |host: &Host| {
         let auth = host.good().access.http_auth;
         auth.map(|auth| auth.expose_secret().to_owned())
@@ -90,7 +90,7 @@ fn the_password_comes_from_a_file_or_a_variable() {
 /// Within one source, a CA file overrides a CA directory. Flags override the environment, which
 /// overrides the config file.
 #[test]
-fn whom_to_trust_is_said_at_three_levels() {
+fn ca_certificates_come_from_highest_precedence_source() {
     let host = || {
         Host::minimal("vip-elector: {ca-file: /one, ca-path: /ca}\n")
             .file("/one", PEM_STRANGER)
@@ -114,7 +114,7 @@ fn whom_to_trust_is_said_at_three_levels() {
 }
 
 #[test]
-fn the_server_has_a_name_and_no_address() {
+fn tls_server_name_must_be_dns_name() {
     let host = |text| Host::minimal("").argument(format!("--tls-server-name={text}"));
     for text in ["server.dc1.consul", "server.dc1.consul:8501"] {
         let name = host(text).good().access.tls.server_name;
@@ -135,7 +135,7 @@ fn the_server_has_a_name_and_no_address() {
 }
 
 #[test]
-fn the_keys_that_consul_and_openssl_make_are_taken() {
+fn key_formats_of_consul_and_openssl_are_accepted() {
     for (certificate, key) in [
         (PEM_CERTIFICATE, PEM_KEY),
         (PEM_CERTIFICATE, include_str!("../../pki/key-sec1.pem")),
@@ -152,7 +152,7 @@ fn the_keys_that_consul_and_openssl_make_are_taken() {
 }
 
 #[test]
-fn a_directory_of_certificates_is_read_in_order_and_passes_over_the_rest() {
+fn ca_directory_is_read_in_order_and_skips_other_files() {
     let config = Host::minimal("")
         .file("/ca/2.pem", PEM_STRANGER)
         .file("/ca/1.pem", PEM_CA)
@@ -167,7 +167,7 @@ fn a_directory_of_certificates_is_read_in_order_and_passes_over_the_rest() {
 }
 
 #[test]
-fn ssl_turns_tls_on_even_for_http() {
+fn consul_http_ssl_enables_tls_even_for_http_urls() {
     for (value, scheme) in [
         ("true", "https"),
         ("1", "https"),
@@ -198,7 +198,7 @@ fn ssl_turns_tls_on_even_for_http() {
 }
 
 #[test]
-fn verification_can_be_turned_off_with_a_warning() {
+fn disabling_tls_verification_causes_warning() {
     let host = Host::minimal("").variable("CONSUL_HTTP_SSL_VERIFY", "false");
     let plain = host.good();
     assert!(!plain.access.tls.verify);
@@ -219,7 +219,7 @@ fn verification_can_be_turned_off_with_a_warning() {
 }
 
 #[test]
-fn certificates_for_plain_http_are_worth_a_warning() {
+fn certificates_with_plain_http_cause_warning() {
     let host = || {
         Host::minimal("vip-elector: {tls-server-name: server.dc1.consul}\n")
             .file("/ca", PEM_CA)
@@ -239,7 +239,7 @@ fn certificates_for_plain_http_are_worth_a_warning() {
 /// Loads the token and the CA directory from real files. The other tests use an in-memory file
 /// system.
 #[test]
-fn real_files_are_read() {
+fn token_and_ca_are_loaded_from_real_files() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let at = |name: &str| {
         directory

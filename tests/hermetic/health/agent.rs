@@ -25,7 +25,7 @@ async fn polled(agent: &Server) {
 }
 
 #[tokio::test]
-async fn a_broken_connection_excuses_a_check_without_output_and_an_error_does_not() {
+async fn critical_check_without_output_is_tolerated_only_after_agent_disconnect() {
     for (trouble, expected) in [
         (server::BREAK, Health::Unknown),
         (500, Health::Bad(CRITICAL.into())),
@@ -45,7 +45,7 @@ async fn a_broken_connection_excuses_a_check_without_output_and_an_error_does_no
 }
 
 #[tokio::test]
-async fn a_slow_agent_is_heard() {
+async fn check_state_is_read_from_slow_agent() {
     let agent = passing("n", Duration::from_secs(3));
     show(&agent, "n", "critical");
     Host::start(None, Some("web"), &agent)
@@ -54,7 +54,7 @@ async fn a_slow_agent_is_heard() {
 }
 
 #[tokio::test]
-async fn another_endpoint_counts_only_if_it_leads_to_the_same_node() {
+async fn fallback_endpoint_is_used_only_for_same_consul_node() {
     let own = passing("n", Duration::ZERO);
     let other = passing("m", Duration::ZERO);
     show(&own, "n", "critical");

@@ -15,11 +15,11 @@ use super::{GENEROUS, Host, command};
 const CHILD: &str = "VIP_ELECTOR_TEST_INHERITS";
 
 #[test]
-fn what_a_command_leaves_behind_is_collected_and_its_own_end_is_not() {
+fn orphans_are_reaped_without_losing_command_exit_status() {
     if std::env::var_os(CHILD).is_some() {
         return inherit();
     }
-    let name = "health::orphans::what_a_command_leaves_behind_is_collected_and_its_own_end_is_not";
+    let name = "health::orphans::orphans_are_reaped_without_losing_command_exit_status";
     let output = crate::once_more(name, CHILD);
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");

@@ -66,7 +66,7 @@ fn start(consul: &Consul, folder: &Path, name: &str, more: &str) -> Daemon {
 }
 
 #[test]
-fn a_reload_says_how_it_has_ended_also_without_a_group() {
+fn reload_reports_its_result_even_without_groups() {
     let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
     let folder = folder.path();
     let _daemon = spawn(consul.command(folder, &[]));
@@ -96,7 +96,7 @@ fn a_reload_says_how_it_has_ended_also_without_a_group() {
 }
 
 #[test]
-fn a_daemon_without_a_control_socket_is_reloaded_by_a_signal_and_no_other_program_is() {
+fn reload_falls_back_to_sighup_but_never_signals_other_programs() {
     let (consul, folder) = (Consul::with(led(&GROUPS)), folder(GROUPS));
     let folder = folder.path();
     let daemon = Daemon::start(&consul, folder);
@@ -115,7 +115,7 @@ fn a_daemon_without_a_control_socket_is_reloaded_by_a_signal_and_no_other_progra
 }
 
 #[test]
-fn a_hangup_while_the_first_file_is_read_is_neither_deadly_nor_lost() {
+fn sighup_during_startup_is_deferred_and_then_handled() {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
 
@@ -149,7 +149,7 @@ fn a_hangup_while_the_first_file_is_read_is_neither_deadly_nor_lost() {
 }
 
 #[test]
-fn a_typo_in_the_only_file_blocks_no_command() {
+fn commands_use_loaded_config_if_only_file_has_typo() {
     for flag in ["--vip-manager-config=a.yml", "--config-dir=."] {
         let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
         let folder = folder.path();
@@ -197,7 +197,7 @@ fn a_typo_in_the_only_file_blocks_no_command() {
 }
 
 #[test]
-fn a_second_daemon_for_the_same_groups_exits() {
+fn second_daemon_for_same_groups_exits() {
     let (consul, own, copy) = (Consul::with(led(&GROUPS)), folder(GROUPS), folder(GROUPS));
     let mut first = Daemon::start(&consul, own.path());
     write(own.path(), "c", "dcs-type: consul\ntrigger-key: vip/c\n");
@@ -221,7 +221,7 @@ fn a_second_daemon_for_the_same_groups_exits() {
 }
 
 #[test]
-fn check_config_names_the_files_that_it_skips() {
+fn check_config_lists_skipped_files() {
     let folder = folder(GROUPS);
     for name in ["web.conf", "db.yml.bak"] {
         fs::write(folder.path().join(name), "").unwrap();
@@ -233,7 +233,7 @@ fn check_config_names_the_files_that_it_skips() {
 }
 
 #[test]
-fn doctor_names_a_broken_file_beside_every_daemon_of_the_host() {
+fn doctor_reports_invalid_file_of_other_local_daemon() {
     // Only root can read a running daemon's flags from `/proc`.
     if !geteuid().is_root() {
         return;

@@ -4,7 +4,7 @@
 use super::*;
 
 #[tokio::test]
-async fn groups_that_share_a_secret_say_a_heartbeat_once_and_hear_every_one() {
+async fn shared_heartbeat_is_sent_once_and_received_by_all_groups() {
     let interval = Duration::from_millis(200);
     let listen = "127.0.0.1:0".parse().unwrap();
     let (ours, theirs) = (
@@ -67,7 +67,7 @@ async fn groups_that_share_a_secret_say_a_heartbeat_once_and_hear_every_one() {
 /// A stopping voter waits until the heartbeats show that no group still has a short lease, so a
 /// shared heartbeat must carry the shortest timeout.
 #[tokio::test]
-async fn a_shared_heartbeat_has_the_shortest_patience_that_a_group_has_said_lately() {
+async fn shared_heartbeat_carries_shortest_recent_timeout_of_any_group() {
     let interval = Duration::from_millis(200);
     let (ours, theirs) = (Host::new().await, Host::new().await);
     let (contact, mut hearer, _, _) = theirs.deliver();
@@ -91,7 +91,7 @@ async fn a_shared_heartbeat_has_the_shortest_patience_that_a_group_has_said_late
 }
 
 #[tokio::test]
-async fn groups_that_share_a_secret_ask_once_and_all_have_the_answer() {
+async fn shared_request_is_sent_once_and_all_groups_get_reply() {
     let interval = Duration::from_secs(60);
     let listen = "127.0.0.1:0".parse().unwrap();
     let (ours, theirs) = (
@@ -174,7 +174,7 @@ async fn groups_that_share_a_secret_ask_once_and_all_have_the_answer() {
 }
 
 #[tokio::test]
-async fn of_the_groups_that_share_a_secret_one_hears_that_the_lock_is_its_own() {
+async fn handover_notification_reaches_only_its_own_group() {
     let Host { contact, post, .. } = Host::new().await;
     let secret = contact.secret;
     let mut hearers: Vec<_> = (0..10)
@@ -195,7 +195,7 @@ async fn of_the_groups_that_share_a_secret_one_hears_that_the_lock_is_its_own() 
 }
 
 #[tokio::test]
-async fn who_is_asked_about_a_leader_hears_its_newest_heartbeat_first() {
+async fn newest_heartbeat_is_delivered_before_query_about_leader() {
     let Host { contact, post, .. } = Host::new().await;
     // In a process with many groups, only a few receive each request. Group 13 is one of those
     // chosen for this one.
@@ -224,7 +224,7 @@ async fn who_is_asked_about_a_leader_hears_its_newest_heartbeat_first() {
 }
 
 #[tokio::test]
-async fn of_a_crowd_a_few_groups_are_asked_and_others_the_next_time() {
+async fn queries_rotate_among_few_groups_of_large_process() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_secs(60);
     let listens_to = Some(heartbeat(1).leader);
@@ -255,7 +255,7 @@ async fn of_a_crowd_a_few_groups_are_asked_and_others_the_next_time() {
 }
 
 #[tokio::test]
-async fn a_few_groups_are_woken_for_every_heartbeat_and_a_crowd_for_some() {
+async fn groups_of_large_process_are_not_woken_for_every_heartbeat() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_secs(60);
     let mut few = post.open_shared(&contact.secret, interval, GroupId(1));
@@ -282,7 +282,7 @@ async fn a_few_groups_are_woken_for_every_heartbeat_and_a_crowd_for_some() {
 }
 
 #[tokio::test]
-async fn a_crowd_is_told_when_its_leader_falls_silent() {
+async fn group_of_large_process_is_notified_when_leader_heartbeats_stop() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_millis(50);
     let mut crowd = post.open_sparse(&contact.secret, interval, GroupId(1));

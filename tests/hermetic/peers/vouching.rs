@@ -16,7 +16,7 @@ fn asking(sequence: u64, question: u64) -> Datagram {
 }
 
 #[tokio::test]
-async fn only_who_was_asked_can_vouch() {
+async fn vouch_is_accepted_only_from_requested_voter() {
     let voter = Host::new().await;
     voter.post.set_beside_store_leader(true);
     let (leader, mut leader_box, counts, _) = Host::new().await.deliver();
@@ -39,7 +39,7 @@ async fn only_who_was_asked_can_vouch() {
 }
 
 #[tokio::test]
-async fn groups_that_share_a_secret_vouch_together() {
+async fn groups_sharing_secret_vouch_in_one_datagram() {
     const GROUPS: u64 = 3;
     let interval = Duration::from_millis(100);
     let voter = Host::new().await;
@@ -86,7 +86,7 @@ async fn groups_that_share_a_secret_vouch_together() {
 }
 
 #[tokio::test]
-async fn the_socket_vouches_for_a_group_only_while_it_may_and_the_group_learns_of_it() {
+async fn socket_vouches_only_while_delegated_and_informs_group() {
     let interval = Duration::from_secs(60);
     let Host { contact, post, .. } = Host::new().await;
     let mut voter = post.open_shared(&contact.secret, interval, GroupId(1));

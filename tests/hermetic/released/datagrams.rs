@@ -16,7 +16,7 @@ use super::KEY;
 use super::release::PREVIOUS;
 
 #[test]
-fn every_kind_is_read_and_written_byte_for_byte() {
+fn every_datagram_kind_matches_previous_release_byte_for_byte() {
     let samples = PREVIOUS.json("datagrams.json");
     let samples = samples.as_object().unwrap();
     assert_eq!(samples.len(), 10);

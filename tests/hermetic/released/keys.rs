@@ -46,7 +46,7 @@ fn held_lock_names_leader_and_voter_list() {
 }
 
 #[test]
-fn free_lock_shows_how_it_was_left() {
+fn abandoned_forced_and_released_locks_are_distinguished() {
     for (moment, left_by, is_guarded) in [("abandoned", "web1", true), ("forced", FORCED, false)] {
         for keys in later(moment) {
             let LockState::Abandoned { value, list, .. } = keys.lock() else {

@@ -53,7 +53,7 @@ fn lock_file_and_socket_keep_their_names() {
 }
 
 #[test]
-fn live_session_is_adopted_and_spent_session_is_left_over() {
+fn stored_session_is_adopted_unless_it_released_lock() {
     let directory = tempfile::tempdir().unwrap();
     let runtime = RuntimeDirectory::of(directory.path().to_str());
     let path = path(directory.path(), ".session");
@@ -81,7 +81,7 @@ fn live_session_is_adopted_and_spent_session_is_left_over() {
 }
 
 #[test]
-fn secret_is_that_of_candidate_entry() {
+fn stored_peer_secret_matches_candidate_entry() {
     let directory = tempfile::tempdir().unwrap();
     let file = SecretFile::of(&RuntimeDirectory::of(directory.path().to_str()), KEY);
     file.get().unwrap();

@@ -63,13 +63,13 @@ fn sample(metrics: &str, name: &str) -> f64 {
 }
 
 #[test]
-fn metrics_are_written_as_they_are_asked_for() {
+fn metrics_are_served_in_prometheus_and_openmetrics_formats() {
     let view = view(vec![leader("service/pg/leader"), standby("odd \"key\"")]);
     insta::assert_snapshot!("metrics", metrics(&view));
 }
 
 #[test]
-fn the_fresh_lease_of_a_quick_leader_does_not_run_out() {
+fn fresh_short_lease_is_not_counted_as_expiring() {
     let mut group = leader("a");
     let terms = LeaseTerms::managed(Duration::from_millis(500), group.about.terms.ttl());
     then(&mut group, |status| {
@@ -82,13 +82,13 @@ fn the_fresh_lease_of_a_quick_leader_does_not_run_out() {
 }
 
 #[test]
-fn a_summary_has_the_sums_over_all_groups() {
+fn summary_metrics_aggregate_all_groups() {
     let groups = vec![leader("a"), leader("b"), standby("c")];
     insta::assert_snapshot!("summary", metrics(&summary(groups)));
 }
 
 #[test]
-fn only_a_standby_that_knows_says_whether_the_address_answers() {
+fn address_answers_metric_is_exported_only_when_known() {
     let name = "vip_elector_address_answers{group=\"a\"}";
     for (answers, expected, sum) in [
         (None, None, 0),
@@ -107,7 +107,7 @@ fn only_a_standby_that_knows_says_whether_the_address_answers() {
 }
 
 #[test]
-fn a_summary_is_no_longer_for_a_thousand_groups() {
+fn summary_metrics_do_not_grow_with_group_count() {
     let many = (0..1000).map(|number| leader(&number.to_string()));
     let [one, many] = [vec![leader("a")], many.collect()].map(|groups| metrics(&summary(groups)));
     assert_eq!(one.lines().count(), many.lines().count());
@@ -117,7 +117,7 @@ fn a_summary_is_no_longer_for_a_thousand_groups() {
 }
 
 #[test]
-fn a_summary_without_a_group_or_a_leader_has_no_shortest_lease() {
+fn shortest_lease_metric_is_omitted_without_leading_group() {
     for groups in [Vec::new(), vec![standby("a")]] {
         let text = metrics(&summary(groups));
         assert!(!text.contains("\nvip_elector_shortest_lease_left_seconds"));
@@ -125,7 +125,7 @@ fn a_summary_without_a_group_or_a_leader_has_no_shortest_lease() {
 }
 
 #[test]
-fn no_sum_falls_when_a_group_is_removed() {
+fn summary_counters_do_not_decrease_when_group_is_removed() {
     let [gone, stays] = ["gone", "stays"].map(leader);
     let before = summary(vec![gone.clone(), stays.clone()]);
     let after = View {
@@ -145,7 +145,7 @@ fn no_sum_falls_when_a_group_is_removed() {
 }
 
 #[test]
-fn alerts_and_dashboard_name_only_what_is_there() {
+fn alerts_and_dashboard_use_only_existing_metrics() {
     let metrics = [view, summary].map(|view| metrics(&view(vec![leader("a")])));
     let metrics = metrics.concat();
     let is_part = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';

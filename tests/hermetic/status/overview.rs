@@ -98,7 +98,7 @@ fn words(problems: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn only_browsers_get_the_page() {
+fn html_page_is_served_only_if_client_accepts_html() {
     let board = board([leader("a")]);
     let accepts = "text/html,application/xhtml+xml;q=0.9,*/*;q=0.8";
     let page = get(&board, "/", accepts);
@@ -120,7 +120,7 @@ fn only_browsers_get_the_page() {
 }
 
 #[test]
-fn the_page_runs_nothing_but_its_own_script() {
+fn status_page_allows_only_its_own_script() {
     let page = get(&board([]), "/", "text/html");
     let policy = page.headers.lines().next().unwrap();
     assert!(policy.starts_with("content-security-policy: default-src 'none'; script-src 'sha256-"));
@@ -142,7 +142,7 @@ fn the_page_runs_nothing_but_its_own_script() {
 }
 
 #[test]
-fn a_group_is_told_with_all_its_hosts() {
+fn overview_lists_all_hosts_of_group() {
     let mut group = led("a", &["web1", "web2", "web3"], &["web4"]);
     hears(
         &mut group,
@@ -170,7 +170,7 @@ fn a_group_is_told_with_all_its_hosts() {
 }
 
 #[test]
-fn what_is_wrong_is_said() {
+fn overview_describes_each_kind_of_problem() {
     let alone = board([led("a", &["web1"], &[])]);
     let problems = &overview(&alone, "")["group"]["problems"];
     assert_eq!(
@@ -308,7 +308,7 @@ fn lock(state: LockState) -> LockRead {
 }
 
 #[test]
-fn a_leader_that_was_there_before_the_daemon_says_since_when_it_leads() {
+fn start_time_of_preexisting_leader_comes_from_voter_list() {
     let mut group = standby("a");
     let number = ListNumber(std::num::NonZero::new(3).unwrap());
     let mut since = |list| {
@@ -352,7 +352,7 @@ fn a_leader_that_was_there_before_the_daemon_says_since_when_it_leads() {
 }
 
 #[test]
-fn a_thousand_groups_are_sent_once_and_then_only_what_is_open() {
+fn overview_omits_unchanged_group_list_on_later_requests() {
     let groups = (0..1000).map(|number| match number {
         7 => led("service/7/lock", &["web1"], &["web3"]),
         _ => led(

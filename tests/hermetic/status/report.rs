@@ -15,7 +15,7 @@ use vip_elector::status::{Report, Role, TRANSITIONS};
 use super::{NOW, ask, begin, group, leader, standby, then, view};
 
 #[test]
-fn the_report_is_complete_and_is_read_back() {
+fn status_report_round_trips_and_matches_snapshot() {
     let view = view(vec![leader("service/pg/leader"), standby("odd \"key\"")]);
     let answer = ask(&view, NOW + Duration::from_secs(1), "/status");
     assert_eq!(answer.content_type, "application/json");
@@ -26,7 +26,7 @@ fn the_report_is_complete_and_is_read_back() {
 }
 
 #[test]
-fn a_standby_says_why() {
+fn standby_reports_reason_for_not_leading() {
     let mut group = group("key", true);
     then(&mut group, |status| {
         status.phase = Phase::Standby;
@@ -53,7 +53,7 @@ fn a_standby_says_why() {
 }
 
 #[test]
-fn of_many_transitions_the_last_are_told() {
+fn report_keeps_only_most_recent_transitions() {
     let mut group = group("key", true);
     for number in 0..100 {
         then(&mut group, |status| {
@@ -102,7 +102,7 @@ fn said(group: &Snapshot) -> (String, Option<String>, Option<String>) {
 }
 
 #[test]
-fn what_keeps_a_host_from_leading_is_dated_from_when_it_came_up() {
+fn reason_for_not_leading_is_dated_from_its_onset() {
     let mut group = group("key", true);
     let mut second = 5;
     let mut when = |change: fn(&mut Status), why: &str, since: Option<u64>, word: Option<&str>| {
@@ -181,7 +181,7 @@ fn what_keeps_a_host_from_leading_is_dated_from_when_it_came_up() {
 }
 
 #[test]
-fn a_lock_delay_is_said_with_what_is_left_of_it() {
+fn report_shows_remaining_lock_delay() {
     let mut group = group("key", true);
     let until = NOW + Duration::from_millis(2_600);
     at(&mut group, 1, |status| {
@@ -214,7 +214,7 @@ fn a_lock_delay_is_said_with_what_is_left_of_it() {
 }
 
 #[test]
-fn the_long_wait_is_counted_down_and_names_its_end() {
+fn wait_for_lost_leader_counts_down_and_suggests_failover() {
     let mut group = super::group("k", true);
     then(&mut group, |status| {
         status.phase = Phase::Standby;

@@ -12,7 +12,7 @@ use vip_elector::status::http::Status;
 use super::{NOW, ask, begin, group, leader, standby, then, view};
 
 #[test]
-fn only_a_leader_whose_lease_lives_is_one() {
+fn leader_endpoint_returns_200_only_while_lease_is_valid() {
     let view = view(vec![leader("a"), standby("b")]);
     let late = NOW + Duration::from_millis(2_920);
     for (question, now, answer) in [
@@ -31,7 +31,7 @@ fn only_a_leader_whose_lease_lives_is_one() {
 }
 
 #[test]
-fn who_can_lead_next_is_ready_and_who_goes_round_is_alive() {
+fn readyz_requires_candidacy_and_livez_requires_running_loop() {
     let mut candidate = leader("a");
     then(&mut candidate, |status| {
         status.phase = Phase::Standby;
@@ -104,7 +104,7 @@ fn code(view: &View, now: Timestamp, question: &str) -> &'static str {
 }
 
 #[test]
-fn a_group_that_failed_is_out_and_lives_and_is_not_ready() {
+fn failed_group_is_live_but_not_ready_or_leader() {
     let mut failed = leader("bad");
     let counted = failed.counters.transitions.clone();
     failed.fail("its key is not a lock".to_owned(), begin());
@@ -134,7 +134,7 @@ fn a_group_that_failed_is_out_and_lives_and_is_not_ready() {
 }
 
 #[test]
-fn a_daemon_without_groups_waits_for_some() {
+fn daemon_without_groups_is_live_but_not_ready() {
     let none = view(Vec::new());
     assert_eq!(ask(&none, NOW, "/livez").status, Status::Ok);
     assert_eq!(ask(&none, NOW, "/readyz").status, Status::Unavailable);

@@ -100,7 +100,7 @@ async fn over_tcp(address: SocketAddr, question: &[u8]) -> String {
 }
 
 #[tokio::test]
-async fn the_socket_is_for_the_daemons_group_and_goes_with_it() {
+async fn status_socket_has_mode_660_and_is_removed_on_drop() {
     use std::os::unix::fs::{FileTypeExt, PermissionsExt};
     let served = Served::start();
     let data = std::fs::metadata(served.socket()).unwrap();
@@ -120,7 +120,7 @@ async fn the_socket_is_for_the_daemons_group_and_goes_with_it() {
 }
 
 #[tokio::test]
-async fn a_thousand_groups_share_one_open_file() {
+async fn thousand_groups_share_one_socket_descriptor() {
     let open = || std::fs::read_dir("/proc/self/fd").unwrap().count();
     let served = Served::start();
     let path = |name: usize| served.directory.path().join(name.to_string());
@@ -141,7 +141,7 @@ async fn a_thousand_groups_share_one_open_file() {
 }
 
 #[tokio::test]
-async fn the_port_is_another_one_when_it_is_told_so() {
+async fn tcp_listener_moves_when_listen_address_changes() {
     let served = Served::start();
     let first = served.moved().await;
     assert!(over_tcp(first, QUESTION).await.starts_with("HTTP/1.1 200 "));
@@ -165,7 +165,7 @@ async fn the_port_is_another_one_when_it_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_port_that_is_another_programs_is_waited_for() {
+async fn bind_is_retried_until_port_becomes_free() {
     let served = Served::start();
     let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = other.local_addr().unwrap();
@@ -180,7 +180,7 @@ async fn a_port_that_is_another_programs_is_waited_for() {
 }
 
 #[tokio::test]
-async fn clients_that_say_nothing_keep_nobody_from_an_answer() {
+async fn idle_connections_do_not_block_other_clients() {
     let served = Served::start();
     let mut silent = Vec::new();
     for _ in 0..100 {
@@ -201,7 +201,7 @@ async fn clients_that_say_nothing_keep_nobody_from_an_answer() {
 }
 
 #[tokio::test]
-async fn a_flood_of_questions_is_answered_at_a_pace() {
+async fn request_flood_is_rate_limited() {
     let served = Served::start();
     let begun = std::time::Instant::now();
     let mut asking = tokio::task::JoinSet::new();
@@ -225,7 +225,7 @@ async fn a_flood_of_questions_is_answered_at_a_pace() {
 }
 
 #[tokio::test]
-async fn a_client_that_spells_its_question_is_given_up() {
+async fn client_sending_byte_by_byte_is_eventually_disconnected() {
     let served = Served::start();
     let mut stream = UnixStream::connect(served.socket()).await.unwrap();
     let mut sent = 0;

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_and_the_slowest_count() {
+    fn summary_uses_last_move_and_longest_gap() {
         let start = Instant::now();
         let at = |milliseconds| start + Duration::from_millis(milliseconds);
         let address = |last| IpAddr::from([10, 77, 0, last]);

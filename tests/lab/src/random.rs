@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_decides_everything() {
+    fn same_seed_gives_same_sequence() {
         let order = |seed| {
             let mut items: Vec<u8> = (0..20).collect();
             Random::new(seed).shuffle(&mut items);
@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chance_comes_up_as_often_as_it_says() {
+    fn chance_matches_requested_percentage() {
         let mut random = Random::new(7);
         let hits = (0..10_000).filter(|_| random.chance(30)).count();
         assert!((2_800..3_200).contains(&hits), "{hits}");

@@ -23,16 +23,16 @@ type Test = fn(&mut Cluster) -> Result<(), Box<dyn Error>>;
 
 fn main() -> ExitCode {
     let tests: [(&str, Test); 5] = [
+        ("failed_check_is_critical_until_healed", check_failure),
+        ("consul_reports_crashed_host_as_failed_until_reboot", crash),
         (
-            "a_failed_check_is_critical_until_it_is_healed",
-            check_failure,
-        ),
-        ("a_crashed_host_is_missed_until_it_has_rebooted", crash),
-        (
-            "a_partitioned_host_is_missed_until_it_is_reconnected",
+            "consul_reports_partitioned_host_as_failed_until_reconnected",
             partition,
         ),
-        ("a_killed_agent_is_missed_until_it_is_started", kill_store),
+        (
+            "consul_reports_killed_agent_as_failed_until_restarted",
+            kill_store,
+        ),
         (
             "hosts_have_their_own_name_and_runtime_directory",
             own_things,
@@ -40,43 +40,46 @@ fn main() -> ExitCode {
     ];
     let alone: [(&str, Test); 3] = [
         (
-            "a_supervisor_starts_what_died_and_not_what_was_stopped",
+            "supervisor_restarts_crashed_but_not_stopped_daemon",
             supervisor,
         ),
-        ("a_full_runtime_directory_takes_nothing", full_disk),
-        ("a_clock_is_stepped_for_one_host", stepped_clock),
+        ("full_runtime_directory_rejects_writes", full_disk),
+        (
+            "clock_step_applies_only_with_preloaded_library",
+            stepped_clock,
+        ),
     ];
     let mut trials: Vec<Trial> = tests
         .map(|(name, test)| Trial::test(name, move || run(test)))
         .into();
     trials.extend(alone.map(|(name, test)| Trial::test(name, move || run_alone(test))));
     let forbidden = access("/sys/fs/cgroup", AccessFlags::W_OK).is_err();
-    let tasks = Trial::test("a_daemon_that_is_forbidden_tasks_starts_none", || {
+    let tasks = Trial::test("task_limit_prevents_daemon_from_forking", || {
         tasks().map_err(|error| chain(error.as_ref()).into())
     });
     trials.push(tasks.with_ignored_flag(forbidden));
     trials.push(Trial::test(
-        "of_many_addresses_the_one_on_two_hosts_is_told",
+        "split_brain_is_attributed_to_affected_vip",
         || many_groups().map_err(|error| chain(error.as_ref()).into()),
     ));
     trials.push(Trial::test(
-        "a_gap_is_unavailability_where_consul_and_the_host_were_well",
+        "outage_is_unavailability_unless_consul_was_down",
         || available().map_err(|error| chain(error.as_ref()).into()),
     ));
     trials.push(Trial::test(
-        "a_host_cut_off_from_clients_still_has_its_carrier_and_consul",
+        "host_cut_off_from_clients_keeps_carrier_and_consul",
         || two_networks().map_err(|error| chain(error.as_ref()).into()),
     ));
     trials.push(Trial::test(
-        "etcd_is_asked_changed_and_missed_as_consul_is",
+        "etcd_cluster_supports_reads_writes_and_member_crash",
         || on_etcd().map_err(|error| chain(error.as_ref()).into()),
     ));
     trials.push(Trial::test(
-        "a_test_that_returns_ok_fails_after_an_overlap_that_it_has_not_announced",
+        "undeclared_split_brain_fails_otherwise_passing_test",
         unannounced_overlap,
     ));
     trials.push(Trial::test(
-        "a_pause_that_only_a_daemon_has_logged_earns_no_second_run",
+        "pause_logged_only_by_daemon_causes_no_retry",
         logged_pause,
     ));
     runner::main(&[Part::Consul, Part::Etcd], trials)

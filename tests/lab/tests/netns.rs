@@ -17,16 +17,18 @@ fn main() -> ExitCode {
     runner::main(
         &[],
         vec![
-            Trial::test("a_namespace_has_its_own_host_name", || check(own_host_name)),
-            Trial::test("ip_netns_finds_a_namespace", || check(found_by_iproute2)),
-            Trial::test("a_namespace_goes_with_its_last_handle", || check(goes)),
-            Trial::test("hosts_on_one_bridge_hear_each_other", || check(connected)),
-            Trial::test("a_port_on_the_island_is_cut_off", || check(partitioned)),
-            Trial::test("a_port_that_is_down_takes_the_carrier", || check(unplugged)),
-            Trial::test("a_deaf_host_is_heard", || check(deaf)),
-            Trial::test("a_mute_host_hears", || check(mute)),
-            Trial::test("a_lossy_cable_loses_what_it_says", || check(lossy)),
-            Trial::test("a_cable_that_is_carried_by_hand_spoils_nothing", || {
+            Trial::test("namespace_has_own_host_name", || check(own_host_name)),
+            Trial::test("ip_netns_exec_finds_namespace", || check(found_by_iproute2)),
+            Trial::test("namespace_is_removed_with_last_handle", || check(goes)),
+            Trial::test("hosts_on_same_bridge_are_connected", || check(connected)),
+            Trial::test("port_on_isolated_bridge_is_unreachable", || {
+                check(partitioned)
+            }),
+            Trial::test("host_loses_carrier_while_port_is_down", || check(unplugged)),
+            Trial::test("host_with_total_inbound_loss_can_send", || check(deaf)),
+            Trial::test("host_with_total_outbound_loss_can_receive", || check(mute)),
+            Trial::test("lossy_cable_drops_configured_percentage", || check(lossy)),
+            Trial::test("userspace_frame_forwarding_preserves_tcp_data", || {
                 check(carried)
             }),
         ],

@@ -33,44 +33,51 @@ type Test = fn(&Stage) -> Result<(), Box<dyn Error>>;
 
 fn main() -> ExitCode {
     let tests: [(&str, Test); 10] = [
-        ("without_trouble_answers_come_back", untroubled),
+        ("proxy_forwards_responses_without_fault", untroubled),
         (
-            "a_late_request_arrives_though_its_sender_is_gone",
+            "delayed_request_arrives_after_client_disconnects",
             late_request,
         ),
-        ("a_late_answer_arrives", late_answer),
-        ("a_late_answer_in_pieces_is_late_once", late_pieces),
-        ("a_lost_request_does_not_arrive", lost_request),
-        ("a_lost_answer_is_to_a_request_that_arrived", lost_answer),
-        ("a_cut_answer_is_half_an_answer", cut_answer),
-        ("silence_is_for_what_is_under_way_too", silence),
-        ("a_reset_is_no_end", reset),
+        ("delayed_response_arrives_after_delay", late_answer),
+        ("fragmented_response_is_delayed_only_once", late_pieces),
+        ("dropped_request_does_not_reach_server", lost_request),
         (
-            "a_refusal_has_its_status_and_the_next_request_none",
+            "request_reaches_server_when_response_is_dropped",
+            lost_answer,
+        ),
+        ("truncated_response_delivers_first_half", cut_answer),
+        ("outage_also_drops_responses_to_earlier_requests", silence),
+        ("reset_fault_sends_rst_instead_of_fin", reset),
+        (
+            "refusal_returns_status_and_keeps_connection_usable",
             refused,
         ),
     ];
     let of_streams: [(&str, Test); 9] = [
-        ("in_a_stream_without_trouble_answers_come_back", untroubled),
+        ("stream_proxy_forwards_responses_without_fault", untroubled),
         (
-            "in_a_stream_a_late_request_arrives_though_its_sender_is_gone",
+            "stream_proxy_delivers_delayed_request_after_client_disconnects",
             late_request,
         ),
         (
-            "in_a_stream_a_late_answer_in_pieces_is_late_once",
+            "stream_proxy_delays_fragmented_response_only_once",
             late_pieces,
         ),
-        ("in_a_stream_a_lost_request_does_not_arrive", |stage| {
-            gap(stage, Trouble::LostRequests, 0)
-        }),
         (
-            "in_a_stream_a_lost_answer_is_to_a_request_that_arrived",
+            "stream_proxy_drops_request_then_resets_connection",
+            |stage| gap(stage, Trouble::LostRequests, 0),
+        ),
+        (
+            "stream_proxy_drops_response_then_resets_connection",
             |stage| gap(stage, Trouble::LostAnswers, 1),
         ),
-        ("in_a_stream_a_cut_answer_is_half_an_answer", cut_answer),
-        ("in_a_stream_silence_is_for_what_is_under_way_too", silence),
-        ("in_a_stream_a_reset_is_no_end", reset),
-        ("in_a_stream_a_late_answer_arrives", late_answer),
+        ("stream_proxy_truncates_response_to_first_half", cut_answer),
+        (
+            "stream_proxy_outage_drops_responses_to_earlier_requests",
+            silence,
+        ),
+        ("stream_proxy_reset_sends_rst_instead_of_fin", reset),
+        ("stream_proxy_delivers_delayed_response", late_answer),
     ];
     let requests = tests.map(|(name, test)| Trial::test(name, move || run(test, false)));
     let streams = of_streams.map(|(name, test)| Trial::test(name, move || run(test, true)));

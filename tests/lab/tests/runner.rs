@@ -25,13 +25,21 @@ fn main() -> ExitCode {
         Some(directory) => runner::main(&[], suite(directory.into())),
         None => {
             let trials = vec![
-                Trial::test("many_sandboxes_have_one_summary", || check(one_summary)),
-                Trial::test("two_tests_run_at_once", || check(at_once)),
-                Trial::test("one_test_is_shown_as_it_runs", || check(shown)),
-                Trial::test("a_list_enters_nothing", || check(listed)),
-                Trial::test("a_number_that_is_none_fails_every_test", || check(refused)),
-                Trial::test("a_list_of_tests_is_kept_to", || check(kept_to_list)),
-                Trial::test("a_killed_suite_leaves_nothing", || check(killed)),
+                Trial::test("parallel_sandboxes_produce_one_summary", || {
+                    check(one_summary)
+                }),
+                Trial::test("two_tests_run_concurrently_in_separate_networks", || {
+                    check(at_once)
+                }),
+                Trial::test("sequential_run_prints_test_output_immediately", || {
+                    check(shown)
+                }),
+                Trial::test("list_flag_only_prints_test_names", || check(listed)),
+                Trial::test("invalid_sandbox_count_fails_every_test", || check(refused)),
+                Trial::test("list_file_selects_exactly_its_tests", || {
+                    check(kept_to_list)
+                }),
+                Trial::test("killed_suite_leaves_no_test_processes", || check(killed)),
             ];
             libtest_mimic::run(&Arguments::from_args(), trials).exit_code()
         }

@@ -32,16 +32,16 @@ fn main() -> ExitCode {
 
 fn trials() -> Vec<Trial> {
     vec![
-        Trial::test("a_killed_lab_leaves_nothing", || {
+        Trial::test("sigkill_leaves_no_processes_in_sandbox", || {
             ends_after(Signal::SIGKILL, None)
         }),
-        Trial::test("an_interrupted_lab_leaves_nothing", || {
+        Trial::test("sigint_leaves_no_processes_in_sandbox", || {
             ends_after(Signal::SIGINT, Some(128 + Signal::SIGINT as i32))
         }),
-        Trial::test("a_terminated_lab_leaves_nothing", || {
+        Trial::test("sigterm_leaves_no_processes_in_sandbox", || {
             ends_after(Signal::SIGTERM, Some(128 + Signal::SIGTERM as i32))
         }),
-        Trial::test("the_exit_status_is_passed_on", || {
+        Trial::test("sandbox_propagates_exit_status", || {
             let (mut outer, output) = start("role-exit")?;
             expect_end(&mut outer, output, Some(7))
         }),

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_held_and_can_be_read_is_a_candidate() {
+    fn group_read_ignores_unheld_and_malformed_candidate_entries() {
         let (mut replica, session) = server(StoreKind::Consul);
         make(&mut replica, &Change::RegisterCandidate(session.clone())).unwrap();
         let Replica::Consul(store) = &mut replica else {
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_of_etcd_is_marked_beside_its_last_leaders_trigger_key_but_not_beside_another_one() {
+    fn etcd_mark_abandoned_fails_if_trigger_key_was_rewritten() {
         for is_written_since in [false, true] {
             let (mut store, session) = server(StoreKind::Etcd);
             let voters = VotersChange::Missing;
@@ -268,7 +268,7 @@ mod tests {
     /// Few schedules depend on the index check of an acquire, so the simulation sweeps might not
     /// notice if the check were missing.
     #[test]
-    fn an_acquire_fails_if_the_key_has_changed_since_it_was_seen() {
+    fn acquire_fails_if_key_changed_since_last_read() {
         for kind in [StoreKind::Consul, StoreKind::Etcd] {
             let (mut store, session) = server(kind);
             let voters = VotersChange::Missing;

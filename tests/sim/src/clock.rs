@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn when_is_the_first_instant_that_reads_as_much() {
+    fn when_returns_earliest_true_time_for_clock_reading() {
         for drift in [-5_000, -1, 0, 1, 5_000] {
             let clock = Clock::new(Duration::from_millis(7), Duration::from_secs(3), drift);
             for millis in [3_000, 3_001, 14_203, 163_000] {

@@ -53,7 +53,7 @@ mod tests {
     use crate::world::RunOptions;
 
     #[test]
-    fn what_is_left_fails_alike_and_needs_every_fault() {
+    fn shrunk_schedule_needs_every_remaining_fault_to_fail() {
         let options = RunOptions::breaking(Rule::LeaseWithinLockDelay);
         let (whole, shrunk) = (0..)
             .find_map(|seed| Some((Schedule::draw(seed), shrink(seed, options)?)))

@@ -35,7 +35,7 @@ fn release(session: &SessionId) -> Call {
 
 /// A heartbeat datagram can carry only a session ID in UUID format. With any other format, no
 /// heartbeat would be sent.
-pub(super) async fn the_id_of_a_session_fits_into_a_heartbeat(server: impl Server) {
+pub(super) async fn session_id_fits_into_heartbeat(server: impl Server) {
     let id = session(&Host::new(&server, "host1").group(KEY)).await;
     let datagram = Datagram {
         from: id.clone(),
@@ -46,7 +46,7 @@ pub(super) async fn the_id_of_a_session_fits_into_a_heartbeat(server: impl Serve
     assert!(Key::new(&Secret([0; 32])).sign(&datagram).is_some(), "{id}");
 }
 
-pub(super) async fn a_session_is_found_and_renewed_until_it_is_ended(server: impl Server) {
+pub(super) async fn session_can_be_found_and_renewed_until_destroyed(server: impl Server) {
     let [ours, theirs] = ["host1", "host2"].map(|value| Host::new(&server, value).group(KEY));
     let id = session(&ours).await;
     let find = || Call::FindSession {
@@ -68,7 +68,7 @@ pub(super) async fn a_session_is_found_and_renewed_until_it_is_ended(server: imp
     );
 }
 
-pub(super) async fn an_acquire_fails_if_anybody_has_led_since_its_read(server: impl Server) {
+pub(super) async fn acquire_fails_if_lock_was_held_since_read(server: impl Server) {
     let [ours, theirs] = ["host1", "host2"].map(|value| Host::new(&server, value).group(KEY));
     let (s, t) = (session(&ours).await, session(&theirs).await);
     let (index, voters) = (None, VotersChange::Ignored);
@@ -100,7 +100,7 @@ pub(super) async fn an_acquire_fails_if_anybody_has_led_since_its_read(server: i
     );
 }
 
-pub(super) async fn the_end_of_a_session_does_not_look_like_a_release(server: impl Server) {
+pub(super) async fn destroyed_session_does_not_leave_lock_cleanly_released(server: impl Server) {
     for (key, machine) in [("vip/a", None), ("vip/b", Some(MachineId(1)))] {
         let host = Host::new(&server, "host1");
         let ours = host.group_with(BindingSettings {
@@ -123,7 +123,7 @@ pub(super) async fn the_end_of_a_session_does_not_look_like_a_release(server: im
     }
 }
 
-pub(super) async fn only_the_holder_hands_over_and_only_to_a_candidate(server: impl Server) {
+pub(super) async fn handover_requires_lock_holder_and_registered_successor(server: impl Server) {
     let [ours, theirs] = ["host1", "host2"].map(|value| Host::new(&server, value).group(KEY));
     let (s, t) = (session(&ours).await, session(&theirs).await);
     let handover = |from: &SessionId| {
@@ -150,7 +150,7 @@ pub(super) async fn only_the_holder_hands_over_and_only_to_a_candidate(server: i
     assert_eq!((by, value.as_str()), (t, "host2"));
 }
 
-pub(super) async fn a_list_of_voters_changes_only_with_its_lock(server: impl Server) {
+pub(super) async fn voter_list_changes_atomically_with_lock(server: impl Server) {
     let host = Host::new(&server, "host1");
     let machine = Some(MachineId(1));
     let group = host.group_with(BindingSettings {
@@ -182,9 +182,7 @@ pub(super) async fn a_list_of_voters_changes_only_with_its_lock(server: impl Ser
     assert_eq!(candidates(&group).await.voters, None);
 }
 
-pub(super) async fn a_held_lock_is_taken_over_only_if_its_holder_has_not_written(
-    server: impl Server,
-) {
+pub(super) async fn takeover_fails_if_holder_has_written_since_read(server: impl Server) {
     let [ours, theirs] = [("host1", 1), ("host2", 2)].map(|(value, machine)| {
         let host = Host::new(&server, value);
         host.group_with(BindingSettings {
@@ -231,7 +229,7 @@ pub(super) async fn a_held_lock_is_taken_over_only_if_its_holder_has_not_written
     assert_eq!(server.sessions(), 2, "no session ends");
 }
 
-pub(super) async fn a_request_for_a_switchover_is_not_overwritten(server: impl Server) {
+pub(super) async fn pending_switchover_request_is_not_overwritten(server: impl Server) {
     let host = Host::new(&server, "host1");
     let admin = server.admin();
     let request = |to| admin.ask_for_switchover(KEY, Some(to), "ada@host1", LIMIT);

@@ -13,7 +13,7 @@ use super::{Host, Server};
 
 const KEY: &str = "vip/a";
 
-pub(super) async fn an_operator_sees_the_leader_and_the_candidates(server: impl Server) {
+pub(super) async fn read_groups_returns_leader_and_candidates(server: impl Server) {
     let group = Host::new(&server, "host1").group(KEY);
     let id = session(&group).await;
     lead(&group, &id).await;
@@ -31,7 +31,7 @@ pub(super) async fn an_operator_sees_the_leader_and_the_candidates(server: impl 
     );
 }
 
-pub(super) async fn two_hosts_are_not_drained_in_favour_of_each_other(server: impl Server) {
+pub(super) async fn drain_fails_if_replacement_host_is_drained(server: impl Server) {
     let (admin, note) = (server.admin(), Note::default());
     let host = Host::new(&server, "host1");
     let group = host.group(KEY);
@@ -64,7 +64,7 @@ pub(super) async fn two_hosts_are_not_drained_in_favour_of_each_other(server: im
     assert!(drains().await.is_empty());
 }
 
-pub(super) async fn a_forced_failover_changes_only_the_lock_that_was_seen(server: impl Server) {
+pub(super) async fn forced_failover_fails_if_lock_changed_since_read(server: impl Server) {
     let (admin, host) = (server.admin(), Host::new(&server, "host1"));
     let machine = Some(MachineId(1));
     let group = host.group_with(BindingSettings {

@@ -11,7 +11,7 @@ use vip_store::connection::BindingSettings;
 use super::calls::{LIMIT, ask, candidates, holder, is_vacant, lead, lock, read, refusal, session};
 use super::{Host, Server};
 
-pub(super) async fn groups_share_a_session_and_leave_it_alone<S: Server>(server: S) {
+pub(super) async fn shared_session_survives_until_last_group_leaves<S: Server>(server: S) {
     let has_ended = |lock: LockState| match S::HAS_LOCK_APART {
         true => matches!(lock, LockState::Abandoned { value, .. } if value == "host1"),
         false => lock == LockState::Missing,
@@ -62,7 +62,7 @@ pub(super) async fn groups_share_a_session_and_leave_it_alone<S: Server>(server:
     assert_eq!(server.sessions(), 1);
 }
 
-pub(super) async fn one_that_is_refused_leaves_the_others_alone(server: impl Server) {
+pub(super) async fn rejected_change_does_not_fail_rest_of_batch(server: impl Server) {
     let (ours, theirs) = (Host::new(&server, "host1"), Host::new(&server, "host2"));
     let keys = ["vip/a", "vip/b", "vip/c", "vip/d"];
     let groups = keys.map(|key| ours.group(key));
@@ -109,7 +109,7 @@ pub(super) async fn one_that_is_refused_leaves_the_others_alone(server: impl Ser
     assert_eq!(changed.len(), 1, "in one transaction");
 }
 
-pub(super) async fn a_folder_is_watched_for_all_its_groups<S: Server>(server: S) {
+pub(super) async fn shared_prefix_watch_wakes_only_changed_group<S: Server>(server: S) {
     let host = Host::new(&server, "host1");
     let groups = ["vip/a", "vip/b", "vip/c"].map(|key| host.group(key));
     let [a, b, _] = &groups;
@@ -173,7 +173,7 @@ pub(super) async fn a_folder_is_watched_for_all_its_groups<S: Server>(server: S)
 
 /// If an acquire was never answered and arrives late, it fails, because the group that detached has
 /// changed the key.
-pub(super) async fn what_is_lost_on_its_way_is_let_go_of(server: impl Server) {
+pub(super) async fn delayed_acquire_fails_after_group_leaves_session(server: impl Server) {
     let host = Host::new(&server, "host1");
     let (a, b) = (host.group("vip/a"), host.group("vip/b"));
     let s = session(&a).await;

@@ -25,7 +25,7 @@ fn descriptors() -> usize {
 }
 
 #[tokio::test]
-async fn many_wait_on_one_timer_each_until_its_instant() {
+async fn concurrent_sleeps_all_complete_and_never_early() {
     let timer = Timer::open().unwrap();
     let begin = now();
     let mut tasks = JoinSet::new();
@@ -49,7 +49,7 @@ async fn many_wait_on_one_timer_each_until_its_instant() {
 }
 
 #[tokio::test]
-async fn a_thousand_clocks_have_one_descriptor() {
+async fn timer_clones_share_one_file_descriptor() {
     let timer = Timer::open().unwrap();
     let one = descriptors();
     let clones = vec![timer; 1000];
@@ -59,7 +59,7 @@ async fn a_thousand_clocks_have_one_descriptor() {
 }
 
 #[tokio::test]
-async fn who_comes_later_may_be_woken_first() {
+async fn short_sleep_wakes_before_earlier_registered_long_sleep() {
     let timer = Timer::open().unwrap();
     let begin = now();
     let late = timer.until(begin + Duration::from_secs(3600));
@@ -73,7 +73,7 @@ async fn who_comes_later_may_be_woken_first() {
 }
 
 #[tokio::test]
-async fn a_wait_that_is_dropped_holds_up_nobody_and_leaves_nothing() {
+async fn dropped_sleep_is_unregistered_and_does_not_block_others() {
     let timer = Timer::open().unwrap();
     let begin = now();
     for number in 0..100 {
@@ -87,7 +87,7 @@ async fn a_wait_that_is_dropped_holds_up_nobody_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn a_wait_goes_on_in_another_task() {
+async fn sleep_completes_after_moving_to_another_task() {
     let timer = Timer::open().unwrap();
     let at = now() + millis(50);
     let wait = {
@@ -103,7 +103,7 @@ async fn a_wait_goes_on_in_another_task() {
 }
 
 #[tokio::test]
-async fn the_task_ends_with_the_last_clock() {
+async fn timer_task_ends_when_last_clone_is_dropped() {
     let timer = Timer::open().unwrap();
     let task = timer._task.0.clone();
     let shared = Arc::downgrade(&timer.shared);

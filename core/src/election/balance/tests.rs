@@ -71,7 +71,7 @@ fn squares(groups: &[Placement]) -> usize {
 }
 
 #[test]
-fn equal_hosts_lead_equally_many_groups_after_the_fewest_moves() {
+fn plan_balances_equal_hosts_with_fewest_moves() {
     let mut rng = fastrand::Rng::with_seed(7);
     for _ in 0..200 {
         let hosts = rng.usize(1..8);
@@ -95,7 +95,7 @@ fn equal_hosts_lead_equally_many_groups_after_the_fewest_moves() {
 }
 
 #[test]
-fn groups_that_only_some_hosts_can_lead_are_spread_as_evenly_as_that_allows() {
+fn plan_balances_groups_with_restricted_hosts() {
     let mut rng = fastrand::Rng::with_seed(8);
     for _ in 0..500 {
         let (groups, hosts) = (rng.usize(..40), rng.usize(1..7));
@@ -109,7 +109,7 @@ fn groups_that_only_some_hosts_can_lead_are_spread_as_evenly_as_that_allows() {
 }
 
 #[test]
-fn what_cannot_be_led_elsewhere_stays() {
+fn group_without_other_eligible_host_is_not_moved() {
     let alone = [
         placement(1, 1, []),
         placement(2, 1, []),
@@ -125,7 +125,7 @@ fn what_cannot_be_led_elsewhere_stays() {
 }
 
 #[test]
-fn the_order_of_the_hosts_does_not_matter() {
+fn plan_is_independent_of_host_order() {
     let mut groups = equal(&[9, 0, 3, 0]);
     let moves = plan(&groups);
     for group in &mut groups {

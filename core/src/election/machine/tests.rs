@@ -87,7 +87,7 @@ fn ms(millis: u64) -> Duration {
 }
 
 #[test]
-fn nothing_is_asked_of_consul_before_the_address_is_known_to_be_off() {
+fn no_request_is_sent_until_vip_is_reported_off() {
     let mut bench = Bench::start(LeaseTerms::managed(D, T));
     assert!(bench.under_way.is_empty());
     bench.on();
@@ -100,7 +100,7 @@ fn nothing_is_asked_of_consul_before_the_address_is_known_to_be_off() {
 }
 
 #[test]
-fn a_key_that_is_no_lock_ends_the_machine_before_a_session_is_made() {
+fn non_lock_key_stops_machine_before_session_is_created() {
     let mut bench = Bench::start(LeaseTerms::companion(D, T));
     bench.answer_read(not_a_lock(5));
     assert_eq!(
@@ -111,7 +111,7 @@ fn a_key_that_is_no_lock_ends_the_machine_before_a_session_is_made() {
 }
 
 #[test]
-fn a_lock_that_somebody_wrote_over_is_one_again_after_its_holder_is_gone() {
+fn overwritten_lock_is_marked_abandoned_after_holder_is_gone() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(not_a_lock(9))));
@@ -119,7 +119,7 @@ fn a_lock_that_somebody_wrote_over_is_one_again_after_its_holder_is_gone() {
 }
 
 #[test]
-fn the_lease_counts_from_the_request_not_from_the_answer() {
+fn lease_starts_at_request_not_at_response() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
     let asked_at = bench.now;
@@ -136,7 +136,7 @@ fn the_lease_counts_from_the_request_not_from_the_answer() {
 }
 
 #[test]
-fn an_acquire_that_is_answered_after_its_lease_makes_no_leader() {
+fn acquire_answered_after_lease_end_makes_no_leader() {
     let mut bench = Bench::standby(LeaseTerms::managed(ms(1000), T));
     bench.answer_read(released(6));
     bench.pass(ms(941));
@@ -148,7 +148,7 @@ fn an_acquire_that_is_answered_after_its_lease_makes_no_leader() {
 }
 
 #[test]
-fn the_address_is_ordered_off_at_the_leases_end_and_not_before() {
+fn vip_is_removed_exactly_at_lease_end() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     let end = bench.lease().end();
     assert_eq!(end, bench.now + (D - ms(80)), "margin: 50 ms and 1 %");
@@ -165,7 +165,7 @@ fn the_address_is_ordered_off_at_the_leases_end_and_not_before() {
 }
 
 #[test]
-fn a_leader_whose_lease_ran_out_leads_again_on_a_proof() {
+fn expired_leader_leads_again_after_fresh_confirmation() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     while bench.leads() {
         bench.pass(ms(100));
@@ -186,7 +186,7 @@ fn a_leader_whose_lease_ran_out_leads_again_on_a_proof() {
 }
 
 #[test]
-fn a_confirm_is_asked_for_three_times_within_the_kernels_lifetime() {
+fn leader_confirms_lock_three_times_per_vip_lifetime() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     let mut confirms = 0;
     for _ in 0..1000 {
@@ -200,7 +200,7 @@ fn a_confirm_is_asked_for_three_times_within_the_kernels_lifetime() {
 }
 
 #[test]
-fn the_lock_is_released_only_on_the_kernels_word_for_the_newest_order() {
+fn release_waits_for_current_report_that_vip_is_off() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     let stale = bench.machine.vip_order().unwrap().version;
     bench.step(Event::Stop);
@@ -230,7 +230,7 @@ fn the_lock_is_released_only_on_the_kernels_word_for_the_newest_order() {
 }
 
 #[test]
-fn a_released_key_is_taken_at_once_on_a_mere_hint() {
+fn released_lock_is_acquired_on_watch_result_alone() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(released(7))));
@@ -238,7 +238,7 @@ fn a_released_key_is_taken_at_once_on_a_mere_hint() {
 }
 
 #[test]
-fn an_unclean_ending_is_waited_out_from_the_answer_of_the_proof() {
+fn wait_for_abandoned_lock_starts_at_read_response() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -253,7 +253,7 @@ fn an_unclean_ending_is_waited_out_from_the_answer_of_the_proof() {
 }
 
 #[test]
-fn the_wait_starts_over_when_the_key_has_changed() {
+fn lock_delay_wait_restarts_when_key_changes() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D - ms(100));
@@ -266,7 +266,7 @@ fn the_wait_starts_over_when_the_key_has_changed() {
 }
 
 #[test]
-fn writes_to_other_keys_do_not_keep_a_standby_from_looking() {
+fn writes_to_other_keys_do_not_restart_consistent_read() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(7))));
@@ -289,7 +289,7 @@ fn writes_to_other_keys_do_not_keep_a_standby_from_looking() {
 }
 
 #[test]
-fn a_lock_delay_that_was_asked_for_in_vain_is_asked_for_again() {
+fn failed_lock_delay_query_is_retried() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(
@@ -310,7 +310,7 @@ fn a_lock_delay_that_was_asked_for_in_vain_is_asked_for_again() {
 }
 
 #[test]
-fn the_wait_is_the_longer_of_both_lock_delays() {
+fn standby_waits_for_leaders_longer_lock_delay() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(
@@ -328,7 +328,7 @@ fn the_wait_is_the_longer_of_both_lock_delays() {
 }
 
 #[test]
-fn a_missing_key_gets_an_index_before_the_wait_begins() {
+fn missing_key_is_created_before_wait_begins() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(missing(6));
     assert!(bench.asks(Kind::MarkAbandoned));
@@ -344,7 +344,7 @@ fn a_missing_key_gets_an_index_before_the_wait_begins() {
 }
 
 #[test]
-fn an_acquire_that_was_never_answered_is_looked_after() {
+fn stop_sends_release_after_unanswered_acquire() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
@@ -359,7 +359,7 @@ fn an_acquire_that_was_never_answered_is_looked_after() {
 }
 
 #[test]
-fn a_late_acquire_is_found_by_the_watch() {
+fn late_acquire_is_found_by_watch_and_confirmed_by_read() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
@@ -371,7 +371,7 @@ fn a_late_acquire_is_found_by_the_watch() {
 }
 
 #[test]
-fn an_answer_nobody_waits_for_changes_nothing() {
+fn response_to_failed_request_does_not_extend_lease() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.pass(ms(334));
     let confirm = bench.remove(Kind::Read).unwrap();
@@ -394,7 +394,7 @@ fn an_answer_nobody_waits_for_changes_nothing() {
 }
 
 #[test]
-fn a_renewal_proves_nothing() {
+fn session_renewal_does_not_extend_lease() {
     let mut bench = Bench::leader(LeaseTerms::managed(ms(9000), T));
     bench.pass(ms(3400));
     let lease = bench.lease();
@@ -403,7 +403,7 @@ fn a_renewal_proves_nothing() {
 }
 
 #[test]
-fn a_session_gone_is_the_end_of_leading_at_once() {
+fn leader_without_voters_steps_down_when_session_is_gone() {
     let mut bench = Bench::leader(LeaseTerms::managed(ms(9000), T));
     bench.pass(ms(3400));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
@@ -417,7 +417,7 @@ fn a_session_gone_is_the_end_of_leading_at_once() {
 }
 
 #[test]
-fn a_session_whose_creation_was_not_answered_is_looked_for_before_another_is_made() {
+fn unanswered_session_creation_is_looked_up_before_retry() {
     let mut bench = Bench::start(LeaseTerms::companion(D, T));
     bench.answer_read(missing(5));
     bench.answer(Kind::CreateSession, Err(failure(FailureKind::Unavailable)));
@@ -432,7 +432,7 @@ fn a_session_whose_creation_was_not_answered_is_looked_for_before_another_is_mad
 }
 
 #[test]
-fn a_missing_or_critical_check_is_waited_for() {
+fn session_creation_is_retried_while_check_is_missing_or_critical() {
     let mut bench = Bench::start(LeaseTerms::companion(D, T));
     bench.answer_read(missing(5));
     for kind in [FailureKind::CheckMissing, FailureKind::CheckCritical] {
@@ -449,7 +449,7 @@ fn a_missing_or_critical_check_is_waited_for() {
 }
 
 #[test]
-fn of_all_refusals_of_a_session_only_that_for_a_critical_check_is_a_sign_of_life() {
+fn liveness_check_passes_while_health_check_blocks_session() {
     for (kind, is_alive) in [
         (FailureKind::CheckCritical, true),
         (FailureKind::CheckPending, true),
@@ -478,7 +478,7 @@ fn of_all_refusals_of_a_session_only_that_for_a_critical_check_is_a_sign_of_life
 }
 
 #[test]
-fn a_host_that_cannot_hold_the_address_does_not_campaign() {
+fn blocked_standby_does_not_acquire_lock() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.blocked();
     bench.answer_read(released(6));
@@ -488,7 +488,7 @@ fn a_host_that_cannot_hold_the_address_does_not_campaign() {
 }
 
 #[test]
-fn a_leader_that_cannot_hold_the_address_releases_and_lets_others_go_first() {
+fn blocked_leader_releases_lock_and_delays_next_acquire() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.blocked();
     bench.off();
@@ -507,7 +507,7 @@ fn a_leader_that_cannot_hold_the_address_releases_and_lets_others_go_first() {
 /// This host started after the key was overwritten, and so has never seen the lock flag. It
 /// recognises the key as a lock only if a candidate's session held it.
 #[test]
-fn a_lock_that_was_written_over_before_is_known_by_its_holder() {
+fn overwritten_key_is_recognised_as_lock_if_candidate_holds_it() {
     for (holder, is_lock) in [("of web2", true), ("of somebody", false)] {
         let mut bench = Bench::with(takeover::options(), takeover::others());
         let mut key = overwritten(9);
@@ -521,7 +521,7 @@ fn a_lock_that_was_written_over_before_is_known_by_its_holder() {
 }
 
 #[test]
-fn a_key_written_over_is_set_right_once() {
+fn leader_rewrites_overwritten_key_once() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(overwritten(9))));
     bench.answer_read(overwritten(9));
@@ -536,7 +536,7 @@ fn a_key_written_over_is_set_right_once() {
 }
 
 #[test]
-fn a_key_deleted_under_a_leader_ends_its_term_and_is_waited_out_even_by_itself() {
+fn leader_steps_down_when_key_is_deleted() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(9))));
     bench.answer_read(missing(9));
@@ -546,7 +546,7 @@ fn a_key_deleted_under_a_leader_ends_its_term_and_is_waited_out_even_by_itself()
 }
 
 #[test]
-fn a_companion_leads_for_the_ttl_without_any_address() {
+fn lease_lasts_for_ttl_if_vip_is_not_managed() {
     let mut bench = Bench::leader(LeaseTerms::companion(Duration::ZERO, T));
     assert_eq!(bench.machine.vip_order(), None);
     assert_eq!(bench.lease().end(), bench.now + (T - ms(150)));
@@ -555,7 +555,7 @@ fn a_companion_leads_for_the_ttl_without_any_address() {
 }
 
 #[test]
-fn a_stop_that_cannot_reach_consul_ends_by_itself() {
+fn stop_completes_even_if_store_is_unreachable() {
     let mut bench = Bench::standby(LeaseTerms::companion(D, T));
     bench.step(Event::Stop);
     for _ in 0..2 {

@@ -53,7 +53,7 @@ fn forty(leader: &str, ready: &[(&str, i32)]) -> Vec<Standing> {
 }
 
 #[test]
-fn only_a_higher_priority_counts_and_a_failing_check_never_helps() {
+fn reclaim_requires_higher_configured_and_advertised_priority() {
     for (own, leader, outranks) in [
         (0, -1, true),
         (0, 0, false),
@@ -83,7 +83,7 @@ fn reclaim_backs_off_only_if_leader_may_refuse() {
 }
 
 #[test]
-fn a_host_that_nobody_has_reached_leaves_the_address_where_it_is() {
+fn reclaim_is_skipped_if_vip_was_or_is_unreachable() {
     let status = Status {
         ending: Some(Ending::Unanswered("web2".to_owned())),
         ..Status::default()
@@ -96,7 +96,7 @@ fn a_host_that_nobody_has_reached_leaves_the_address_where_it_is() {
 }
 
 #[test]
-fn the_delay_begins_again_after_a_break_and_a_request_is_repeated_slowly() {
+fn reclaim_delay_restarts_after_demotion_and_requests_are_rate_limited() {
     let reclaim = &mut Reclaim::default();
     let asked = (0..25).filter(|second| {
         let own = if *second == 3 { -DEMOTION } else { 0 };
@@ -106,7 +106,7 @@ fn the_delay_begins_again_after_a_break_and_a_request_is_repeated_slowly() {
 }
 
 #[test]
-fn each_lease_that_runs_out_puts_the_request_off_for_longer() {
+fn each_expired_lease_doubles_reclaim_hold_down() {
     let (reclaim, group) = (&mut Reclaim::default(), &mut led_by_other(0, -1));
     let waits = [0, 100, 200, 1000].map(|expired_at| {
         group.expired_leases += 1;
@@ -116,7 +116,7 @@ fn each_lease_that_runs_out_puts_the_request_off_for_longer() {
 }
 
 #[test]
-fn a_host_that_has_had_no_answer_yet_waits_longer() {
+fn reclaim_is_delayed_while_vip_reachability_is_unknown() {
     let (reclaim, group) = (&mut Reclaim::default(), &mut led_by_other(0, -1));
     group.address_answers = None;
     let asked = [0, 5, 10].map(|second| reclaims(reclaim, second, 0, group));
@@ -124,7 +124,7 @@ fn a_host_that_has_had_no_answer_yet_waits_longer() {
 }
 
 #[test]
-fn a_settled_host_gets_some_groups_at_a_time_and_none_twice() {
+fn spread_moves_groups_in_small_batches_without_repeats() {
     let groups = forty(OWN, &[(OWN, 0), ("web2", 0)]);
     let times = [Duration::ZERO, SETTLED, SETTLED + PACE / 2, SETTLED + PACE];
     let [at_once, first, meanwhile, second] = spread(&groups, times);
@@ -137,7 +137,7 @@ fn a_settled_host_gets_some_groups_at_a_time_and_none_twice() {
 }
 
 #[test]
-fn a_group_stays_if_it_was_moved_here_or_is_led_by_another_or_a_better_host() {
+fn spread_skips_recently_moved_remotely_led_and_higher_priority_groups() {
     let mut moved_here = forty(OWN, &[(OWN, 0), ("web2", 0)]);
     moved_here
         .iter_mut()

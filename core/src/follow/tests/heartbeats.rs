@@ -82,7 +82,7 @@ impl Bench {
 }
 
 #[test]
-fn a_holder_without_the_store_stays_within_the_promise() {
+fn holder_without_store_keeps_vip_until_peer_promise_ends() {
     let mut bench = Bench::with_short_lease();
     bench.hear(IDLE, 20, 0);
     bench.run(19_000, None, says(200, true));
@@ -92,7 +92,7 @@ fn a_holder_without_the_store_stays_within_the_promise() {
 }
 
 #[test]
-fn a_new_leader_waits_for_its_promise_and_then_as_was_announced() {
+fn new_leader_waits_out_own_promise_and_announced_lease_length() {
     for (silence, short_for, wait) in [(0, 48, 19_750), (20_000, 48, 1000), (20_000, 0, 4000)] {
         let mut bench = Bench::of_pair();
         bench.hear(Claim::Lease, 0, short_for);
@@ -102,7 +102,7 @@ fn a_new_leader_waits_for_its_promise_and_then_as_was_announced() {
 }
 
 #[test]
-fn an_idle_follower_ends_the_wait_unless_the_store_has_just_been_silent() {
+fn idle_peer_ends_wait_early_except_after_store_outage() {
     for (silence, holds) in [(0, true), (5000, false)] {
         let mut bench = Bench::of_pair();
         bench.hear(Claim::Lease, 0, 0);
@@ -114,7 +114,7 @@ fn an_idle_follower_ends_the_wait_unless_the_store_has_just_been_silent() {
 }
 
 #[test]
-fn another_leader_ends_a_lease_at_once_unless_the_store_proves_it() {
+fn rival_patroni_leader_ends_lease_unless_store_confirms_it() {
     for seen in [None, Some(OWN)] {
         let mut bench = Bench::with_short_lease();
         bench.hear(IDLE, 20, 0);
@@ -126,7 +126,7 @@ fn another_leader_ends_a_lease_at_once_unless_the_store_proves_it() {
 }
 
 #[test]
-fn a_lease_that_has_run_out_goes_on_with_the_second_proof_of_the_same_key() {
+fn expired_lease_resumes_after_second_confirmation_of_unchanged_key() {
     for (index, silence, wait) in [(7, 2000, 250), (6, 2000, 4000), (7, 4250, 4000)] {
         let mut bench = Bench::with_short_lease();
         bench.run(250, Some(Seen::Own { index }), None);
@@ -145,7 +145,7 @@ fn a_lease_that_has_run_out_goes_on_with_the_second_proof_of_the_same_key() {
 /// Before it promised, the peer may have waited out the short lease of 1 s and started a lease of
 /// its own.
 #[test]
-fn a_late_promise_does_not_make_a_short_lease_long() {
+fn late_promise_does_not_lengthen_short_lease() {
     for (delay, holds) in [(500, true), (1500, false)] {
         let mut bench = Bench::of_pair();
         bench.run(250, Some(OWN), None);
@@ -159,7 +159,7 @@ fn a_late_promise_does_not_make_a_short_lease_long() {
 }
 
 #[test]
-fn without_a_key_the_last_holder_returns_when_the_other_is_idle() {
+fn last_holder_regains_vip_without_leader_key_once_peer_is_idle() {
     let mut bench = Bench::with_short_lease();
     bench.step(Event::Paused(true));
     bench.run(5000, None, None);
@@ -170,7 +170,7 @@ fn without_a_key_the_last_holder_returns_when_the_other_is_idle() {
 }
 
 #[test]
-fn a_lone_primary_goes_on_without_the_store_unless_in_pause() {
+fn sole_primary_keeps_vip_without_store_unless_paused() {
     for is_paused in [false, true] {
         let mut bench = Bench::with_short_lease();
         bench.list(Vec::new());
@@ -187,7 +187,7 @@ fn a_lone_primary_goes_on_without_the_store_unless_in_pause() {
 }
 
 #[test]
-fn the_last_heartbeat_of_a_process_ends_the_promises_to_that_process() {
+fn idle_report_ends_only_promises_made_to_same_process() {
     let (pending, idle, idle_of_another) = (
         (1 << 100, Claim::Pending),
         ((1 << 100) + 1, IDLE),
@@ -218,7 +218,7 @@ fn the_last_heartbeat_of_a_process_ends_the_promises_to_that_process() {
 }
 
 #[test]
-fn a_primary_that_takes_its_key_again_stays_while_failsafe_mode_lasts_and_the_other_denies() {
+fn failsafe_primary_keeps_vip_while_peer_patroni_responds_503() {
     // The first case meets all conditions for keeping the VIP. Each other case violates one.
     for case in [
         "all is so",

@@ -39,12 +39,12 @@ impl Bench {
 }
 
 #[test]
-fn one_ping_is_enough_if_nobody_has_ever_replied() {
+fn one_unanswered_ping_ends_wait_if_vip_never_replied() {
     assert_eq!(Bench::about_to_ping().silent_pings(), Some(1));
 }
 
 #[test]
-fn after_a_reply_eight_pings_in_a_row_must_go_unanswered() {
+fn wait_needs_eight_consecutive_unanswered_pings_after_reply() {
     let mut bench = Bench::about_to_ping();
     for is_taken in [true, false, false, true] {
         bench.ping(is_taken);
@@ -56,7 +56,7 @@ fn after_a_reply_eight_pings_in_a_row_must_go_unanswered() {
 /// A replica's wait restarts whenever the replica lags, while the host that answered the ping still
 /// has the VIP.
 #[test]
-fn a_reply_outlasts_its_wait() {
+fn ping_reply_is_remembered_when_wait_restarts() {
     let mut bench = Bench::about_to_ping();
     bench.ping(true);
     bench.run(250, Some(Seen::Other(None)), says(503, false));
@@ -65,7 +65,7 @@ fn a_reply_outlasts_its_wait() {
 }
 
 #[test]
-fn a_holder_remembers_the_reply_that_has_made_it_give_up() {
+fn holder_that_gave_up_vip_needs_eight_unanswered_pings() {
     let mut bench = Bench::about_to_ping();
     bench.ping(false);
     bench.step(Event::GiveUp);

@@ -64,7 +64,7 @@ impl Bench {
 }
 
 #[test]
-fn a_standby_asks_for_no_proof() {
+fn standby_sends_only_stale_reads() {
     let sent = Bench::standby().serve(20, 10, |_| Some(Seen::Other(None)));
     assert_eq!(
         sent,
@@ -76,7 +76,7 @@ fn a_standby_asks_for_no_proof() {
 }
 
 #[test]
-fn looks_alone_give_no_lease() {
+fn stale_reads_alone_grant_no_lease() {
     let mut bench = Bench::standby();
     bench.serve(20, 10, |is_look| is_look.then_some(OWN));
     assert!(!bench.holds());
@@ -85,7 +85,7 @@ fn looks_alone_give_no_lease() {
 }
 
 #[test]
-fn a_lease_is_not_handed_to_a_host_that_has_only_looked() {
+fn lease_handover_is_ignored_without_prior_consistent_read() {
     let mut bench = Bench::standby();
     bench.serve(3, 10, |is_look| is_look.then_some(OWN));
     bench.step(Event::Given(1));
@@ -93,7 +93,7 @@ fn a_lease_is_not_handed_to_a_host_that_has_only_looked() {
 }
 
 #[test]
-fn the_slower_a_store_is_the_fewer_proofs_it_is_asked_for() {
+fn slower_store_gets_fewer_consistent_reads() {
     let proofs = |took, has_us| {
         let mut bench = Bench::standby();
         let (listed, former, times) = (Vec::new(), Vec::new(), Times::default());
@@ -123,7 +123,7 @@ fn the_slower_a_store_is_the_fewer_proofs_it_is_asked_for() {
 }
 
 #[test]
-fn a_wait_beside_a_slow_store_outlasts_a_lost_read() {
+fn wait_survives_lost_read_on_slow_store() {
     let (mut bench, reads) = (Bench::standby(), Cell::new(0_u32));
     bench.serve(3, 500, |_| Some(Seen::Other(None)));
     bench.serve(12, 500, |_| {
@@ -136,7 +136,7 @@ fn a_wait_beside_a_slow_store_outlasts_a_lost_read() {
 /// The store may have served the first read immediately, and the second one just before its
 /// response arrived.
 #[test]
-fn a_wait_begins_anew_if_a_restore_fits_between_two_reads() {
+fn wait_restarts_if_store_restore_fits_between_two_reads() {
     for (took, holds) in [(2400, true), (2600, false)] {
         let mut bench = Bench::new(Source::Key);
         bench.run(4000, Some(OWN), says(200, true));
@@ -153,7 +153,7 @@ fn a_wait_begins_anew_if_a_restore_fits_between_two_reads() {
 }
 
 #[test]
-fn a_wait_does_not_end_with_a_proof_that_was_sent_too_early() {
+fn confirmation_sent_before_end_of_wait_does_not_complete_it() {
     for broken in [None, Some(Rule::WaitEndsWithLaterProof)] {
         let terms = Terms {
             source: Source::Key,

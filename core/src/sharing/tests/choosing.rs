@@ -48,7 +48,7 @@ impl Process {
 }
 
 #[test]
-fn a_group_that_flaps_does_not_leave_each_of_the_others_a_session_of_its_own() {
+fn flapping_group_does_not_multiply_sessions() {
     let mut process = Process::start();
     for other in 1..GROUPS {
         process.change(0);
@@ -60,7 +60,7 @@ fn a_group_that_flaps_does_not_leave_each_of_the_others_a_session_of_its_own() {
 }
 
 #[test]
-fn sessions_stay_few_however_long_groups_change_theirs() {
+fn session_count_stays_bounded_while_groups_switch_sessions() {
     for flapping in [0, 1, 10] {
         let (mut process, mut random) = (Process::start(), fastrand::Rng::with_seed(1));
         let mut most = 0;
@@ -76,7 +76,7 @@ fn sessions_stay_few_however_long_groups_change_theirs() {
 /// Some groups move more often than others, which first spreads the groups over many small
 /// sessions.
 #[test]
-fn small_sessions_end_when_all_groups_move_again() {
+fn small_sessions_are_consolidated_when_all_groups_move() {
     let mut process = Process::start();
     for moved in (1..10).map(|tenths| tenths * GROUPS / 10) {
         (0..moved).rev().for_each(|group| process.change(group));

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_last_one_ends_the_session() {
+fn last_group_destroys_shared_session() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
     bench.by_request(B, destroy("s1"), Ok(Answer::Done));
@@ -11,7 +11,7 @@ fn the_last_one_ends_the_session() {
 }
 
 #[test]
-fn of_two_that_leave_at_once_one_ends_it() {
+fn session_is_destroyed_once_if_both_groups_leave_together() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let tickets = [A, B].map(|group| bench.ask(group, destroy("s1")));
     let batch = bench.only();
@@ -31,13 +31,13 @@ fn of_two_that_leave_at_once_one_ends_it() {
 }
 
 #[test]
-fn where_that_rule_is_broken_the_first_one_ends_it() {
+fn first_group_destroys_shared_session_if_rule_is_disabled() {
     let mut bench = Bench::sharing(&[A, B], "s1").breaking(Rule::OneGroupEndsNoOther);
     bench.by_request(A, destroy("s1"), Ok(Answer::Done));
 }
 
 #[test]
-fn where_leaving_needs_no_proof_it_is_a_word() {
+fn detach_sends_no_request_if_rule_is_disabled() {
     let mut bench = Bench::sharing(&[A, B], "s1").breaking(Rule::LeavingIsProven);
     assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
 }
@@ -45,7 +45,7 @@ fn where_leaving_needs_no_proof_it_is_a_word() {
 /// Each case is an earlier change, its result, and whether that result lets the group leave the
 /// shared session without a further request.
 #[test]
-fn what_took_the_entry_along_and_was_answered_is_proof_enough() {
+fn successful_release_that_deletes_candidate_entry_skips_detach() {
     let successor = || crate::election::call::Successor {
         session: id("t1"),
         value: "other".to_owned(),
@@ -93,7 +93,7 @@ fn what_took_the_entry_along_and_was_answered_is_proof_enough() {
 }
 
 #[test]
-fn a_release_that_nobody_waits_for_any_more_is_no_proof() {
+fn abandoned_release_does_not_skip_detach() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.ask(A, release("s1"));
     let batch = bench.only();
@@ -103,7 +103,7 @@ fn a_release_that_nobody_waits_for_any_more_is_no_proof() {
 }
 
 #[test]
-fn a_key_that_changes_meanwhile_is_read_again_so_many_times() {
+fn detach_is_tried_three_times_if_key_keeps_changing() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.ask(A, destroy("s1"));
     for index in 1..=3 {
@@ -123,7 +123,7 @@ fn a_key_that_changes_meanwhile_is_read_again_so_many_times() {
 }
 
 #[test]
-fn what_has_failed_is_tried_again_later_by_itself() {
+fn failed_detach_is_retried_after_one_second() {
     for fails_at_once in [true, false] {
         let mut bench = Bench::sharing(&[A, B], "s1");
         let ticket = bench.ask(A, destroy("s1"));
@@ -145,7 +145,7 @@ fn what_has_failed_is_tried_again_later_by_itself() {
 }
 
 #[test]
-fn it_is_left_also_where_nobody_waits_for_the_answer() {
+fn detach_completes_even_if_call_is_abandoned() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.ask(A, destroy("s1"));
     bench.sharing.forget(ticket);
@@ -155,7 +155,7 @@ fn it_is_left_also_where_nobody_waits_for_the_answer() {
 }
 
 #[test]
-fn who_asks_twice_leaves_once() {
+fn repeated_destroy_call_starts_only_one_detach() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let first = bench.ask(A, destroy("s1"));
     bench.sharing.forget(first);
@@ -163,7 +163,7 @@ fn who_asks_twice_leaves_once() {
 }
 
 #[test]
-fn without_the_right_to_the_entry_it_is_left_without() {
+fn denied_detach_is_retried_without_deleting_candidate_entry() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.ask(A, destroy("s1"));
     for registered in [true, false] {
@@ -188,7 +188,7 @@ fn without_the_right_to_the_entry_it_is_left_without() {
 }
 
 #[test]
-fn a_group_that_ends_lets_go_of_what_others_use() {
+fn ended_group_detaches_from_shared_session() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.ask(A, Call::Read);
     bench.ask(
@@ -207,7 +207,7 @@ fn a_group_that_ends_lets_go_of_what_others_use() {
 }
 
 #[test]
-fn what_it_was_leaving_when_it_ended_it_goes_on_leaving() {
+fn failed_detach_continues_after_group_has_ended() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.ask(A, destroy("s1"));
     let batch = bench.only();
@@ -219,7 +219,7 @@ fn what_it_was_leaving_when_it_ended_it_goes_on_leaving() {
 }
 
 #[test]
-fn a_session_that_nobody_else_uses_is_left_to_its_ttl() {
+fn unshared_session_of_ended_group_is_left_to_expire() {
     let mut bench = Bench::sharing(&[A], "s1");
     bench.sharing.depart(A);
     assert_eq!(bench.sent(), []);
@@ -230,7 +230,7 @@ fn a_session_that_nobody_else_uses_is_left_to_its_ttl() {
 /// The store may apply a request so late that a session which the group has left holds the group's
 /// lock or candidate entry again.
 #[test]
-fn a_session_that_turns_up_again_is_left_again() {
+fn group_detaches_again_if_old_session_holds_its_keys() {
     let held = || lock(Some("s1"), 8);
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
@@ -265,7 +265,7 @@ fn a_session_that_turns_up_again_is_left_again() {
 }
 
 #[test]
-fn what_a_group_had_before_it_came_is_let_go_of_too() {
+fn new_group_detaches_from_shared_session_that_holds_its_lock() {
     let held = || lock(Some("s1"), 8);
     let mut bench = Bench::sharing(&[A], "s1");
     bench.enter(B, ONE, &PreviousSession::Nothing);
@@ -281,7 +281,7 @@ fn what_a_group_had_before_it_came_is_let_go_of_too() {
 
 /// Groups repeatedly hand over, end and start, and no internal collection may grow.
 #[test]
-fn nothing_grows() {
+fn memory_stays_bounded_while_groups_start_and_end() {
     let mut bench = Bench::sharing(&[A, B, C], "s0");
     bench.sharing.depart(C);
     bench.detaches(C, "s0", MISSING);
@@ -359,7 +359,7 @@ fn nothing_grows() {
 }
 
 #[test]
-fn a_candidate_that_has_withdrawn_and_looked_leaves_a_free_lock_alone() {
+fn withdrawal_followed_by_read_of_free_lock_skips_detach() {
     let done = |change| (Call::Change(change), Ok(Answer::Done));
     let withdraw = || done(Change::UnregisterCandidate(id("s")));
     let free = || (Call::Read, shown(LockState::Released { index: 7 }));
@@ -394,7 +394,7 @@ fn a_candidate_that_has_withdrawn_and_looked_leaves_a_free_lock_alone() {
 }
 
 #[test]
-fn a_read_from_before_a_withdrawal_does_not_prove_it() {
+fn read_sent_before_withdrawal_does_not_skip_detach() {
     let mut bench = Bench::sharing(&[A, B], "s");
     bench.ask(A, Call::Read);
     let read = bench.only();
@@ -407,7 +407,7 @@ fn a_read_from_before_a_withdrawal_does_not_prove_it() {
 }
 
 #[test]
-fn a_free_lock_gets_another_index_only_if_an_acquire_may_be_under_way() {
+fn detach_bumps_lock_index_only_if_acquire_may_be_in_flight() {
     let bumps = |mut bench: Bench| {
         let read = bench.only();
         bench.done(&read, vec![shown(LockState::Released { index: 7 })]);

@@ -4,7 +4,7 @@
 use super::*;
 
 #[test]
-fn a_group_that_comes_later_gets_the_session_of_its_bond() {
+fn new_group_shares_existing_session_with_same_settings() {
     let mut bench = Bench::sharing(&[A], "s1");
     bench.enter(B, ONE, &PreviousSession::Nothing);
     bench.enter(C, TWO, &PreviousSession::Nothing);
@@ -19,7 +19,7 @@ fn a_group_that_comes_later_gets_the_session_of_its_bond() {
 }
 
 #[test]
-fn of_sessions_that_are_filled_the_newest_is_given() {
+fn new_group_gets_newest_session_if_all_are_filled() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
     bench.by_request(A, create(), created("s2"));
@@ -28,7 +28,7 @@ fn of_sessions_that_are_filled_the_newest_is_given() {
 }
 
 #[test]
-fn a_group_is_never_given_a_session_that_it_has_left() {
+fn group_never_gets_back_session_it_has_left() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
     bench.by_request(A, create(), created("s2"));
@@ -38,7 +38,7 @@ fn a_group_is_never_given_a_session_that_it_has_left() {
 }
 
 #[test]
-fn nor_is_it_when_it_comes_back_as_another() {
+fn restarted_group_never_gets_its_previous_session() {
     // The group either leaves the session before it ends, or ends while still using it.
     for in_order in [true, false] {
         let mut bench = Bench::sharing(&[A, B], "s1");
@@ -63,7 +63,7 @@ fn nor_is_it_when_it_comes_back_as_another() {
 }
 
 #[test]
-fn a_session_of_the_process_before_is_given_to_those_who_adopt_it() {
+fn previous_process_session_is_used_only_by_adopting_groups() {
     let adoptable = PreviousSession::Adoptable {
         name: "old".to_owned(),
         session: id("s0"),
@@ -88,7 +88,7 @@ fn a_session_of_the_process_before_is_given_to_those_who_adopt_it() {
 }
 
 #[test]
-fn a_leftover_that_others_adopt_is_left_and_not_ended() {
+fn leftover_session_is_not_destroyed_if_another_group_adopts_it() {
     let (name, session) = ("old".to_owned(), id("s0"));
     let leftover = PreviousSession::Leftover {
         name: name.clone(),
@@ -107,7 +107,7 @@ fn a_leftover_that_others_adopt_is_left_and_not_ended() {
 }
 
 #[test]
-fn a_leftover_is_let_go_of_also_where_the_group_ends_before_it_looks() {
+fn group_ending_before_lookup_still_detaches_from_old_session() {
     let (name, session) = ("old".to_owned(), id("s0"));
     for before in [
         PreviousSession::Leftover {
@@ -131,7 +131,7 @@ fn a_leftover_is_let_go_of_also_where_the_group_ends_before_it_looks() {
 }
 
 #[test]
-fn what_is_not_found_is_used_by_nobody() {
+fn session_not_found_in_store_is_removed_from_pool() {
     let adoptable = PreviousSession::Adoptable {
         name: "old".to_owned(),
         session: id("s0"),
@@ -149,7 +149,7 @@ fn what_is_not_found_is_used_by_nobody() {
 }
 
 #[test]
-fn a_session_that_was_found_by_its_name_is_the_finders_alone() {
+fn session_found_by_name_is_not_shared() {
     let mut bench = Bench::of(&[A, B]);
     let named = Call::FindSession {
         name: "p-0".to_owned(),
@@ -161,7 +161,7 @@ fn a_session_that_was_found_by_its_name_is_the_finders_alone() {
 }
 
 #[test]
-fn news_that_a_session_is_gone_are_news_to_all_who_use_it() {
+fn loss_of_shared_session_is_reported_to_all_its_groups() {
     let mut bench = Bench::sharing(&[A, B, C], "s1");
     bench.by_request(A, renew("s1"), failed(FailureKind::SessionGone));
     let Err(failure) = bench.at_once(B, renew("s1")) else {
@@ -184,7 +184,7 @@ fn news_that_a_session_is_gone_are_news_to_all_who_use_it() {
 }
 
 #[test]
-fn what_is_being_ended_is_given_to_nobody() {
+fn session_being_destroyed_is_not_given_to_new_group() {
     let mut bench = Bench::sharing(&[A], "s1");
     let ticket = bench.ask(A, destroy("s1"));
     let batch = bench.only();
@@ -198,7 +198,7 @@ fn what_is_being_ended_is_given_to_nobody() {
 }
 
 #[test]
-fn a_session_that_a_restored_consul_brings_back_is_ended_again() {
+fn restored_session_that_holds_lock_is_destroyed_again() {
     let mut bench = Bench::sharing(&[A], "s1");
     bench.by_request(A, destroy("s1"), Ok(Answer::Done));
     assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
@@ -211,7 +211,7 @@ fn a_session_that_a_restored_consul_brings_back_is_ended_again() {
 }
 
 #[test]
-fn nor_does_one_that_holds_the_candidate_entry_live_on() {
+fn restored_session_that_holds_candidate_entry_is_destroyed_again() {
     let mut bench = Bench::sharing(&[A], "s1");
     bench.by_request(A, destroy("s1"), Ok(Answer::Done));
     bench.by_request(A, create(), created("s2"));
@@ -221,7 +221,7 @@ fn nor_does_one_that_holds_the_candidate_entry_live_on() {
 }
 
 #[test]
-fn one_service_says_of_all_groups_whether_any_leads() {
+fn shared_consul_service_reports_whether_any_group_leads() {
     let says = |leads| Call::RegisterLivenessCheck { leads };
     let done = || Ok(Answer::Done);
     let mut bench = Bench::of(&[A, B]);
@@ -242,7 +242,7 @@ fn one_service_says_of_all_groups_whether_any_leads() {
 }
 
 #[test]
-fn the_agent_is_told_in_order_also_while_it_is_being_told() {
+fn liveness_check_requests_are_sent_sequentially_in_order() {
     let says = |leads| Call::RegisterLivenessCheck { leads };
     let mut bench = Bench::of(&[A]);
     bench.by_request(A, says(false), Ok(Answer::Done));
@@ -266,7 +266,7 @@ fn the_agent_is_told_in_order_also_while_it_is_being_told() {
 }
 
 #[test]
-fn a_check_that_was_passed_is_not_passed_again_at_once() {
+fn recent_liveness_refresh_is_reused_by_other_groups() {
     let says = |leads| Call::RegisterLivenessCheck { leads };
     let mut bench = Bench::of(&[A, B]);
     bench.by_request(A, says(false), Ok(Answer::Done));
@@ -284,7 +284,7 @@ fn a_check_that_was_passed_is_not_passed_again_at_once() {
 }
 
 #[test]
-fn a_check_that_is_missing_is_missing_for_all_groups_for_a_moment() {
+fn session_refusal_for_health_check_is_briefly_cached_per_class() {
     for kind in [FailureKind::CheckMissing, FailureKind::CheckCritical] {
         let mut bench = Bench::default();
         for (group, class) in [(A, ONE), (B, ONE), (C, TWO)] {
@@ -307,7 +307,7 @@ fn a_check_that_is_missing_is_missing_for_all_groups_for_a_moment() {
 }
 
 #[test]
-fn what_else_a_session_is_refused_for_is_asked_anew() {
+fn session_creation_failure_from_store_outage_is_not_cached() {
     let mut bench = Bench::default();
     for group in [A, B] {
         bench.enter(group, ONE, &PreviousSession::Nothing);
@@ -317,7 +317,7 @@ fn what_else_a_session_is_refused_for_is_asked_anew() {
 }
 
 #[test]
-fn where_no_session_is_to_be_had_without_the_check_it_is_registered_again() {
+fn liveness_check_is_registered_again_after_missing_check_error() {
     let says = || Call::RegisterLivenessCheck { leads: false };
     let mut bench = Bench::of(&[A, B]);
     bench.by_request(A, says(), Ok(Answer::Done));

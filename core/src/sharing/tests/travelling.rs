@@ -5,7 +5,7 @@ use super::*;
 use crate::sharing::batches::{OTHERS, OVERDUE, READS, most_operations};
 
 #[test]
-fn what_is_read_at_one_instant_is_read_in_one_request() {
+fn simultaneous_reads_are_batched_into_one_request() {
     let mut bench = Bench::of(&[A, B, C]);
     let tickets = [A, B, C].map(|group| bench.ask(group, Call::Read));
     let batch = bench.only();
@@ -18,7 +18,7 @@ fn what_is_read_at_one_instant_is_read_in_one_request() {
 }
 
 #[test]
-fn a_read_answers_nobody_who_asked_after_it_was_sent() {
+fn read_in_flight_does_not_serve_later_calls() {
     let mut bench = Bench::of(&[A, B]);
     let first = bench.ask(A, Call::Read);
     let batch = bench.only();
@@ -33,7 +33,7 @@ fn a_read_answers_nobody_who_asked_after_it_was_sent() {
 }
 
 #[test]
-fn so_many_requests_are_under_way_and_no_more() {
+fn number_of_requests_in_flight_is_limited() {
     let mut bench = Bench::of(&[A]);
     for number in 0..40 {
         bench.ask(LocalGroupId(number), Call::Read);
@@ -54,7 +54,7 @@ fn so_many_requests_are_under_way_and_no_more() {
 }
 
 #[test]
-fn a_request_that_is_over_makes_room_for_what_has_come_meanwhile() {
+fn queued_reads_are_sent_when_earlier_read_completes() {
     let mut bench = Bench::of(&[A]);
     let mut batches = Vec::new();
     for group in 1..=READS {
@@ -73,7 +73,7 @@ fn a_request_that_is_over_makes_room_for_what_has_come_meanwhile() {
 }
 
 #[test]
-fn who_asks_again_is_not_held_up_by_what_is_never_answered() {
+fn repeated_call_is_not_blocked_by_overdue_requests() {
     let mut bench = Bench::sharing(&[A, B], "s0");
     for call in [Call::Read, renew("s0")] {
         let mut sent = Vec::new();
@@ -95,7 +95,7 @@ fn who_asks_again_is_not_held_up_by_what_is_never_answered() {
 }
 
 #[test]
-fn who_has_asked_twice_before_a_read_goes_out_is_read_once_and_answered_twice() {
+fn duplicate_queued_reads_are_sent_once_and_both_answered() {
     let mut bench = Bench::of(&[A, B]);
     let tickets = [A, B, A].map(|group| bench.ask(group, Call::Read));
     let batch = bench.only();
@@ -107,7 +107,7 @@ fn who_has_asked_twice_before_a_read_goes_out_is_read_once_and_answered_twice() 
 }
 
 #[test]
-fn sixty_four_operations_travel_together() {
+fn batch_holds_at_most_sixty_four_operations() {
     let groups: Vec<LocalGroupId> = (0..100).map(LocalGroupId).collect();
     // Each case is a kind of call, and how many such calls fit into one transaction.
     let calls = [
@@ -164,7 +164,7 @@ fn sixty_four_operations_travel_together() {
 }
 
 #[test]
-fn two_changes_of_one_group_do_not_travel_together() {
+fn two_changes_of_one_group_use_separate_transactions() {
     let mut bench = Bench::of(&[A, B]);
     bench.ask(A, Call::Change(Change::RegisterCandidate(id("s1"))));
     bench.ask(
@@ -209,7 +209,7 @@ fn two_changes_of_one_group_do_not_travel_together() {
 }
 
 #[test]
-fn every_group_gets_its_own_result_of_a_change() {
+fn each_group_gets_own_result_from_batched_changes() {
     let mut bench = Bench::of(&[A, B]);
     let tickets = [A, B].map(|group| {
         bench.ask(
@@ -230,7 +230,7 @@ fn every_group_gets_its_own_result_of_a_change() {
 }
 
 #[test]
-fn what_is_forgotten_is_not_sent() {
+fn abandoned_call_is_not_sent() {
     let mut bench = Bench::of(&[A, B]);
     for call in [
         Call::Read,
@@ -256,7 +256,7 @@ fn what_is_forgotten_is_not_sent() {
 }
 
 #[test]
-fn what_is_forgotten_on_its_way_is_answered_to_nobody() {
+fn response_to_abandoned_call_is_dropped() {
     let mut bench = Bench::of(&[A]);
     for (call, result) in [
         (Call::Read, shown(MISSING)),
@@ -281,7 +281,7 @@ fn what_is_forgotten_on_its_way_is_answered_to_nobody() {
 }
 
 #[test]
-fn an_answer_that_comes_twice_is_nobodys() {
+fn duplicate_response_is_ignored() {
     let mut bench = Bench::of(&[A]);
     let ticket = bench.ask(A, Call::Read);
     let batch = bench.only();
@@ -293,7 +293,7 @@ fn an_answer_that_comes_twice_is_nobodys() {
 /// Each case has the calls of two groups, and whether they share a request: first within one
 /// session class, then across two classes.
 #[test]
-fn who_wants_the_same_has_it_asked_once() {
+fn equivalent_calls_in_one_session_class_share_one_request() {
     let named = |name: &str| Call::FindSession {
         name: name.to_owned(),
         id: None,
@@ -366,7 +366,7 @@ fn who_wants_the_same_has_it_asked_once() {
 }
 
 #[test]
-fn what_was_joined_is_answered_to_all_also_where_it_fails() {
+fn shared_call_delivers_success_or_failure_to_all_groups() {
     for result in [created("s1"), failed(FailureKind::CheckCritical)] {
         let mut bench = Bench::of(&[A, B, C]);
         let tickets = [A, B, C].map(|group| bench.ask(group, create()));
@@ -379,7 +379,7 @@ fn what_was_joined_is_answered_to_all_also_where_it_fails() {
 }
 
 #[test]
-fn a_request_may_take_as_long_as_the_most_patient_waits() {
+fn batch_uses_longest_timeout_of_its_calls() {
     let mut bench = Bench::of(&[A, B]);
     for (group, patience) in [(A, SECOND), (B, 3 * SECOND)] {
         let now = bench.now;
@@ -401,7 +401,7 @@ fn a_request_may_take_as_long_as_the_most_patient_waits() {
 }
 
 #[test]
-fn a_renewal_counts_for_whoever_wants_one_soon_after() {
+fn recent_session_renewal_is_reused_by_other_groups() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.by_request(A, renew("s1"), Ok(Answer::Done));
     bench.passes(SECOND - Duration::from_millis(1));
@@ -413,7 +413,7 @@ fn a_renewal_counts_for_whoever_wants_one_soon_after() {
 }
 
 #[test]
-fn a_release_overtakes_a_long_queue_but_no_change_of_its_own_group() {
+fn release_jumps_long_queue_but_not_own_groups_changes() {
     let groups: Vec<_> = (1..=1000).map(LocalGroupId).collect();
     let mut bench = Bench::sharing(&groups, "s");
     for group in groups[1..].iter().rev() {

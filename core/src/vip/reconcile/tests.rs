@@ -17,7 +17,7 @@ fn strict() -> LeaseTerms {
 }
 
 #[test]
-fn the_address_comes_up_is_announced_and_goes() {
+fn vip_is_added_announced_and_removed() {
     let mut world = World::new();
     world.settle();
     assert_eq!(world.steps, []);
@@ -49,7 +49,7 @@ fn the_address_comes_up_is_announced_and_goes() {
 }
 
 #[test]
-fn a_leftover_is_taken_off_before_anything_was_ordered() {
+fn leftover_vip_is_removed_at_startup() {
     let mut world = World::new();
     world.ours_until = Some(world.now + ms(10_000));
     world.settle();
@@ -57,7 +57,7 @@ fn a_leftover_is_taken_off_before_anything_was_ordered() {
 }
 
 #[test]
-fn an_address_that_is_kept_is_neither_prolonged_nor_taken_off() {
+fn kept_vip_is_neither_refreshed_nor_removed() {
     let mut world = World::new();
     world.order = VipOrder::first(VipTarget::Kept);
     world.ours_until = Some(world.now + ms(2000));
@@ -69,7 +69,7 @@ fn an_address_that_is_kept_is_neither_prolonged_nor_taken_off() {
 }
 
 #[test]
-fn an_adopted_address_is_prolonged_in_place_and_announced() {
+fn adopted_vip_is_refreshed_in_place_and_announced() {
     let mut world = World::new();
     world.order = VipOrder::first(VipTarget::Kept);
     world.ours_until = Some(world.now + ms(2000));
@@ -88,7 +88,7 @@ fn an_adopted_address_is_prolonged_in_place_and_announced() {
 }
 
 #[test]
-fn without_a_kernel_lease_the_address_is_added_for_ever_and_the_daemon_takes_it_off() {
+fn vip_without_kernel_lease_is_permanent_until_daemon_removes_it() {
     let mut world = World::new();
     let terms = strict().without_kernel_lease();
     let lease = world.hold(terms);
@@ -110,7 +110,7 @@ fn without_a_kernel_lease_the_address_is_added_for_ever_and_the_daemon_takes_it_
 }
 
 #[test]
-fn every_confirm_prolongs_the_address() {
+fn each_confirmation_refreshes_short_vip_lifetime() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
@@ -127,7 +127,7 @@ fn every_confirm_prolongs_the_address() {
 
 /// With thousands of VIPs, a refresh after every confirmation would keep the kernel busy.
 #[test]
-fn an_address_that_the_kernel_keeps_for_long_is_not_prolonged_by_every_confirm() {
+fn long_vip_lifetime_is_not_refreshed_on_every_confirmation() {
     let mut world = World::new();
     let terms = LeaseTerms::managed(ms(10_000), ms(10_000));
     world.hold(terms);
@@ -143,7 +143,7 @@ fn an_address_that_the_kernel_keeps_for_long_is_not_prolonged_by_every_confirm()
 }
 
 #[test]
-fn a_fence_that_works_keeps_the_address_for_the_end_of_a_long_lease() {
+fn working_fence_keeps_vip_up_until_long_lease_ends() {
     for (lock_delay, lacks_fence) in [(2500, false), (3000, false), (10_000, false), (3000, true)] {
         let mut world = World::new();
         world.lacks_fence = lacks_fence;
@@ -168,7 +168,7 @@ fn a_fence_that_works_keeps_the_address_for_the_end_of_a_long_lease() {
 /// The VIP's lifetime should cover about the lock-delay minus the margin and the kernel's lateness
 /// of 1.3 s, although lifetimes are whole seconds and timers fire late.
 #[test]
-fn without_a_confirm_the_kernel_keeps_the_address_for_its_part_of_the_lease() {
+fn vip_is_refreshed_as_late_as_unconfirmed_lease_allows() {
     for late in [0, 1, 40] {
         for (lock_delay, last_refresh) in [(3000, 570), (10_000, 7500)] {
             let mut world = World::new();
@@ -187,7 +187,7 @@ fn without_a_confirm_the_kernel_keeps_the_address_for_its_part_of_the_lease() {
 }
 
 #[test]
-fn the_last_prolonging_is_the_last() {
+fn final_refresh_of_lease_is_not_repeated() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
@@ -204,7 +204,7 @@ fn the_last_prolonging_is_the_last() {
 }
 
 #[test]
-fn below_the_strict_lock_delay_the_daemon_removes_what_the_kernel_would_keep() {
+fn daemon_removes_vip_at_lease_end_with_short_lock_delay() {
     let mut world = World::new();
     let lease = world.hold(LeaseTerms::managed(ms(1000), ms(10_000)));
     world.pass(lease.end().since(world.now) - ms(1));
@@ -218,7 +218,7 @@ fn below_the_strict_lock_delay_the_daemon_removes_what_the_kernel_would_keep() {
 }
 
 #[test]
-fn an_address_that_somebody_removes_is_put_back_and_announced() {
+fn externally_removed_vip_is_added_again_and_announced() {
     let mut world = World::new();
     world.hold(LeaseTerms::managed(ms(10_000), ms(10_000)));
     world.steps.clear();
@@ -237,7 +237,7 @@ fn an_address_that_somebody_removes_is_put_back_and_announced() {
 }
 
 #[test]
-fn whoever_fights_over_the_address_is_answered_a_few_times_a_second() {
+fn repairs_of_repeated_external_vip_changes_are_rate_limited() {
     let mut world = World::new();
     let terms = LeaseTerms::managed(ms(10_000), ms(10_000));
     world.hold(terms);
@@ -263,7 +263,7 @@ fn whoever_fights_over_the_address_is_answered_a_few_times_a_second() {
 }
 
 #[test]
-fn a_refresh_that_was_late_is_followed_by_a_removal() {
+fn vip_refreshed_after_lease_end_is_removed() {
     let mut world = World::new();
     let lease = world.hold(strict());
     // The daemon froze between the lease check and the refresh, so the refresh took effect after
@@ -276,7 +276,7 @@ fn a_refresh_that_was_late_is_followed_by_a_removal() {
 }
 
 #[test]
-fn what_blocks_the_address_is_reported_and_ours_taken_off() {
+fn blocker_is_reported_and_vip_is_removed() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
@@ -298,7 +298,7 @@ fn what_blocks_the_address_is_reported_and_ours_taken_off() {
 }
 
 #[test]
-fn an_interface_without_ipv6_is_known_before_anybody_leads() {
+fn disabled_ipv6_is_reported_before_host_leads() {
     let mut world = World::new();
     world.lacks_ipv6 = true;
     world.settle();
@@ -310,7 +310,7 @@ fn an_interface_without_ipv6_is_known_before_anybody_leads() {
 }
 
 #[test]
-fn a_copy_by_somebody_else_is_no_reason_to_let_another_host_have_it_too() {
+fn foreign_vip_copy_blocks_standby_but_not_leader() {
     let mut world = World::new();
     world.hold(strict());
     world.foreign = Some(24);
@@ -329,7 +329,7 @@ fn a_copy_by_somebody_else_is_no_reason_to_let_another_host_have_it_too() {
 }
 
 #[test]
-fn a_refused_add_is_tried_three_times_and_then_reported_for_a_while() {
+fn failed_add_is_tried_three_times_then_blocks_host_temporarily() {
     let mut world = World::new();
     world.refuses = true;
     world.hold(strict());
@@ -352,7 +352,7 @@ fn a_refused_add_is_tried_three_times_and_then_reported_for_a_while() {
 }
 
 #[test]
-fn a_new_hardware_address_is_announced() {
+fn mac_address_change_triggers_announcement() {
     let mut world = World::new();
     world.hold(LeaseTerms::managed(ms(60_000), ms(60_000)));
     world.pass(ms(10_000));
@@ -367,7 +367,7 @@ fn a_new_hardware_address_is_announced() {
 }
 
 #[test]
-fn a_way_that_has_changed_is_announced() {
+fn network_path_change_triggers_announcement_burst() {
     let mut world = World::new();
     world.hold(LeaseTerms::managed(ms(60_000), ms(60_000)));
     world.pass(ms(10_000));
@@ -380,7 +380,7 @@ fn a_way_that_has_changed_is_announced() {
 }
 
 #[test]
-fn an_address_under_detection_is_announced_when_that_is_over() {
+fn tentative_vip_is_announced_after_duplicate_address_detection() {
     let mut world = World::new();
     world.detects = true;
     world.state = VipState::Tentative;
@@ -398,7 +398,7 @@ fn an_address_under_detection_is_announced_when_that_is_over() {
 }
 
 #[test]
-fn an_address_of_another_machine_is_left_to_it_for_a_while() {
+fn detected_duplicate_address_blocks_host_temporarily() {
     let duplicate = |world: &mut World| {
         let Some(Blocker::Refused(why)) = world.report().blocker else {
             panic!("{:?}", world.report())
@@ -433,7 +433,7 @@ fn an_address_of_another_machine_is_left_to_it_for_a_while() {
 }
 
 #[test]
-fn who_asks_first_looks_at_the_lease_again() {
+fn lease_is_checked_again_between_probe_and_add() {
     let mut world = World::new();
     world.asks = true;
     world.asking_takes = ms(200);
@@ -459,7 +459,7 @@ fn who_asks_first_looks_at_the_lease_again() {
 }
 
 #[test]
-fn who_is_answered_leaves_the_address_to_others_for_a_while() {
+fn answered_probe_prevents_add_and_blocks_host_temporarily() {
     let mut world = World::new();
     world.asks = true;
     world.answered = true;
@@ -479,7 +479,7 @@ fn who_is_answered_leaves_the_address_to_others_for_a_while() {
 }
 
 #[test]
-fn a_takeover_waits_for_no_look_and_what_is_off_is_looked_at() {
+fn first_add_skips_kernel_read_but_removal_is_verified() {
     let mut world = World::new();
     world.settle();
     world.looks = 0;
@@ -498,7 +498,7 @@ fn a_takeover_waits_for_no_look_and_what_is_off_is_looked_at() {
 }
 
 #[test]
-fn an_add_where_the_kernel_is_not_as_it_was_is_followed_by_a_look() {
+fn failed_add_rereads_kernel_and_finds_foreign_copy() {
     let mut world = World::new();
     world.settle();
     world.foreign = Some(32);
@@ -508,7 +508,7 @@ fn an_add_where_the_kernel_is_not_as_it_was_is_followed_by_a_look() {
 }
 
 #[test]
-fn what_has_come_in_the_place_of_an_address_that_ran_out_is_left_alone() {
+fn foreign_copy_that_replaced_expired_vip_is_not_removed() {
     let mut world = World::new();
     let lease = world.hold(strict());
     world.steps.clear();
@@ -523,7 +523,7 @@ fn what_has_come_in_the_place_of_an_address_that_ran_out_is_left_alone() {
 }
 
 #[test]
-fn what_has_come_while_the_address_was_refused_is_left_alone() {
+fn foreign_copy_added_while_host_was_blocked_is_left_alone() {
     let mut world = World::new();
     world.hold(LeaseTerms::managed(ms(10_000), ms(10_000)));
     world.ours_until = None;
@@ -539,7 +539,7 @@ fn what_has_come_while_the_address_was_refused_is_left_alone() {
 }
 
 #[test]
-fn an_address_that_somebody_makes_last_is_lent_again_at_once() {
+fn vip_made_permanent_gets_limited_lifetime_again_immediately() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
@@ -554,7 +554,7 @@ fn an_address_that_somebody_makes_last_is_lent_again_at_once() {
 }
 
 #[test]
-fn an_address_that_lasts_goes_where_the_kernel_may_not_have_it_for_a_second_more() {
+fn vip_made_permanent_is_removed_near_end_of_lease() {
     let mut world = World::new();
     let lease = world.hold(strict());
     world.pass(lease.last_refresh().since(world.now) + ms(200));
@@ -570,7 +570,7 @@ fn an_address_that_lasts_goes_where_the_kernel_may_not_have_it_for_a_second_more
 }
 
 #[test]
-fn an_address_that_lasts_goes_where_nobody_leads_and_where_nobody_knows_yet() {
+fn vip_made_permanent_is_removed_if_host_has_no_lease() {
     for target in [VipTarget::Absent, VipTarget::Kept] {
         let mut world = World::new();
         world.order = VipOrder::first(target);
@@ -582,7 +582,7 @@ fn an_address_that_lasts_goes_where_nobody_leads_and_where_nobody_knows_yet() {
 }
 
 #[test]
-fn an_address_that_others_suffer_from_is_put_back_behind_them() {
+fn misplaced_vip_is_removed_and_added_again() {
     let mut world = World::new();
     let lease = world.hold(strict());
     world.steps.clear();
@@ -606,7 +606,7 @@ fn an_address_that_others_suffer_from_is_put_back_behind_them() {
 
 /// The rate limit must never leave the VIP removed, however often another program misplaces it.
 #[test]
-fn what_is_taken_off_to_be_put_back_is_never_waited_for() {
+fn rate_limit_never_leaves_misplaced_vip_removed() {
     let mut world = World::new();
     world.hold(strict());
     for _ in 0..20 {
@@ -619,7 +619,7 @@ fn what_is_taken_off_to_be_put_back_is_never_waited_for() {
 }
 
 #[test]
-fn beside_a_copy_by_somebody_else_it_stays_where_it_is() {
+fn misplaced_vip_is_not_moved_if_foreign_copy_exists() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
@@ -631,7 +631,7 @@ fn beside_a_copy_by_somebody_else_it_stays_where_it_is() {
 }
 
 #[test]
-fn an_address_is_fenced_only_while_the_fence_is_there() {
+fn vip_is_reported_as_fenced_only_while_fence_exists() {
     let mut world = World::new();
     world.hold(LeaseTerms::managed(ms(500), ms(10_000)).with_fence());
     assert!(world.report().is_fenced);
@@ -645,7 +645,7 @@ fn an_address_is_fenced_only_while_the_fence_is_there() {
 }
 
 #[test]
-fn a_lease_without_a_whole_second_adds_the_address_only_behind_a_fence_that_works() {
+fn adding_vip_late_in_lease_requires_working_fence() {
     for (terms, lacks_fence, is_added) in [
         (strict().with_fence(), false, true),
         (strict().with_fence(), true, false),

@@ -19,7 +19,7 @@ fn host(name: &str, role: HostRole, priority: i32) -> HostView {
 }
 
 #[test]
-fn a_group_goes_to_ready_hosts_whose_priority_is_not_lower() {
+fn rebalance_targets_are_fit_candidates_with_equal_or_higher_priority() {
     let sick = HostView {
         fit: false,
         ..host("web5", HostRole::Candidate, 9)

@@ -63,12 +63,12 @@ fn shown(groups: &[GroupView]) -> String {
 }
 
 #[test]
-fn what_is_well_takes_a_few_lines() {
+fn summary_of_healthy_groups_is_short() {
     insta::assert_snapshot!("well", shown(&groups()));
 }
 
 #[test]
-fn a_host_that_is_out_is_one_line_and_not_a_problem_of_each_group() {
+fn host_unavailable_in_all_groups_is_reported_once() {
     let mut groups = groups();
     let drained = "drained by ada@desk since 2026-11-22T12:00:00Z";
     for group in &mut groups {
@@ -85,7 +85,7 @@ fn a_host_that_is_out_is_one_line_and_not_a_problem_of_each_group() {
 }
 
 #[test]
-fn each_problem_is_said_once_with_its_groups() {
+fn each_problem_is_listed_once_with_affected_groups() {
     let mut groups = groups();
     for group in &mut groups[10..17] {
         group.leader = None;
@@ -112,7 +112,7 @@ fn each_problem_is_said_once_with_its_groups() {
 }
 
 #[test]
-fn without_consul_this_host_knows_only_what_it_leads() {
+fn summary_without_store_counts_only_locally_led_groups() {
     let mut groups = groups();
     for group in &mut groups {
         group.lock = Lock::Unknown;
@@ -124,7 +124,7 @@ fn without_consul_this_host_knows_only_what_it_leads() {
 }
 
 #[test]
-fn a_refused_reload_is_said_once() {
+fn refused_reload_is_reported_once_for_all_groups() {
     let mut groups = groups();
     for group in &mut groups {
         let mut daemon = daemon("web1", Role::Standby, None);
@@ -140,7 +140,7 @@ fn a_refused_reload_is_said_once() {
 
 /// After a rolling restart, the host that was restarted last (web3) leads no group.
 #[test]
-fn after_a_rolling_restart_a_rebalance_is_recommended() {
+fn rebalance_is_recommended_after_rolling_restart() {
     let mut groups = groups();
     let text = shown(&groups);
     let advice = "`vip-elector rebalance` moves 66 groups to them";

@@ -44,7 +44,7 @@ fn signed(mut bytes: Vec<u8>) -> Vec<u8> {
 }
 
 #[test]
-fn the_layout_is_as_documented() {
+fn list_layout_matches_documentation() {
     let clients = vec![
         connection(5432, "198.51.100.7:40000"),
         connection(80, "198.51.100.8:40001"),
@@ -75,7 +75,7 @@ fn the_layout_is_as_documented() {
 }
 
 #[test]
-fn every_changed_bit_and_every_length_is_refused() {
+fn part_with_flipped_bit_or_truncation_is_rejected() {
     let whole = sealed("192.0.2.9", vec![connection(80, "198.51.100.8:40001")]).remove(0);
     for place in 0..8 * whole.len() {
         let mut bytes = whole.clone();
@@ -91,7 +91,7 @@ fn every_changed_bit_and_every_length_is_refused() {
 
 /// A sender that knows the secret may still make mistakes.
 #[test]
-fn what_makes_no_sense_is_refused_although_it_is_signed() {
+fn malformed_part_is_rejected_despite_valid_signature() {
     let good = sealed("192.0.2.9", vec![connection(80, "198.51.100.8:40001")]).remove(0);
     assert!(read(&signed(good.clone())).is_some());
     for (place, value, why) in [
@@ -111,7 +111,7 @@ fn what_makes_no_sense_is_refused_although_it_is_signed() {
 }
 
 #[test]
-fn the_most_are_told_whole() {
+fn list_with_maximum_connections_round_trips() {
     let client = |number: usize| Connection {
         port: 80,
         client: SocketAddr::new(Ipv6Addr::from(1 << 100 | number as u128).into(), 1024),
@@ -138,7 +138,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_list_is_read_as_it_was_written(
+    fn connection_list_round_trips(
         v6 in any::<bool>(),
         (four, six) in (
             proptest::collection::vec(some_connection(false), 0..700),

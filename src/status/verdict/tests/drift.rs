@@ -16,7 +16,7 @@ fn with(settings: [Value; 3]) -> Verdict {
 }
 
 #[test]
-fn lock_delays_that_differ_are_a_risk_if_somebody_has_set_one() {
+fn differing_lock_delays_are_at_risk_only_if_set_explicitly() {
     let set = |millis: u64| json!({"lock-delay-ms": millis, "sets-lock-delay": true});
     let default = |millis: u64| json!({"lock-delay-ms": millis});
     let differing = with([set(2000), default(850), set(2000)]);
@@ -36,7 +36,7 @@ fn lock_delays_that_differ_are_a_risk_if_somebody_has_set_one() {
 }
 
 #[test]
-fn ready_names_a_host_that_lacks_a_kind_of_check_of_the_leader() {
+fn host_lacking_leaders_health_check_is_noted_but_ready() {
     let has = |checks: &[&str]| json!({"checks": checks});
     let (port, both) = (has(&["health-port"]), has(&["health-port", "check-id"]));
     let lacking = with([both.clone(), port.clone(), both.clone()]);

@@ -45,7 +45,7 @@ fn before_first(mut site: Site, of_a: Option<String>) -> Verdict {
 }
 
 #[test]
-fn beside_keepalived_the_next_step_is_named() {
+fn verdict_names_next_migration_step_while_keepalived_holds_vip() {
     let mut half = without(&["b"]);
     half.servers.voters[1].is_up = Some(false);
     for (site, state, step) in [
@@ -67,7 +67,7 @@ fn beside_keepalived_the_next_step_is_named() {
 }
 
 #[test]
-fn a_machine_that_lacks_the_address_is_named_unless_a_host_has_a_fault() {
+fn verdict_names_unconfigured_machines_unless_some_host_is_unfit() {
     let verdict = before_first(without(&["a", "b"]), None);
     let said = verdict.reasons[0].to_string();
     assert!(
@@ -89,7 +89,7 @@ fn a_machine_that_lacks_the_address_is_named_unless_a_host_has_a_fault() {
 }
 
 #[test]
-fn a_machine_that_has_never_taken_part_may_need_its_join() {
+fn remedy_suggests_join_for_down_machine_that_never_ran_group() {
     let mut site = without(&["c"]);
     site.servers.voters[2].is_up = Some(false);
     let verdict = site.verdict_on(&PRIVATE_ETCD, site.servers.clone().into());
@@ -101,7 +101,7 @@ fn a_machine_that_has_never_taken_part_may_need_its_join() {
 }
 
 #[test]
-fn no_member_of_the_private_etcd_is_to_be_retired() {
+fn retire_is_not_suggested_for_private_etcd_member() {
     let (known, unknown) = (Ok(without(&[]).servers.into()), Err(String::new()));
     let facts = |servers| Facts {
         servers: Some(servers),

@@ -38,7 +38,7 @@ fn without_leader(fields: &Value, unfit: &BTreeMap<String, Statement>) -> Verdic
 }
 
 #[test]
-fn long_wait_is_down_only_if_vip_does_not_answer() {
+fn wait_for_lost_leader_is_down_only_if_vip_does_not_reply() {
     let silent = json!({"address": "192.0.2.10", "is-one-of-several": false, "since": ""});
     let (new, lasting) = (json!([]), json!(["no-standby"]));
     for (answered_by, unanswered, lasting, state) in [
@@ -84,14 +84,14 @@ fn leaderless_group_is_unknown_while_a_machine_has_the_vip() {
 }
 
 #[test]
-fn leader_that_may_lack_the_vip_is_not_merely_at_risk() {
+fn verdict_is_unknown_if_leader_may_lack_vip() {
     let unseen = Unknown.because(Kind::NoAddress, "it is not seen there", "see vip-manager");
     let verdict = after(|site| (site.stop("c"), site.says("a", "reasons", json!([unseen]))));
     assert_eq!((verdict.state, &verdict.reasons[0]), (Unknown, &unseen));
 }
 
 #[test]
-fn missing_right_is_advised_at_once_and_timeout_is_not_blamed_on_token() {
+fn permission_advice_is_immediate_and_not_given_for_timeout() {
     let daemon = daemon(&json!({"host-report": {"lasting": []}}));
     let reason = |servers: Result<StoreHealth, String>| {
         let facts = Facts {
@@ -116,7 +116,7 @@ fn missing_right_is_advised_at_once_and_timeout_is_not_blamed_on_token() {
 }
 
 #[test]
-fn refused_command_is_not_told_to_wait() {
+fn command_refused_by_store_gets_credentials_advice() {
     let daemon = daemon(&json!({"host-report": {"lasting": []}}));
     let mut verdict = judge(&Facts {
         silent_store: Some("permission denied"),

@@ -27,7 +27,7 @@ fn switch_c_off(health: &mut StoreHealth) {
 }
 
 #[test]
-fn a_slow_server_does_not_count() {
+fn slow_server_does_not_count_towards_quorum() {
     let slow = verdict(|health| health.slow = names("sc"));
     assert_only(&slow, AtRisk, Kind::StoreQuorum, Some("a"));
     assert!(slow.reasons[0].remedy.contains("busy on sc:"));
@@ -38,7 +38,7 @@ fn a_slow_server_does_not_count() {
 }
 
 #[test]
-fn three_servers_need_every_link_and_five_can_spare_one() {
+fn broken_link_puts_three_servers_at_risk_but_not_five() {
     let three = verdict(|health| health.deaf = names("sa sc"));
     assert_only(&three, AtRisk, Kind::StoreQuorum, Some("sb"));
     assert_eq!(verdict(|health| health.deaf = names("sc")).state, AtRisk);
@@ -58,7 +58,7 @@ fn three_servers_need_every_link_and_five_can_spare_one() {
 }
 
 #[test]
-fn a_command_takes_from_its_daemon_what_one_look_cannot_show() {
+fn command_reports_slow_server_only_if_daemon_confirms() {
     let look = health(|health| {
         (health.slow, health.links_unchecked) = (names("sb sc"), Some("one look".into()))
     });
@@ -69,7 +69,7 @@ fn a_command_takes_from_its_daemon_what_one_look_cannot_show() {
 }
 
 #[test]
-fn a_machine_that_is_off_comes_before_its_symptoms() {
+fn down_machine_is_listed_before_its_symptoms() {
     let mut site = Site::sound();
     site.keys.remove("voters");
     site.stop("c");
@@ -81,7 +81,7 @@ fn a_machine_that_is_off_comes_before_its_symptoms() {
 }
 
 #[test]
-fn nobody_is_told_to_switch_on_this_machine_or_one_that_is_heard() {
+fn remedy_never_suggests_switching_on_running_machine() {
     let heard = verdict(switch_c_off).reasons.remove(0).remedy;
     assert_eq!(heard, "sc is on, so run there: sudo vip-elector doctor");
     let (_, own) = store::cause_of_silence(&Facts {
@@ -102,7 +102,7 @@ fn nobody_is_told_to_switch_on_this_machine_or_one_that_is_heard() {
 }
 
 #[test]
-fn silence_is_blamed_on_servers_only_if_too_few_are_left() {
+fn store_outage_is_blamed_on_servers_only_without_quorum() {
     let cause = |health| {
         store::cause_of_silence(&Facts {
             servers: Some(&Ok(health)),
@@ -125,7 +125,7 @@ fn silence_is_blamed_on_servers_only_if_too_few_are_left() {
 }
 
 #[test]
-fn the_time_on_the_private_etcd_does_not_depend_on_its_raft_leader() {
+fn private_etcd_failover_estimate_ignores_raft_leader_location() {
     let mut site = Site::sound();
     let time = |site: &Site, store| {
         let verdict = site.verdict_on(store, site.servers.clone().into());
@@ -143,7 +143,7 @@ fn the_time_on_the_private_etcd_does_not_depend_on_its_raft_leader() {
 }
 
 #[test]
-fn a_machine_can_be_spared_only_if_the_others_are_sound_and_stay() {
+fn host_may_shut_down_only_if_store_keeps_quorum() {
     let entries = Site::sound().entries();
     let without_b = |health, is_c_drained| {
         shutdown::relies_on(
@@ -180,7 +180,7 @@ fn a_machine_can_be_spared_only_if_the_others_are_sound_and_stay() {
 }
 
 #[test]
-fn a_lock_in_a_store_that_cannot_commit_does_not_show_that_the_address_is_served() {
+fn verdict_is_unknown_if_store_shows_lock_but_cannot_commit() {
     let stuck = verdict(|health| {
         switch_c_off(health);
         health.slow = names("sb");
@@ -192,7 +192,7 @@ fn a_lock_in_a_store_that_cannot_commit_does_not_show_that_the_address_is_served
 }
 
 #[test]
-fn the_last_machine_names_those_that_are_off_and_not_its_cable_or_firewall() {
+fn last_running_machine_blames_down_servers_before_own_network() {
     let health = health(|health| {
         health.servers.voters.reverse();
         for server in &mut health.servers.voters {
@@ -213,14 +213,14 @@ fn the_last_machine_names_those_that_are_off_and_not_its_cable_or_firewall() {
 }
 
 #[test]
-fn a_command_believes_its_own_slow_look_if_its_daemon_has_had_no_answer() {
+fn command_reports_slow_server_if_daemon_found_it_unreachable() {
     let look = health(|health| health.slow = names("sc"));
     let daemon = ServerFaults::of(&health(switch_c_off), None);
     assert_eq!(ServerFaults::of(&look, Some(&daemon)).slow, ["sc"]);
 }
 
 #[test]
-fn a_link_is_judged_by_the_daemons_at_its_ends_and_only_without_them_by_etcd() {
+fn link_probes_of_daemons_take_precedence_over_etcd_report() {
     for (from_a, from_c, etcd_misses_it, state, advice) in [
         ("open", "open", true, Ready, ""),
         ("open", "", true, Ready, ""),
@@ -256,7 +256,7 @@ fn a_link_is_judged_by_the_daemons_at_its_ends_and_only_without_them_by_etcd() {
 }
 
 #[test]
-fn a_server_without_a_raft_leader_is_not_sent_to_its_own_doctor_or_disk() {
+fn remedy_for_leaderless_local_server_mentions_neither_doctor_nor_disk() {
     let faults = ServerFaults::of(&health(|health| health.leaderless = names("sc")), None);
     let running = Running {
         own: Some("sc"),
@@ -270,7 +270,7 @@ fn a_server_without_a_raft_leader_is_not_sent_to_its_own_doctor_or_disk() {
 }
 
 #[test]
-fn an_open_port_does_not_overrule_two_servers_that_have_lost_each_other() {
+fn link_is_broken_despite_open_port_if_both_servers_report_it() {
     let mut site = Site::sound();
     site.says("a", "links", json!({"sb": "open", "sc": "open"}));
     let look = health(|health| health.deaf = names("sa sc"));

@@ -17,18 +17,18 @@ fn verdict(host: &str, has_entry: bool, reported_at: u64) -> Verdict {
 }
 
 #[test]
-fn stray_vip_is_down_with_or_without_entry() {
+fn stray_vip_makes_verdict_down_even_if_host_is_not_candidate() {
     for has_entry in [true, false] {
         assert_only(&verdict("c", has_entry, 990), Down, Kind::TwoHolders, None);
     }
 }
 
 #[test]
-fn report_of_host_without_entry_expires() {
+fn stray_vip_report_of_non_candidate_expires() {
     assert_eq!(verdict("c", false, 930).state, Ready);
 }
 
 #[test]
-fn report_is_ignored_once_its_host_leads() {
+fn stray_vip_report_is_ignored_once_its_host_leads() {
     assert_eq!(verdict("a", true, 990).state, Ready);
 }

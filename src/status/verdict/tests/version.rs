@@ -53,7 +53,7 @@ const B_IS_OLD: &str = "b runs vip-elector 0.7.0, which is too old to run alongs
                         upgrade b to 0.8 first";
 
 #[test]
-fn old_leader_standby_or_witness_puts_group_at_risk() {
+fn unsupported_version_on_any_host_puts_group_at_risk() {
     for (host, folder) in [("a", "candidates"), ("b", "candidates"), ("c", "witnesses")] {
         for version in ["0.1.0", "0.7.12", "0.7.0-rc.1"] {
             let verdict = after(|site| {
@@ -91,7 +91,7 @@ fn supported_or_malformed_version_changes_nothing() {
 }
 
 #[test]
-fn entry_without_session_is_not_reported() {
+fn old_version_in_entry_without_session_is_not_reported() {
     for (session, expected) in [(Some("b"), &[B_IS_OLD][..]), (None, &[])] {
         let entry = Entry {
             value: br#"{"priority":0,"lock_delay_ms":3000,"version":"0.7.0"}"#.into(),

@@ -12,7 +12,7 @@ const GENEROUS: Duration = Duration::from_secs(10);
 
 /// The lease depends on reads that a quorum has confirmed. A watch must work without a quorum.
 #[tokio::test]
-async fn a_read_is_consistent_and_a_watch_is_stale() {
+async fn reads_use_consistent_mode_and_watches_use_stale_mode() {
     let absent = "HTTP/1.1 404 x\r\nX-Consul-Index: 7\r\nContent-Length: 0\r\n\r\n";
     for (call, timeout, line) in [
         (Call::Read, GENEROUS, "GET /v1/kv/a/k?consistent HTTP/1.1"),
@@ -47,7 +47,7 @@ async fn a_read_is_consistent_and_a_watch_is_stale() {
 /// The leader's lease starts from the response to an acquire, so status 200 is not enough: the
 /// response must show this session as the holder.
 #[tokio::test]
-async fn a_lock_that_the_answer_does_not_show_is_not_ours() {
+async fn acquire_fails_unless_response_shows_our_session() {
     let session = SessionId::new("s1");
     let calls = [
         (
@@ -93,7 +93,7 @@ async fn a_lock_that_the_answer_does_not_show_is_not_ours() {
 /// Consul answers a session renewal with the session, and a destroy request with `true`. Any other
 /// body must be treated as a failure.
 #[tokio::test]
-async fn sessions_are_renewed_and_destroyed_only_by_an_answer_that_says_so() {
+async fn session_calls_fail_on_unexpected_response_body() {
     let session = SessionId::new("s1");
     for (call, body) in [
         (Call::RenewSession(session.clone()), "[]"),
@@ -134,7 +134,7 @@ async fn sessions_are_renewed_and_destroyed_only_by_an_answer_that_says_so() {
 
 /// When the servers are slow, the agent applies a registration immediately, but responds late.
 #[tokio::test]
-async fn a_registration_that_the_agent_has_taken_is_not_repeated() {
+async fn timed_out_registration_is_not_repeated_if_agent_applied_it() {
     let taken = Arc::new(Mutex::new(Vec::<serde_json::Value>::new()));
     let services = Arc::clone(&taken);
     let script = move |line: &str, body: &[u8]| {
@@ -166,7 +166,7 @@ async fn a_registration_that_the_agent_has_taken_is_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_new_role_is_registered_only_once_the_servers_are_quick_again() {
+async fn role_update_is_postponed_while_servers_are_slow() {
     let tags = Arc::new(Mutex::new(Vec::new()));
     let registered = Arc::clone(&tags);
     let script = move |line: &str, body: &[u8]| {

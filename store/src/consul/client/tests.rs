@@ -17,7 +17,7 @@ const ABSENT: &str = "HTTP/1.1 404 Not Found\r\nX-Consul-Index: 7\r\nContent-Len
 
 /// Each unusable answer causes a failure, in limited time, whose message says what came back.
 #[tokio::test]
-async fn bad_answers_are_failures_in_bounded_time() {
+async fn bad_responses_fail_in_bounded_time() {
     let ok = "HTTP/1.1 200 OK\r\nX-Consul-Index: 7\r\n";
     for (name, behavior, kind, says) in [
         (
@@ -139,7 +139,7 @@ async fn bad_answers_are_failures_in_bounded_time() {
 }
 
 #[tokio::test]
-async fn a_dead_endpoint_is_passed_over_within_the_call() {
+async fn call_fails_over_from_dead_endpoint() {
     let dead = dead_address();
     let server = Server::start(Behavior::Answer(ABSENT.into()));
     let client = client(&[format!("http://{dead}"), server.url()]);
@@ -154,7 +154,7 @@ async fn a_dead_endpoint_is_passed_over_within_the_call() {
 /// A connection attempt that hangs must use only its share of the call's timeout. The test
 /// simulates one with an unanswered TLS handshake.
 #[tokio::test]
-async fn an_endpoint_that_swallows_connections_costs_its_share() {
+async fn hanging_connect_uses_only_its_share_of_timeout() {
     let swallowing = Server::start(Behavior::Silence);
     let server = Server::start(Behavior::Answer(ABSENT.into()));
     let mut access = access(&[format!("https://{}", swallowing.address), server.url()]);
@@ -171,7 +171,7 @@ async fn an_endpoint_that_swallows_connections_costs_its_share() {
 
 /// While a slow answer may still come, another call must not go to the same endpoint.
 #[tokio::test]
-async fn while_an_endpoint_is_slow_others_are_asked_first() {
+async fn new_calls_avoid_endpoint_with_slow_pending_request() {
     let slow = Server::start(Behavior::Silence);
     let good = Server::start(Behavior::Answer(ABSENT.into()));
     let client = client(&[slow.url(), good.url()]);
@@ -188,7 +188,7 @@ async fn while_an_endpoint_is_slow_others_are_asked_first() {
 }
 
 #[tokio::test]
-async fn all_endpoints_dead_is_said_of_each() {
+async fn error_names_every_dead_endpoint() {
     let (one, two) = (dead_address(), dead_address());
     let client = client(&[format!("http://{one}"), format!("http://{two}")]);
     let failure = read(&client, GENEROUS).await.unwrap_err();
@@ -202,7 +202,7 @@ async fn all_endpoints_dead_is_said_of_each() {
 /// Once a request may have reached a server, it is not sent to another one, because this might
 /// create a second session. The next call goes to another endpoint.
 #[tokio::test]
-async fn nothing_is_sent_twice() {
+async fn sent_request_is_not_retried_on_another_endpoint() {
     for behavior in [
         Behavior::Silence,
         Behavior::Reset,
@@ -226,7 +226,7 @@ async fn nothing_is_sent_twice() {
 
 /// All servers apply the same ACLs, so a denied request is no reason to try another endpoint.
 #[tokio::test]
-async fn a_verdict_is_no_reason_to_go_elsewhere() {
+async fn denied_request_does_not_switch_endpoint() {
     let denying = Server::start(Behavior::KeepAlive(answer(403, "Permission denied")));
     let other = Server::start(Behavior::Answer(ABSENT.into()));
     let client = client(&[denying.url(), other.url()]);
@@ -242,7 +242,7 @@ async fn a_verdict_is_no_reason_to_go_elsewhere() {
 /// Only a consistent read proves that there is a majority. The answer to a stale read may come from
 /// any server.
 #[tokio::test]
-async fn the_address_that_answered_the_newest_consistent_read_is_known() {
+async fn answered_from_tracks_only_consistent_reads() {
     let first = Server::start(Behavior::KeepAlive(ABSENT.into()));
     let second = Server::start(Behavior::KeepAlive(ABSENT.into()));
     let client = client(&[first.url()]);
@@ -265,7 +265,7 @@ async fn the_address_that_answered_the_newest_consistent_read_is_known() {
 }
 
 #[tokio::test]
-async fn a_connection_is_used_again() {
+async fn connection_is_reused_across_requests() {
     let server = Server::start(Behavior::KeepAlive(ABSENT.into()));
     let client = client(&[server.url()]);
     for _ in 0..5 {
@@ -276,7 +276,7 @@ async fn a_connection_is_used_again() {
 
 /// A connection keeps a large buffer after a prefix listing, so listings use a separate pool.
 #[tokio::test]
-async fn listings_of_a_folder_have_connections_of_their_own() {
+async fn prefix_listings_use_separate_connection_pool() {
     let server = Server::start(Behavior::KeepAlive(ABSENT.into()));
     let client = client(&[server.url()]);
     for _ in 0..3 {
@@ -320,7 +320,7 @@ async fn credentials_are_sent_and_can_be_replaced() {
 }
 
 #[test]
-fn what_cannot_be_used_is_refused_at_once() {
+fn invalid_settings_are_rejected_when_client_is_built() {
     let build = |change: &dyn Fn(&mut Access)| {
         let mut access = access(&["https://user:secret@127.0.0.1:1".to_owned()]);
         change(&mut access);

@@ -2,7 +2,7 @@ use super::*;
 
 /// Status and text as Consul 1.8.7 and later versions send them, and the expected kind.
 #[test]
-fn consuls_words_are_sorted() {
+fn consul_errors_are_classified_by_status_and_text() {
     use FailureKind::{CheckCritical, CheckMissing, Denied, Refused, SessionGone, Unavailable};
     use Operation::{
         CreateSession, DeposeSession, DestroySession, PassCheck, ReadAgent, ReadGroup, ReadKey,
@@ -158,7 +158,7 @@ fn consuls_words_are_sorted() {
 }
 
 #[test]
-fn a_rollback_is_sorted_by_the_most_telling_reason() {
+fn rollback_is_classified_by_most_informative_error() {
     use FailureKind::{Changed, Denied, Held, LockDelayed, Refused, SessionGone, Unavailable};
     let held = r#"failed to lock key "k", lock is already held"#;
     let index = r#"failed index check for key "k", current modify index 19 != 3"#;
@@ -207,7 +207,7 @@ fn a_rollback_is_sorted_by_the_most_telling_reason() {
 
 /// A key whose name contains one of Consul's phrases must not change what a rollback means.
 #[test]
-fn a_keys_name_does_not_decide() {
+fn key_name_does_not_affect_rollback_classification() {
     let reasons =
         [r#"failed index check for key "due to lock delay", current modify index 19 != 3"#];
     let request = request(Operation::Transact, "do it");
@@ -216,7 +216,7 @@ fn a_keys_name_does_not_decide() {
 }
 
 #[test]
-fn messages_say_what_we_did_what_came_back_and_what_to_do() {
+fn error_messages_contain_action_response_and_advice() {
     let message = |operation, doing: &str, status, words: &str| {
         let status = StatusCode::from_u16(status).unwrap();
         classify(

@@ -27,7 +27,7 @@ async fn ask(client: &Client) {
 }
 
 #[tokio::test]
-async fn what_is_denied_is_asked_once_more_with_the_token_that_the_file_has_by_then() {
+async fn denied_request_is_retried_once_with_reloaded_token() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("token");
     std::fs::write(&file, "second\n").unwrap();
@@ -42,7 +42,7 @@ async fn what_is_denied_is_asked_once_more_with_the_token_that_the_file_has_by_t
 }
 
 #[tokio::test]
-async fn a_file_that_cannot_be_used_leaves_the_token_as_it_is() {
+async fn unusable_token_file_keeps_current_token() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("token");
     let (server, client) = denied(&file);
@@ -59,7 +59,7 @@ async fn a_file_that_cannot_be_used_leaves_the_token_as_it_is() {
 }
 
 #[tokio::test]
-async fn half_a_token_does_not_replace_a_whole_one() {
+async fn truncated_token_does_not_replace_complete_token() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("token");
     let (server, client) = denied(&file);
@@ -72,7 +72,7 @@ async fn half_a_token_does_not_replace_a_whole_one() {
 }
 
 #[test]
-fn a_file_is_read_again_only_when_it_is_another() {
+fn token_file_is_reread_only_if_metadata_changed() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("token");
     std::fs::write(&file, "first").unwrap();

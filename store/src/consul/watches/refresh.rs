@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_group_that_gives_up_keeps_its_place_for_a_while() {
+    async fn retrying_group_keeps_queue_position_until_it_expires() {
         let refresh = Refresh::default();
         assert_eq!(refresh.queue("a"), 1);
         assert!(refresh.begins());

@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_hosts_have_the_same_priority() {
+    fn hosts_have_distinct_priorities() {
         let file = Instance {
             adverts: Adverts::Default,
             hosts: &["a", "b", "c"].map(str::to_owned),

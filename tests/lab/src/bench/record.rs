@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn every_run_is_written_down_beside_the_summary() {
+    fn json_contains_summary_and_every_run() {
         let runs = vec![run(Some(10.0), 0.0), run(None, 2.0)];
         let report = FaultReport::of("stop".to_owned(), "stop".to_owned(), runs);
         let json = serde_json::to_value(&report).unwrap();
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn one_late_or_missing_takeover_is_beyond_the_limit() {
+    fn one_late_or_missing_takeover_exceeds_limit() {
         for (second, expected) in [(Some(900.0), true), (Some(3600.0), false), (None, false)] {
             let runs = vec![run(Some(900.0), 0.0), run(second, 0.0)];
             let report = FaultReport::of("kill".to_owned(), "kill".to_owned(), runs);

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_are_known_by_their_whole_name() {
+    fn flag_detection_matches_whole_names() {
         let programs = programs("  --health-url-x <URL>\n  --manage-vip[=<BOOL>]  Hold");
         assert!(programs.know("--manage-vip"));
         assert!(programs.know("--health-url-x"));
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn results_say_which_store_they_are_of() {
+    fn title_and_possible_faults_depend_on_store() {
         let programs = programs("");
         assert_eq!(Stack::Ours.title(Store::Consul), "ours");
         assert_eq!(Stack::Ours.title(Store::Etcd), "ours-etcd");
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_said() {
+    fn setup_reports_missing_program_or_flag() {
         let programs = programs("--lock-delay <D> --peer-interval <D>");
         let missing = |stack: Stack| stack.setup(&programs, Purpose::Faults).err();
         assert_eq!(missing(Stack::Ours), None);

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn order_does_not_matter_and_even_numbers_have_two_in_the_middle() {
+    fn summary_sorts_times_and_averages_two_middle_values() {
         assert_eq!(Summary::of(&[]), None);
         assert_eq!(figures(&[Some(7.0)]), [Some(7.0); 4]);
         assert_eq!(
@@ -99,14 +99,14 @@ mod tests {
     }
 
     #[test]
-    fn one_of_a_hundred_may_be_longer_than_the_99th_percentile() {
+    fn p99_excludes_longest_of_100_times() {
         let times: Vec<Option<f64>> = (1..=100).rev().map(|time| Some(f64::from(time))).collect();
         assert_eq!(figures(&times), [1.0, 50.5, 99.0, 100.0].map(Some));
         assert_eq!(figures(&times[..99])[2], Some(100.0));
     }
 
     #[test]
-    fn never_is_longer_than_everything() {
+    fn missing_time_sorts_as_longest() {
         assert_eq!(
             figures(&[None, Some(2.0), Some(1.0)]),
             [Some(1.0), Some(2.0), None, None]
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_typical_one_is_next_to_the_median() {
+    fn typical_run_is_closest_to_median() {
         assert_eq!(typical(&[]), None);
         assert_eq!(typical(&[Some(50.0), Some(11.0), Some(10.0)]), Some(1));
         assert_eq!(typical(&[Some(1.0), None, None]), Some(1));

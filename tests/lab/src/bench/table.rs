@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_stand_below_what_they_are() {
+    fn result_columns_align_with_headings() {
         assert_eq!(
             results(&report()),
             [
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn weights_and_notes_say_what_is_missing() {
+    fn usage_table_and_notes_show_missing_measurements() {
         assert_eq!(
             weights(&report()),
             [

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn bars_end_where_their_times_do() {
+    fn bar_positions_match_their_times() {
         let svg = draw("a & b", &run(), &hosts());
         let scale = Scale::of(&run());
         let close = |one: f64, other: f64| (one - other).abs() < 0.2;
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_whole_and_stands_alone() {
+    fn svg_is_well_formed_and_self_contained() {
         let svg = draw("stop", &run(), &hosts());
         assert!(svg.starts_with("<svg ") && svg.ends_with("</svg>\n"));
         assert!(svg.contains("prefers-color-scheme: dark"));
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overlap_is_shown_to_its_end_and_a_long_silence_as_one() {
+    fn overlap_is_drawn_fully_and_long_outage_as_one_block() {
         let long = Run {
             takeover: Some(3_000.0),
             overlap: 9_000.0,
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_are_round_and_few() {
+    fn axis_has_four_to_ten_ticks() {
         for until in [14.0, 33.0, 700.0, 21_000.0] {
             let scale = Scale { from: 0.0, until };
             let ticks = until / scale.step();

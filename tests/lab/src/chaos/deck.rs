@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_comes_up_equally_often_for_whoever_it_can_be_done_to() {
+    fn every_fault_and_target_is_dealt_equally_often() {
         let all: Vec<Card> = Kind::ALL.into_iter().flat_map(cards).collect();
         for seed in 0..50 {
             let mut deck = Deck::new(seed);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn of_chosen_kinds_no_other_comes_up() {
+    fn only_selected_kinds_are_dealt() {
         let mut deck = Deck::new(1).only(&[Kind::ClockSteps, Kind::Drain]);
         let kinds: Vec<Kind> = (0..20)
             .flat_map(|_| deck.deal())
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_is_dealt_every_kind_that_it_has_and_no_other() {
+    fn dealt_kinds_are_exactly_those_store_supports() {
         for store in [Store::Consul, Store::Etcd] {
             let mut deck = Deck::new(1).on(store);
             let dealt: Vec<Fault> = (0..200).flat_map(|_| deck.deal()).collect();
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn two_at_a_time_have_nothing_in_common_and_are_not_rare() {
+    fn paired_faults_are_compatible_and_frequent() {
         let mut deck = Deck::new(1);
         let rounds: Vec<Vec<Fault>> = (0..400).map(|_| deck.deal()).collect();
         let pairs = rounds.iter().filter(|round| round.len() == 2);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_decides_everything() {
+    fn same_seed_gives_same_sequence() {
         let rounds = |seed| {
             let mut deck = Deck::new(seed);
             (0..100).map(|_| deck.deal()).collect::<Vec<_>>()
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_the_victim_of_what_cannot_be_done_to_it() {
+    fn faults_target_only_applicable_hosts() {
         let mut deck = Deck::new(2);
         for fault in (0..400).flat_map(|_| deck.deal()) {
             match (fault.kind.victim(), fault.target) {
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_begin_at_once_and_go_forward() {
+    fn scripts_start_at_zero_and_are_sorted() {
         for kind in Kind::ALL {
             let script = kind.script();
             assert_eq!(script[0].0, 0, "{kind}");

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_not_touched_is_healthy() {
+    fn fault_excuses_only_affected_hosts() {
         let hosts = ["web1", "web2", "web3"].map(Arc::from);
         let now = Instant::now();
         let hurt = |kind: Kind| {

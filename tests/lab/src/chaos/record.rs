@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_that_cost_clients_an_answer_of_a_healthy_leader_has_failed() {
+    fn round_fails_on_outage_of_healthy_leader() {
         assert!(!round(0).failed);
         let failed = round(1);
         assert!(failed.failed);
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_says_to_whom_and_is_read_as_it_was_written() {
+    fn record_keeps_fault_targets_and_round_trips_as_json() {
         let record = round(5_000);
         let [partition, clock] = &record.faults[..] else {
             panic!("{record:?}")

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn overlap_counts_for_each_fault_and_an_outage_for_one_that_was_alone() {
+    fn tally_shares_overlap_but_prefers_single_fault_outages() {
         let rows = tally(&[
             round(&[(Kind::Kill, false)], 10, 0),
             round(&[(Kind::Kill, false), (Kind::Crash, true)], 30, 2),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_done_is_said_and_not_counted() {
+    fn impossible_fault_is_reported_and_not_counted() {
         let mut record = round(&[(Kind::ClockSteps, false), (Kind::Kill, false)], 10, 0);
         record.faults[0].impossible = Some("no library".to_owned());
         let rows = tally(&[record]);

@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_is_a_session_if_it_holds_a_lock_or_an_entry() {
+    fn lease_is_session_only_with_lock_or_candidate_entry() {
         let key = |key: &str, value: &str, lease: Option<&str>| Key {
             key: key.to_owned(),
             value: Some(value.to_owned()),

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_groups_have_anything_in_common() {
+    fn numbered_groups_have_unique_vips_and_files() {
         let groups: Vec<Group> = (1..=1000).map(Group::numbered).collect();
         let addresses: BTreeSet<IpAddr> = groups.iter().map(Group::address).collect();
         let files: BTreeSet<&str> = groups.iter().map(Group::file).collect();
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_asked_is_spread_and_of_both_families() {
+    fn probed_groups_are_spread_over_both_ip_families() {
         assert_eq!(asked(1, 10), [0]);
         assert_eq!(asked(3, 10), [0, 1, 2]);
         for groups in [12, 20, 100, 200, 1000] {

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silence_is_longer_than_a_leader_bears() {
+    fn only_outages_longer_than_tolerated_are_reported() {
         let (start, host) = (Instant::now(), Arc::from("web1"));
         let at = |milliseconds| start + Duration::from_millis(milliseconds);
         let beats = [0, 200, 1_400, 1_600, 3_100, 3_300, 8_000].map(at);

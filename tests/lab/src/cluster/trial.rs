@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_failure_beside_a_stall_is_repeated() {
+    fn failure_is_retried_only_if_machine_stalled() {
         let (stalled, plain) = (|| failure(Some(450), true), || failure(None, true));
         assert_eq!(result_after([]), (Ok(()), 1));
         assert_eq!(result_after([stalled(), stalled()]), (Ok(()), 3));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stall_excuses_neither_two_holders_nor_a_test_that_never_passes() {
+    fn stall_excuses_neither_split_brain_nor_persistent_failure() {
         let failed = Err("it moved\nthe machine stood still for 450 ms".to_owned());
         assert_eq!(
             result_after([failure(Some(450), false)]),

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_aligned_and_nothing_is_rounded_to_zero() {
+    fn columns_align_and_short_times_round_up() {
         let following = |hanging, took| Following {
             clients: 3,
             hanging,

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leak_is_noticed_and_noise_is_none() {
+    fn leak_is_detected_but_noise_is_not() {
         let samples = 0..400;
         let noise = |number: i32| f64::from(number * 7919 % 300);
         // 10 MiB, and 200 bytes more after each of 8000 elections.
@@ -239,13 +239,13 @@ mod tests {
     }
 
     #[test]
-    fn growth_is_that_of_a_thousand_elections() {
+    fn growth_is_reported_per_1000_elections() {
         let grown = figures(&series((0..400).map(f64::from)), NONE).unwrap();
         assert!((grown.growth - 50.0).abs() < 1.0, "{grown:?}");
     }
 
     #[test]
-    fn of_too_few_samples_nothing_is_known() {
+    fn too_few_samples_do_not_pass() {
         assert!(!is_flat((0..11).map(|_| 1.0), NONE));
         assert!(is_flat((0..12).map(|_| 1.0), NONE));
     }

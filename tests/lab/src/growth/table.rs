@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_grows_is_said() {
+    fn table_marks_growing_values() {
         let judged = |name: &str, late| Judged {
             name: name.to_owned(),
             figures: Some(Figures {

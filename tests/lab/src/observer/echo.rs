@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_names_the_address_and_the_question() {
+    fn echo_reply_yields_address_and_sequence_number() {
         for address in [V4, V6] {
             let asked = question(HOST, address, 7_000_000_000);
             assert_eq!(answer(&asked), None, "a question is no answer");
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn checksums_are_those_that_a_receiver_expects() {
+    fn echo_requests_have_valid_checksums() {
         // The checksum over data that includes a correct checksum is 0.
         let v4 = question(HOST, V4, 1);
         assert_eq!(checksum(&v4[ETHERNET..ETHERNET + IPV4]), [0, 0]);

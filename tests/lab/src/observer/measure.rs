@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn tenures_pair_each_coming_with_its_going() {
+    fn tenures_pair_each_addition_with_its_removal() {
         let clock = Clock(Instant::now());
         let event = |at, host: &str, change| AddressEvent {
             at: clock.at(at),
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_is_from_the_host_to_the_first_other_one() {
+    fn move_ends_when_first_other_host_gets_vip() {
         let clock = Clock(Instant::now());
         let event = |at, host: &str, change| AddressEvent {
             at: clock.at(at),
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn overlap_is_the_time_with_two_living_holders() {
+    fn overlap_is_time_with_vip_on_two_hosts() {
         let clock = Clock(Instant::now());
         let tenures = [
             clock.span("web1", 0, Some(100)),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removal_at_the_instant_of_the_addition_is_no_overlap() {
+    fn simultaneous_removal_and_addition_do_not_overlap() {
         let clock = Clock(Instant::now());
         let tenures = [
             clock.span("web1", 0, Some(100)),
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn three_holders_count_once() {
+    fn overlap_of_three_hosts_is_counted_once() {
         let clock = Clock(Instant::now());
         let tenures = ["web1", "web2", "web3"].map(|host| clock.span(host, 10, Some(30)));
         assert_eq!(
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dead_hold_nothing() {
+    fn overlap_ignores_crashed_hosts() {
         let clock = Clock(Instant::now());
         let tenures = [clock.span("web1", 0, None), clock.span("web2", 50, None)];
         let dead = [clock.span("web1", 40, Some(150))];
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn the_successor_is_another_host_after_the_fault() {
+    fn successor_is_first_other_host_to_reply_after_fault() {
         let clock = Clock(Instant::now());
         let answers = clock.answers(&[(5, "b"), (10, "a"), (14, "a"), (60, "b")]);
         let found = successor(&answers, clock.at(12), "a").map(|answer| answer.at);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_the_longest_time_without_a_holder_also_at_the_ends() {
+    fn gap_is_longest_time_without_holder_including_window_edges() {
         let clock = Clock(Instant::now());
         let tenures = [
             clock.span("a", 40, Some(200)),

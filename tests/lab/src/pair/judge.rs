@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_weight_excuses_only_what_its_note_says() {
+    fn weight_warning_excuses_only_documented_difference() {
         let rank = |priority| Rank {
             priority,
             state: None,

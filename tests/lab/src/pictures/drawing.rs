@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_picture_shows_the_text_in_its_colours() {
+    fn svg_shows_text_with_terminal_colours() {
         let svg = draw(
             "a <b>",
             "\n\x1b[1mHOST\x1b[0m  x\r\n\x1b[32;2mweb1\x1b[39m&\x1b[K\n\n",
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_look_lasts_until_it_is_ended() {
+    fn style_persists_across_lines_until_reset() {
         let lines = pieces("\x1b[31mone\ntwo\x1b[m three");
         let red = Look {
             colour: Some(1),

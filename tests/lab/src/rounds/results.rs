@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_was_killed_goes_on_where_it_stopped() {
+    fn killed_run_resumes_after_last_complete_line() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("results");
         // The other lines have no `store` field, like those written by older versions of the lab.
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_somebody_else_is_left_alone() {
+    fn unrelated_file_is_rejected_and_not_modified() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notes");
         for text in ["notes", "notes\n", "{}\n", "{\"build\":\"1\"}\n"] {
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn two_runs_do_not_write_one_file() {
+    fn second_run_cannot_open_locked_result_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("results");
         let first = Results::open(&path).unwrap();

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_say_what_they_are_of() {
+    fn table_marks_paired_and_impossible_faults() {
         let cost = |times, outage: u64, alone| Cost {
             times,
             longest: Some(Duration::from_millis(outage)),

@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suite_runs_the_whole_names_of_its_own_part() {
+    fn suite_runs_exact_names_from_its_own_section() {
         let list = "# Why.\n[netlink/tests/netns]\none_more\n\n[tests/netns]\r\n# Why.\ntwo \n\none\n[tests/etcd]\nother\n";
         assert_eq!(selected(list, "tests/netns").unwrap(), ["one", "two"]);
         assert_eq!(selected(list, "netlink/tests/netns").unwrap(), ["one_more"]);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn all_names_that_would_not_run_as_listed_are_refused_at_once() {
+    fn all_unrunnable_names_are_reported_together() {
         let problems = selected("[suite]\none\non\nheavy\nlacking\n", "suite").unwrap_err();
         let expected = [
             "on: no test has this name; correct the list",
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suite_is_named_after_its_folder_or_its_only_file() {
+    fn suite_is_named_after_its_directory_or_file() {
         assert_eq!(suite("tests/netns/main.rs"), "tests/netns");
         assert_eq!(suite("tests/lab/tests/netns.rs"), "tests/lab/tests/netns");
     }

@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_test_that_ran_has_passed() {
+    fn pass_requires_exactly_one_passed_test() {
         assert!(passed(PASSED));
         let result = |counts: &str| PASSED.replace("1 passed; 0 failed; 0 ignored", counts);
         for counts in [
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_told_in_the_tests_own_words() {
+    fn failure_contains_only_test_output_and_message() {
         for (said, message, told) in [
             ("", "it is wrong", "it is wrong"),
             ("one\ntwo\n", "three\nfour", "one\ntwo\nthree\nfour"),
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_died_gave_no_verdict() {
+    fn output_without_failure_report_yields_none() {
         for printed in [
             "",
             "\nrunning 1 test\n",

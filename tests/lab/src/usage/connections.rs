@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn open_ones_count_at_the_clients_end() {
+    fn only_established_client_side_connections_are_counted() {
         let table = "\
   sl  local_address rem_address   st tx_queue rx_queue
    0: 0100007F:2134 00000000:0000 0A 00000000:00000000

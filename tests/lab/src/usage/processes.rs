@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_counted_from_behind_the_name() {
+    fn stat_is_parsed_despite_brackets_in_name() {
         let line = "77 (a) b (c) S 1 42 42 0 -1 4194560 100 0 0 0 7 3 5 4 20 0 6 0 12 1 1";
         let stat = Stat::parse(line).unwrap();
         let expected = Stat {
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_is_found_in_its_group() {
+    fn usage_includes_own_process_group() {
         let group = nix::unistd::getpgrp().as_raw().cast_unsigned();
         let usage = usage(&[group]).unwrap();
         assert!(usage.processes >= 1 && usage.threads >= 1);

@@ -55,7 +55,7 @@ consul_raft_apply 40
 ";
 
     #[test]
-    fn both_ways_of_counting_are_understood() {
+    fn old_and_new_consul_metrics_are_counted_once() {
         assert_eq!(count(OLD), 7.0);
         let both = format!(
             "{OLD}consul_api_http_count{{method=\"GET\",path=\"v1_kv_\"}} 6\n\

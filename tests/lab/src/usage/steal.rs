@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_share_leaves_out_the_time_of_guests() {
+    fn steal_percentage_excludes_guest_time() {
         let [before, after] = [
             "cpu  10 0 10 80 0 0 0 0 0 0",
             "cpu  40 0 20 100 0 0 0 40 30 0",

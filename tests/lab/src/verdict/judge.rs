@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn one_host_that_says_something_else_is_enough_to_fail() {
+    fn one_unexpected_verdict_fails_check() {
         let expected = Expected::AtRisk(&["no-standby"]);
         let right = || says("at-risk", None, Some("no-standby"));
         assert_eq!(expected.check(&[right(), right()]), Ok(()));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_promise_has_to_be_kept() {
+    fn outage_must_meet_shortest_predicted_time() {
         let promised = promise(&[5000, 900].map(|time| says("ready", Some(time), None))).unwrap();
         for (outage, is_served, is_kept) in
             [(900, true, true), (901, true, false), (200, false, false)]

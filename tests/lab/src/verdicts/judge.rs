@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn one_ready_is_a_promise() {
+    fn single_ready_verdict_limits_outage() {
         assert_eq!(broken(&record(&["at-risk", "ready"], 26_000..28_000)), "");
         assert_eq!(
             broken(&record(&["at-risk", "ready"], 26_000..28_001)),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_is_about_what_follows_it() {
+    fn predicted_time_applies_only_to_later_outage() {
         assert_eq!(broken(&record(&["ready"], 1000..9000)), "");
         assert_eq!(
             broken(&record(&["ready"], 24_000..28_000)),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn an_evident_outage_is_neither_ready_nor_at_risk() {
+    fn ready_or_at_risk_is_wrong_during_long_outage() {
         for (state, asked, mistake) in [
             ("ready", 12_000, "denied outage of 12 s"),
             ("at-risk", 12_000, "denied outage of 12 s"),
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sound_site_is_ready_until_the_loss() {
+    fn healthy_site_must_report_ready_before_power_failure() {
         let mut sound = record(&["ready"], 26_000..27_000);
         sound.is_sound = true;
         sound.late.push(says("at-risk", 28_000));
@@ -299,14 +299,14 @@ mod tests {
     }
 
     #[test]
-    fn two_holders_fail_whatever_was_said() {
+    fn split_brain_fails_round_regardless_of_verdicts() {
         let mut double = record(&["down"], 0..1);
         double.overlap = Duration::from_micros(1);
         assert_eq!(broken(&double), "two living hosts had the address for 1 ms");
     }
 
     #[test]
-    fn what_cannot_be_read_does_not_pass() {
+    fn unparsable_verdict_fails_round() {
         let mut vague = record(&["ready"], 0..1);
         vague.forecasts[0].reading.verdict = read_check(Some(0), "READY: soon");
         assert_eq!(broken(&vague), "ready without a time");
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_of_the_check_has_the_promise() {
+    fn check_output_yields_predicted_failover_time() {
         for (time, expected) in [("2.3 s", 2300), ("900 ms; a note", 900)] {
             let verdict = read_check(Some(0), &format!("READY: vip/vip: served within {time}"));
             assert_eq!(verdict.unwrap().within_ms, Some(expected));

@@ -215,13 +215,13 @@ mod tests {
     }
 
     #[test]
-    fn the_seed_decides_the_rounds() {
+    fn same_seed_gives_same_rounds() {
         assert_eq!(plans(1), plans(1));
         assert_ne!(plans(1), plans(2));
     }
 
     #[test]
-    fn every_defect_and_every_site_is_drawn() {
+    fn plans_cover_every_defect_and_layout() {
         let count =
             |name: fn(&Plan) -> String| BTreeSet::from_iter(plans(1).iter().map(name)).len();
         assert_eq!(
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn the_victim_runs_and_is_mostly_the_worst_loss() {
+    fn victim_is_running_and_usually_worst_case() {
         let plans = plans(1);
         assert!(
             plans

@@ -25,39 +25,41 @@ fn main() -> ExitCode {
     runner::main(
         &[],
         vec![
-            Trial::test("a_known_gap_is_an_outage_and_unavailability", || {
+            Trial::test("vip_gap_is_measured_as_outage_and_unavailability", || {
                 check(known_gap)
             }),
-            Trial::test("a_known_overlap_is_an_overlap", || check(known_overlap)),
-            Trial::test("a_dead_host_does_not_overlap", || check(dead_host)),
-            Trial::test("the_client_believes_its_neighbour_table", || {
+            Trial::test("vip_on_two_hosts_is_measured_as_overlap", || {
+                check(known_overlap)
+            }),
+            Trial::test("vip_on_crashed_host_is_not_overlap", || check(dead_host)),
+            Trial::test("client_uses_stale_arp_entry_until_flushed", || {
                 check(stale_neighbour)
             }),
-            Trial::test("addresses_from_before_are_known", || check(inventory)),
-            Trial::test("a_refreshed_lifetime_is_no_event", || check(refresh)),
-            Trial::test("a_known_stall_is_noticed", || check(known_stall)),
-            Trial::test("clients_hang_where_nobody_tells_them", || {
+            Trial::test("preexisting_addresses_are_recorded", || check(inventory)),
+            Trial::test("lifetime_refresh_records_no_event", || check(refresh)),
+            Trial::test("process_pause_is_detected_as_stall", || check(known_stall)),
+            Trial::test("idle_clients_hang_after_move_without_reset", || {
                 check(clients::hang_where_nobody_tells_them)
             }),
-            Trial::test("clients_follow_when_the_new_host_resets_them", || {
+            Trial::test("clients_reconnect_when_new_host_resets_them", || {
                 check(clients::follow_when_the_new_host_resets_them)
             }),
-            Trial::test("clients_follow_when_the_old_host_closes", || {
+            Trial::test("clients_reconnect_when_old_host_closes_connections", || {
                 check(clients::follow_when_the_old_host_closes)
             }),
-            Trial::test("a_roll_call_hears_both_hosts_that_answer", || {
+            Trial::test("per_host_pings_detect_split_brain_across_partition", || {
                 check(roll_call::hears_both_hosts)
             }),
-            Trial::test("a_mute_host_does_not_overlap", || {
+            Trial::test("muted_vip_is_not_split_brain", || {
                 check(roll_call::knows_who_is_mute)
             }),
-            Trial::test("a_host_that_is_not_asked_is_not_mute", || {
+            Trial::test("unpinged_host_is_not_reported_as_muted", || {
                 check(roll_call::asks_one_host_for_more)
             }),
-            Trial::test("a_host_without_a_carrier_is_not_mute", || {
+            Trial::test("host_without_carrier_is_not_reported_as_muted", || {
                 check(roll_call::accuses_nobody_without_a_carrier)
             }),
-            Trial::test("a_moving_address_is_answered_for_by_one_host", || {
+            Trial::test("fast_vip_moves_show_no_split_brain", || {
                 check(roll_call::sees_no_overlap_in_a_move)
             }),
         ],

@@ -36,7 +36,7 @@ fn proven(lock_delays: [Duration; 2]) -> Invariants {
 }
 
 #[test]
-fn two_holders_are_seen_and_one_is_none() {
+fn two_vip_holders_violate_invariant_but_one_does_not() {
     let (invariants, now) = (proven([3 * SECOND; 2]), 11 * SECOND);
     let check = |hosts: [Seen; 2]| invariants.check(now, &hosts, CountedViolations::All);
     assert_eq!(check([off(), up(10 * SECOND)]), Ok(Excused::Nothing));
@@ -47,7 +47,7 @@ fn two_holders_are_seen_and_one_is_none() {
 }
 
 #[test]
-fn a_lease_ends_a_lock_delay_after_its_proof() {
+fn lease_ends_one_lock_delay_after_confirmation() {
     let invariants = proven([3 * SECOND; 2]);
     let hosts = [up(10 * SECOND), off()];
     let check = |now| invariants.check(now, &hosts, CountedViolations::All);
@@ -57,7 +57,7 @@ fn a_lease_ends_a_lock_delay_after_its_proof() {
 }
 
 #[test]
-fn the_kernel_alone_is_excused_only_below_the_strict_lock_delay_and_without_a_daemon() {
+fn late_vip_expiry_is_excused_only_for_dead_daemon_with_short_lock_delay() {
     let dead = Seen {
         running_since: None,
         ..up(10 * SECOND)
@@ -76,7 +76,7 @@ fn the_kernel_alone_is_excused_only_below_the_strict_lock_delay_and_without_a_da
 }
 
 #[test]
-fn the_kernel_alone_is_not_excused_where_its_daemons_silence_ended_the_session() {
+fn late_vip_expiry_is_not_excused_if_daemon_failure_ended_session() {
     let (lock_delay, gone) = (2 * SECOND, 10 * SECOND + SECOND / 10);
     let now = 10 * SECOND + lock_delay + SECOND;
     let dead = Seen {
@@ -102,7 +102,7 @@ fn the_kernel_alone_is_not_excused_where_its_daemons_silence_ended_the_session()
 }
 
 #[test]
-fn an_unknown_lock_delay_is_excused_only_after_the_key_was_deleted() {
+fn unknown_lock_delay_excuses_split_brain_only_after_key_deletion() {
     let mut invariants = proven([10 * SECOND, 3 * SECOND]);
     let younger = |told| Seen {
         known_lock_delay: told,
@@ -125,7 +125,7 @@ fn an_unknown_lock_delay_is_excused_only_after_the_key_was_deleted() {
 }
 
 #[test]
-fn a_restored_consul_excuses_only_what_somebody_got_by_it_who_could_not_know_better() {
+fn restore_excuses_split_brain_only_if_host_could_not_detect_it() {
     let (restored, early, late) = (11 * SECOND, 10 * SECOND, 12 * SECOND);
     let check = |shows, gets: &dyn Fn(&mut Restored)| {
         let mut invariants = proven([3 * SECOND; 2]);
@@ -157,7 +157,7 @@ fn a_restored_consul_excuses_only_what_somebody_got_by_it_who_could_not_know_bet
 }
 
 #[test]
-fn lost_data_excuses_only_a_leader_that_others_have_vouched_for() {
+fn data_loss_excuses_split_brain_only_if_voters_extended_lease() {
     let lost = 11 * SECOND;
     let check = |now, knew| {
         let mut invariants = proven([3 * SECOND; 2]);
@@ -182,7 +182,7 @@ fn lost_data_excuses_only_a_leader_that_others_have_vouched_for() {
 }
 
 #[test]
-fn what_happens_to_etcd_excuses_only_a_leader_without_a_proof_since() {
+fn index_reuse_and_list_deletion_excuse_only_leader_unconfirmed_since() {
     let check = |happen: fn(&mut Invariants, Duration), at: u32, now: u32| {
         let mut invariants = proven([3 * SECOND; 2]);
         happen(&mut invariants, at * SECOND);
@@ -202,7 +202,7 @@ fn what_happens_to_etcd_excuses_only_a_leader_without_a_proof_since() {
 }
 
 #[test]
-fn a_deleted_list_excuses_its_leader_until_a_voter_has_read_the_lock() {
+fn deleted_voter_list_excuses_split_brain_until_voter_reads_lock() {
     let check = |added: u32, read: u32| {
         let mut invariants = proven([3 * SECOND; 2]);
         invariants.list_deleted(11 * SECOND);
@@ -221,7 +221,7 @@ fn a_deleted_list_excuses_its_leader_until_a_voter_has_read_the_lock() {
 }
 
 #[test]
-fn a_removed_fence_excuses_what_its_lease_forbids_for_one_lifetime() {
+fn removed_fence_excuses_split_brain_for_one_vip_lifetime() {
     let invariants = proven([SECOND; 2]);
     let end = 11 * SECOND;
     let check = |now, forsaken_since| {
@@ -247,7 +247,7 @@ fn a_removed_fence_excuses_what_its_lease_forbids_for_one_lifetime() {
 }
 
 #[test]
-fn a_second_store_excuses_only_hosts_on_different_ones() {
+fn store_migration_excuses_split_brain_only_across_different_stores() {
     let check = |are_moved: [bool; 2]| {
         let hosts = are_moved.map(|is_moved| Seen {
             is_moved,

@@ -47,7 +47,7 @@ fn answers(kernel: &Kernel, at: u64) -> bool {
 }
 
 #[test]
-fn an_add_is_exclusive_and_a_refresh_resurrects() {
+fn duplicate_add_fails_and_refresh_recreates_expired_vip() {
     let mut kernel = Kernel::default();
     let first = take(&mut kernel, 0, ADD).unwrap().unwrap();
     assert!((ms(980)..=ms(2_300)).contains(&first.at));
@@ -63,7 +63,7 @@ fn an_add_is_exclusive_and_a_refresh_resurrects() {
 }
 
 #[test]
-fn without_its_fence_an_address_answers_until_a_daemon_puts_it_back() {
+fn vip_is_unmuted_until_removed_fence_is_restored() {
     let mut kernel = leased(15);
     take(&mut kernel, 0, ADD).unwrap();
     assert!(answers(&kernel, 2_919) && !answers(&kernel, 2_920));
@@ -83,7 +83,7 @@ fn without_its_fence_an_address_answers_until_a_daemon_puts_it_back() {
 }
 
 #[test]
-fn a_removed_fence_excuses_no_address_whose_lifetime_ends_in_time() {
+fn removed_fence_is_no_excuse_if_vip_expires_within_lease() {
     let mut kernel = leased(0);
     take(&mut kernel, 0, ADD).unwrap();
     kernel.fence.remove();
@@ -92,7 +92,7 @@ fn a_removed_fence_excuses_no_address_whose_lifetime_ends_in_time() {
 }
 
 #[test]
-fn while_rtnl_is_held_only_the_fence_ends_an_address() {
+fn held_rtnl_blocks_vip_expiry_but_fence_still_mutes() {
     let mut kernel = leased(0);
     let expiry = take(&mut kernel, 0, ADD).unwrap().unwrap();
     kernel.hold_rtnl();

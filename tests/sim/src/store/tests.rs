@@ -51,7 +51,7 @@ fn destroy(name: &str) -> Command {
 }
 
 #[test]
-fn each_server_counts_the_lock_delay_from_when_it_saw_the_death() {
+fn lock_delay_starts_when_each_server_applies_session_end() {
     let mut early = held(D);
     let mut late = early.clone();
     early.apply(SECOND, &destroy("a")).unwrap();
@@ -67,7 +67,7 @@ fn each_server_counts_the_lock_delay_from_when_it_saw_the_death() {
 }
 
 #[test]
-fn what_the_log_holds_is_carried_out_alike_whatever_the_clocks_say() {
+fn same_log_gives_same_state_regardless_of_clocks() {
     let mut early = held(D);
     let mut late = early.clone();
     for (at, command) in [(1, destroy("a")), (2, lock("b")), (3, create("c", D))] {
@@ -81,7 +81,7 @@ fn what_the_log_holds_is_carried_out_alike_whatever_the_clocks_say() {
 }
 
 #[test]
-fn no_lock_delay_is_longer_than_a_minute() {
+fn lock_delay_is_capped_at_one_minute() {
     let mut store = held(10 * MAX_LOCK_DELAY);
     store.apply(Duration::ZERO, &destroy("a")).unwrap();
     let before = MAX_LOCK_DELAY - Duration::from_nanos(1);
@@ -93,7 +93,7 @@ fn no_lock_delay_is_longer_than_a_minute() {
 }
 
 #[test]
-fn a_restored_server_knows_of_no_lock_delay() {
+fn restore_clears_running_lock_delays() {
     let mut store = held(D);
     store.apply(Duration::ZERO, &destroy("a")).unwrap();
     assert_eq!(
@@ -106,7 +106,7 @@ fn a_restored_server_knows_of_no_lock_delay() {
 }
 
 #[test]
-fn a_server_without_data_counts_from_zero_until_an_older_snapshot_is_restored() {
+fn data_loss_resets_index_and_restore_raises_it_above_snapshot() {
     let (mut store, snapshot) = (held(D), held(D));
     store.apply(SECOND, &Command::LoseData).unwrap();
     assert_eq!(store, Store::new());
@@ -117,7 +117,7 @@ fn a_server_without_data_counts_from_zero_until_an_older_snapshot_is_restored() 
 }
 
 #[test]
-fn the_first_of_two_lock_delays_ends_both() {
+fn overlapping_lock_delays_end_when_earlier_one_ends() {
     let mut store = held(D);
     // This acquire was admitted before the first holder died, so it is not refused.
     assert_eq!(store.admit(SECOND, &lock("b")), Ok(()));
@@ -142,7 +142,7 @@ fn the_first_of_two_lock_delays_ends_both() {
 }
 
 #[test]
-fn a_ttl_is_over_between_once_and_twice_its_length() {
+fn session_expires_between_one_and_two_ttls() {
     let store = held(D);
     let mut draw = Rng::with_seed(1);
     let (mut shortest, mut longest) = (Duration::MAX, Duration::ZERO);
@@ -169,7 +169,7 @@ fn a_ttl_is_over_between_once_and_twice_its_length() {
 }
 
 #[test]
-fn only_its_own_server_decides_whether_a_session_is_renewed() {
+fn session_renewal_depends_only_on_local_server_state() {
     let behind = held(D);
     let mut ahead = behind.clone();
     ahead.apply(SECOND, &destroy("a")).unwrap();
@@ -180,7 +180,7 @@ fn only_its_own_server_decides_whether_a_session_is_renewed() {
 }
 
 #[test]
-fn the_index_of_a_prefix_is_that_of_the_last_change_below_it() {
+fn prefix_index_is_index_of_last_change_under_prefix() {
     let put = |key: &str| {
         Command::Put(Write {
             key: key.to_owned(),

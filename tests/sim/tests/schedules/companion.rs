@@ -27,7 +27,7 @@ fn planned_moves_never_leave_vip_behind() {
 }
 
 #[test]
-fn broken_companion_rules_are_noticed() {
+fn disabled_vip_manager_rules_are_detected() {
     let expected = [Violation::MovedWithVip(0), Violation::Unsettled];
     for store in STORES {
         for (rule, expected) in rules::election::COMPANION.into_iter().zip(expected) {

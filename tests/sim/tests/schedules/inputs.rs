@@ -12,7 +12,7 @@ use vip_sim::trace::Trace;
 use vip_sim::world::RunOptions;
 
 #[test]
-fn schedules_give_every_input() {
+fn random_schedules_exercise_all_election_inputs_except_three() {
     let several = RunOptions {
         has_several_groups: true,
         ..RunOptions::default()
@@ -52,7 +52,7 @@ fn assert_adapted_stay_right(store: StoreKind, adapt: impl Fn(&mut Schedule) -> 
 }
 
 #[test]
-fn host_that_loses_its_address_for_datagrams_violates_no_invariant() {
+fn losing_udp_address_violates_no_invariant() {
     for store in [StoreKind::Consul, StoreKind::Etcd] {
         let tally = assert_adapted_stay_right(store, |schedule| {
             let duration = Duration::from_millis(500 << (schedule.seed % 6));

@@ -19,7 +19,7 @@ mod regressions;
 mod violations;
 
 #[test]
-fn no_two_hosts_hold_the_address_in_a_short_sweep() {
+fn short_election_sweep_finds_no_split_brain() {
     for store in [StoreKind::Consul, StoreKind::Etcd] {
         for (has_several_groups, seeds) in [(false, 300), (true, 30)] {
             let options = world::RunOptions {
@@ -34,7 +34,7 @@ fn no_two_hosts_hold_the_address_in_a_short_sweep() {
 }
 
 #[test]
-fn no_two_followers_have_a_lease_in_a_short_sweep() {
+fn short_patroni_mode_sweep_finds_no_overlapping_leases() {
     let tally = assert_no_violation(0..100, follow::RunOptions::default());
     assert!(tally.count("leases handed over") > 10, "{tally}");
 }

@@ -75,31 +75,31 @@ fn assert_address_lost_without(rule: KernelRule) {
 }
 
 #[test]
-fn without_any_of_the_rules_a_busy_kernel_makes_two_holders() {
+fn busy_kernel_causes_split_brain_with_all_kernel_rules_disabled() {
     assert_two_holders_without(KernelRule::EveryKernelRule);
 }
 
 #[test]
-fn a_fence_that_forgets_an_address_makes_two_holders() {
+fn fence_that_stops_muting_early_causes_split_brain() {
     assert_two_holders_without(KernelRule::MuteUntilGone);
 }
 
 #[test]
-fn a_fence_for_short_leases_only_makes_two_holders() {
+fn fencing_only_short_leases_causes_split_brain() {
     assert_two_holders_without(KernelRule::FenceAtEveryLockDelay);
 }
 
 #[test]
-fn a_fence_that_waits_for_the_vip_task_mutes_a_healthy_leader() {
+fn fence_renewed_only_by_vip_task_mutes_healthy_leader() {
     assert_address_lost_without(KernelRule::FenceFollowsOrders);
 }
 
 #[test]
-fn a_task_that_goes_on_with_an_old_order_removes_the_address_of_a_healthy_leader() {
+fn vip_task_using_stale_desired_state_removes_healthy_leaders_vip() {
     assert_address_lost_without(KernelRule::NewestOrder);
 }
 
 #[test]
-fn without_the_watchdog_a_leader_that_cannot_add_keeps_the_lock() {
+fn disabled_watchdog_causes_outage_if_leader_cannot_add_vip() {
     assert!(shows(electors(KernelRule::Watchdog), "nobody answers"));
 }

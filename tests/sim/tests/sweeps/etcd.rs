@@ -34,7 +34,7 @@ fn several(broken: Option<Rule>) -> world::RunOptions {
 }
 
 #[test]
-fn no_two_hosts_ever_hold_the_address() {
+fn random_schedules_cause_no_split_brain() {
     let tally = assert_no_violation(SLICE, one(None));
     assert_kernels_were_busy(&tally);
     let others = [
@@ -62,7 +62,7 @@ fn no_two_hosts_ever_hold_the_address() {
 }
 
 #[test]
-fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
+fn reading_lock_before_group_starts_causes_no_split_brain() {
     let options = world::RunOptions {
         looks_ahead: true,
         ..one(None)
@@ -73,7 +73,7 @@ fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
 }
 
 #[test]
-fn what_groups_share_breaks_no_promise_of_any() {
+fn groups_sharing_sessions_and_requests_violate_no_invariant() {
     let tally = assert_no_violation(0..250, several(None));
     let others = [
         ("leaderships", 1_200),
@@ -109,7 +109,7 @@ fn is_caught(simulation: impl Simulation) -> bool {
 }
 
 #[test]
-fn every_rule_that_applies_is_caught_when_it_is_broken() {
+fn disabling_any_rule_relevant_to_etcd_is_detected() {
     let applies = |rule: &Rule| why_never_noticed(STORE, *rule).is_none() && !has_own_test(*rule);
     let of_one = rules::election::ALL.into_iter().filter(applies);
     let of_several = rules::election::SHARED.into_iter();
@@ -121,7 +121,7 @@ fn every_rule_that_applies_is_caught_when_it_is_broken() {
 }
 
 #[test]
-fn a_seed_plays_the_same_twice() {
+fn same_seed_gives_identical_run() {
     assert_repeatable([1, 7, 4711], one(None));
     assert_repeatable([1, 7, 47], several(None));
 }

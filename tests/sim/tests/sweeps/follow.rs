@@ -12,7 +12,7 @@ use crate::busy_kernel::assert_kernels_were_busy;
 use crate::{assert_no_violation, assert_repeatable, assert_seen};
 
 #[test]
-fn no_two_followers_ever_have_a_lease() {
+fn patroni_mode_never_has_overlapping_leases() {
     let tally = assert_no_violation(0..2_500, RunOptions::default());
     assert_kernels_were_busy(&tally);
     let others = [
@@ -41,7 +41,7 @@ const NOTICED_LATE: [(Rule, u64); 7] = [
 ];
 
 #[test]
-fn every_rule_of_a_follower_is_caught_when_it_is_broken() {
+fn disabling_any_patroni_mode_rule_is_detected() {
     let is_missed = |rule: &Rule| {
         let begin = NOTICED_LATE
             .iter()
@@ -68,6 +68,6 @@ fn every_rule_of_a_follower_is_caught_when_it_is_broken() {
 }
 
 #[test]
-fn a_seed_plays_the_same_twice() {
+fn same_seed_gives_identical_run() {
     assert_repeatable([1, 7, 4711], RunOptions::default());
 }

@@ -65,7 +65,7 @@ pub(crate) fn is_noticed(
 }
 
 #[test]
-fn the_daemons_find_what_is_wrong_and_act_on_it() {
+fn dead_ports_vip_conflicts_and_reclaims_violate_no_invariant() {
     for store in STORES {
         let options = RunOptions {
             store,
@@ -86,7 +86,7 @@ fn the_daemons_find_what_is_wrong_and_act_on_it() {
 }
 
 #[test]
-fn every_rule_about_the_network_is_missed_where_it_is_broken() {
+fn disabling_any_probe_or_reclaim_rule_is_detected() {
     for store in STORES {
         for (rule, kind) in NOTICED_AS {
             assert!(

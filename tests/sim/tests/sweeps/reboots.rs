@@ -48,7 +48,7 @@ fn reboots() -> impl Iterator<Item = u64> {
 }
 
 #[test]
-fn a_reboot_beside_a_machine_that_is_off_is_free_and_safe() {
+fn reboot_that_breaks_store_quorum_causes_no_outage_or_split_brain() {
     for options in on_both_stores() {
         let mut tally = Tally::default();
         for seed in reboots() {
@@ -62,7 +62,7 @@ fn a_reboot_beside_a_machine_that_is_off_is_free_and_safe() {
 }
 
 #[test]
-fn every_rule_of_a_lone_list_is_missed_where_it_is_broken() {
+fn disabling_any_quorum_warning_rule_is_detected() {
     for mut options in on_both_stores() {
         for (rule, kind) in NOTICED_AS {
             options.broken = Some(rule);
@@ -76,7 +76,7 @@ fn every_rule_of_a_lone_list_is_missed_where_it_is_broken() {
 }
 
 #[test]
-fn only_the_unlisted_wait_keeps_those_that_return_from_leading_beside_a_lone_leader() {
+fn disabling_non_voter_wait_causes_split_brain_after_reboot() {
     for mut options in on_both_stores() {
         options.counted_violations = CountedViolations::Overlap;
         for rule in [Rule::UnlistedWaitsLonger, Rule::LeaseWithinUnlistedWait] {

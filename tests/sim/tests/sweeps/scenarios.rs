@@ -64,7 +64,7 @@ fn seeds() -> impl Iterator<Item = u64> {
 }
 
 #[test]
-fn the_scenarios_occur_and_go_as_the_manual_says() {
+fn documented_scenarios_occur_and_violate_no_invariant() {
     for store in STORES {
         let options = RunOptions {
             store,
@@ -81,7 +81,7 @@ fn the_scenarios_occur_and_go_as_the_manual_says() {
 }
 
 #[test]
-fn every_rule_of_a_feature_is_missed_where_it_is_broken() {
+fn disabling_any_scenario_rule_causes_expected_violation() {
     for store in STORES {
         let of_election = NOTICED_AS.map(|(rule, kind)| (RunOptions::breaking(rule), kind));
         let hides_copy = RunOptions {

@@ -63,7 +63,7 @@ fn several() -> RunOptions {
 }
 
 #[test]
-fn what_groups_share_breaks_no_promise_of_any() {
+fn groups_sharing_sessions_and_requests_violate_no_invariant() {
     let tally = assert_no_violation(SLICE, several());
     assert_kernels_were_busy(&tally);
     assert_seen(&tally, (&FAULTS, 200), &MUST_BE_SEEN);
@@ -77,7 +77,7 @@ fn what_groups_share_breaks_no_promise_of_any() {
 
 /// `cargo lab simulate --many --rules` prints the first failing schedule for each rule.
 #[test]
-fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
+fn disabling_any_multi_group_rule_is_detected() {
     let is_caught = |rule: &Rule| {
         let broken = Some(*rule);
         let swept = sweep(
@@ -98,6 +98,6 @@ fn every_rule_of_what_is_shared_is_missed_where_it_is_broken() {
 }
 
 #[test]
-fn a_seed_of_many_groups_plays_the_same_twice() {
+fn same_seed_gives_identical_run_with_several_groups() {
     assert_repeatable([1, 7, 47], several());
 }

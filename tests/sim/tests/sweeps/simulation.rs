@@ -68,7 +68,7 @@ const MUST_BE_SEEN: [(&str, u64); 40] = [
 ];
 
 #[test]
-fn no_two_hosts_ever_hold_the_address() {
+fn random_schedules_cause_no_split_brain() {
     // Run 1,000 extra seeds, because `SLICE` alone has too few of the rarest ordinary faults.
     let tally = assert_no_violation(SLICE.start..SLICE.end + 1_000, RunOptions::default());
     assert_kernels_were_busy(&tally);
@@ -87,7 +87,7 @@ fn no_two_hosts_ever_hold_the_address() {
 }
 
 #[test]
-fn a_quarter_of_the_schedules_have_the_times_that_init_writes() {
+fn at_least_quarter_of_schedules_use_timing_written_by_init() {
     let times = [2_000, 150, 4_000].map(|millis| Some(Duration::from_millis(millis)));
     let has_them = |host: &HostPlan| [host.direct, host.peer_interval, host.liveness_ttl] == times;
     for store in [StoreKind::Consul, StoreKind::Etcd] {
@@ -99,7 +99,7 @@ fn a_quarter_of_the_schedules_have_the_times_that_init_writes() {
 
 /// A process with many groups reads their locks before the groups start.
 #[test]
-fn what_was_proven_before_a_group_ran_makes_no_second_holder() {
+fn reading_lock_before_group_starts_causes_no_split_brain() {
     let options = RunOptions {
         looks_ahead: true,
         ..RunOptions::default()
@@ -134,7 +134,7 @@ const NOTICED_LATE: [(Rule, u64); 19] = [
 ];
 
 #[test]
-fn every_rule_that_is_broken_is_caught() {
+fn disabling_any_election_rule_is_detected() {
     let is_caught = |rule: &Rule| {
         let late = NOTICED_LATE.iter().find(|(late, _)| late == rule);
         let begin = late.map_or(SLICE.start, |(_, begin)| *begin);
@@ -153,6 +153,6 @@ fn every_rule_that_is_broken_is_caught() {
 }
 
 #[test]
-fn a_seed_plays_the_same_twice() {
+fn same_seed_gives_identical_run() {
     assert_repeatable([1, 7, 4711], RunOptions::default());
 }

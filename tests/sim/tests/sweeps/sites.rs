@@ -35,7 +35,7 @@ fn play(store: StoreKind, has: fn(u64) -> bool) -> Tally {
 }
 
 #[test]
-fn no_edit_takes_the_address_of_another_server() {
+fn vip_change_never_takes_address_used_by_another_server() {
     for store in STORES {
         let seen = [
             ("records taken back", 50),
@@ -49,7 +49,7 @@ fn no_edit_takes_the_address_of_another_server() {
 }
 
 #[test]
-fn a_record_that_stays_lets_a_revert_take_it() {
+fn stale_vip_record_causes_conflict_when_change_is_reverted() {
     for store in STORES {
         let (rule, kind) = (
             ModelRule::RecordIsTakenBack,
@@ -60,7 +60,7 @@ fn a_record_that_stays_lets_a_revert_take_it() {
 }
 
 #[test]
-fn the_last_leader_resumes_after_an_outage() {
+fn last_leader_resumes_after_total_network_outage() {
     for store in STORES {
         let seen = [("leaders that went first after an outage", 5)];
         assert_seen(

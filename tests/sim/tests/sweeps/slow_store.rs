@@ -18,7 +18,7 @@ fn seeds() -> impl Iterator<Item = u64> {
 }
 
 #[test]
-fn a_store_that_answers_within_a_second_gives_a_leader_who_stays() {
+fn leader_is_stable_if_store_responds_within_one_second() {
     for store in STORES {
         let options = RunOptions {
             store,
@@ -39,7 +39,7 @@ fn a_store_that_answers_within_a_second_gives_a_leader_who_stays() {
 }
 
 #[test]
-fn nobody_leads_if_a_late_grant_does_not_count() {
+fn rejecting_late_confirmations_prevents_stable_leader_on_slow_store() {
     for store in STORES {
         let options = RunOptions {
             store,

@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_counts_only_while_this_process_runs() {
+    fn process_pause_restarts_heartbeat_timeout() {
         let interval = Duration::from_millis(50);
         let after =
             |millis| hearing(interval).evaluate(at(millis), interval, false, true, &terms());

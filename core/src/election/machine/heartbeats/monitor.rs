@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_whose_host_answers_stays_if_the_store_shows_that_it_misses_this_host() {
+    fn reachable_leader_is_not_deposed_if_store_shows_it_alive() {
         assert!(!deposes(true, true, &[true]));
         assert!(!deposes(true, false, &[true, false]));
         assert!(deposes(true, false, &[true]), "its daemon is dead");

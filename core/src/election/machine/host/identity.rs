@@ -89,7 +89,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn twin_is_other_machine_with_our_value_until_it_expires() {
+    fn other_machine_with_our_name_is_reported_for_30_seconds() {
         let (group, history) = (Group::default(), History::default());
         let mut identity = Identity::new(Some(contact(1)));
         let mut twin_after = |millis, contact| {

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn removed_vip_is_not_kept_again() {
+    fn absent_target_cannot_become_kept_again() {
         let mut vip = Vip::new(Some(VipOrder::first(VipTarget::Kept)));
         vip.set_target(VipTarget::Absent);
         vip.set_target(VipTarget::Kept);

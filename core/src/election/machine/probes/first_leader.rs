@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_is_unused_after_silence_as_long_as_failover() {
+    fn vip_is_unused_once_probes_go_unanswered_for_failover_time() {
         let mut wait = FirstLeader::default();
         probe(&mut wait, 0, None);
         probe(&mut wait, 12_000, None);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn pause_between_probes_restarts_silence() {
+    fn gap_between_probes_restarts_wait() {
         let mut wait = FirstLeader::default();
         probe(&mut wait, 0, None);
         probe(&mut wait, 60_000, None);

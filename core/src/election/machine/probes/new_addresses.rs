@@ -362,7 +362,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn vip_without_record_is_awaited_until_silence_has_lasted() {
+    fn new_vip_is_held_back_until_probes_stay_unanswered() {
         let mut read = group_read(Vec::new());
         read.reports.push((format!("{HELD}192.0.2.11"), [1].into()));
         let mut wait = NewAddressWait::new(Some(NewAddressCheck::FullWait));

@@ -284,14 +284,14 @@ mod tests {
     }
 
     #[test]
-    fn leader_gives_up_vip_that_answers_no_standby() {
+    fn leader_hands_over_if_no_standby_reaches_vip() {
         let leader = told_silent(AddressReachability::after(&PreviousSession::Nothing));
         assert!(!leader.should_give_up(at(6999)));
         assert!(leader.should_give_up(at(7000)));
     }
 
     #[test]
-    fn vip_that_was_silent_at_previous_leader_stays() {
+    fn vip_unreachable_on_previous_leader_does_not_move_again() {
         let mut standby = AddressReachability::after(&PreviousSession::Nothing);
         standby.record_finding(
             at(0),

@@ -318,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_a_host_that_comes_and_goes_only_the_last_arrivals_are_kept() {
+    fn flapping_host_keeps_only_its_last_three_arrivals() {
         let mut group = Group::default();
         let at = |second| Timestamp::from_boot(Duration::from_secs(second));
         group.record_arrival(at(0), "db1");
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn each_host_goes_first_in_its_share_of_the_groups() {
+    fn each_host_goes_first_in_equal_share_of_groups() {
         let mut first: BTreeMap<&str, u32> = BTreeMap::new();
         for group in 0..3_000 {
             let hosts = ["db1", "db2", "db3"];

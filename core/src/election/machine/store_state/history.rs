@@ -610,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn older_state_in_consistent_read_is_waited_out() {
+    fn older_state_in_consistent_read_starts_restore_wait() {
         let mut history = History::default();
         assert_eq!(
             history.record_lock_state(at(0), &held(9, "theirs"), basis()),

@@ -4,7 +4,7 @@
 use super::*;
 
 #[test]
-fn a_session_of_the_process_before_is_found_proven_and_leads_on() {
+fn adopted_session_leads_after_confirmation() {
     let mut bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
     let target = |bench: &Bench| bench.machine.vip_order().unwrap().target;
     assert_eq!(target(&bench), VipTarget::Kept);
@@ -27,7 +27,7 @@ fn a_session_of_the_process_before_is_found_proven_and_leads_on() {
 }
 
 #[test]
-fn an_adopted_session_that_does_not_hold_the_lock_costs_the_address() {
+fn vip_is_removed_if_adopted_session_lacks_lock() {
     for answer in [held(9, "theirs"), missing(9), abandoned(9), released(9)] {
         let mut bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
         bench.on();
@@ -42,7 +42,7 @@ fn an_adopted_session_that_does_not_hold_the_lock_costs_the_address() {
 }
 
 #[test]
-fn a_recorded_session_that_is_another_one_is_left_alone() {
+fn missing_or_mismatched_session_is_neither_adopted_nor_destroyed() {
     for found in [None, Some(SessionId::new("somebody's"))] {
         let mut bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
         bench.on();
@@ -55,7 +55,7 @@ fn a_recorded_session_that_is_another_one_is_left_alone() {
 }
 
 #[test]
-fn an_address_that_the_kernel_might_not_end_in_time_is_off_before_adopting() {
+fn vip_is_removed_during_adoption_unless_kernel_enforces_lease() {
     for terms in [
         LeaseTerms::managed(ms(1000), T),
         LeaseTerms::managed(D, T).without_kernel_lease(),
@@ -68,7 +68,7 @@ fn an_address_that_the_kernel_might_not_end_in_time_is_off_before_adopting() {
 }
 
 #[test]
-fn a_leftover_is_destroyed_before_another_session_is_made() {
+fn leftover_session_is_destroyed_before_new_one_is_created() {
     let name = || "before-0".to_owned();
     let before = PreviousSession::Leftover {
         name: name(),
@@ -97,7 +97,7 @@ fn a_leftover_is_destroyed_before_another_session_is_made() {
 }
 
 #[test]
-fn a_session_is_remembered_before_it_is_asked_for_and_spent_before_its_release() {
+fn session_record_follows_creation_release_and_destruction() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.step(Event::Stop);
     bench.off();
@@ -124,7 +124,7 @@ fn a_session_is_remembered_before_it_is_asked_for_and_spent_before_its_release()
 }
 
 #[test]
-fn where_spent_cannot_be_remembered_nothing_is_released_but_the_session_destroyed() {
+fn unwritable_session_record_replaces_release_with_destroy() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.remembers = false;
     bench.step(Event::Stop);

@@ -58,7 +58,7 @@ fn after(leader: Option<&[u8]>, others: &[Host], lock: LockRead) -> Bench {
 }
 
 #[test]
-fn only_a_host_without_an_address_of_the_last_leader_lets_others_go_first() {
+fn host_with_different_vips_lets_others_acquire_first() {
     type Case<'a> = (Option<&'a [u8]>, &'a [Host<'a>], bool);
     let cases: [Case; 9] = [
         (Some(&[9]), &[("web3", &[9])], true),
@@ -83,7 +83,7 @@ fn only_a_host_without_an_address_of_the_last_leader_lets_others_go_first() {
 }
 
 #[test]
-fn it_leads_as_soon_as_the_last_of_the_others_has_gone() {
+fn host_with_different_vips_acquires_once_others_are_gone() {
     let mut bench = after(Some(&[9]), &[("web3", &[9])], released(9));
     let said = bench.machine.status().mismatch.unwrap();
     assert_eq!((said.ours, said.theirs), (vips(&[1, 2]), vips(&[9])));
@@ -93,7 +93,7 @@ fn it_leads_as_soon_as_the_last_of_the_others_has_gone() {
 }
 
 #[test]
-fn a_voter_learns_the_addresses_from_the_list_and_frees_the_lock_for_a_host_that_is_not_on_it() {
+fn voter_with_different_vips_frees_lock_instead_of_acquiring() {
     let mut bench = after(None, &[], left(9, "web2", Some(NUMBER)));
     let mut read = group(10, &[("web3", &[9])]);
     read.voters = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], D).voters;
@@ -104,7 +104,7 @@ fn a_voter_learns_the_addresses_from_the_list_and_frees_the_lock_for_a_host_that
 }
 
 #[test]
-fn a_host_with_other_addresses_preempts_nobody() {
+fn candidate_with_different_vips_does_not_preempt() {
     for (theirs, stays) in [([8, 9], true), ([1, 9], false)] {
         let options = Options {
             vips: vips(&[1]),

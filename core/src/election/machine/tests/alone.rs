@@ -78,7 +78,7 @@ impl Site {
 }
 
 #[test]
-fn a_warned_leader_goes_on_alone_until_before_an_unlisted_host_may_lead() {
+fn warned_leader_keeps_vip_without_store_until_vouching_limit() {
     let mut site = Site::alone();
     assert_eq!(site.listed(), ["web1"]);
     assert!(site.bench.asks(Kind::DropSwitchover));
@@ -89,7 +89,7 @@ fn a_warned_leader_goes_on_alone_until_before_an_unlisted_host_may_lead() {
 }
 
 #[test]
-fn no_leader_goes_on_alone_unwarned() {
+fn unwarned_leader_writes_no_leader_only_list() {
     let mut site = Site::backed();
     site.run(ms(4_000), &[]);
     assert_eq!(site.list, None);
@@ -98,7 +98,7 @@ fn no_leader_goes_on_alone_unwarned() {
 }
 
 #[test]
-fn a_lone_list_counts_only_once_the_store_has_confirmed_it() {
+fn leader_only_list_applies_only_after_store_confirms_it() {
     let mut site = Site::backed();
     site.run(ms(4_000), &[]);
     site.warn();
@@ -109,7 +109,7 @@ fn a_lone_list_counts_only_once_the_store_has_confirmed_it() {
 }
 
 #[test]
-fn beside_a_voter_the_warning_is_answered_once_the_list_lacks_the_host_that_stops() {
+fn warning_is_deleted_once_stopping_host_leaves_voter_list() {
     let mut site = Site::backed();
     site.warn();
     site.run(ms(1_000), &[2]);
@@ -122,14 +122,14 @@ fn beside_a_voter_the_warning_is_answered_once_the_list_lacks_the_host_that_stop
 }
 
 #[test]
-fn the_guard_goes_if_the_store_keeps_its_quorum() {
+fn leader_only_list_is_removed_if_store_keeps_quorum() {
     let mut site = Site::alone();
     site.run(ms(30_000), &[]);
     assert_eq!(site.list, None);
 }
 
 #[test]
-fn a_lone_leader_needs_a_host_as_soon_as_it_has_sent_a_list_with_it() {
+fn unconfirmed_list_with_new_voter_ends_self_vouching() {
     let mut site = Site::alone();
     (0..20).for_each(|_| site.prove(&[2]));
     assert_eq!(written(&site.bench).unwrap().1, ["web1", "web2"]);
@@ -138,7 +138,7 @@ fn a_lone_leader_needs_a_host_as_soon_as_it_has_sent_a_list_with_it() {
 }
 
 #[test]
-fn a_lone_leader_outlasts_its_session_but_not_its_service() {
+fn self_vouching_leader_survives_session_loss_but_not_failed_check() {
     let Site {
         mut bench,
         index,
@@ -154,7 +154,7 @@ fn a_lone_leader_outlasts_its_session_but_not_its_service() {
 }
 
 #[test]
-fn a_warning_is_deleted_again_if_the_store_has_not_answered() {
+fn unanswered_deletion_of_warning_is_retried() {
     let mut site = Site::alone();
     site.bench
         .answer(Kind::DropSwitchover, Err(failure(FailureKind::Unavailable)));

@@ -17,7 +17,7 @@ fn leader(candidates: Vec<Candidate>) -> Bench {
 }
 
 #[test]
-fn a_leader_asks_nobody_while_it_hears_a_standby_or_has_none() {
+fn leader_skips_neighbour_probe_if_standby_replies_or_none_exists() {
     let (mut heard, mut alone) = (leader(all()), leader(vec![ours()]));
     for _ in 0..20 {
         heard.step(vouches(3, heard.now));
@@ -28,7 +28,7 @@ fn a_leader_asks_nobody_while_it_hears_a_standby_or_has_none() {
 }
 
 #[test]
-fn a_leader_that_nobody_answers_leads_on_but_is_no_candidate() {
+fn cut_off_leader_keeps_leading_but_withdraws_candidacy() {
     for (found, is_cut_off) in [
         (Neighbours::Nobody, true),
         (Neighbours::Alone, true),
@@ -95,7 +95,7 @@ fn deposes(bench: &mut Bench, hears: bool, found: impl Fn(Timestamp) -> Neighbou
 }
 
 #[test]
-fn a_leader_that_was_never_heard_gives_way_only_if_it_reaches_nobody_and_a_standby_does() {
+fn unheard_leader_is_deposed_only_if_cut_off_and_standby_is_not() {
     assert!(deposes(&mut standby(true), false, Neighbours::Others));
     assert!(!deposes(&mut standby(false), false, Neighbours::Others));
     for found in [
@@ -111,7 +111,7 @@ fn a_leader_that_was_never_heard_gives_way_only_if_it_reaches_nobody_and_a_stand
 }
 
 #[test]
-fn heartbeats_on_another_network_do_not_keep_a_leader_whose_address_is_silent() {
+fn cut_off_leader_with_unreachable_vip_is_deposed_despite_heartbeats() {
     let mut bench = standby(true);
     assert!(!deposes(&mut bench, true, Neighbours::Others));
     let (leader, found) = (
@@ -128,7 +128,7 @@ fn heartbeats_on_another_network_do_not_keep_a_leader_whose_address_is_silent() 
 }
 
 #[test]
-fn a_late_answer_leaves_a_leader_without_a_session_no_deadline_that_it_cannot_meet() {
+fn late_neighbour_probe_leaves_sessionless_leader_no_overdue_deadline() {
     let mut bench = leader(all());
     confirmed_for(&mut bench, 5_200);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
@@ -144,7 +144,7 @@ fn a_late_answer_leaves_a_leader_without_a_session_no_deadline_that_it_cannot_me
 }
 
 #[test]
-fn a_leader_that_is_deposed_before_it_has_looked_does_so_then() {
+fn deposed_leader_probes_its_neighbours() {
     let mut bench = leader(all());
     bench.pass(ms(600));
     assert_eq!(bench.asked_neighbours, 0);
@@ -153,7 +153,7 @@ fn a_leader_that_is_deposed_before_it_has_looked_does_so_then() {
 }
 
 #[test]
-fn an_entry_that_was_written_in_spite_of_an_error_is_deleted_too() {
+fn cut_off_host_deletes_entry_written_despite_error() {
     let mut bench = Bench::with(vouching(), Vec::new());
     bench.answer(
         Kind::RegisterCandidate,
@@ -166,7 +166,7 @@ fn an_entry_that_was_written_in_spite_of_an_error_is_deleted_too() {
 }
 
 #[test]
-fn a_standby_that_reaches_nobody_is_cut_off_although_it_hears_the_leader() {
+fn isolated_standby_is_cut_off_despite_heartbeats() {
     let mut bench = standby(false);
     bench.step(isolation(true));
     assert!(!bench.machine.status().cut_off, "that leader may be dead");
@@ -179,7 +179,7 @@ fn a_standby_that_reaches_nobody_is_cut_off_although_it_hears_the_leader() {
 }
 
 #[test]
-fn a_host_that_nobody_answers_stays_cut_off_although_heartbeats_arrive() {
+fn host_without_neighbour_replies_stays_cut_off_despite_heartbeats() {
     // Without a third machine to probe, this host cannot tell whether its own network port or the
     // leader's is dead.
     for (found, stays) in [(Neighbours::Nobody, true), (Neighbours::Alone, false)] {
@@ -201,7 +201,7 @@ fn a_host_that_nobody_answers_stays_cut_off_although_heartbeats_arrive() {
 }
 
 #[test]
-fn a_leader_that_was_isolated_as_a_standby_goes_by_its_neighbours() {
+fn neighbour_reply_clears_isolation_of_new_leader() {
     let mut bench = leader(all());
     bench.machine.core.connectivity.set_isolated(true, true);
     confirmed_for(&mut bench, 2_000);
@@ -211,7 +211,7 @@ fn a_leader_that_was_isolated_as_a_standby_goes_by_its_neighbours() {
 }
 
 #[test]
-fn a_leader_whose_address_a_standby_has_just_missed_asks_its_neighbours_once() {
+fn leader_probes_neighbours_once_when_standby_misses_vip() {
     let mut bench = leader(all());
     confirmed_for(&mut bench, 1_100);
     for _ in 0..3 {
@@ -228,7 +228,7 @@ fn a_leader_whose_address_a_standby_has_just_missed_asks_its_neighbours_once() {
 }
 
 #[test]
-fn one_missed_question_replaces_only_a_leader_that_reaches_nobody_itself() {
+fn one_missed_probe_deposes_only_cut_off_leader() {
     for (is_missed, is_leader_cut_off) in [(true, true), (true, false), (false, true)] {
         let mut bench = standby(is_leader_cut_off);
         assert!(!deposes(&mut bench, true, Neighbours::Others));

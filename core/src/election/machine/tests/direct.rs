@@ -40,7 +40,7 @@ pub(super) fn fenced(bench: &mut Bench) {
 }
 
 #[test]
-fn a_short_lock_delay_is_announced_only_when_the_kernel_keeps_to_it() {
+fn short_lock_delay_is_published_only_after_fence_enforces_it() {
     let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
     assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
@@ -53,7 +53,7 @@ fn a_short_lock_delay_is_announced_only_when_the_kernel_keeps_to_it() {
 /// At a lock-delay of 2.4 s, the fence already enforces the long lease. That must not be mistaken
 /// for enforcing the short lease.
 #[test]
-fn a_kernel_that_keeps_to_a_longer_lease_is_not_enough() {
+fn fence_on_long_lease_does_not_allow_short_lock_delay() {
     let terms = LeaseTerms::managed(ms(2_400), T).with_fence();
     let terms = terms.with_direct_lock_delay(DIRECT_LOCK_DELAY);
     let mut bench = leading_beside_voters(terms);
@@ -74,14 +74,14 @@ fn a_kernel_that_keeps_to_a_longer_lease_is_not_enough() {
 }
 
 #[test]
-fn without_a_fence_the_lock_delay_stays_as_it_is() {
+fn lock_delay_stays_long_without_fence() {
     let (mut bench, _) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
     assert_eq!(bench.lease().terms().lock_delay(), D);
 }
 
 #[test]
-fn the_status_says_that_a_voter_answers_seldom() {
+fn status_reports_voter_that_replies_seldom() {
     let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
     assert_eq!(seen(&bench), (D, Some(LongLeaseReason::SeldomVoter)));
     calm(&mut bench, number, ms(500), &[2, 3]);
@@ -143,7 +143,7 @@ pub(super) fn direct_leader() -> (Bench, ListNumber) {
 }
 
 #[test]
-fn a_read_beside_a_direct_list_gives_no_lease() {
+fn read_under_fast_takeover_list_does_not_extend_lease() {
     let (mut bench, number) = direct_leader();
     let end = bench.lease().end();
     while bench.now < end.before(ms(20)) {
@@ -156,7 +156,7 @@ fn a_read_beside_a_direct_list_gives_no_lease() {
 }
 
 #[test]
-fn one_write_gives_a_leader_that_misses_a_voter_its_long_lease() {
+fn missing_voter_switches_leader_to_long_lease_in_one_write() {
     let (mut bench, _) = direct_leader();
     silence(&mut bench, ms(400), &[2]);
     assert_eq!(announced(&bench), Some(D));
@@ -176,7 +176,7 @@ fn one_write_gives_a_leader_that_misses_a_voter_its_long_lease() {
 }
 
 #[test]
-fn a_leader_writes_for_each_host_that_falls_silent() {
+fn leader_rewrites_voter_list_whenever_host_stops_replying() {
     let (mut bench, _) = direct_leader();
     silence(&mut bench, ms(400), &[2]);
     let (long, _) = written(&bench).unwrap();
@@ -188,7 +188,7 @@ fn a_leader_writes_for_each_host_that_falls_silent() {
 }
 
 #[test]
-fn the_status_names_a_candidate_that_does_not_answer() {
+fn status_names_candidate_that_does_not_reply() {
     let (mut bench, number) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
     bench.step(Event::Moved(voter(1).contact));
     for expected in [&[][..], &["web3"]] {
@@ -198,7 +198,7 @@ fn the_status_names_a_candidate_that_does_not_answer() {
 }
 
 #[test]
-fn a_lease_that_has_run_out_comes_back_only_by_a_write() {
+fn expired_short_lease_is_regained_only_by_write() {
     let (mut bench, number) = direct_leader();
     bench.pass(bench.lease().left(bench.now));
     for request in [Kind::Read, Kind::SetVoters] {
@@ -218,7 +218,7 @@ fn a_lease_that_has_run_out_comes_back_only_by_a_write() {
 /// The store might still apply a voter list whose write got no response, until the lock's index
 /// changes.
 #[test]
-fn a_list_that_was_lost_and_is_no_longer_wanted_is_made_void() {
+fn unanswered_voter_list_is_superseded_when_no_longer_wanted() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     calm(&mut bench, number, ms(500), &[2]);
@@ -229,7 +229,7 @@ fn a_list_that_was_lost_and_is_no_longer_wanted_is_made_void() {
 }
 
 #[test]
-fn a_leader_proves_its_first_list_at_once() {
+fn leader_reads_lock_right_after_first_voter_list() {
     let mut bench = leading_beside_voters(LeaseTerms::managed(D, T));
     bench.pass(ms(350));
     for host in [2, 3] {
@@ -243,7 +243,7 @@ fn a_leader_proves_its_first_list_at_once() {
 }
 
 #[test]
-fn a_new_leader_waits_only_for_answers_before_its_list_is_direct() {
+fn new_leader_enables_fast_takeover_without_any_pause() {
     let mut bench = leading_beside_voters(terms());
     let since = bench.now;
     bench.step(vouches(2, bench.now));
@@ -256,7 +256,7 @@ fn a_new_leader_waits_only_for_answers_before_its_list_is_direct() {
 }
 
 #[test]
-fn a_voter_that_is_listed_before_the_fence_stands_does_not_delay_the_direct_list() {
+fn voter_added_before_fence_report_does_not_delay_fast_takeover() {
     let mut bench = leading_beside_voters(terms());
     silence(&mut bench, ms(400), &[2]);
     bench.answer_read(held(8, "ours"));
@@ -270,7 +270,7 @@ fn a_voter_that_is_listed_before_the_fence_stands_does_not_delay_the_direct_list
 }
 
 #[test]
-fn a_direct_list_that_fails_is_not_sent_again_at_once() {
+fn failed_fast_takeover_list_is_not_resent_at_once() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     calm(&mut bench, number, ms(300), &[2, 3]);
@@ -281,7 +281,7 @@ fn a_direct_list_that_fails_is_not_sent_again_at_once() {
 /// A voter list with the short lock-delay may be active even though the response to its write was
 /// lost.
 #[test]
-fn the_lease_stays_short_for_as_long_as_a_list_may_say_so() {
+fn lease_stays_short_while_fast_takeover_list_may_be_active() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     // A candidate with vouching turned off appears, so the leader no longer wants any voter list.
@@ -295,7 +295,7 @@ fn the_lease_stays_short_for_as_long_as_a_list_may_say_so() {
 }
 
 #[test]
-fn a_muted_address_outlasts_its_lease_and_is_gone_while_it_is_mute() {
+fn fenced_vip_lifetime_ends_shortly_after_lease() {
     use crate::election::lease::{KERNEL_LATENESS, muted_lifetime};
     for left in (0..2_500).map(ms) {
         let lifetime = Duration::from_secs(muted_lifetime(left));
@@ -305,7 +305,7 @@ fn a_muted_address_outlasts_its_lease_and_is_gone_while_it_is_mute() {
 }
 
 #[test]
-fn a_leader_that_hears_nobody_keeps_its_direct_list_until_the_store_answers() {
+fn leader_without_replies_keeps_fast_takeover_list_until_store_responds() {
     let (mut bench, number) = direct_leader();
     calm_at(&mut bench, guarded(10, "ours", number), ms(1_500), &[2, 3]);
     silence(&mut bench, ms(600), &[]);
@@ -315,7 +315,7 @@ fn a_leader_that_hears_nobody_keeps_its_direct_list_until_the_store_answers() {
 }
 
 #[test]
-fn a_leader_that_stops_beside_silent_standbys_releases_the_lock() {
+fn stopping_leader_releases_lock_if_no_standby_replies() {
     let (mut bench, number) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
     calm(&mut bench, number, ms(700), &[]);
     bench.step(Event::Stop);
@@ -324,7 +324,7 @@ fn a_leader_that_stops_beside_silent_standbys_releases_the_lock() {
 }
 
 #[test]
-fn a_switchover_to_a_silent_standby_waits_until_that_answers() {
+fn switchover_waits_until_target_replies_to_heartbeats() {
     let (mut bench, number) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
     calm(&mut bench, number, ms(700), &[3]);
     let to = Some("web2".to_owned());
@@ -335,7 +335,7 @@ fn a_switchover_to_a_silent_standby_waits_until_that_answers() {
 }
 
 #[test]
-fn beside_a_slow_store_a_leader_that_hears_nobody_writes_at_once() {
+fn leader_without_replies_writes_at_once_if_store_is_slow() {
     let (mut bench, _) = direct_leader();
     bench.machine.core.backing.record_proof_time(ms(450));
     silence(&mut bench, ms(600), &[]);
@@ -343,7 +343,7 @@ fn beside_a_slow_store_a_leader_that_hears_nobody_writes_at_once() {
 }
 
 #[test]
-fn standbys_that_all_refuse_or_have_long_been_unheard_are_not_taken_for_dead() {
+fn standbys_are_not_presumed_dead_if_refusing_or_long_unheard() {
     for (health, time) in [(Health::Stale, ms(700)), (Health::Good, T + ms(200))] {
         let (bench, _) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
         let mut core = bench.machine.core;

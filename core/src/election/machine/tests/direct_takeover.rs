@@ -40,7 +40,7 @@ fn takes_over_after(bench: &mut Bench, index: u64) -> Option<u64> {
 }
 
 #[test]
-fn it_takes_over_one_lock_delay_after_its_last_vouch_and_ends_no_session() {
+fn voter_takes_over_one_lock_delay_after_last_promise() {
     let mut bench = voter(true);
     assert_eq!(takes_over_after(&mut bench, 7), Some(860));
     assert!(!bench.asks(Kind::Depose));
@@ -49,7 +49,7 @@ fn it_takes_over_one_lock_delay_after_its_last_vouch_and_ends_no_session() {
 }
 
 #[test]
-fn one_that_cannot_lead_only_waits_for_other_voters_if_there_are_any() {
+fn drained_voter_delays_freeing_lock_only_for_other_voters() {
     let hosts = [("web2", 2), ("web1", 1), ("web3", 3)];
     for (count, expected) in [(2, 860), (3, 1190)] {
         let mut bench = voter_among(&hosts[..count], true, vec!["web1".to_owned()]);
@@ -60,7 +60,7 @@ fn one_that_cannot_lead_only_waits_for_other_voters_if_there_are_any() {
 /// Other groups may share the leader's session and be close to their own fast takeovers. Ending the
 /// session would restart their waits.
 #[test]
-fn it_ends_no_session_when_it_sees_the_list_go_before_it_sees_the_new_holder() {
+fn voter_does_not_depose_when_list_vanishes_before_holder_changes() {
     let mut bench = voter(true);
     for step in 0..80 {
         bench.pass(ms(10));
@@ -77,7 +77,7 @@ fn it_ends_no_session_when_it_sees_the_list_go_before_it_sees_the_new_holder() {
 }
 
 #[test]
-fn it_ends_no_session_when_a_watch_shows_its_takeover_before_the_answer_does() {
+fn voter_does_not_depose_while_its_takeover_is_in_flight() {
     let mut bench = voter(true);
     while !bench.asks(Kind::TakeOver) {
         bench.pass(ms(10));
@@ -91,7 +91,7 @@ fn it_ends_no_session_when_a_watch_shows_its_takeover_before_the_answer_does() {
 }
 
 #[test]
-fn a_standby_names_a_leader_that_it_does_not_hear() {
+fn standby_status_names_leader_whose_heartbeats_are_missing() {
     // A standby that has published no UDP address cannot expect heartbeats.
     for (contact, expected) in [(fixtures::voter(1).contact, &["web2"][..]), (None, &[])] {
         let mut bench = voter(false);
@@ -103,12 +103,12 @@ fn a_standby_names_a_leader_that_it_does_not_hear() {
 }
 
 #[test]
-fn it_does_not_if_the_list_is_not_direct() {
+fn voter_does_not_take_held_lock_under_ordinary_list() {
     assert_eq!(takes_over_after(&mut voter(false), 7), None);
 }
 
 #[test]
-fn a_write_of_the_leader_begins_the_wait_anew() {
+fn write_by_leader_restarts_takeover_wait() {
     let mut bench = voter(true);
     bench.pass(ms(500));
     assert_eq!(takes_over_after(&mut bench, 8), Some(870));
@@ -116,7 +116,7 @@ fn a_write_of_the_leader_begins_the_wait_anew() {
 
 /// The whole network was down, and the voter's first reads still hang when it recovers.
 #[test]
-fn after_a_silence_of_everybody_a_leader_that_is_heard_has_a_lock_delay_to_write() {
+fn leader_heard_after_network_outage_gets_lock_delay_to_write() {
     for (is_heard, expected) in [(false, 200), (true, 850)] {
         let mut bench = voter(true);
         bench.pass(ms(2_000));
@@ -139,7 +139,7 @@ fn after_a_silence_of_everybody_a_leader_that_is_heard_has_a_lock_delay_to_write
 /// All hosts were paused and their sessions have ended. With `is_back`, the last leader has a new
 /// session after half a second.
 #[test]
-fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() {
+fn returned_last_leader_goes_first_but_dead_one_causes_no_delay() {
     for (is_heard, was_answered_by_socket, is_back, expected) in [
         (false, false, false, 860),
         (true, false, false, 860),
@@ -185,7 +185,7 @@ fn a_last_leader_that_is_back_goes_first_and_one_that_is_dead_holds_up_nobody() 
 /// The last leader's network port may receive but not send. The leader then reaches the store
 /// through another network, but no client reaches the leader.
 #[test]
-fn a_last_leader_that_is_still_not_heard_gets_no_head_start() {
+fn last_leader_without_heartbeats_gets_no_head_start() {
     // A standby whose own probe got no reply was cut off itself, so the missing heartbeats say
     // nothing about the leader.
     for (is_answered, is_heard_again, has_head_start) in [

@@ -21,7 +21,7 @@ fn before_the_first_look() -> Bench {
 }
 
 #[test]
-fn a_drained_leader_hands_over_and_says_why() {
+fn drained_leader_hands_over_and_reports_reason() {
     let mut bench = Bench::leading(options(), others());
     bench.pass(ms(200));
     bench.answer_drained(8, others(), &["web1"]);
@@ -53,7 +53,7 @@ fn drained_alone() -> Bench {
 }
 
 #[test]
-fn a_drained_leader_gives_the_lock_up_where_nobody_else_is() {
+fn drained_leader_releases_lock_even_without_standby() {
     let mut bench = drained_alone();
     bench.answer_drained(21, vec![], &["web1"]);
     bench.pass(Duration::from_secs(60));
@@ -67,14 +67,14 @@ fn a_drained_leader_gives_the_lock_up_where_nobody_else_is() {
 }
 
 #[test]
-fn who_is_resumed_at_once_leads_at_once_where_nobody_else_is() {
+fn resumed_sole_candidate_acquires_lock_at_once() {
     let mut bench = drained_alone();
     bench.answer_drained(21, vec![], &[]);
     assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
-fn a_drained_standby_leaves_the_candidates_and_comes_back() {
+fn drained_standby_withdraws_candidacy_until_resumed() {
     let mut bench = Bench::with(options(), vec![]);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.pass(ms(200));
@@ -89,7 +89,7 @@ fn a_drained_standby_leaves_the_candidates_and_comes_back() {
 }
 
 #[test]
-fn nobody_asks_for_a_free_lock_before_it_has_looked() {
+fn host_reads_drains_before_acquiring_free_lock() {
     let mut bench = before_the_first_look();
     assert!(bench.asks(Call::WatchGroup { index: 0 }));
     bench.pass(ms(500));
@@ -104,7 +104,7 @@ fn nobody_asks_for_a_free_lock_before_it_has_looked() {
 }
 
 #[test]
-fn a_session_that_is_new_looks_again_before_it_asks() {
+fn new_session_rereads_drains_before_acquiring() {
     let mut bench = Bench::leading(options(), others());
     bench.step(Event::Health(Health::Bad("no answer".into())));
     bench.off();
@@ -126,7 +126,7 @@ fn a_session_that_is_new_looks_again_before_it_asks() {
 }
 
 #[test]
-fn a_look_that_fails_again_and_again_keeps_nobody_from_leading() {
+fn host_acquires_lock_after_three_failed_drain_reads() {
     let mut bench = before_the_first_look();
     for tries in 1..=3 {
         assert!(!bench.asks(Kind::Acquire), "before try {tries}");
@@ -139,7 +139,7 @@ fn a_look_that_fails_again_and_again_keeps_nobody_from_leading() {
 }
 
 #[test]
-fn without_the_right_to_look_nobody_is_drained() {
+fn host_is_not_drained_if_drain_read_is_denied() {
     let mut bench = before_the_first_look();
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
     assert!(bench.asks(Kind::Acquire));
@@ -147,7 +147,7 @@ fn without_the_right_to_look_nobody_is_drained() {
 }
 
 #[test]
-fn a_leader_that_was_taken_up_leads_on_until_it_has_looked() {
+fn restarted_leader_keeps_leading_until_it_reads_its_drain() {
     let mut bench = Bench::of(Params {
         options: options(),
         previous_session: adoptable(),
@@ -165,7 +165,7 @@ fn a_leader_that_was_taken_up_leads_on_until_it_has_looked() {
 }
 
 #[test]
-fn a_drained_candidate_gets_nothing() {
+fn drained_candidate_gets_no_handover_and_does_not_preempt() {
     let drained = ["web3"];
     let mut bench = Bench::leading(options(), others());
     bench.pass(ms(200));
@@ -186,7 +186,7 @@ fn a_drained_candidate_gets_nothing() {
 }
 
 #[test]
-fn a_switchover_to_a_drained_host_is_refused_with_the_reason() {
+fn switchover_to_drained_host_is_refused_with_reason() {
     let mut bench = Bench::leading(options(), others());
     bench.pass(ms(1200));
     bench.answer_read(held(30, "ours"));

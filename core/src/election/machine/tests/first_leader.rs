@@ -62,7 +62,7 @@ fn asks_within(bench: &mut Bench, millis: u64, answers: bool) -> bool {
 }
 
 #[test]
-fn a_free_address_is_taken_when_a_failover_would_be_over() {
+fn first_leader_acquires_after_one_failover_time_without_replies() {
     for (liveness_ttl, failover) in [(Some(D), 7_000), (None, 24_000)] {
         let mut bench = seeing_with(left(5, VACANT, None), liveness_ttl);
         assert!(!asks_within(&mut bench, failover - 100, false));
@@ -71,7 +71,7 @@ fn a_free_address_is_taken_when_a_failover_would_be_over() {
 }
 
 #[test]
-fn the_time_before_a_late_question_was_answered_is_no_silence() {
+fn wait_starts_only_when_delayed_first_probe_ends() {
     let mut bench = first();
     assert!(bench.probe.is_some());
     bench.pass(T);
@@ -80,7 +80,7 @@ fn the_time_before_a_late_question_was_answered_is_no_silence() {
 }
 
 #[test]
-fn an_address_that_has_answered_must_be_silent_for_the_slowest_failover() {
+fn probe_reply_extends_wait_to_slowest_failover() {
     for (answers, silent) in [(1, 24), (61, 84), (1_001, 624)] {
         let mut bench = first();
         assert!(!asks_within(&mut bench, answers * 1_000, true));
@@ -92,7 +92,7 @@ fn an_address_that_has_answered_must_be_silent_for_the_slowest_failover() {
 }
 
 #[test]
-fn a_time_in_which_this_host_was_frozen_is_no_silence() {
+fn process_pause_restarts_first_leader_wait() {
     let mut bench = first();
     assert!(!asks_within(&mut bench, 3_000, false));
     bench.now = bench.now + T;
@@ -101,7 +101,7 @@ fn a_time_in_which_this_host_was_frozen_is_no_silence() {
 }
 
 #[test]
-fn a_time_without_the_store_is_no_silence() {
+fn store_outage_does_not_count_towards_first_leader_wait() {
     let mut bench = first();
     assert!(!asks_within(&mut bench, 5_000, true));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::Unavailable)));
@@ -112,7 +112,7 @@ fn a_time_without_the_store_is_no_silence() {
 }
 
 #[test]
-fn an_outage_between_two_questions_begins_the_silence_anew() {
+fn store_outage_between_probes_restarts_wait() {
     let mut bench = first();
     assert!(!asks_within(&mut bench, 5_000, false));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::Unavailable)));
@@ -123,7 +123,7 @@ fn an_outage_between_two_questions_begins_the_silence_anew() {
 }
 
 #[test]
-fn a_liveness_check_that_the_store_refuses_shortens_no_wait() {
+fn refused_liveness_check_does_not_shorten_wait() {
     let mut params = params(LeaseTerms::managed(D, T));
     (params.options.probes, params.options.liveness_ttl) = (true, Some(D));
     let mut bench = Bench::of(params);
@@ -147,7 +147,7 @@ fn a_liveness_check_that_the_store_refuses_shortens_no_wait() {
 }
 
 #[test]
-fn nobody_is_asked_after_any_trace_of_a_leader() {
+fn probe_is_skipped_if_key_has_had_a_leader() {
     let mut deleted = seeing(held(4, "theirs"));
     deleted.answer(Kind::Watch, Ok(Answer::Lock(left(5, VACANT, None))));
     deleted.answer_read(left(5, VACANT, None));
@@ -177,7 +177,7 @@ fn beside_keepalived(to: Option<&str>) -> Bench {
 }
 
 #[test]
-fn only_a_host_that_was_named_waits_while_another_program_has_the_address_on_it() {
+fn only_switchover_target_starts_wait_while_keepalived_has_vip() {
     for (to, millis, answers, is_prepared) in [
         (Some("web1"), 25_000, false, true),
         (Some("web1"), 23_000, false, false),
@@ -194,7 +194,7 @@ fn only_a_host_that_was_named_waits_while_another_program_has_the_address_on_it(
 }
 
 #[test]
-fn a_host_that_is_prepared_waits_out_a_key_that_was_made_anew() {
+fn prepared_host_waits_lock_delay_if_key_is_recreated() {
     let mut bench = beside_keepalived(Some("web1"));
     assert!(!asks_within(&mut bench, 25_000, false));
     bench.answer(Kind::Watch, Ok(Answer::Lock(left(9, VACANT, None))));
@@ -248,7 +248,7 @@ fn rejoin(bench: &mut Bench, lock: LockRead) {
 }
 
 #[test]
-fn only_a_leader_whose_skipped_wait_would_still_run_gives_way() {
+fn conflict_ends_first_tenure_only_during_skipped_wait() {
     for is_claim in [true, false] {
         for (mut bench, millis, stays) in [
             (leading_within(prepared(), 10), 0, false),
@@ -268,7 +268,7 @@ fn only_a_leader_whose_skipped_wait_would_still_run_gives_way() {
 }
 
 #[test]
-fn a_leader_that_has_given_way_waits_as_a_first_leader() {
+fn first_leader_restarts_wait_after_stepping_down_for_conflict() {
     let mut bench = retracting();
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(held(8, "ours"));
@@ -286,7 +286,7 @@ fn a_leader_that_has_given_way_waits_as_a_first_leader() {
 }
 
 #[test]
-fn a_leader_that_cannot_take_its_tenure_back_still_heeds_a_stranger() {
+fn unknown_holder_blocks_acquire_even_if_lock_reset_fails() {
     let mut bench = retracting();
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(released(9));
@@ -296,7 +296,7 @@ fn a_leader_that_cannot_take_its_tenure_back_still_heeds_a_stranger() {
 }
 
 #[test]
-fn a_switchover_ends_when_the_address_has_gone_to_another_machine() {
+fn switchover_is_deleted_if_vip_moves_to_other_machine() {
     let mut bench = prepared();
     bench.off();
     assert!(!asks_within(&mut bench, 10, true));
@@ -306,7 +306,7 @@ fn a_switchover_ends_when_the_address_has_gone_to_another_machine() {
 }
 
 #[test]
-fn a_switchover_that_was_withdrawn_shortens_no_wait() {
+fn withdrawn_switchover_does_not_shorten_wait() {
     let mut bench = prepared();
     bench.answer_group(7, vec![], None);
     bench.off();
@@ -314,7 +314,7 @@ fn a_switchover_that_was_withdrawn_shortens_no_wait() {
 }
 
 #[test]
-fn only_the_named_first_leader_can_take_its_trace_back() {
+fn only_switchover_target_can_reset_key_to_never_led() {
     for (named, waits) in [("web2", true), ("web3", false)] {
         let mut bench = beside_keepalived(Some(named));
         bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
@@ -326,7 +326,7 @@ fn only_the_named_first_leader_can_take_its_trace_back() {
 }
 
 #[test]
-fn a_standby_heeds_a_stranger_while_the_first_leader_may_have_given_way_to_it() {
+fn unknown_holder_blocks_standby_only_after_short_first_tenure() {
     for (seconds, heeds) in [(1, true), (700, false)] {
         let mut bench = beside_keepalived(Some("web2"));
         bench.machine.core.params.options.asks_before_adding = true;

@@ -32,7 +32,7 @@ fn hear_giving_way(bench: &mut Bench) {
 }
 
 #[test]
-fn an_ill_leader_lets_go_with_a_session_or_without() {
+fn unhealthy_leader_steps_down_with_or_without_session() {
     for has_session in [true, false] {
         let leads = |broken| {
             let (mut bench, list) = backed();
@@ -52,7 +52,7 @@ fn an_ill_leader_lets_go_with_a_session_or_without() {
 }
 
 #[test]
-fn a_leader_of_unknown_health_says_so_and_leads_until_somebody_can_take_over() {
+fn leader_with_stale_health_leads_until_handover_is_possible() {
     let (mut bench, list) = backed();
     bench.step(Event::Health(Health::Stale));
     silence(&mut bench, Duration::from_secs(60), &[2, 3]);
@@ -78,7 +78,7 @@ fn a_leader_of_unknown_health_says_so_and_leads_until_somebody_can_take_over() {
 }
 
 #[test]
-fn a_voter_drops_a_leader_that_gives_way_only_if_a_well_host_can_take_the_lock() {
+fn voter_drops_yielding_leader_only_if_healthy_host_can_acquire() {
     for (is_well, store_answers) in [(true, true), (true, false), (false, true)] {
         let mut bench = after_a_loss(&BOTH);
         let alone = GroupRead {
@@ -104,7 +104,7 @@ fn a_voter_drops_a_leader_that_gives_way_only_if_a_well_host_can_take_the_lock()
 }
 
 #[test]
-fn a_voter_vouches_for_nobody_else_once_it_has_seen_another_holder() {
+fn voter_stops_vouching_after_seeing_new_tenure() {
     for (next, is_same_tenure) in [
         (held(9, "clone"), false),
         (guarded(9, "again", NUMBER), true),
@@ -118,7 +118,7 @@ fn a_voter_vouches_for_nobody_else_once_it_has_seen_another_holder() {
 }
 
 #[test]
-fn a_leader_that_was_never_seen_is_vouched_for_until_a_proof_shows_another_one() {
+fn voter_vouches_for_unseen_leader_until_read_shows_another() {
     let mut bench = Bench::of(Params {
         options: vouching(),
         ..params(LeaseTerms::managed(D, T))
@@ -141,7 +141,7 @@ fn a_leader_that_was_never_seen_is_vouched_for_until_a_proof_shows_another_one()
 }
 
 #[test]
-fn nobody_is_vouched_for_after_the_first_look_has_shown_a_lock_without_its_guard() {
+fn voter_refuses_after_first_read_shows_lock_without_voter_list() {
     for (list, vouches) in [(Some(NUMBER), true), (None, false)] {
         let mut bench = Bench::of(Params {
             options: vouching(),
@@ -156,7 +156,7 @@ fn nobody_is_vouched_for_after_the_first_look_has_shown_a_lock_without_its_guard
 /// This host's session holds the lock again, so the host will lead without an acquire. It could not
 /// keep a promise not to take the lock.
 #[test]
-fn nobody_is_vouched_for_after_a_restore_has_given_the_lock_back_to_this_host() {
+fn voter_refuses_after_restore_returns_lock_to_it() {
     let mut bench = Bench::with(vouching(), all());
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
     assert!(vouches_for_theirs(&mut bench));
@@ -174,7 +174,7 @@ fn nobody_is_vouched_for_after_a_restore_has_given_the_lock_back_to_this_host() 
 }
 
 #[test]
-fn nobody_is_vouched_for_after_the_key_was_seen_missing() {
+fn voter_refuses_after_seeing_key_missing() {
     let mut bench = after_a_loss(&BOTH);
     bench.answer(Kind::Watch, Ok(Answer::Lock(missing(9))));
     bench.answer_read(missing(9));
@@ -185,7 +185,7 @@ fn nobody_is_vouched_for_after_the_key_was_seen_missing() {
 /// The leader may have relied on this host before this host's restart, so this process has never
 /// seen the leader's session in the lock.
 #[test]
-fn who_was_refused_beside_a_vacant_lock_is_refused_beside_the_next_holder() {
+fn leader_refused_during_vacancy_stays_refused_under_next_holder() {
     for (holder, vouches) in [("next", false), ("theirs", true)] {
         let mut bench = Bench::of(Params {
             options: vouching(),
@@ -205,7 +205,7 @@ fn who_was_refused_beside_a_vacant_lock_is_refused_beside_the_next_holder() {
 }
 
 #[test]
-fn a_promise_counts_from_no_earlier_than_its_question_came() {
+fn voter_promise_starts_no_earlier_than_heartbeat_arrival() {
     let mut bench = after_a_loss(&BOTH);
     let mut late = heartbeat(1);
     if let Event::Heard { at, .. } = &mut late {
@@ -219,7 +219,7 @@ fn a_promise_counts_from_no_earlier_than_its_question_came() {
 }
 
 #[test]
-fn a_group_that_has_let_go_says_so_to_those_who_hear_the_other_groups_of_its_session() {
+fn former_leader_with_shared_session_tells_voters_to_stop() {
     let (mut bench, list) = backed();
     *bench.pacing() = Pacing::SEVERAL;
     end_session(&mut bench, list);
@@ -254,7 +254,7 @@ fn after_finding(mut bench: Bench, found: Reachability, is_missed: bool) -> Benc
 }
 
 #[test]
-fn only_a_dead_port_ends_the_vouching_for_a_leader_without_a_session_early() {
+fn only_dead_port_ends_vouching_for_sessionless_leader_early() {
     let silent = Reachability::SilentSince(Timestamp::ZERO);
     for (found, is_missed, health, vouches) in [
         (silent, true, Health::Good, false),
@@ -274,7 +274,7 @@ fn only_a_dead_port_ends_the_vouching_for_a_leader_without_a_session_early() {
 }
 
 #[test]
-fn a_standby_that_is_no_voter_tells_the_voters_of_a_dead_port() {
+fn unlisted_standby_reports_leaders_dead_port_to_voters() {
     for is_missed in [true, false] {
         let bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
         let bench = after_finding(bench, Reachability::SilentSince(Timestamp::ZERO), is_missed);

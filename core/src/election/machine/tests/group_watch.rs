@@ -7,7 +7,7 @@ use super::*;
 const ANEW: Call = Call::WatchGroup { index: 0 };
 
 #[test]
-fn a_list_is_read_anew_once_when_its_lock_was_deleted() {
+fn group_is_reread_once_when_lock_is_deleted() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.answer(Kind::Watch, Ok(Answer::Lock(missing(9))));
     assert!(bench.asks(ANEW));
@@ -17,7 +17,7 @@ fn a_list_is_read_anew_once_when_its_lock_was_deleted() {
 }
 
 #[test]
-fn a_group_is_read_anew_when_its_index_has_fallen() {
+fn group_is_reread_when_its_index_falls() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.answer_group(3, Vec::new(), None);
     bench.pass(ms(200));

@@ -54,7 +54,7 @@ fn handed_over() -> Bench {
 }
 
 #[test]
-fn a_leader_that_waits_for_its_turn_leaves_its_entry_to_the_handover() {
+fn leader_awaiting_permit_deletes_candidate_entry_only_in_handover() {
     for reason in [Event::Stop, Event::Health(Health::Drained)] {
         let mut bench = registered(standby(others()).elected());
         bench.step(reason);
@@ -81,7 +81,7 @@ fn a_leader_that_waits_for_its_turn_leaves_its_entry_to_the_handover() {
 }
 
 #[test]
-fn a_turn_lasts_until_the_successor_says_that_it_leads() {
+fn permit_is_held_until_successor_acknowledges_handover() {
     let mut bench = handed_over();
     hear_given(&mut bench, "of web2", "of web2");
     bench.pass(ms(100));
@@ -91,7 +91,7 @@ fn a_turn_lasts_until_the_successor_says_that_it_leads() {
 }
 
 #[test]
-fn a_successor_that_says_nothing_is_told_again_and_not_waited_for_long() {
+fn unacknowledged_handover_notification_is_sent_three_times() {
     let mut bench = handed_over();
     bench.pass(ms(600));
     assert_eq!(said_given(&bench), ["of web3"; 3]);
@@ -99,7 +99,7 @@ fn a_successor_that_says_nothing_is_told_again_and_not_waited_for_long() {
 }
 
 #[test]
-fn a_successor_sends_one_receipt_when_it_has_the_address_even_to_a_leader_that_it_has_not_seen() {
+fn successor_acknowledges_handover_once_after_adding_vip() {
     let mut bench = standby(others());
     hear_given(&mut bench, "of a stranger", "ours");
     assert!(!bench.asks(Kind::Read));
@@ -113,7 +113,7 @@ fn a_successor_sends_one_receipt_when_it_has_the_address_even_to_a_leader_that_i
 }
 
 #[test]
-fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is_silent() {
+fn stopping_standby_waits_for_permit_unless_store_is_unreachable() {
     for has_turn in [true, false] {
         let mut bench = registered(standby(others()));
         bench.step(Event::Stop);
@@ -128,7 +128,7 @@ fn a_standby_that_stops_takes_no_lock_and_waits_for_its_turn_unless_the_store_is
 }
 
 #[test]
-fn one_of_several_that_stops_waits_for_a_slow_store_to_say_whether_it_was_given_the_lock() {
+fn stopping_candidate_waits_for_slow_store_to_show_handover() {
     let mut bench = registered(Bench::paced_with(Pacing::SEVERAL, large(), others()));
     // The longest response time of the store at which a leader can still hold the VIP.
     let slowest = bench.machine.core.params.terms.longest_answer();
@@ -191,7 +191,7 @@ fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
 /// Without staggering, three hosts that start together would all try to acquire all locks, and two
 /// in three requests would fail.
 #[test]
-fn a_new_lock_is_asked_for_in_turns_and_last_by_who_has_not_seen_the_candidates() {
+fn equal_candidates_stagger_acquires_of_new_lock() {
     let beside = |number| vec![ours(), candidate(&format!("web{number}"), 0)];
     let turns: Vec<Duration> = (2..10).map(beside).map(turn_at_the_start).collect();
     let (first, second) = (turns.iter().min(), turns.iter().max());
@@ -200,7 +200,7 @@ fn a_new_lock_is_asked_for_in_turns_and_last_by_who_has_not_seen_the_candidates(
 }
 
 #[test]
-fn the_lock_of_a_lost_leader_does_not_wait_until_the_candidates_are_seen() {
+fn failover_does_not_wait_for_candidate_entries() {
     let mut bench = registered(standby(Vec::new()));
     bench.answer(Kind::Watch, Ok(Answer::Lock(vacant())));
     bench.answer_read(vacant());
@@ -208,7 +208,7 @@ fn the_lock_of_a_lost_leader_does_not_wait_until_the_candidates_are_seen() {
 }
 
 #[test]
-fn groups_that_have_joined_at_different_times_renew_at_the_same_instant() {
+fn groups_joined_at_different_times_renew_together() {
     let second_renewal = |late| {
         let mut bench = registered(standby(others()));
         // Delay the first renewal, as if the group had started later.

@@ -25,7 +25,7 @@ fn until_written(bench: &mut Bench, read: &LockRead, hosts: &[u8]) -> ListNumber
 }
 
 #[test]
-fn an_overtaken_proof_makes_a_leader_forget_no_list() {
+fn outdated_read_does_not_discard_voter_list_in_flight() {
     let lock_delay = |broken| {
         let mut bench = leading_beside_voters(terms());
         bench.break_rule(broken);
@@ -51,7 +51,7 @@ fn an_overtaken_proof_makes_a_leader_forget_no_list() {
 }
 
 #[test]
-fn a_short_list_is_written_only_over_another_list() {
+fn fast_takeover_list_is_written_only_over_another_list() {
     let second_try = |broken| {
         let mut bench = leading_beside_voters(terms());
         bench.break_rule(broken);
@@ -69,7 +69,7 @@ fn a_short_list_is_written_only_over_another_list() {
 }
 
 #[test]
-fn a_lock_that_is_taken_again_after_the_lease_has_run_out_keeps_its_short_lease() {
+fn lock_reacquired_after_lease_expiry_keeps_short_lease() {
     let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
     silence(&mut bench, ms(200), &[2, 3]);
     fenced(&mut bench);
@@ -96,7 +96,7 @@ fn a_lock_that_is_taken_again_after_the_lease_has_run_out_keeps_its_short_lease(
 }
 
 #[test]
-fn a_lease_that_has_run_out_does_not_come_back_by_the_voters_word() {
+fn voters_cannot_revive_expired_lease() {
     let (mut bench, _) = backed();
     bench.now = bench.lease().end().before(ms(1));
     bench.step(vouches(2, bench.now));
@@ -106,7 +106,7 @@ fn a_lease_that_has_run_out_does_not_come_back_by_the_voters_word() {
 }
 
 #[test]
-fn a_listed_host_is_relied_on_after_its_entry_has_gone() {
+fn listed_voter_extends_lease_after_its_entry_is_gone() {
     let (mut bench, _) = backed();
     silence(&mut bench, D, &[2, 3]);
     bench.pass(ms(2_000));

@@ -9,7 +9,7 @@ fn said(bench: &Bench) -> Option<LockDelay> {
 }
 
 #[test]
-fn it_says_until_when_it_waits_and_that_consul_refuses() {
+fn status_reports_end_of_wait_and_consul_lock_delay() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     assert_eq!(said(&bench), None);
@@ -62,7 +62,7 @@ fn after_proof(terms: LeaseTerms) -> (Bench, Timestamp) {
 }
 
 #[test]
-fn a_wait_counts_from_what_was_proven_before_the_group_ran() {
+fn wait_starts_from_read_made_before_machine_started() {
     let (mut bench, answered) = after_proof(LeaseTerms::managed(D, T));
     assert!(!bench.asks(Kind::Read), "it need not look again");
     let left = (answered + D).since(bench.now);
@@ -74,7 +74,7 @@ fn a_wait_counts_from_what_was_proven_before_the_group_ran() {
 }
 
 #[test]
-fn an_earlier_proof_says_nothing_about_what_has_happened_since() {
+fn startup_read_does_not_shorten_wait_after_lock_changes() {
     let (mut bench, _) = after_proof(LeaseTerms::managed(D, T));
     // Another host has led meanwhile.
     bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(9))));
@@ -86,7 +86,7 @@ fn an_earlier_proof_says_nothing_about_what_has_happened_since() {
 }
 
 #[test]
-fn who_could_not_lead_waits_for_no_lock_delay() {
+fn unhealthy_host_reports_no_lock_delay_wait() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
     assert!(said(&bench).is_some());

@@ -63,7 +63,7 @@ fn change_session(bench: &mut Bench, created: Result<Answer, Failure>) {
 }
 
 #[test]
-fn a_voter_without_a_session_is_a_member_and_frees_the_lock() {
+fn voter_without_session_registers_as_member_and_frees_lock() {
     let mut bench = standby_at(1);
     change_session(&mut bench, Err(failure(FailureKind::CheckCritical)));
     bench.answer_read(guarded(7, "theirs", NUMBER));
@@ -77,7 +77,7 @@ fn a_voter_without_a_session_is_a_member_and_frees_the_lock() {
 }
 
 #[test]
-fn the_last_leader_frees_the_lock_when_its_address_is_off() {
+fn last_leader_frees_lock_only_after_its_vip_is_off() {
     let (mut bench, list) = backed();
     end_session(&mut bench, list);
     bench.lose(Kind::Read);
@@ -95,7 +95,7 @@ fn the_last_leader_frees_the_lock_when_its_address_is_off() {
 }
 
 #[test]
-fn a_wait_goes_on_across_sessions() {
+fn wait_for_abandoned_lock_survives_session_change() {
     let mut bench = after_a_loss(&WITHOUT_US);
     let wait = Some(LockDelay::Unlisted(bench.now + UNLISTED_WAIT));
     assert_eq!(bench.machine.status().lock_delay, wait);
@@ -105,7 +105,7 @@ fn a_wait_goes_on_across_sessions() {
 }
 
 #[test]
-fn who_is_no_voter_waits_for_as_long_as_the_list_says() {
+fn unlisted_host_waits_as_long_as_voter_list_states() {
     let mut bench = after_a_loss(&WITHOUT_US);
     let until = bench.now + UNLISTED_WAIT * 2;
     let mut read = listing(9, NUMBER, &WITHOUT_US, D);
@@ -118,7 +118,7 @@ fn who_is_no_voter_waits_for_as_long_as_the_list_says() {
 }
 
 #[test]
-fn a_forced_failover_is_followed_by_the_long_lock_delay() {
+fn forced_failover_is_followed_by_long_lock_delay() {
     let mut bench = after_a_loss(&WITHOUT_US);
     show(&mut bench, 9, all(), Vec::new());
     show_lock(&mut bench, left(9, FORCED, None));
@@ -129,7 +129,7 @@ fn a_forced_failover_is_followed_by_the_long_lock_delay() {
 }
 
 #[test]
-fn a_host_that_was_listed_in_the_leaders_last_moment_is_a_voter() {
+fn host_added_to_leaders_final_list_waits_as_voter() {
     let earlier = ListNumber(NonZero::new(8).unwrap());
     let mut bench = standby_at(1);
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", earlier))));
@@ -140,7 +140,7 @@ fn a_host_that_was_listed_in_the_leaders_last_moment_is_a_voter() {
 }
 
 #[test]
-fn a_clone_of_a_voter_is_no_voter() {
+fn clone_of_voter_waits_as_unlisted_host() {
     for (at, broken, asks) in [
         (1, None, true),
         (9, None, false),
@@ -156,7 +156,7 @@ fn a_clone_of_a_voter_is_no_voter() {
 }
 
 #[test]
-fn both_twins_notice_the_other_one_until_it_has_gone() {
+fn duplicate_trigger_value_is_reported_until_other_host_is_gone() {
     let twin = Candidate {
         value: "web1".to_owned(),
         contact: Some(contact(9)),
@@ -173,7 +173,7 @@ fn both_twins_notice_the_other_one_until_it_has_gone() {
 }
 
 #[test]
-fn a_host_has_a_member_entry_only_while_it_is_no_candidate() {
+fn host_has_member_entry_only_while_not_candidate() {
     let mut bench = standby_at(1);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     assert!(!bench.asks(Kind::RegisterMember));
@@ -191,7 +191,7 @@ fn a_host_has_a_member_entry_only_while_it_is_no_candidate() {
 /// web3 is listed too, although it runs the store's raft leader. web2 has no session, and so may be
 /// unable to free the lock for web3.
 #[test]
-fn a_member_that_was_never_a_candidate_becomes_a_voter() {
+fn member_that_was_never_candidate_becomes_voter() {
     let mut bench = Bench::leading(vouching(), vec![ours()]);
     show(
         &mut bench,
@@ -212,7 +212,7 @@ fn a_member_that_was_never_a_candidate_becomes_a_voter() {
 }
 
 #[test]
-fn a_leader_deletes_the_entry_of_a_member_that_has_gone() {
+fn leader_deletes_member_entry_after_ten_minutes_without_reply() {
     let (mut bench, list) = backed();
     show(&mut bench, 9, all(), vec![member("web4", 4)]);
     let deletes = [590, 20].map(|seconds| {
@@ -228,7 +228,7 @@ fn a_leader_deletes_the_entry_of_a_member_that_has_gone() {
 }
 
 #[test]
-fn a_voter_that_was_renamed_is_listed_by_its_new_name() {
+fn renamed_voter_is_listed_under_new_name() {
     let next_list = |broken| {
         let (mut bench, _) = backed();
         bench.break_rule(broken);
@@ -261,7 +261,7 @@ fn list_entry_without_address_makes_no_host_a_voter() {
 }
 
 #[test]
-fn a_leader_that_has_left_its_listed_address_relies_on_nobody() {
+fn voters_do_not_extend_lease_after_leader_changes_address() {
     let options = Options {
         first_contact: None,
         ..vouching()
@@ -276,7 +276,7 @@ fn a_leader_that_has_left_its_listed_address_relies_on_nobody() {
 }
 
 #[test]
-fn a_member_without_a_session_looks_again_after_a_refusal() {
+fn member_without_session_retries_denied_group_watch() {
     let mut bench = standby_at(1);
     change_session(&mut bench, Err(failure(FailureKind::CheckCritical)));
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
@@ -285,14 +285,14 @@ fn a_member_without_a_session_looks_again_after_a_refusal() {
 }
 
 #[test]
-fn a_host_deletes_the_entry_with_its_earlier_name() {
+fn renamed_host_deletes_its_old_member_entry() {
     let mut bench = standby_at(1);
     show(&mut bench, 7, all(), vec![member("before", 1)]);
     assert!(bench.asks(Kind::UnregisterMember));
 }
 
 #[test]
-fn a_host_that_is_about_to_stop_vouches_and_is_no_candidate() {
+fn withdrawing_host_still_vouches_but_is_no_candidate() {
     let mut bench = standby_at(1);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Withdraw);

@@ -56,7 +56,7 @@ fn time_until_free(bench: &mut Bench) -> Duration {
 }
 
 #[test]
-fn only_what_a_record_lacks_is_new() {
+fn vip_is_new_only_if_group_has_records_but_not_for_it() {
     for (waits, keys, new) in [
         (true, &[][..], 0),
         (true, &[("held/10.0.0.1", "y"), ("held/10.0.0.2", "y")], 0),
@@ -73,7 +73,7 @@ fn only_what_a_record_lacks_is_new() {
 }
 
 #[test]
-fn a_host_with_only_new_addresses_may_lead_after_the_wait_of_a_first_leader() {
+fn host_with_only_new_vips_is_blocked_until_wait_ends() {
     let mut bench = host(true, &[("held/10.0.0.9", "y"), ("removed/10.0.0.1", "")]);
     assert!(bench.machine.status().blocker.is_some());
     assert!(time_until_free(&mut bench) > T * 2 + D);
@@ -81,7 +81,7 @@ fn a_host_with_only_new_addresses_may_lead_after_the_wait_of_a_first_leader() {
 }
 
 #[test]
-fn an_answer_or_a_pause_begins_the_wait_anew() {
+fn probe_reply_or_process_pause_restarts_wait() {
     let mut bench = host(true, &[("held/10.0.0.9", "y")]);
     time_until_free(&mut bench);
     probe(&mut bench, Some(SERVER));
@@ -94,7 +94,7 @@ fn an_answer_or_a_pause_begins_the_wait_anew() {
 }
 
 #[test]
-fn a_host_without_a_carrier_has_not_heard_that_an_address_is_free() {
+fn lost_carrier_restarts_wait_and_stops_probes() {
     let mut bench = host(true, &[("held/10.0.0.9", "y")]);
     time_until_free(&mut bench);
     bench.blocked();
@@ -103,7 +103,7 @@ fn a_host_without_a_carrier_has_not_heard_that_an_address_is_free() {
 }
 
 #[test]
-fn a_tenure_takes_back_once_what_its_file_lacks() {
+fn leader_clears_records_of_unconfigured_vips_once_per_tenure() {
     let keys = |more: &[(&str, &str)]| {
         let all = [("held/10.0.0.1", "y"), ("held/10.0.0.2", "y")];
         let key = |(name, content): &(&str, &str)| ((*name).into(), content.as_bytes().into());
@@ -137,7 +137,7 @@ fn a_tenure_takes_back_once_what_its_file_lacks() {
 }
 
 #[test]
-fn the_wait_for_a_server_outlasts_a_change_of_another_record() {
+fn wait_for_used_vip_survives_change_of_other_record() {
     let mut bench = host(true, &[("held/10.0.0.1", "y")]);
     for _ in 0..5 {
         probe(&mut bench, Some(SERVER));
@@ -181,7 +181,7 @@ fn show_group(bench: &mut Bench, index: u64, leader: Option<&[u8]>, records: &[R
 }
 
 #[test]
-fn plain_file_trusts_records_first_and_then_leaders_entry() {
+fn single_probe_mode_prefers_records_to_leaders_entry() {
     let assert_new = |leader: Option<&[u8]>, records: &[Record], new: &[u8]| {
         let bench = plain_standby(leader, records);
         let found = &bench.machine.new_addresses().all;
@@ -205,7 +205,7 @@ fn first_records_of_group_make_no_vip_new() {
 }
 
 #[test]
-fn one_unanswered_probe_frees_vips_of_plain_file() {
+fn one_unanswered_probe_frees_vips_in_single_probe_mode() {
     let mut bench = plain_standby(Some(&[9]), &[]);
     assert!(bench.machine.status().blocker.is_some());
     assert_eq!(bench.new_address_probe, Some(true));

@@ -52,7 +52,7 @@ fn takes_after(bench: &mut Bench, lock: &LockRead, is_held: impl Fn(u128) -> boo
 }
 
 #[test]
-fn a_leader_that_answers_until_its_lease_ends_delays_no_takeover() {
+fn old_leader_replying_until_lease_end_does_not_delay_takeover() {
     let mut bench = voter();
     assert_eq!(
         takes_after(&mut bench, &guarded(7, "theirs", NUMBER), |at| at < 800),
@@ -63,7 +63,7 @@ fn a_leader_that_answers_until_its_lease_ends_delays_no_takeover() {
 }
 
 #[test]
-fn a_host_waits_and_says_so_while_the_address_answers_and_until_somebody_leads() {
+fn old_holder_blocks_takeover_and_is_reported_until_next_leader() {
     let mut bench = voter();
     assert_eq!(
         takes_after(&mut bench, &guarded(7, "theirs", NUMBER), |_| true),
@@ -75,7 +75,7 @@ fn a_host_waits_and_says_so_while_the_address_answers_and_until_somebody_leads()
 }
 
 #[test]
-fn after_an_answer_only_a_lock_delay_of_silence_counts() {
+fn probe_reply_delays_takeover_by_full_lock_delay() {
     let is_held = |at| at < 2_000 || (2_700..4_000).contains(&at);
     for (rule, expected) in [
         (None, 4_860..5_200),
@@ -89,7 +89,7 @@ fn after_an_answer_only_a_lock_delay_of_silence_counts() {
 }
 
 #[test]
-fn a_new_process_asks_all_through_its_wait() {
+fn new_process_probes_throughout_its_wait() {
     assert_eq!(
         takes_after(&mut new_process(), &abandoned(6), |_| false),
         Some(3_040)
@@ -102,7 +102,7 @@ fn a_new_process_asks_all_through_its_wait() {
 }
 
 #[test]
-fn strangers_count_until_the_group_was_seen_at_work_or_an_operator_has_forced_it() {
+fn unknown_hosts_block_until_group_is_known_or_failover_forced() {
     for (watched, value, knows) in [(1, "web2", false), (25, "web2", true), (1, FORCED, true)] {
         let mut bench = asking(Bench::with(options(), others()));
         bench.pass(Duration::from_secs(watched));
@@ -119,7 +119,7 @@ fn strangers_count_until_the_group_was_seen_at_work_or_an_operator_has_forced_it
 }
 
 #[test]
-fn a_silence_from_before_a_pause_counts_for_nothing() {
+fn probe_result_from_before_process_pause_is_discarded() {
     let mut bench = new_process();
     bench.answer_read(released(6));
     bench.probe.take().expect("a question");
@@ -135,7 +135,7 @@ fn a_silence_from_before_a_pause_counts_for_nothing() {
 }
 
 #[test]
-fn nobody_is_asked_after_a_handover() {
+fn successor_of_handover_skips_probe() {
     let mut bench = voter();
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(8, "ours"))));
     bench.answer_read(held(8, "ours"));
@@ -156,7 +156,7 @@ fn lapsed() -> Bench {
 }
 
 #[test]
-fn a_host_asks_before_it_goes_on_with_its_own_lock() {
+fn expired_leader_probes_before_leading_again() {
     let mut bench = lapsed();
     answer(&mut bench, false);
     bench.answer_read(held(8, "ours"));
@@ -165,7 +165,7 @@ fn a_host_asks_before_it_goes_on_with_its_own_lock() {
 
 /// A slow store responds to several reads at once, in any order.
 #[test]
-fn a_proof_that_overtakes_the_one_after_the_question_needs_no_other_question() {
+fn later_read_answered_first_needs_no_second_probe() {
     for (is_first_lost, pause, leads) in
         [(false, 100, true), (true, 100, false), (false, 2100, false)]
     {
@@ -189,7 +189,7 @@ fn a_proof_that_overtakes_the_one_after_the_question_needs_no_other_question() {
 }
 
 #[test]
-fn a_host_that_waits_with_the_lock_hands_it_to_nobody() {
+fn lock_holder_blocked_by_probe_releases_instead_of_handing_over() {
     let mut bench = lapsed();
     answer(&mut bench, true);
     assert!(!bench.asks(Kind::Read));
@@ -198,7 +198,7 @@ fn a_host_that_waits_with_the_lock_hands_it_to_nobody() {
 }
 
 #[test]
-fn a_leader_whose_own_probe_has_found_a_machine_hands_the_lock_to_nobody() {
+fn leader_that_finds_vip_in_use_releases_instead_of_handing_over() {
     let mut bench = Bench::leading(options(), others());
     bench.report(
         false,
@@ -209,7 +209,7 @@ fn a_leader_whose_own_probe_has_found_a_machine_hands_the_lock_to_nobody() {
 }
 
 #[test]
-fn beside_a_foreign_address_every_reason_to_resign_ends_in_a_release() {
+fn foreign_vip_copy_turns_every_handover_into_release() {
     type Reason = fn(&mut Bench);
     let reasons: [(&str, Reason); 7] = [
         ("stop", |bench| bench.step(Event::Stop)),
@@ -254,7 +254,7 @@ fn beside_a_foreign_address_every_reason_to_resign_ends_in_a_release() {
 }
 
 #[test]
-fn a_host_that_has_stopped_asking_names_no_holder() {
+fn status_drops_old_holder_after_probing_stops() {
     let mut bench = new_process();
     takes_after(&mut bench, &abandoned(6), |_| true);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));

@@ -47,7 +47,7 @@ fn heartbeat(sequence: u64) -> Event {
 }
 
 #[test]
-fn a_standby_that_may_not_be_a_candidate_any_more_waits_for_no_heartbeat() {
+fn standby_denied_group_watch_stops_monitoring_heartbeats() {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(1));
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
@@ -60,7 +60,7 @@ fn a_standby_that_may_not_be_a_candidate_any_more_waits_for_no_heartbeat() {
 /// A new leader's first heartbeat arrives before Consul shows it as the lock's holder. If that
 /// leader dies at once, no other heartbeat follows.
 #[test]
-fn a_leader_is_missed_that_was_heard_before_it_was_seen() {
+fn heartbeat_received_before_lock_change_starts_monitoring() {
     let mut bench = Bench::with(listening(), others());
     bench.step(Event::Heard {
         at: bench.now,
@@ -84,7 +84,7 @@ fn a_leader_is_missed_that_was_heard_before_it_was_seen() {
 }
 
 #[test]
-fn a_leader_that_may_not_be_a_candidate_any_more_is_heard_all_the_same() {
+fn leader_denied_group_watch_keeps_sending_heartbeats() {
     let mut bench = Bench::leading(listening(), others());
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
     bench.sent.clear();
@@ -93,7 +93,7 @@ fn a_leader_that_may_not_be_a_candidate_any_more_is_heard_all_the_same() {
 }
 
 #[test]
-fn a_leader_is_heard_by_the_others_at_every_interval() {
+fn leader_sends_heartbeat_to_each_standby_every_interval() {
     let mut bench = Bench::leading(listening(), others());
     bench.sent.clear();
     bench.pass(ms(300));
@@ -107,7 +107,7 @@ fn a_leader_is_heard_by_the_others_at_every_interval() {
 }
 
 #[test]
-fn who_may_not_know_that_its_entry_is_gone_is_spoken_to_for_a_while() {
+fn candidate_gets_heartbeats_briefly_after_its_entry_vanishes() {
     let mut bench = Bench::leading(listening(), others());
     bench.answer_group(9, vec![ours()], None);
     bench.sent.clear();
@@ -139,7 +139,7 @@ fn in_doubt() -> Bench {
 }
 
 #[test]
-fn a_host_does_not_ask_itself_whether_the_leader_is_heard() {
+fn standby_sends_no_query_to_its_own_old_entry() {
     let before = Candidate {
         session: SessionId::new("ours before"),
         ..ours()
@@ -151,7 +151,7 @@ fn a_host_does_not_ask_itself_whether_the_leader_is_heard() {
 }
 
 #[test]
-fn a_leader_that_another_candidate_misses_too_is_deposed() {
+fn leader_is_deposed_if_other_candidate_also_misses_heartbeats() {
     let mut bench = in_doubt();
     let asked = bench.sent.iter().map(|said| said.message);
     assert_eq!(
@@ -170,7 +170,7 @@ fn a_leader_that_another_candidate_misses_too_is_deposed() {
 }
 
 #[test]
-fn who_hears_nobody_at_all_deposes_nobody() {
+fn standby_without_any_reply_does_not_depose_leader() {
     let mut bench = in_doubt();
     for _ in 0..20 {
         if bench.asks(Kind::Read) {
@@ -192,7 +192,7 @@ fn who_hears_nobody_at_all_deposes_nobody() {
 }
 
 #[test]
-fn where_nobody_else_stands_a_neighbour_that_answers_is_enough() {
+fn sole_standby_deposes_leader_only_if_neighbour_replies() {
     for connected in [true, false] {
         let mut bench = Bench::with(listening(), vec![ours()]);
         bench.step(heartbeat(1));
@@ -213,7 +213,7 @@ fn where_nobody_else_stands_a_neighbour_that_answers_is_enough() {
 }
 
 #[test]
-fn who_is_cut_off_is_no_candidate_until_somebody_answers() {
+fn cut_off_standby_withdraws_candidacy_until_neighbour_replies() {
     let mut bench = in_doubt();
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Neighbours(Neighbours::LeaderHost));
@@ -229,7 +229,7 @@ fn who_is_cut_off_is_no_candidate_until_somebody_answers() {
 }
 
 #[test]
-fn who_never_heard_the_leader_asks_whether_it_is_cut_off() {
+fn standby_without_any_heartbeat_probes_its_neighbours() {
     let mut bench = Bench::with(listening(), others());
     bench.pass(ms(999));
     assert_eq!(bench.asked_neighbours, 0);
@@ -247,7 +247,7 @@ fn who_never_heard_the_leader_asks_whether_it_is_cut_off() {
 }
 
 #[test]
-fn who_is_cut_off_takes_a_lock_that_is_free_after_everybody_else() {
+fn cut_off_standby_acquires_abandoned_lock_last() {
     for (neighbours, last) in [(Neighbours::Nobody, true), (Neighbours::LeaderHost, false)] {
         let mut bench = in_doubt();
         bench.answer_read(held(6, "theirs"));
@@ -262,7 +262,7 @@ fn who_is_cut_off_takes_a_lock_that_is_free_after_everybody_else() {
 }
 
 #[test]
-fn who_is_cut_off_lets_the_others_have_a_lock_that_was_released() {
+fn cut_off_standby_acquires_released_lock_last() {
     for (neighbours, last) in [(Neighbours::Nobody, true), (Neighbours::LeaderHost, false)] {
         let mut bench = in_doubt();
         bench.answer_read(held(6, "theirs"));
@@ -276,7 +276,7 @@ fn who_is_cut_off_lets_the_others_have_a_lock_that_was_released() {
 }
 
 #[test]
-fn who_is_connected_again_gives_the_leader_two_heartbeats() {
+fn reconnected_standby_waits_two_heartbeats_before_deposing() {
     let mut bench = Bench::with(listening(), vec![ours()]);
     bench.step(heartbeat(1));
     bench.pass(ms(100));
@@ -291,7 +291,7 @@ fn who_is_connected_again_gives_the_leader_two_heartbeats() {
 }
 
 #[test]
-fn an_answer_from_before_this_silence_shows_nothing() {
+fn neighbour_reply_from_before_heartbeats_stopped_is_ignored() {
     let mut bench = Bench::with(listening(), vec![ours()]);
     bench.step(heartbeat(1));
     let before = bench.now;
@@ -303,7 +303,7 @@ fn an_answer_from_before_this_silence_shows_nothing() {
 }
 
 #[test]
-fn a_leader_that_another_candidate_hears_is_left_alone() {
+fn leader_is_not_deposed_while_other_candidate_hears_it() {
     let mut bench = in_doubt();
     bench.answer_read(held(6, "theirs"));
     bench.pass(ms(100));
@@ -324,7 +324,7 @@ fn a_leader_that_another_candidate_hears_is_left_alone() {
 }
 
 #[test]
-fn an_answer_to_another_question_is_none() {
+fn reply_with_wrong_query_id_is_ignored() {
     let mut bench = in_doubt();
     bench.answer_read(held(6, "theirs"));
     let question = bench.sent[0].sequence;
@@ -340,7 +340,7 @@ fn an_answer_to_another_question_is_none() {
 }
 
 #[test]
-fn who_has_moved_is_told_so_before_it_misses_anybody() {
+fn standby_with_new_address_ignores_missing_heartbeats_until_next_one() {
     let mut bench = in_doubt();
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
@@ -361,7 +361,7 @@ fn who_has_moved_is_told_so_before_it_misses_anybody() {
 }
 
 #[test]
-fn when_consul_answers_again_the_others_are_asked_anew() {
+fn candidates_are_asked_again_after_store_outage() {
     for is_back in [true, false] {
         let mut bench = in_doubt();
         bench.step(answered(&bench, ms(100)));
@@ -385,7 +385,7 @@ fn when_consul_answers_again_the_others_are_asked_anew() {
 }
 
 #[test]
-fn who_never_heard_the_leader_or_was_not_there_suspects_nobody() {
+fn standby_does_not_depose_without_first_heartbeat_or_after_pause() {
     let mut bench = Bench::with(listening(), others());
     bench.pass(Duration::from_secs(60));
     assert!(!bench.asks(Kind::Depose) && bench.sent.is_empty());
@@ -401,7 +401,7 @@ fn who_never_heard_the_leader_or_was_not_there_suspects_nobody() {
 }
 
 #[test]
-fn an_old_heartbeat_sent_again_keeps_no_leader_alive() {
+fn replayed_heartbeat_does_not_keep_leader_alive() {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(7));
     for _ in 0..2 {
@@ -416,7 +416,7 @@ fn an_old_heartbeat_sent_again_keeps_no_leader_alive() {
 }
 
 #[test]
-fn a_candidate_answers_whoever_misses_the_leader_that_it_hears() {
+fn candidate_answers_query_about_leader_once_if_it_hears_leader() {
     let mut bench = Bench::with(listening(), others());
     bench.step(said("of web2", 3, Message::Question));
     assert!(bench.sent.is_empty(), "it does not hear it");
@@ -435,7 +435,7 @@ fn a_candidate_answers_whoever_misses_the_leader_that_it_hears() {
 }
 
 #[test]
-fn who_has_ended_a_session_suspects_nobody_for_a_while() {
+fn standby_does_not_depose_again_within_hold_off() {
     let mut bench = Bench::with(listening(), others());
     let misses = |bench: &mut Bench, sequence| {
         if bench.asks(Kind::Read) {
@@ -460,7 +460,7 @@ fn who_has_ended_a_session_suspects_nobody_for_a_while() {
 }
 
 #[test]
-fn who_is_cut_off_from_consul_ends_no_session() {
+fn standby_without_store_does_not_depose_leader() {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(1));
     for _ in 0..20 {
@@ -483,7 +483,7 @@ fn who_is_cut_off_from_consul_ends_no_session() {
 }
 
 #[test]
-fn silence_is_waited_out_for_a_restart_and_for_the_kernel() {
+fn heartbeat_timeout_covers_daemon_restart_and_vip_expiry() {
     for (lock_delay, patience, liveness_ttl) in [
         // The heartbeat timeout is 1 s of VIP lifetime, plus 1.3 s by which the kernel may be late,
         // plus one interval, minus the lock-delay.
@@ -508,7 +508,7 @@ fn silence_is_waited_out_for_a_restart_and_for_the_kernel() {
 }
 
 #[test]
-fn who_is_given_the_lock_looks_at_once_and_leads_on_that_proof_alone() {
+fn handover_notification_prompts_read_and_only_read_gives_lease() {
     let given = |from: &str, to: &str, group| Event::Heard {
         at: Timestamp::from_boot(Duration::MAX),
         from: FROM,
@@ -539,7 +539,7 @@ fn who_is_given_the_lock_looks_at_once_and_leads_on_that_proof_alone() {
 }
 
 #[test]
-fn a_leader_tells_whom_it_has_given_the_lock_to() {
+fn leader_notifies_successor_after_handover() {
     let mut bench = Bench::leading(listening(), others());
     bench.step(Event::Stop);
     bench.off();
@@ -555,7 +555,7 @@ fn a_leader_tells_whom_it_has_given_the_lock_to() {
 }
 
 #[test]
-fn one_of_several_is_heard_while_it_gives_its_lock_away_and_not_for_ever() {
+fn resigning_group_with_shared_session_sends_heartbeats_for_limited_time() {
     let beats = |bench: &Bench| {
         let beat = |said: &&Datagram| matches!(said.message, Message::Heartbeat { .. });
         bench.sent.iter().filter(beat).count()

@@ -126,7 +126,7 @@ fn failed_write_is_retried_without_giving_up_lock() {
 }
 
 #[test]
-fn standing_drain_is_retried_until_vip_goes() {
+fn refused_drain_is_retried_until_vip_is_removed() {
     let mut leader = Leader::draining();
     leader.run(30_000);
     assert!(leader.bench.leads() && !leader.is_leaving);

@@ -36,7 +36,7 @@ fn seeing(entry: Candidate) -> Bench {
 }
 
 #[test]
-fn the_session_of_an_entry_with_our_name_and_address_is_ended() {
+fn session_of_entry_with_our_name_and_address_is_destroyed() {
     let bench = seeing(entry("web1", contact(1, 0), "old"));
     let old = SessionId::new("old");
     let destroys = |(_, call): &(_, Call)| *call == Call::DestroySession(old.clone());
@@ -45,7 +45,7 @@ fn the_session_of_an_entry_with_our_name_and_address_is_ended() {
 }
 
 #[test]
-fn sessions_of_a_clone_a_neighbour_and_this_process_are_left_alone() {
+fn sessions_of_clone_other_host_and_this_process_are_kept() {
     for entry in [
         entry("web1", contact(2, 0), "clone"),
         entry("web2", contact(1, 0), "neighbour"),
@@ -59,7 +59,7 @@ fn sessions_of_a_clone_a_neighbour_and_this_process_are_left_alone() {
 }
 
 #[test]
-fn it_is_ended_again_while_it_holds_the_entry() {
+fn old_session_is_destroyed_again_while_it_blocks_our_entry() {
     let mut bench = seeing(entry("web1", contact(1, 0), "old"));
     bench.answer(Kind::DestroySession, Err(failure(FailureKind::Unavailable)));
     bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Held)));
@@ -67,7 +67,7 @@ fn it_is_ended_again_while_it_holds_the_entry() {
 }
 
 #[test]
-fn a_process_that_has_found_a_note_goes_by_that() {
+fn process_with_session_record_does_not_search_entries() {
     let mut bench = seeing(entry("web2", contact(2, 0), "theirs"));
     let params = &mut bench.machine.core.params;
     params.options.first_contact = Some(contact(1, 1));
@@ -78,7 +78,7 @@ fn a_process_that_has_found_a_note_goes_by_that() {
 }
 
 #[test]
-fn an_entry_that_comes_later_is_not_of_the_process_before() {
+fn entry_appearing_after_first_read_is_not_destroyed() {
     let mut bench = seeing(entry("web2", contact(2, 0), "theirs"));
     bench.pass(ms(20));
     bench.answer_group(7, vec![entry("web1", contact(1, 0), "twin")], None);

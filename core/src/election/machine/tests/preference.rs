@@ -23,7 +23,7 @@ fn preempting() -> Options {
 }
 
 #[test]
-fn the_entry_follows_the_check_even_if_a_write_is_late() {
+fn entry_priority_follows_check_even_after_late_write() {
     let mut bench = Bench::with(options(), vec![]);
     fail(&mut bench);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
@@ -37,7 +37,7 @@ fn the_entry_follows_the_check_even_if_a_write_is_late() {
 }
 
 #[test]
-fn a_failing_leader_stays_until_a_standby_passes_whatever_the_priorities() {
+fn failing_leader_hands_over_only_to_passing_standby() {
     for options in [options(), preempting()] {
         let mut bench = Bench::leading(options, beside(1000 - DEMOTION));
         fail(&mut bench);
@@ -57,7 +57,7 @@ fn a_failing_leader_stays_until_a_standby_passes_whatever_the_priorities() {
 }
 
 #[test]
-fn the_preempt_delay_counts_from_when_a_check_passes_again() {
+fn preempt_delay_starts_when_check_passes_again() {
     let mut bench = Bench::leading(preempting(), beside(5 - DEMOTION));
     confirmed_for(&mut bench, 3_000);
     bench.answer_group(20, beside(5), None);
@@ -68,7 +68,7 @@ fn the_preempt_delay_counts_from_when_a_check_passes_again() {
 }
 
 #[test]
-fn only_a_failing_leader_follows_a_switchover_to_a_failing_host() {
+fn only_failing_leader_accepts_switchover_to_failing_host() {
     for fails in [false, true] {
         let mut bench = Bench::leading(options(), beside(-DEMOTION));
         confirmed_for(&mut bench, 1_000);
@@ -91,7 +91,7 @@ fn only_a_failing_leader_follows_a_switchover_to_a_failing_host() {
 }
 
 #[test]
-fn a_failing_host_asks_for_a_free_lock_after_those_that_pass() {
+fn failing_host_acquires_free_lock_after_passing_hosts() {
     let mut bench = Bench::with(options(), beside(-1000));
     fail(&mut bench);
     bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
@@ -101,7 +101,7 @@ fn a_failing_host_asks_for_a_free_lock_after_those_that_pass() {
 }
 
 #[test]
-fn a_check_that_fails_on_the_standby_a_little_later_moves_nothing() {
+fn check_failing_slightly_later_on_standby_does_not_move_vip() {
     let mut bench = Bench::leading(options(), beside(0));
     confirmed_for(&mut bench, 3_000);
     fail(&mut bench);

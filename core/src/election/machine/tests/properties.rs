@@ -306,7 +306,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2000, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_address_is_only_held_on_a_live_lease_and_only_given_up_when_off(
+    fn vip_needs_live_lease_and_release_needs_vip_off(
         ops in ops(),
         lock_delay in prop_oneof![Just(ms(1000)), Just(ms(3000)), Just(ms(12_000))],
         before in prop_oneof![Just(PreviousSession::Nothing), Just(adoptable()), Just(PreviousSession::Leftover { name: "before-0".into(), session: None })],

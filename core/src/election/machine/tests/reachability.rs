@@ -89,7 +89,7 @@ fn with_leader() -> Vec<crate::election::candidate::Candidate> {
 }
 
 #[test]
-fn a_standby_tells_the_leader_what_it_finds_again_and_again() {
+fn standby_reports_vip_reachability_to_leader_periodically() {
     let mut bench = Bench::with(giving_up(), with_leader());
     finds(&mut bench, "theirs", Some(Reachability::Answers));
     assert_eq!(said(&bench, "theirs"), [0]);
@@ -106,7 +106,7 @@ fn a_standby_tells_the_leader_what_it_finds_again_and_again() {
 }
 
 #[test]
-fn who_has_no_opinion_or_one_of_another_leader_says_nothing() {
+fn standby_sends_no_report_without_result_for_current_leader() {
     let mut bench = Bench::with(giving_up(), with_leader());
     finds(&mut bench, "an earlier one", Some(Reachability::Answers));
     bench.pass(ms(1_000));
@@ -125,7 +125,7 @@ fn who_has_no_opinion_or_one_of_another_leader_says_nothing() {
 }
 
 #[test]
-fn a_leader_counts_who_gets_no_answer_and_forgets_who_says_nothing_more() {
+fn leader_counts_unreachable_reports_and_expires_old_ones() {
     let mut bench = Bench::leading(options(), others());
     assert_eq!(unanswered(&bench), None);
     // With heartbeats turned off, the leader ignores all datagrams.
@@ -157,7 +157,7 @@ fn a_leader_counts_who_gets_no_answer_and_forgets_who_says_nothing_more() {
 }
 
 #[test]
-fn a_leader_gives_an_address_up_that_has_answered_no_standby_for_a_while() {
+fn leader_hands_over_after_vip_stays_unreachable_for_all_standbys() {
     let mut bench = Bench::leading(giving_up(), others());
     told(&mut bench, "of web2", 0);
     confirmed_for(&mut bench, 6_000);
@@ -172,7 +172,7 @@ fn a_leader_gives_an_address_up_that_has_answered_no_standby_for_a_while() {
 }
 
 #[test]
-fn a_leader_keeps_an_address_that_answers_one_standby_or_if_nobody_wants_it_moved() {
+fn leader_stays_if_one_standby_reaches_vip_or_handover_is_unavailable() {
     let mut bench = Bench::leading(giving_up(), others());
     for _ in 0..10 {
         told(&mut bench, "of web2", 60);
@@ -199,7 +199,7 @@ fn a_leader_keeps_an_address_that_answers_one_standby_or_if_nobody_wants_it_move
 /// The next leader must know that the VIP has moved for being unreachable, so that it does not move
 /// the VIP again.
 #[test]
-fn the_address_goes_to_a_host_that_has_got_no_answer_itself() {
+fn unreachable_vip_moves_to_standby_that_reported_it() {
     let mut bench = Bench::leading(giving_up(), others());
     told(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 5_900);
@@ -221,7 +221,7 @@ fn takes_over(found: Reachability, options: Options) -> Bench {
 }
 
 #[test]
-fn an_address_that_answers_counts_for_more_than_a_check_that_only_prefers() {
+fn vip_reachability_outranks_failing_prefer_check() {
     let failing = candidate("web2", -crate::election::candidate::DEMOTION);
     let mut bench = Bench::leading(giving_up(), vec![ours(), failing]);
     told(&mut bench, "of web2", 60);
@@ -238,7 +238,7 @@ fn an_address_that_answers_counts_for_more_than_a_check_that_only_prefers() {
 }
 
 #[test]
-fn an_address_moves_once_and_then_stays_until_it_has_answered_for_a_while() {
+fn unreachable_vip_moves_once_until_reachable_for_ten_minutes() {
     let silent = Reachability::SilentSince(Timestamp::ZERO);
     let mut bench = takes_over(silent, giving_up());
     for _ in 0..30 {
@@ -269,7 +269,7 @@ fn an_address_moves_once_and_then_stays_until_it_has_answered_for_a_while() {
 }
 
 #[test]
-fn an_address_that_answered_before_may_move() {
+fn vip_reachable_on_previous_leader_may_move() {
     let mut bench = takes_over(Reachability::Answers, giving_up());
     told(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 6_100);
@@ -277,7 +277,7 @@ fn an_address_that_answered_before_may_move() {
 }
 
 #[test]
-fn a_leader_that_goes_on_with_the_session_of_its_last_process_does_not_know_why_it_leads() {
+fn restarted_leader_does_not_move_unreachable_vip() {
     let mut bench = Bench::of(Params {
         options: giving_up(),
         previous_session: adoptable(),
@@ -297,7 +297,7 @@ fn a_leader_that_goes_on_with_the_session_of_its_last_process_does_not_know_why_
 }
 
 #[test]
-fn the_preferred_host_does_not_get_an_address_back_that_nobody_reached_there() {
+fn preferred_host_does_not_preempt_after_vip_was_unreachable() {
     let preempting = Options {
         preempt_after: Some(ms(1_000)),
         ..giving_up()

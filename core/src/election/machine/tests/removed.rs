@@ -52,7 +52,7 @@ pub(super) fn show_keys(bench: &mut Bench, index: u64, reports: Vec<(String, Arc
 }
 
 #[test]
-fn a_host_asks_for_the_lock_only_while_one_of_its_addresses_is_left() {
+fn host_does_not_acquire_if_all_its_vips_have_tombstones() {
     let mut bench = beside_a_free_lock();
     show_marks(&mut bench, 6, &[1, 2]);
     assert!(!bench.asks(Kind::Acquire) && !bench.asks(Kind::RegisterCandidate));
@@ -61,7 +61,7 @@ fn a_host_asks_for_the_lock_only_while_one_of_its_addresses_is_left() {
 }
 
 #[test]
-fn a_new_process_waits_for_the_marks_unless_it_may_not_read_them() {
+fn new_process_waits_for_tombstones_unless_read_is_denied() {
     let mut bench = beside_a_free_lock();
     for _ in 0..4 {
         answer_next_look(&mut bench, Err(failure(FailureKind::Unavailable)));
@@ -72,7 +72,7 @@ fn a_new_process_waits_for_the_marks_unless_it_may_not_read_them() {
 }
 
 #[test]
-fn a_restarted_leader_leads_for_as_long_as_a_removed_address_is_up() {
+fn restarted_leader_keeps_leading_while_removed_vip_is_up() {
     let mut bench = host(adoptable());
     bench.on();
     bench.answer(

@@ -31,7 +31,7 @@ fn restored(bench: &mut Bench, key: LockRead) {
 }
 
 #[test]
-fn a_wait_that_was_over_does_not_count_for_an_ending_that_comes_back() {
+fn restored_abandoned_lock_needs_new_wait() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     bench.pass(D + ms(9));
@@ -41,7 +41,7 @@ fn a_wait_that_was_over_does_not_count_for_an_ending_that_comes_back() {
 }
 
 #[test]
-fn nor_where_the_next_leader_was_known_by_a_refusal_alone() {
+fn wait_restarts_if_only_refused_acquire_showed_other_leader() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D + ms(10));
@@ -52,7 +52,7 @@ fn nor_where_the_next_leader_was_known_by_a_refusal_alone() {
 }
 
 #[test]
-fn a_clean_ending_that_comes_back_is_waited_out() {
+fn restored_released_lock_needs_lock_delay_wait() {
     let mut bench = standby();
     restored(&mut bench, released(6));
     bench.pass(D + ms(9));
@@ -62,7 +62,7 @@ fn a_clean_ending_that_comes_back_is_waited_out() {
 }
 
 #[test]
-fn a_lock_that_is_ours_once_more_is_waited_out_and_proven() {
+fn restored_own_lock_needs_wait_and_new_confirmation() {
     let mut bench = standby();
     restored(&mut bench, held(6, "ours"));
     bench.pass(D + ms(9));
@@ -73,7 +73,7 @@ fn a_lock_that_is_ours_once_more_is_waited_out_and_proven() {
 }
 
 #[test]
-fn a_leader_that_is_forgotten_before_its_lock_delay_was_known_is_given_the_longest() {
+fn forgotten_leader_with_unknown_lock_delay_gets_maximum_wait() {
     for key in [released(6), abandoned(5)] {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(held(9, "theirs"));
@@ -92,7 +92,7 @@ fn a_leader_that_is_forgotten_before_its_lock_delay_was_known_is_given_the_longe
 /// The acquire checks the lock's index. It succeeds although another host has taken the lock since,
 /// so the store must have been restored in between.
 #[test]
-fn an_acquire_that_is_carried_out_on_a_restored_state_is_waited_out() {
+fn acquire_applied_to_restored_state_waits_before_leading() {
     let answers: [fn(&mut Bench); 2] = [
         |bench| bench.answer(Kind::Acquire, Ok(Answer::Done)),
         |bench| {
@@ -118,7 +118,7 @@ fn an_acquire_that_is_carried_out_on_a_restored_state_is_waited_out() {
 
 /// No process uses the restored session any more, and all hosts would have to wait for its TTL.
 #[test]
-fn a_session_of_ours_that_comes_back_with_the_lock_is_ended() {
+fn restored_own_session_holding_lock_is_destroyed() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.pass(T);
@@ -140,7 +140,7 @@ fn a_session_of_ours_that_comes_back_with_the_lock_is_ended() {
 /// Otherwise the new session could not write this host's candidate entry until the restored
 /// session's TTL had expired.
 #[test]
-fn a_session_of_ours_that_comes_back_with_our_candidate_entry_is_ended() {
+fn restored_own_session_holding_candidate_entry_is_destroyed() {
     let mut bench = Bench::with(options(), others());
     bench.pass(T);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
@@ -161,7 +161,7 @@ fn a_session_of_ours_that_comes_back_with_our_candidate_entry_is_ended() {
 /// This process has never used the restored session, but the session's candidate entry identifies
 /// this host.
 #[test]
-fn so_is_one_of_an_earlier_process() {
+fn restored_session_of_earlier_process_is_destroyed() {
     let elsewhere = ours().contact.map(|own| Contact {
         address: ([10, 0, 0, 9], 8547).into(),
         ..own
@@ -192,7 +192,7 @@ fn so_is_one_of_an_earlier_process() {
 /// Another host has taken the lock since the restore, and so has waited for the leader that the
 /// store forgot. This host need not wait any longer.
 #[test]
-fn the_wait_ends_when_another_host_leads() {
+fn restore_wait_ends_when_other_host_leads() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.answer(
@@ -209,7 +209,7 @@ fn the_wait_ends_when_another_host_leads() {
 }
 
 #[test]
-fn a_proof_that_was_under_way_is_asked_for_again() {
+fn read_in_flight_during_restore_is_repeated() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(missing(12))));
@@ -222,7 +222,7 @@ fn a_proof_that_was_under_way_is_asked_for_again() {
 /// Two snapshots are restored in a row. The first shows another leader, and the second shows the
 /// lock as ours again, at the index that the watch has last seen.
 #[test]
-fn a_lock_that_comes_back_at_the_index_that_was_seen_last_is_found() {
+fn lock_restored_to_last_seen_index_prompts_read() {
     let mut bench = Bench::leading(options(), others());
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(41, "ours"))));
     bench.pass(ms(400));
@@ -236,7 +236,7 @@ fn a_lock_that_comes_back_at_the_index_that_was_seen_last_is_found() {
 
 /// A lagging server shows an old state in a watch, but no consistent read does.
 #[test]
-fn an_old_watch_holds_nobody_up() {
+fn stale_watch_result_starts_no_restore_wait() {
     let mut bench = standby();
     bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(6))));
     bench.answer_read(released(10));
@@ -264,7 +264,7 @@ fn begun_anew() -> Bench {
 }
 
 #[test]
-fn after_everything_was_lost_a_planned_move_needs_no_wait() {
+fn released_lock_needs_no_wait_once_wiped_store_has_had_leader() {
     let mut bench = begun_anew();
     let released = created_anew(released(5));
     bench.answer(Kind::Watch, Ok(Answer::Lock(released)));
@@ -274,7 +274,7 @@ fn after_everything_was_lost_a_planned_move_needs_no_wait() {
 /// The leader has rewritten an overwritten key, so its voter list no longer guards the lock. The
 /// leader still relies on that list, unless it deletes it.
 #[test]
-fn a_list_counts_without_its_guard_when_everything_is_lost() {
+fn unlisted_wait_applies_after_store_wipe_even_without_guard() {
     for (is_deleted, wait) in [(false, UNLISTED_WAIT), (true, D)] {
         let mut bench = Bench::with(vouching(), all());
         bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -320,14 +320,14 @@ fn counted_again() -> Bench {
 }
 
 #[test]
-fn where_indexes_are_used_again_a_restore_is_waited_out_once() {
+fn restore_with_reused_indexes_causes_only_one_wait() {
     let mut bench = counted_again();
     bench.answer(Kind::Watch, Ok(Answer::Lock(again(released(8)))));
     assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
-fn so_is_a_second_one_that_brings_back_what_the_first_has_undone() {
+fn second_restore_to_undone_state_causes_new_wait() {
     let mut bench = counted_again();
     restored(&mut bench, again(released(899)));
     bench.pass(D + ms(9));
@@ -338,7 +338,7 @@ fn so_is_a_second_one_that_brings_back_what_the_first_has_undone() {
 
 /// This host has missed the restore, and the later tenure that has reused the same indexes.
 #[test]
-fn another_ending_at_the_same_index_is_waited_out_anew() {
+fn different_abandoned_lock_at_same_index_restarts_wait() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(again(abandoned(6)));
     bench.pass(D - ms(100));
@@ -361,7 +361,7 @@ fn another_ending_at_the_same_index_is_waited_out_anew() {
 
 /// Deleting a key manually uncovers an older key of this host, whose index is slightly higher.
 #[test]
-fn only_a_lock_that_was_taken_after_the_restore_ends_the_wait() {
+fn only_lock_taken_after_restore_ends_wait() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(again(held(20, "theirs")));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -381,7 +381,7 @@ fn only_a_lock_that_was_taken_after_the_restore_ends_the_wait() {
 /// Consul has lost all data, and a snapshot from before that loss is restored while another host
 /// leads. The snapshot's index is higher than the current one.
 #[test]
-fn a_snapshot_of_the_consul_before_that_is_waited_out() {
+fn snapshot_from_before_store_wipe_causes_wait() {
     for created in [1, 7] {
         let mut bench = begun_anew();
         let released = LockRead {
@@ -399,7 +399,7 @@ fn a_snapshot_of_the_consul_before_that_is_waited_out() {
 /// The voter that frees the lock may have missed both the restore and the leader that the store has
 /// forgotten.
 #[test]
-fn a_lock_that_is_freed_after_a_restore_is_still_waited_out() {
+fn lock_freed_after_restore_still_needs_lock_delay_wait() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(20, "theirs"));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -415,7 +415,7 @@ fn a_lock_that_is_freed_after_a_restore_is_still_waited_out() {
 }
 
 #[test]
-fn a_tenure_that_has_left_the_lock_as_it_was_is_waited_out() {
+fn tenure_that_leaves_lock_index_unchanged_causes_wait() {
     for free in [released, abandoned] {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(abandoned(6));
@@ -432,7 +432,7 @@ fn a_tenure_that_has_left_the_lock_as_it_was_is_waited_out() {
 }
 
 #[test]
-fn a_late_acquire_of_our_own_does_not_end_the_wait_for_a_forgotten_leader() {
+fn own_late_acquire_does_not_end_restore_wait() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     bench.pass(ms(200));
@@ -444,7 +444,7 @@ fn a_late_acquire_of_our_own_does_not_end_the_wait_for_a_forgotten_leader() {
 }
 
 #[test]
-fn nor_does_that_of_another_host() {
+fn other_hosts_late_acquire_does_not_end_restore_wait() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     for state in [held(12, "theirs"), released(13)] {
@@ -459,7 +459,7 @@ fn nor_does_that_of_another_host() {
 }
 
 #[test]
-fn who_stops_during_that_wait_does_not_say_that_no_address_is_up() {
+fn stop_during_restore_wait_sends_no_release() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D + ms(10));
@@ -471,7 +471,7 @@ fn who_stops_during_that_wait_does_not_say_that_no_address_is_up() {
 }
 
 #[test]
-fn a_voter_whose_late_acquire_is_carried_out_keeps_its_promise() {
+fn voter_keeps_promise_when_its_late_acquire_is_applied() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     for index in [21, 8] {
@@ -493,7 +493,7 @@ fn a_voter_whose_late_acquire_is_carried_out_keeps_its_promise() {
 /// A handover to this host looks like a restore too, if an earlier acquire of this host got no
 /// response.
 #[test]
-fn the_wait_after_a_late_acquire_also_ends_when_another_host_leads() {
+fn wait_after_late_acquire_ends_when_other_host_leads() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
@@ -517,7 +517,7 @@ fn the_wait_after_a_late_acquire_also_ends_when_another_host_leads() {
 }
 
 #[test]
-fn a_leader_that_has_seen_its_successor_releases_nothing_when_it_stops() {
+fn former_leader_that_saw_successor_sends_no_release_on_stop() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.pass(D / 4);
     bench.answer_read(held(9, "theirs"));
@@ -528,7 +528,7 @@ fn a_leader_that_has_seen_its_successor_releases_nothing_when_it_stops() {
 }
 
 #[test]
-fn nor_when_a_watch_has_hinted_that_the_lock_is_its_own_again() {
+fn former_leader_sends_no_release_if_watch_shows_lock_restored() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.pass(D / 4);
     bench.answer_read(held(9, "theirs"));
@@ -540,7 +540,7 @@ fn nor_when_a_watch_has_hinted_that_the_lock_is_its_own_again() {
 }
 
 #[test]
-fn a_candidate_that_stops_releases_no_lock_that_a_restore_has_given_it() {
+fn stopping_candidate_does_not_release_restored_lock() {
     for (index, releases) in [(6, false), (10, true)] {
         let mut bench = Bench::with(options(), others());
         bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));

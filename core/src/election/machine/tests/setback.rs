@@ -57,7 +57,7 @@ fn preferred() -> Bench {
 }
 
 #[test]
-fn who_cannot_hold_the_address_is_no_candidate_for_longer_each_time() {
+fn hold_down_grows_with_each_failure_to_hold_vip() {
     let mut bench = preferred();
     let pauses = [0; 9].map(|_| {
         fails(&mut bench);
@@ -67,7 +67,7 @@ fn who_cannot_hold_the_address_is_no_candidate_for_longer_each_time() {
 }
 
 #[test]
-fn who_has_held_it_for_a_while_begins_anew() {
+fn long_tenure_resets_hold_down() {
     let mut bench = preferred();
     for _ in 0..3 {
         fails(&mut bench);
@@ -84,7 +84,7 @@ fn who_has_held_it_for_a_while_begins_anew() {
 }
 
 #[test]
-fn a_lock_that_nobody_has_is_tried_for_all_the_same_after_the_others() {
+fn host_in_hold_down_acquires_free_lock_after_others() {
     let mut bench = preferred();
     fails(&mut bench);
     fails(&mut bench);
@@ -109,7 +109,7 @@ fn stuck(terms: LeaseTerms) -> Bench {
 }
 
 #[test]
-fn a_mute_address_that_stays_costs_the_session_until_it_is_off() {
+fn stuck_muted_vip_ends_session_and_blocks_new_one() {
     let mut bench = stuck(LeaseTerms::managed(D, T).with_fence());
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.pass(T);
@@ -119,7 +119,7 @@ fn a_mute_address_that_stays_costs_the_session_until_it_is_off() {
 }
 
 #[test]
-fn a_mute_address_that_stays_holds_up_no_stop() {
+fn stuck_muted_vip_does_not_delay_stop() {
     let mut bench = stuck(LeaseTerms::managed(D, T).with_fence());
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.step(Event::Stop);
@@ -127,7 +127,7 @@ fn a_mute_address_that_stays_holds_up_no_stop() {
 }
 
 #[test]
-fn no_session_is_ended_beside_an_address_that_still_answers() {
+fn session_is_kept_while_stuck_vip_is_not_muted() {
     let mut bench = stuck(LeaseTerms::managed(D, T));
     bench.pass(T);
     assert!(!bench.asks(Kind::DestroySession));

@@ -65,7 +65,7 @@ fn answer(call: &Call) -> Option<Answer> {
 }
 
 #[test]
-fn a_leader_bears_every_latency_that_its_lease_bears() {
+fn leader_survives_any_latency_within_lease_limit() {
     for terms in [
         LeaseTerms::managed(D, T),
         LeaseTerms::managed(ms(5000), T),
@@ -86,7 +86,7 @@ fn a_leader_bears_every_latency_that_its_lease_bears() {
 }
 
 #[test]
-fn a_lost_confirm_does_not_hold_up_the_next() {
+fn lost_confirmation_does_not_delay_next_one() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     let interval = LeaseTerms::managed(D, T).confirm_interval();
     let reads = |bench: &Bench| {
@@ -114,7 +114,7 @@ fn a_lost_confirm_does_not_hold_up_the_next() {
 }
 
 #[test]
-fn a_session_lives_by_renewals_that_are_always_late() {
+fn liveness_check_passes_although_renewals_are_always_late() {
     let alive = Options {
         liveness_ttl: Some(D),
         ..options()
@@ -144,7 +144,7 @@ fn a_session_lives_by_renewals_that_are_always_late() {
 }
 
 #[test]
-fn a_session_is_adopted_whose_search_takes_longer_than_a_confirm_may() {
+fn session_is_adopted_although_lookup_outlasts_confirm_interval() {
     let bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
     let mut slow = Slow::new(bench, ms(600));
     slow.pass(ms(700));
@@ -153,7 +153,7 @@ fn a_session_is_adopted_whose_search_takes_longer_than_a_confirm_may() {
 
 /// Our session holds the lock, but each confirmation arrives too late for holding the VIP.
 #[test]
-fn who_hears_too_late_for_its_lease_gives_the_lock_to_somebody_else() {
+fn host_with_only_late_confirmations_hands_over_if_standby_exists() {
     let others = takeover::others();
     for (candidates, gives_up) in [(others, true), (vec![takeover::ours()], false)] {
         let mut bench = Bench::with(options(), candidates);
@@ -188,7 +188,7 @@ fn who_hears_too_late_for_its_lease_gives_the_lock_to_somebody_else() {
 }
 
 #[test]
-fn a_late_grant_counts_only_behind_a_fence_that_works() {
+fn late_acquire_response_gives_lease_only_with_working_fence() {
     let plain = LeaseTerms::managed(D, T);
     for (terms, works, leads) in [
         (plain.with_fence(), true, true),
@@ -215,7 +215,7 @@ fn a_late_grant_counts_only_behind_a_fence_that_works() {
 
 /// Each lease ends before the next confirmation arrives, so the VIP would otherwise flap forever.
 #[test]
-fn who_cannot_follow_a_late_grant_up_gives_the_lock_to_somebody_else() {
+fn host_gives_up_lock_if_each_lease_ends_before_next_confirmation() {
     let terms = LeaseTerms::managed(D, T).with_fence();
     let mut bench = Bench::leading_by(terms, options(), takeover::others());
     bench.machine.observe(Observation::Fence { works: true });

@@ -49,7 +49,7 @@ fn hearing(voter: (&str, u64), patience: Duration) -> Bench {
 }
 
 #[test]
-fn only_a_listed_voter_of_a_quick_leader_has_to() {
+fn only_listed_voter_of_short_lease_delays_its_stop() {
     let backs = |voter, patience| hearing(voter, patience).machine.backs_quick_leader();
     assert!(backs(OURS, ms(400)));
     assert!(!backs(OURS, ms(600)));
@@ -59,7 +59,7 @@ fn only_a_listed_voter_of_a_quick_leader_has_to() {
 /// Heartbeats are late on a busy host, which is when the leader most needs time to switch to a long
 /// lease.
 #[test]
-fn a_late_heartbeat_does_not_end_it() {
+fn voter_still_backs_short_lease_if_heartbeat_is_late() {
     let mut bench = hearing(OURS, ms(400));
     for _ in 0..35 {
         bench.pass(ms(10));
@@ -69,7 +69,7 @@ fn a_late_heartbeat_does_not_end_it() {
 }
 
 #[test]
-fn a_leader_vouches_for_its_successor_unless_it_stops() {
+fn former_leader_vouches_for_successor_unless_stopping() {
     let ill = Event::Health(Health::Bad("it is ill".into()));
     for (reason, vouches) in [(ill, 1), (Event::Stop, 0)] {
         let mut bench = Bench::leading(vouching(), all());
@@ -82,7 +82,7 @@ fn a_leader_vouches_for_its_successor_unless_it_stops() {
 }
 
 #[test]
-fn a_standby_that_stops_vouches_to_the_end() {
+fn stopping_standby_keeps_vouching() {
     let mut bench = standby();
     bench.step(Event::Stop);
     hear(&mut bench, ms(400));
@@ -91,7 +91,7 @@ fn a_standby_that_stops_vouches_to_the_end() {
 
 /// A drained host still vouches, but stores no heartbeat, so it must go by the voter list.
 #[test]
-fn a_voter_that_is_no_candidate_goes_by_the_list() {
+fn non_candidate_voter_detects_short_lease_from_voter_list() {
     for (lock_delay, backs) in [(Duration::from_millis(500), true), (D, false)] {
         let mut bench = standby();
         let mut read = listing(7, NUMBER, &[LEADER, OURS], lock_delay);

@@ -60,7 +60,7 @@ pub(super) fn successor(bench: &Bench) -> Option<String> {
 }
 
 #[test]
-fn a_healthy_host_is_a_candidate_and_one_that_is_not_leaves() {
+fn host_is_candidate_only_while_healthy() {
     let mut bench = Bench::with(options(), vec![]);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     assert!(bench.machine.status().candidate);
@@ -72,7 +72,7 @@ fn a_healthy_host_is_a_candidate_and_one_that_is_not_leaves() {
 }
 
 #[test]
-fn an_entry_that_somebody_deleted_is_written_again() {
+fn deleted_candidate_entry_is_rewritten() {
     let mut bench = Bench::with(options(), vec![]);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.pass(ms(200));
@@ -84,7 +84,7 @@ fn an_entry_that_somebody_deleted_is_written_again() {
 }
 
 #[test]
-fn without_the_right_to_it_everything_else_goes_on() {
+fn host_leads_even_if_candidate_entry_is_denied() {
     let mut bench = Bench::with(options(), vec![]);
     bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Denied)));
     let lost = bench.machine.status().lost;
@@ -100,7 +100,7 @@ fn without_the_right_to_it_everything_else_goes_on() {
 }
 
 #[test]
-fn a_candidate_that_is_never_listed_does_not_write_all_the_time() {
+fn rewrites_of_invisible_candidate_entry_back_off() {
     let mut bench = Bench::with(options(), vec![]);
     let mut writes = 0;
     for index in 10..1000 {
@@ -117,7 +117,7 @@ fn a_candidate_that_is_never_listed_does_not_write_all_the_time() {
 }
 
 #[test]
-fn a_host_that_the_others_have_no_room_for_says_so_and_stands_when_one_has_gone() {
+fn host_reports_full_group_and_registers_when_slot_frees() {
     let mut bench = Bench::with(options(), vec![]);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     let many = |number| -> Vec<_> {
@@ -150,7 +150,7 @@ fn a_host_that_the_others_have_no_room_for_says_so_and_stands_when_one_has_gone(
 }
 
 #[test]
-fn a_server_that_has_fallen_behind_takes_no_candidate_away() {
+fn read_from_lagging_server_removes_no_candidates() {
     let mut bench = Bench::leading(options(), others());
     bench.answer_group(3, vec![], None);
     bench.step(Event::Stop);
@@ -159,7 +159,7 @@ fn a_server_that_has_fallen_behind_takes_no_candidate_away() {
 }
 
 #[test]
-fn a_leader_hands_over_to_the_best_candidate_when_its_address_is_off() {
+fn leader_hands_over_to_best_candidate_after_vip_is_off() {
     let mut bench = Bench::leading(options(), others());
     bench.step(Event::Stop);
     assert_eq!(successor(&bench), None);
@@ -176,7 +176,7 @@ fn a_leader_hands_over_to_the_best_candidate_when_its_address_is_off() {
 }
 
 #[test]
-fn a_handover_that_is_refused_is_a_release_and_one_that_may_be_under_way_is_neither() {
+fn rejected_handover_falls_back_to_release_but_unanswered_one_does_not() {
     for kind in [
         FailureKind::Changed,
         FailureKind::SessionGone,
@@ -196,7 +196,7 @@ fn a_handover_that_is_refused_is_a_release_and_one_that_may_be_under_way_is_neit
 }
 
 #[test]
-fn a_host_that_is_not_healthy_hands_over_and_does_not_ask_for_the_lock() {
+fn unhealthy_leader_hands_over_and_does_not_reacquire() {
     let mut bench = Bench::leading(options(), others());
     bench.step(Event::Health(Health::Bad("no answer".into())));
     bench.off();
@@ -219,7 +219,7 @@ fn a_host_that_is_not_healthy_hands_over_and_does_not_ask_for_the_lock() {
 }
 
 #[test]
-fn what_is_not_yet_known_of_health_makes_no_leader_and_ends_none() {
+fn unknown_health_blocks_acquire_but_does_not_end_tenure() {
     let unknown = Options {
         health: Health::Unknown,
         ..options()
@@ -235,7 +235,7 @@ fn what_is_not_yet_known_of_health_makes_no_leader_and_ends_none() {
 }
 
 #[test]
-fn a_successor_proves_the_lock_once_and_leads() {
+fn successor_leads_after_one_consistent_read() {
     let mut bench = Bench::with(options(), vec![]);
     bench.pass(ms(50));
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "ours"))));
@@ -245,7 +245,7 @@ fn a_successor_proves_the_lock_once_and_leads() {
 }
 
 #[test]
-fn a_switchover_that_was_asked_of_this_leader_is_followed() {
+fn leader_follows_only_valid_switchover_from_its_own_tenure() {
     let request = |index, to: Option<&str>| {
         Some(Request {
             index,
@@ -285,7 +285,7 @@ fn a_switchover_that_was_asked_of_this_leader_is_followed() {
 }
 
 #[test]
-fn a_switchover_waits_for_the_turn_of_its_group() {
+fn switchover_waits_for_handover_permit() {
     let mut bench = Bench::paced_with(Pacing::SEVERAL, options(), others()).elected();
     bench.pass(ms(400));
     bench.answer_read(held(30, "ours"));
@@ -301,7 +301,7 @@ fn a_switchover_waits_for_the_turn_of_its_group() {
 }
 
 #[test]
-fn a_better_candidate_gets_the_lock_only_where_that_is_wanted_and_after_a_while() {
+fn better_candidate_preempts_only_if_enabled_and_after_delay() {
     let patient = Bench::leading(options(), others());
     assert_ne!(
         patient.machine.deadline().map(|(_, why)| why),
@@ -331,7 +331,7 @@ fn a_better_candidate_gets_the_lock_only_where_that_is_wanted_and_after_a_while(
 /// A new leader with `--preempt` may still see the candidate entry of the better host that has just
 /// stopped.
 #[test]
-fn a_new_leader_does_not_give_way_to_the_one_that_has_just_left() {
+fn new_leader_does_not_hand_back_to_host_that_just_stopped() {
     let preempting = Options {
         preempt_after: Some(ms(300)),
         ..options()
@@ -346,7 +346,7 @@ fn a_new_leader_does_not_give_way_to_the_one_that_has_just_left() {
 /// If the longest-running candidate got the lock, a rolling restart would move the VIP at every
 /// restart.
 #[test]
-fn of_equals_the_one_that_came_last_is_the_successor() {
+fn newest_of_equal_candidates_is_successor() {
     let mut hosts = vec![ours(), candidate("web2", 0), candidate("web3", 0)];
     let mut bench = Bench::leading(options(), hosts.clone());
     bench.pass(ms(100));
@@ -378,7 +378,7 @@ fn successor_after(sessions: &[&str], away: u64) -> Option<String> {
 }
 
 #[test]
-fn a_host_that_comes_and_goes_is_the_successor_only_without_a_settled_one() {
+fn stable_host_is_preferred_to_flapping_host_as_successor() {
     let restarted = successor_after(&["a", "b", "c"], 1100);
     assert_eq!(restarted.as_deref(), Some("web2"));
     let briefly_ill = successor_after(&["a", "a", "a"], 300);
@@ -386,18 +386,18 @@ fn a_host_that_comes_and_goes_is_the_successor_only_without_a_settled_one() {
 }
 
 #[test]
-fn a_new_host_that_was_restarted_once_is_a_successor_like_others() {
+fn host_restarted_once_is_not_considered_flapping() {
     assert_eq!(successor_after(&["a", "b"], 1100).as_deref(), Some("web3"));
 }
 
 #[test]
-fn a_host_that_has_handed_over_several_times_is_a_successor_like_others() {
+fn quick_session_changes_are_not_considered_flapping() {
     let successor = successor_after(&["a", "b", "c", "d"], 300);
     assert_eq!(successor.as_deref(), Some("web3"));
 }
 
 #[test]
-fn after_an_unclean_ending_the_better_ones_go_first() {
+fn better_candidates_acquire_abandoned_lock_first() {
     let acquires_after = |candidates| {
         let mut bench = Bench::with(options(), candidates);
         bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(8))));
@@ -418,7 +418,7 @@ fn after_an_unclean_ending_the_better_ones_go_first() {
 }
 
 #[test]
-fn the_liveness_check_is_there_before_the_session_and_passed_by_proofs_alone() {
+fn liveness_check_precedes_session_and_is_refreshed_only_after_responses() {
     let alive = Options {
         liveness_ttl: Some(D),
         ..options()
@@ -460,7 +460,7 @@ fn the_liveness_check_is_there_before_the_session_and_passed_by_proofs_alone() {
 }
 
 #[test]
-fn a_session_is_made_without_a_liveness_check_that_is_denied() {
+fn session_is_created_without_denied_liveness_check() {
     let mut bench = Bench::of(Params {
         options: Options {
             liveness_ttl: Some(D),
@@ -482,7 +482,7 @@ fn a_session_is_made_without_a_liveness_check_that_is_denied() {
 
 /// Aligned instants let the process batch the reads of many groups.
 #[test]
-fn one_of_several_groups_confirms_at_instants_that_all_have_in_common() {
+fn groups_confirm_locks_at_shared_instants() {
     let many = Pacing {
         confirm_slots: 4,
         ..Pacing::SEVERAL
@@ -516,7 +516,7 @@ fn one_of_several_groups_confirms_at_instants_that_all_have_in_common() {
 /// All hosts may stop their groups at once, for example because they all reload a changed
 /// configuration.
 #[test]
-fn a_candidate_that_stops_while_it_is_given_the_lock_gives_it_back() {
+fn stopping_candidate_gives_up_lock_handed_to_it() {
     let mut bench = Bench::with(options(), others());
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Stop);
@@ -529,7 +529,7 @@ fn a_candidate_that_stops_while_it_is_given_the_lock_gives_it_back() {
 }
 
 #[test]
-fn a_candidate_that_stops_otherwise_just_ends_its_session() {
+fn stopping_candidate_without_lock_only_destroys_session() {
     for read in [
         Ok(Answer::Lock(held(9, "theirs"))),
         Err(failure(FailureKind::Unavailable)),
@@ -545,7 +545,7 @@ fn a_candidate_that_stops_otherwise_just_ends_its_session() {
 }
 
 #[test]
-fn who_stops_before_it_has_a_session_takes_its_service_along() {
+fn stop_before_session_deregisters_liveness_check() {
     let outcomes = [
         (FailureKind::CheckCritical, Ok(Answer::Done)),
         (
@@ -579,7 +579,7 @@ fn who_stops_before_it_has_a_session_takes_its_service_along() {
 
 /// An operator has mistyped the VIP in one host's config file.
 #[test]
-fn a_host_with_other_addresses_is_given_nothing() {
+fn host_with_different_vips_gets_no_handover() {
     let ours = Some(AddressesId(1));
     let with = |value, addresses| Candidate {
         addresses,

@@ -27,7 +27,7 @@ fn look(bench: &mut Bench, is_here: bool) {
 }
 
 #[test]
-fn the_successor_gets_the_key_when_the_address_is_gone() {
+fn handover_waits_until_vip_manager_removes_vip() {
     let mut bench = stopped();
     look(&mut bench, true);
     bench.answer(Kind::Vacate, Ok(Answer::Done));
@@ -38,14 +38,14 @@ fn the_successor_gets_the_key_when_the_address_is_gone() {
 }
 
 #[test]
-fn a_host_without_the_address_hands_over_in_one_step() {
+fn leader_without_vip_hands_over_without_vacating_key() {
     let mut bench = stopped();
     look(&mut bench, false);
     assert!(bench.asks(Kind::HandOver) && !bench.asks(Kind::Vacate));
 }
 
 #[test]
-fn the_session_is_kept_alive_until_vip_manager_has_had_its_time() {
+fn session_is_kept_alive_while_waiting_for_vip_manager() {
     let mut bench = stopped();
     look(&mut bench, true);
     bench.pass(ms(500));
@@ -75,7 +75,7 @@ fn the_session_is_kept_alive_until_vip_manager_has_had_its_time() {
 }
 
 #[test]
-fn a_key_that_may_still_name_this_host_is_left_to_the_lock_delay() {
+fn failed_vacate_write_destroys_session_instead_of_handing_over() {
     let mut bench = stopped();
     look(&mut bench, true);
     bench.answer(Kind::Vacate, Err(failure(FailureKind::Unavailable)));

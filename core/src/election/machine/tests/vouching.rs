@@ -147,7 +147,7 @@ pub(super) fn with_voters(mut bench: Bench, voter: VoterKind) -> (Bench, ListNum
 }
 
 #[test]
-fn of_answers_that_come_together_each_counts_that_is_not_forged() {
+fn batched_voter_replies_extend_lease_unless_dated_in_future() {
     let prolongs = |early: Duration| {
         let (mut bench, _) = backed();
         bench.pass(ms(500));
@@ -193,7 +193,7 @@ pub(super) fn end_session(bench: &mut Bench, list: ListNumber) {
 }
 
 #[test]
-fn a_leader_rides_out_a_silent_store_while_all_its_voters_answer() {
+fn leader_survives_store_outage_while_all_voters_reply() {
     let (mut bench, _) = backed();
     silence(&mut bench, Duration::from_secs(300), &[2, 3]);
     assert!(bench.leads());
@@ -213,7 +213,7 @@ fn a_leader_rides_out_a_silent_store_while_all_its_voters_answer() {
 /// Otherwise the process might exit before its last group gets a handover permit, and leave that
 /// group's VIP behind.
 #[test]
-fn who_stops_while_the_store_is_silent_waits_for_no_turn() {
+fn stop_during_store_outage_needs_no_permit() {
     let (mut bench, _) = backed();
     *bench.pacing() = Pacing::SEVERAL;
     bench.step(Event::Stop);
@@ -224,7 +224,7 @@ fn who_stops_while_the_store_is_silent_waits_for_no_turn() {
 }
 
 #[test]
-fn nobody_is_relied_on_for_longer_than_others_wait() {
+fn voters_do_not_extend_lease_beyond_vouching_limit() {
     let (mut bench, _) = backed();
     silence(&mut bench, UNLISTED_WAIT - Duration::from_secs(8), &[2, 3]);
     assert!(bench.leads());
@@ -233,7 +233,7 @@ fn nobody_is_relied_on_for_longer_than_others_wait() {
 }
 
 #[test]
-fn a_leader_takes_its_lock_again_and_the_address_stays() {
+fn sessionless_leader_reacquires_lock_without_dropping_vip() {
     let (mut bench, list) = backed();
     let version = bench.machine.vip_order().unwrap().version;
     end_session(&mut bench, list);
@@ -257,7 +257,7 @@ fn a_leader_takes_its_lock_again_and_the_address_stays() {
 }
 
 #[test]
-fn a_leader_whose_check_fails_gives_the_address_up() {
+fn sessionless_leader_steps_down_if_check_is_critical_or_removed() {
     for (kind, leads) in [
         (FailureKind::CheckPending, true),
         (FailureKind::CheckMissing, true),
@@ -273,7 +273,7 @@ fn a_leader_whose_check_fails_gives_the_address_up() {
 }
 
 #[test]
-fn a_lock_that_somebody_else_had_is_not_taken_again() {
+fn sessionless_leader_steps_down_if_other_host_may_have_led() {
     for read in [
         missing(10),
         left(10, VACANT, Some(NUMBER)),
@@ -292,7 +292,7 @@ fn a_lock_that_somebody_else_had_is_not_taken_again() {
 }
 
 #[test]
-fn a_list_that_another_process_wrote_is_replaced_before_it_counts() {
+fn voter_list_of_other_process_is_replaced_before_leading() {
     let mut bench = Bench::leading(vouching(), all());
     bench.pass(ms(350));
     bench.step(vouches(2, bench.now));
@@ -308,7 +308,7 @@ fn a_list_that_another_process_wrote_is_replaced_before_it_counts() {
 }
 
 #[test]
-fn a_host_that_was_installed_anew_is_not_known_twice() {
+fn reinstalled_host_replaces_its_old_contact() {
     let mut bench = leading_beside_voters(LeaseTerms::managed(D, T));
     let anew = Candidate {
         value: "web2".to_owned(),
@@ -322,7 +322,7 @@ fn a_host_that_was_installed_anew_is_not_known_twice() {
 }
 
 #[test]
-fn a_host_that_cannot_vouch_keeps_the_others_from_it() {
+fn candidate_without_vouching_prevents_voter_list() {
     let mut bench = Bench::leading(vouching(), vec![ours(), voter(2), candidate("old", 0)]);
     bench.pass(ms(350));
     bench.step(vouches(2, bench.now));
@@ -337,7 +337,7 @@ fn a_host_that_cannot_vouch_keeps_the_others_from_it() {
 }
 
 #[test]
-fn the_host_of_the_stores_own_leader_is_no_voter_if_another_one_answers() {
+fn raft_leader_host_is_not_listed_if_other_host_replies() {
     for (others, expected) in [(vec![2, 3], ["web1", "web3"]), (vec![2], ["web1", "web2"])] {
         let mut bench = Bench::leading(vouching(), all());
         bench.pass(ms(350));
@@ -356,7 +356,7 @@ fn the_host_of_the_stores_own_leader_is_no_voter_if_another_one_answers() {
 
 /// Losing a leader together with the store's own leader costs an election of the store.
 #[test]
-fn the_host_of_the_stores_own_leader_is_the_successor_only_without_another_one() {
+fn raft_leader_host_is_last_choice_as_successor() {
     for (beside, expected) in [(2, "web3"), (3, "web2")] {
         let mut bench = Bench::leading(vouching(), all());
         for host in [2, 3] {
@@ -451,7 +451,7 @@ pub(super) fn heartbeat(question: u64) -> Event {
 }
 
 #[test]
-fn who_has_vouched_waits_for_a_lock_delay() {
+fn voter_waits_one_lock_delay_after_its_promise() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.pass(ms(2_000));
     bench.step(heartbeat(77));
@@ -463,7 +463,7 @@ fn who_has_vouched_waits_for_a_lock_delay() {
 }
 
 #[test]
-fn only_a_voter_that_hears_the_holder_of_the_lock_leaves_the_vouching_to_others() {
+fn only_voter_that_hears_lock_holder_delegates_vouching() {
     let hearing = |options| {
         let mut bench = Bench::with(options, all());
         assert!(!bench.machine.only_vouches(), "it has heard nobody");
@@ -492,7 +492,7 @@ fn only_a_voter_that_hears_the_holder_of_the_lock_leaves_the_vouching_to_others(
 }
 
 #[test]
-fn who_is_no_voter_waits_until_the_leader_has_certainly_given_up() {
+fn unlisted_host_waits_for_vouching_limit() {
     // A list entry with our name but another machine ID does not make this host a voter.
     for others in [[("web2", 2), ("web3", 3)], [("web2", 2), ("web1", 9)]] {
         let mut bench = after_a_loss(&others);
@@ -505,7 +505,7 @@ fn who_is_no_voter_waits_until_the_leader_has_certainly_given_up() {
 
 /// The leader may rely on the newer voter list, whatever the restored store shows.
 #[test]
-fn who_is_on_a_restored_list_only_is_no_voter() {
+fn host_only_on_restored_list_waits_as_unlisted() {
     let newer = ListNumber(NonZero::new(8).unwrap());
     for (hosts, wait) in [
         ([("web2", 2), ("web3", 3)], UNLISTED_WAIT),
@@ -535,7 +535,7 @@ fn who_is_on_a_restored_list_only_is_no_voter() {
 /// The restored store has forgotten the voter list, so no list guards the lock that replaces the
 /// missing key.
 #[test]
-fn a_deleted_key_does_not_end_the_wait_of_a_host_that_was_no_voter() {
+fn deleted_key_does_not_end_wait_of_unlisted_host() {
     let mut bench = Bench::with(vouching(), all());
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(21, "theirs", NUMBER))));
     let shows = |bench: &mut Bench, read: LockRead| {
@@ -559,7 +559,7 @@ fn a_deleted_key_does_not_end_the_wait_of_a_host_that_was_no_voter() {
 /// The store was restored, and the key has changed since. So the key's index is higher than any
 /// before, but it refers to a voter list from the snapshot.
 #[test]
-fn who_was_no_voter_of_the_last_leader_is_none_by_an_earlier_list() {
+fn older_list_does_not_shorten_wait_of_unlisted_host() {
     let newer = ListNumber(NonZero::new(8).unwrap());
     let mut bench = Bench::with(vouching(), all());
     show_voters(&mut bench, 20, newer, &[("web2", 2), ("web3", 3)]);
@@ -583,7 +583,7 @@ fn who_was_no_voter_of_the_last_leader_is_none_by_an_earlier_list() {
 }
 
 #[test]
-fn a_voter_that_cannot_lead_frees_the_lock_for_the_others() {
+fn unhealthy_voter_frees_lock_for_other_hosts() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.step(Event::Health(Health::Bad("disk full".into())));
     bench.pass(D);
@@ -594,7 +594,7 @@ fn a_voter_that_cannot_lead_frees_the_lock_for_the_others() {
 }
 
 #[test]
-fn nobody_vouches_for_ever_for_a_leader_that_has_lost_the_store() {
+fn voter_stops_vouching_for_sessionless_leader_after_grace_period() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     let mut question = 0;
     for _ in 0..160 {
@@ -614,7 +614,7 @@ fn nobody_vouches_for_ever_for_a_leader_that_has_lost_the_store() {
 }
 
 #[test]
-fn a_lock_that_has_lost_its_guard_gets_it_back_before_anybody_waits() {
+fn overwritten_lock_is_guarded_by_voter_list_again_before_wait() {
     for read in [missing(9), left(9, "by hand", None)] {
         let mut bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
         bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));
@@ -638,7 +638,7 @@ fn a_lock_that_has_lost_its_guard_gets_it_back_before_anybody_waits() {
 /// A sessionless leader's heartbeats still ask this host to vouch. A process with several groups
 /// delivers to each group only the heartbeats of the leader that `listens_to` returns.
 #[test]
-fn a_leader_is_listened_to_after_its_session_has_ended_and_ours_too() {
+fn voter_keeps_listening_to_leader_after_both_sessions_end() {
     let mut bench = Bench::with(vouching(), all());
     let theirs = SessionId::new("theirs");
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
@@ -653,7 +653,7 @@ fn a_leader_is_listened_to_after_its_session_has_ended_and_ours_too() {
 }
 
 #[test]
-fn a_host_that_has_stopped_vouching_is_not_handed_the_lock() {
+fn host_that_stopped_replying_gets_no_handover() {
     for alive in [2, 3] {
         let (mut bench, _) = backed();
         silence(&mut bench, ms(600), &[alive]);
@@ -664,7 +664,7 @@ fn a_host_that_has_stopped_vouching_is_not_handed_the_lock() {
 }
 
 #[test]
-fn a_better_host_that_has_stopped_vouching_does_not_preempt() {
+fn better_host_that_stopped_replying_does_not_preempt() {
     let options = Options {
         preempt_after: Some(ms(1_200)),
         ..vouching()

@@ -480,7 +480,7 @@ mod tests {
     use crate::election::voters::VoterKind;
 
     #[test]
-    fn leader_is_backed_by_oldest_reply_once_list_is_confirmed() {
+    fn lease_follows_slowest_voter_once_list_is_confirmed() {
         let (params, own) = (web1(), SessionId::new("ours"));
         let basis = ListBasis {
             obstacle: None,

@@ -112,7 +112,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn a_lease_that_becomes_long_again_ends_before_a_host_that_is_no_voter_may_lead() {
+    fn switch_to_long_lease_respects_vouching_limit() {
         let seconds = Duration::from_secs;
         let long = LeaseTerms::managed(seconds(3), seconds(10))
             .with_fence()

@@ -49,7 +49,7 @@ proptest! {
     /// Checks both safeguards independently: the kernel removes the VIP before another host can get
     /// the lock, and a running daemon never has the VIP up without a valid lease.
     #[test]
-    fn the_address_never_outlives_the_span_of_its_lease(
+    fn vip_never_outlives_its_lease(
         happenings in happenings(),
         asking_takes in prop_oneof![Just(None), (0u64..2500).prop_map(Some)],
         detects: bool,

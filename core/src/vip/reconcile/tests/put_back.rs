@@ -32,7 +32,7 @@ fn state(world: &mut World) -> (bool, bool) {
 }
 
 #[test]
-fn beside_the_own_address_ours_is_back_after_one_pause() {
+fn removed_vip_returns_after_short_pause_if_host_address_remains() {
     let mut world = leader(250);
     world.ours_until = None;
     world.settle();
@@ -41,7 +41,7 @@ fn beside_the_own_address_ours_is_back_after_one_pause() {
 }
 
 #[test]
-fn the_address_returns_with_the_own_one_and_the_leader_stays() {
+fn vip_returns_with_host_address_without_step_down() {
     let mut world = emptied(250);
     world.pass(ms(290));
     assert_eq!(state(&mut world), (false, false));
@@ -50,7 +50,7 @@ fn the_address_returns_with_the_own_one_and_the_leader_stays() {
 }
 
 #[test]
-fn the_leader_waits_for_its_lock_delay_and_at_least_for_the_carrier_delay() {
+fn lost_host_address_is_tolerated_for_lock_delay_or_carrier_delay() {
     for (lock_delay, waits) in [(250, 300), (850, 850), (2_000, 2_000)] {
         let mut world = emptied(lock_delay);
         world.pass(ms(waits - 10));
@@ -61,7 +61,7 @@ fn the_leader_waits_for_its_lock_delay_and_at_least_for_the_carrier_delay() {
 }
 
 #[test]
-fn an_interface_that_stays_empty_blocks_the_host_for_some_seconds() {
+fn interface_without_addresses_blocks_host_temporarily() {
     let mut world = emptied(250);
     world.pass(ms(300));
     assert_eq!(state(&mut world), (false, true));
@@ -74,7 +74,7 @@ fn an_interface_that_stays_empty_blocks_the_host_for_some_seconds() {
 }
 
 #[test]
-fn an_own_address_that_nobody_notifies_us_of_is_looked_for() {
+fn missing_host_address_is_polled_for() {
     for (after, within) in [(ms(100), RETRY_PAUSE), (ms(1_000), BLIND_LOOKS)] {
         let mut world = emptied(250);
         world.pass(after);
@@ -84,7 +84,7 @@ fn an_own_address_that_nobody_notifies_us_of_is_looked_for() {
 }
 
 #[test]
-fn an_address_that_is_still_there_stays() {
+fn vip_stays_up_if_only_host_address_is_lost() {
     let mut world = leader(250);
     world.has_own_address = false;
     for _ in 0..12 {
@@ -98,7 +98,7 @@ fn an_address_that_is_still_there_stays() {
 /// An address that seems to be the host's own may be another VIP of the keepalived that is being
 /// replaced, and so never return.
 #[test]
-fn a_first_add_does_not_wait() {
+fn first_add_does_not_wait_for_host_address() {
     let mut world = World::new();
     world.has_own_address = true;
     world.settle();

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_an_error_nor_a_missing_failover_is_hidden() {
+    fn table_shows_errors_and_missing_failovers() {
         let cells = |runs: &[Option<Cost>]| line(Row::DeadPort, "x", runs)[2..6].join(" | ");
         let [quick, slow, never] = [Some(1000), Some(3000), None].map(cost).map(Some);
         assert_eq!(
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_quorum_excuses_a_missing_failover_but_not_two_holders() {
+    fn lost_quorum_excuses_missing_failover_but_not_split_brain() {
         assert!(cost(None).passes(Row::CrashWithoutWitness));
         assert!(!cost(None).passes(Row::RebootWithoutWitness));
         let doubled = Cost {

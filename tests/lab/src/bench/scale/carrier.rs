@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keepalived_has_an_instance_for_each_group() {
+    fn keepalived_config_has_one_instance_per_group() {
         let file = keepalived_conf(3);
         assert_eq!(file.matches("vrrp_instance").count(), 3);
         assert!(file.contains("virtual_router_id 3\n"));

@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn slopes_and_ratios_have_limits() {
+    fn memory_per_group_and_handover_ratio_are_limited() {
         assert_eq!(
             bad(vec![row(10, 9_000, 900.0), row(1000, 56_520, 500.0)]),
             Vec::<String>::new()
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn where_all_hosts_lead_a_standby_is_judged_by_the_row_before() {
+    fn standby_memory_uses_largest_row_that_has_standby() {
         let shared = Row {
             is_shared: true,
             standing_by: None,
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_lost_or_twice_or_not_measured_is_bad() {
+    fn lost_vips_overlaps_and_missing_measurements_fail() {
         let mut one = row(1, 8_000, 5.0);
         one.kill.as_mut().unwrap().lost = 1;
         one.stops[0].overlap = 0.5;

@@ -132,7 +132,7 @@ mod tests {
     use crate::bench::record::Machine;
 
     #[test]
-    fn what_is_unknown_is_a_dash() {
+    fn unknown_values_are_shown_as_dashes() {
         let times = |lost| Times {
             took: Some(1_234.5),
             between: None,

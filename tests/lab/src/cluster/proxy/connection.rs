@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_is_complete_with_its_body() {
+    fn request_is_complete_only_with_entire_body() {
         let request = b"PUT /v1/txn HTTP/1.1\r\nHost: x\r\nContent-Length: 4\r\n\r\nbody";
         for end in 0..request.len() {
             assert_eq!(request_length(&request[..end]), None, "{end}");

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_client_counts() {
+    fn reconnect_time_is_that_of_slowest_client() {
         let clock = Clock(Instant::now());
         let mut contacts = contacts(
             &clock,
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn who_had_no_connection_before_follows_nobody() {
+    fn client_disconnected_before_fault_is_ignored() {
         let clock = Clock(Instant::now());
         let lost = [(1, 0, Some("a")), (5, 0, None), (40, 0, Some("b"))];
         let lost = follow(&clock, &contacts(&clock, &lost));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_greeting_of_the_old_host_misleads_once_the_address_is_gone() {
+    fn connection_to_old_host_is_misled_only_after_vip_removal() {
         let clock = Clock(Instant::now());
         let back = |at| [(1, 0, Some("a")), (12, 0, None), (at, 0, Some("a"))];
         let misled = |at| follow(&clock, &contacts(&clock, &back(at))).misled;

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn outage_is_the_longest_silence() {
+    fn outage_is_longest_period_without_replies() {
         let clock = Clock(Instant::now());
         let (questions, answers) = asked(
             &clock,
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_lasts_until_the_window_ends() {
+    fn unfinished_outage_lasts_until_window_ends() {
         let clock = Clock(Instant::now());
         let (questions, answers) = asked(&clock, &[(10, Some("a")), (14, None), (18, None)]);
         let outage = |until| longest(&silences(&questions, &answers, clock.window(5, until)));
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn unavailable_is_what_follows_on_a_healthy_host() {
+    fn unavailability_includes_only_outages_of_healthy_leader() {
         let clock = Clock(Instant::now());
         let (questions, answers) = asked(
             &clock,

@@ -67,7 +67,7 @@ fn week(event: Event) -> Record {
 }
 
 #[test]
-fn each_rule_fails_the_week() {
+fn violating_any_rule_fails_week() {
     let with = |count, said| {
         let mut week = week(PAUSE);
         week.statements[..count].fill(said);
@@ -101,7 +101,7 @@ fn each_rule_fails_the_week() {
 }
 
 #[test]
-fn a_week_that_was_not_played_or_watched_fails() {
+fn week_fails_on_event_error_or_unserved_client() {
     let mut week = week(PAUSE);
     week.service.clear();
     week.errors.push("reload".to_owned());
@@ -112,7 +112,7 @@ fn a_week_that_was_not_played_or_watched_fails() {
 }
 
 #[test]
-fn down_is_false_if_one_host_served_from_a_second_before_the_question_to_the_answer() {
+fn down_is_false_only_during_steady_service() {
     for (during, is_false) in [
         (13_000..19_000, true),
         (12_999..19_000, false),
@@ -131,7 +131,7 @@ fn down_is_false_if_one_host_served_from_a_second_before_the_question_to_the_ans
 }
 
 #[test]
-fn ready_is_due_five_seconds_after_an_event_and_during_loss() {
+fn ready_is_required_after_grace_period_and_during_packet_loss() {
     for (event, during, is_due) in [
         (PAUSE, 9000..9999, true),
         (PAUSE, 9000..10_001, false),
@@ -150,7 +150,7 @@ fn ready_is_due_five_seconds_after_an_event_and_during_loss() {
 }
 
 #[test]
-fn advice_must_be_listed_and_fit_the_event() {
+fn advice_must_be_allowlisted_and_match_event() {
     let restart = Event::Restart(Role::Standby);
     let start = "lb2 is on, so start vip-elector there";
     for (event, reader, remedy, asked, is_wrong) in [
@@ -176,7 +176,7 @@ fn advice_must_be_listed_and_fit_the_event() {
 }
 
 #[test]
-fn the_report_groups_what_differs_only_in_numbers() {
+fn report_groups_verdicts_that_differ_only_in_numbers() {
     let mut week = week(PAUSE);
     week.statements = [11_000, 14_500]
         .map(|asked| says("at-risk", "mend it", asked..asked + 1))
@@ -191,7 +191,7 @@ fn the_report_groups_what_differs_only_in_numbers() {
 }
 
 #[test]
-fn the_seed_decides_the_week() {
+fn same_seed_gives_same_events() {
     assert_eq!(plan::draw(1), plan::draw(1));
     assert_ne!(plan::draw(1), plan::draw(2));
 }

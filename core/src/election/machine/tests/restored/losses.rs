@@ -6,7 +6,7 @@ use super::*;
 
 /// The third loss has a lower index, and so is itself a restore.
 #[test]
-fn a_loss_that_only_a_confirm_has_shown_is_remembered() {
+fn restore_is_detected_after_only_confirmation_showed_lost_lock() {
     let losses = [
         (abandoned(42), Kind::Acquire),
         (missing(42), Kind::MarkAbandoned),
@@ -29,7 +29,7 @@ fn a_loss_that_only_a_confirm_has_shown_is_remembered() {
 }
 
 #[test]
-fn a_state_of_a_deleted_key_is_old_even_if_it_was_never_seen() {
+fn unseen_state_of_deleted_key_is_treated_as_restore() {
     // If Consul serves several groups in one read, it returns no index for a missing key.
     let on_consul = [held(9, "theirs"), missing(1), released(10)];
     let on_etcd = [held(9, "theirs"), missing(12), released(10)].map(again);
@@ -51,7 +51,7 @@ fn a_state_of_a_deleted_key_is_old_even_if_it_was_never_seen() {
 }
 
 #[test]
-fn the_states_of_a_deleted_key_stay_old_when_the_next_key_is_there() {
+fn state_of_deleted_key_stays_old_after_key_is_recreated() {
     let leads = [released(10), held(10, "ours")].map(|unseen| {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(held(9, "theirs"));
@@ -70,7 +70,7 @@ fn the_states_of_a_deleted_key_stay_old_when_the_next_key_is_there() {
 }
 
 #[test]
-fn a_restore_is_noticed_by_a_read_that_was_sent_before_the_next_key_was_seen() {
+fn restore_is_detected_by_read_sent_before_key_was_recreated() {
     let leads = [held(20, "ours"), overwritten(20)].map(|back| {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(held(9, "theirs"));

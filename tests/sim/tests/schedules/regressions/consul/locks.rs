@@ -12,7 +12,7 @@ use crate::regressions::{assert_stays_right, host, schedule};
 /// Host 1's acquire is stuck in its frozen server while host 0 takes the lock and loses it. Only
 /// the index check reveals that the key has changed.
 #[test]
-fn a_late_acquire_took_a_key_that_had_changed() {
+fn delayed_acquire_fails_if_key_changed_meanwhile() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (10_000, 10_000, Fault::DestroySession),
@@ -28,7 +28,7 @@ fn a_late_acquire_took_a_key_that_had_changed() {
 /// first response. The bug: the leader assumed that the write had failed, and relied on host 1
 /// alone.
 #[test]
-fn a_refused_list_was_in_force() {
+fn leader_treats_rejected_voter_list_as_possibly_committed() {
     let hosts = [host(0), host(1), host(2)];
     let doubling = NetworkConditions {
         twice: 1.0,
@@ -47,7 +47,7 @@ fn a_refused_list_was_in_force() {
 /// An overwrite removes the lock's reference to its voter list, and the write of a new list with a
 /// short lock-delay is delayed. The bug: the restarted leader found no list, and took a long lease.
 #[test]
-fn a_short_list_was_under_way_beside_an_unguarded_lock() {
+fn delayed_voter_list_causes_no_split_brain_after_lock_overwrite() {
     let hosts = [host(0), host(1)];
     let faults = [
         (10_000, 10_000, Fault::Overwrite),
@@ -60,7 +60,7 @@ fn a_short_list_was_under_way_beside_an_unguarded_lock() {
 /// An overwrite removes the lock's reference to its voter list, so the leader takes a long lease
 /// again. The bug: host 1 restored the reference, and waited only for that list's short lock-delay.
 #[test]
-fn an_overwritten_lock_was_waited_for_by_its_old_list() {
+fn standby_waits_long_lock_delay_after_lock_overwrite() {
     let hosts = [host(0), host(1)];
     let faults = [
         (10_000, 10_000, Fault::Overwrite),
@@ -74,7 +74,7 @@ fn an_overwritten_lock_was_waited_for_by_its_old_list() {
 /// The dead leader's session ends only after the operator's clean-up, and no voter list shows that
 /// the overwritten key was a lock. The bug: no host ever took the lock.
 #[test]
-fn an_overwritten_lock_was_left_alone_for_ever() {
+fn overwritten_lock_is_acquired_after_its_session_ends() {
     let hosts = [0, 1].map(|number| HostPlan {
         denied: Some(Feature::Candidates),
         liveness_ttl: None,
@@ -90,7 +90,7 @@ fn an_overwritten_lock_was_left_alone_for_ever() {
 /// The replacement host never sees the lock flag, only that a candidate's session holds the key.
 /// The bug: it did not take the key after that session had ended.
 #[test]
-fn a_new_host_did_not_recognise_an_overwritten_lock() {
+fn replacement_host_recognises_and_acquires_overwritten_lock() {
     let hosts = [HostPlan {
         liveness_ttl: None,
         ..host(0)

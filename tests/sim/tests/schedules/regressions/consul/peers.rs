@@ -11,7 +11,7 @@ use crate::regressions::{assert_stays_right, calm, host, ms, schedule};
 /// The leader gets no store responses, but its renewals arrive, so it neither hands over nor loses
 /// its session. The bug: it kept the VIP with unknown health although another host was healthy.
 #[test]
-fn a_leader_without_answers_was_vouched_for_although_it_gave_way() {
+fn leader_without_store_responses_steps_down_for_healthy_host() {
     let hosts = [0, 1].map(|number| HostPlan {
         has_check_id: true,
         ..shipped_host(number)
@@ -23,7 +23,7 @@ fn a_leader_without_answers_was_vouched_for_although_it_gave_way() {
 /// A watch shows host 0 the result of its fast takeover before the response arrives. The bug: with
 /// the voter list gone, host 0 also destroyed the old leader's session.
 #[test]
-fn a_takeover_was_seen_before_its_answer_and_the_leader_deposed_again() {
+fn leader_is_not_deposed_twice_if_watch_precedes_takeover_response() {
     let hosts = [
         HostPlan {
             direct: Some(ms(2_000)),
@@ -47,7 +47,7 @@ fn a_takeover_was_seen_before_its_answer_and_the_leader_deposed_again() {
 /// A leader with a dead port is deposed before it has checked its own connectivity. The bug: its
 /// fast clock ended its wait first, so it won the lock again.
 #[test]
-fn a_deposed_leader_that_was_cut_off_won_the_lock_again() {
+fn deposed_leader_with_dead_port_does_not_reacquire_lock() {
     let hosts = [
         HostPlan {
             direct: None,
@@ -70,7 +70,7 @@ fn a_deposed_leader_that_was_cut_off_won_the_lock_again() {
 /// The leader's port receives but does not send. The bug: it took its successor's heartbeats as
 /// evidence that the port works, so preemption gave it the lock back.
 #[test]
-fn a_deposed_leader_with_a_mute_port_stood_again() {
+fn deposed_leader_with_receive_only_port_does_not_preempt() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         lock_delay: ms(2_000),
         priority: if number == 0 { 2 } else { 0 },
@@ -87,7 +87,7 @@ fn a_deposed_leader_with_a_mute_port_stood_again() {
 /// The deposed leader learns that it is cut off while it still leads without the lock. The bug:
 /// that left a deadline that was never cleared, and so a busy loop.
 #[test]
-fn a_deposed_leader_that_was_cut_off_spun() {
+fn deposed_leader_with_dead_port_does_not_busy_loop() {
     let hosts = [0, 1].map(|number| HostPlan {
         direct: None,
         ..host(number)
@@ -100,7 +100,7 @@ fn a_deposed_leader_that_was_cut_off_spun() {
 /// leader. The bug: it assumed that it knew its group, and ignored probe replies from that store's
 /// next leader.
 #[test]
-fn a_moved_host_took_a_heartbeat_from_the_first_store_for_its_group() {
+fn migrated_host_still_detects_vip_holder_of_old_store() {
     let hosts = [
         host(0),
         host(1),
@@ -130,7 +130,7 @@ fn a_moved_host_took_a_heartbeat_from_the_first_store_for_its_group() {
 /// Host 0 has led, but does not know the other hosts' addresses. The bug: it ignored the probe
 /// reply from the frozen leader's kernel.
 #[test]
-fn a_host_without_heartbeats_took_every_holder_for_a_stranger() {
+fn host_without_heartbeats_heeds_probe_reply_of_frozen_leader() {
     let hosts = [0, 1].map(|number| HostPlan {
         direct: None,
         peer_interval: None,

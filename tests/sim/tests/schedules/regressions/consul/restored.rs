@@ -12,7 +12,7 @@ use crate::regressions::{assert_stays_right, calm, host, ms, schedule};
 /// Host 0 has lost the lock, but kept its session. A restore gives it the lock back, and an
 /// overwrite gives the lock a new index. The bug: host 0 led at once.
 #[test]
-fn an_overwritten_key_hid_that_a_lock_was_restored() {
+fn restore_is_detected_even_if_key_is_then_overwritten() {
     let hosts = [host(0), host(1)];
     let faults = [
         (8_000, 14_000, Fault::Restore),
@@ -26,7 +26,7 @@ fn an_overwritten_key_hid_that_a_lock_was_restored() {
 /// Host 1 sees the first leader at 5 s, but its query for that leader's lock-delay is lost. The
 /// bug: after the restore, it waited only for its own shorter lock-delay.
 #[test]
-fn a_forgotten_leader_had_a_longer_lock_delay_than_was_known() {
+fn standby_waits_maximum_after_restore_if_leader_lock_delay_is_unknown() {
     let hosts = [
         HostPlan {
             lock_delay: ms(5_000),
@@ -53,7 +53,7 @@ fn a_forgotten_leader_had_a_longer_lock_delay_than_was_known() {
 /// server resumes. The bug: it waited only as long as a voter, while host 1 kept extending the
 /// leader's lease.
 #[test]
-fn a_host_that_noticed_a_restore_went_by_the_restored_list() {
+fn host_that_notices_restore_distrusts_restored_voter_list() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (8_000, 16_000, Fault::Restore),
@@ -67,7 +67,7 @@ fn a_host_that_noticed_a_restore_went_by_the_restored_list() {
 /// Host 2 is removed from the voter list after the snapshot, and misses the restore because the
 /// leader's session then ends. The bug: it waited only as long as a voter.
 #[test]
-fn a_host_that_missed_a_restore_went_by_the_restored_list() {
+fn removed_voter_that_misses_restore_does_not_lead_early() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (8_000, 16_000, Fault::Restore),
@@ -81,7 +81,7 @@ fn a_host_that_missed_a_restore_went_by_the_restored_list() {
 /// Host 2 misses the first restore, and notices the second. The bug: it mistook the voter list from
 /// the first restore for the current leader's list.
 #[test]
-fn a_second_restore_made_an_unlisted_host_a_voter() {
+fn removed_voter_does_not_lead_early_after_two_restores() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (8_000, 16_000, Fault::Restore),
@@ -99,7 +99,7 @@ fn a_second_restore_made_an_unlisted_host_a_voter() {
 /// The snapshot contains host 0's voter list for a fast takeover. The bug: host 2 waited only for
 /// that list's short lock-delay, although host 1 had since led with a long one.
 #[test]
-fn a_restored_list_shortened_the_wait_for_another_leader() {
+fn restored_voter_list_does_not_shorten_wait_for_later_leader() {
     let hosts = [
         host(0),
         HostPlan {
@@ -121,7 +121,7 @@ fn a_restored_list_shortened_the_wait_for_another_leader() {
 /// Host 1's acquire is stuck in its frozen server while host 0 takes the lock. A restore brings
 /// back the index that the acquire checks. The bug: host 1 led at once.
 #[test]
-fn a_late_acquire_succeeded_on_a_restored_key() {
+fn delayed_acquire_on_restored_key_causes_no_split_brain() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (10_000, 10_000, Fault::DestroySession),
@@ -138,7 +138,7 @@ fn a_late_acquire_succeeded_on_a_restored_key() {
 /// Host 2's first acquire is lost, so a later handover looks like a restore, under a voter list
 /// that omits host 2. The bug: it waited for ten minutes, although another host had led since.
 #[test]
-fn a_host_that_suspected_a_restore_stayed_out_after_the_next_leader() {
+fn wait_after_suspected_restore_ends_once_another_host_leads() {
     let hosts = [
         HostPlan {
             starts: ms(500),
@@ -167,7 +167,7 @@ fn a_host_that_suspected_a_restore_stayed_out_after_the_next_leader() {
 /// Two cloned hosts share one candidate entry. The bug: each mistook the other's session for its
 /// own revived one, and destroyed it.
 #[test]
-fn clones_ended_each_others_sessions() {
+fn cloned_hosts_do_not_destroy_each_others_sessions() {
     let hosts = [
         host(0),
         HostPlan {
@@ -186,7 +186,7 @@ fn clones_ended_each_others_sessions() {
 /// gives it its session and lock back. The bug: the new daemon assumed that the VIP had been
 /// answering all along, and skipped the probe for other holders.
 #[test]
-fn an_adopted_address_that_had_long_been_mute_spared_the_question() {
+fn restarted_leader_probes_before_unmuting_long_muted_vip() {
     let hosts = [0, 1].map(|number| HostPlan {
         address_lifetime: 15,
         ..host(number)

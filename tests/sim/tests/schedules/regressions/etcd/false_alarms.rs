@@ -7,7 +7,7 @@ use super::*;
 /// treated that read as the newest state, and so did not excuse host 0's acquire with a reused
 /// index.
 #[test]
-fn an_overtaken_read_counted_as_what_a_host_had_last_seen() {
+fn checker_ignores_reordered_read_when_excusing_index_reuse() {
     let hosts = [0, 1].map(|number| HostPlan {
         lock_delay: ms(1_500),
         ..bare_host(number)
@@ -31,7 +31,7 @@ fn an_overtaken_read_counted_as_what_a_host_had_last_seen() {
 /// etcd raises the 1 s TTL to 2 s. The session then ends just before the fast takeover, and the
 /// voters restart their wait.
 #[test]
-fn the_bound_of_a_takeover_ignored_that_etcd_raises_a_short_ttl() {
+fn takeover_bound_allows_for_minimum_etcd_ttl() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         lock_delay: ms(2_000),
         direct: Some(ms(2_000)),
@@ -45,7 +45,7 @@ fn the_bound_of_a_takeover_ignored_that_etcd_raises_a_short_ttl() {
 /// Host 1 cannot know host 0's lock-delay, leads too early, and releases the lock. The checker's
 /// bug: it blamed host 2 for trusting that release.
 #[test]
-fn a_lock_that_was_taken_too_early_lost_its_excuse_when_passed_on() {
+fn excused_split_brain_stays_excused_when_lock_is_passed_on() {
     let hosts = [
         HostPlan {
             lock_delay: ms(6_000),
@@ -73,7 +73,7 @@ fn a_lock_that_was_taken_too_early_lost_its_excuse_when_passed_on() {
 /// The split brain of hosts 0 and 2 is excused, because host 0's voter list was deleted. The
 /// checker's bug: it dropped the excuse when host 0 added its removed VIP again.
 #[test]
-fn a_leader_that_added_its_address_again_passed_for_the_later_one() {
+fn excused_split_brain_stays_excused_when_old_leader_adds_vip_again() {
     let hosts = [
         host(0),
         host(1),
@@ -94,7 +94,7 @@ fn a_leader_that_added_its_address_again_passed_for_the_later_one() {
 /// Host 1 loses its candidate entry in a takeover, and so gets no heartbeats. Its watch stays at an
 /// unreachable member until it has deposed host 0, which happens only in the model.
 #[test]
-fn a_depose_behind_a_stranded_watch_counted_as_wrong() {
+fn checker_allows_depose_caused_by_watch_on_unreachable_member() {
     let hosts = [
         HostPlan {
             starts: ms(1_000),
@@ -115,7 +115,7 @@ fn a_depose_behind_a_stranded_watch_counted_as_wrong() {
 /// checker's bug: it assumed that host 0 already knew a watch response that it handled only
 /// afterwards.
 #[test]
-fn an_answer_that_was_handled_after_an_acquire_counted_as_seen_before() {
+fn checker_ignores_watch_response_handled_after_acquire() {
     let hosts = [
         HostPlan {
             lock_delay: ms(12_000),
@@ -143,7 +143,7 @@ fn an_answer_that_was_handled_after_an_acquire_counted_as_seen_before() {
 /// a voter list with an index that etcd has forgotten (hazard H12). The checker's bug: it assumed
 /// that host 0 already knew the confirmation, because that had arrived.
 #[test]
-fn a_proof_that_was_handled_after_a_list_counted_as_seen_before() {
+fn checker_ignores_confirmation_handled_after_voter_list_write() {
     let hosts = [0, 1].map(|number| HostPlan {
         direct: Some(ms(2_000)),
         liveness_ttl: Some(ms(4_000)),

@@ -6,7 +6,7 @@ use super::*;
 /// A second restore brings back a released lock that the first restore had undone, with a higher
 /// index than the current leader's lock. The bug: host 1 took the lock at once.
 #[test]
-fn a_second_restore_that_led_forward_was_not_noticed() {
+fn second_restore_to_higher_index_is_detected() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (2_000, 9_000, Fault::Restore),
@@ -23,7 +23,7 @@ fn a_second_restore_that_led_forward_was_not_noticed() {
 /// its own did. The bug: host 0 mistook that abandoned lock for the one that it had already waited
 /// out.
 #[test]
-fn another_ending_at_the_same_index_was_not_waited_out() {
+fn different_abandoned_lock_at_same_index_restarts_wait() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (2_000, 6_000, Fault::Restore),
@@ -41,7 +41,7 @@ fn another_ending_at_the_same_index_was_not_waited_out() {
 /// is cut off before its next confirmation. The bug: host 0, which is not a voter, waited only one
 /// lock-delay.
 #[test]
-fn a_list_without_its_guard_did_not_count_after_a_loss_of_all_data() {
+fn non_voter_keeps_long_wait_after_overwrite_and_data_loss() {
     let hosts = [
         HostPlan {
             starts: ms(1_500),
@@ -62,7 +62,7 @@ fn a_list_without_its_guard_did_not_count_after_a_loss_of_all_data() {
 /// The snapshot has no voter list, and host 1 keeps leading because its voter, host 2, extends its
 /// lease. The bug: host 0 ended its long wait when it found the key missing.
 #[test]
-fn a_deleted_key_ended_the_wait_of_a_host_that_was_no_voter() {
+fn key_deletion_after_restore_does_not_end_non_voter_wait() {
     let hosts = [
         HostPlan {
             starts: ms(1_500),
@@ -83,7 +83,7 @@ fn a_deleted_key_ended_the_wait_of_a_host_that_was_no_voter() {
 /// The deletion leaves only the snapshot's trigger key, which reads as a lock with a higher index.
 /// The bug: host 0, which is not a voter, mistook that for a new leader and cut its wait short.
 #[test]
-fn an_old_lock_that_a_deletion_uncovered_passed_for_a_new_one() {
+fn old_lock_uncovered_by_deletion_is_not_mistaken_for_new_leader() {
     let hosts = [
         HostPlan {
             starts: ms(5_000),
@@ -107,7 +107,7 @@ fn an_old_lock_that_a_deletion_uncovered_passed_for_a_new_one() {
 /// A frozen etcd member holds back host 1's first acquire until a restore has made it valid again.
 /// The bug: host 1, which is not a voter, assumed that the old leader had been waited out.
 #[test]
-fn a_late_acquire_ended_the_wait_of_its_own_host() {
+fn own_delayed_acquire_after_restore_does_not_end_wait() {
     let hosts = [
         HostPlan {
             liveness_ttl: None,
@@ -137,7 +137,7 @@ fn a_late_acquire_ended_the_wait_of_its_own_host() {
 /// Host 0's first acquire is lost, so a later handover looks as if a restore had let that acquire
 /// through. The bug: later leaders did not end host 0's ten-minute wait.
 #[test]
-fn a_handover_that_passed_for_a_restore_kept_a_host_out_for_ten_minutes() {
+fn wait_after_handover_mistaken_for_restore_ends_with_next_leader() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (2_900, 3_200, cut_from_etcd(0)),
@@ -154,7 +154,7 @@ fn a_handover_that_passed_for_a_restore_kept_a_host_out_for_ten_minutes() {
 /// Host 1 takes over, and a restore gives the lock back to host 0. The bug: while waiting for host
 /// 1's lease to end, host 0 kept extending it as a voter.
 #[test]
-fn a_voter_that_got_its_lock_back_went_on_vouching() {
+fn voter_stops_extending_lease_when_restore_returns_its_lock() {
     let hosts = [host(0), host(1)];
     let faults = [
         (7_000, 12_000, Fault::Restore),
@@ -167,7 +167,7 @@ fn a_voter_that_got_its_lock_back_went_on_vouching() {
 /// Host 0's watches are lost, so it sees its successor only in a consistent read. The bug: when the
 /// last deletion made it read its restored lock, it led at once.
 #[test]
-fn a_loss_that_only_a_confirm_had_shown_was_forgotten() {
+fn lock_loss_seen_only_by_consistent_read_is_remembered_after_restore() {
     let hosts = [
         HostPlan {
             lock_delay: ms(6_000),
@@ -192,7 +192,7 @@ fn a_loss_that_only_a_confirm_had_shown_was_forgotten() {
 /// back to host 0. The bug: host 0 released the lock when it stopped, so the next daemon led at
 /// once.
 #[test]
-fn a_former_leader_released_its_restored_lock_when_it_stopped() {
+fn former_leader_does_not_release_restored_lock_on_stop() {
     let hosts = [host(0), host(1)];
     let faults = [
         (7_000, 12_000, Fault::RestoreAsNewCluster),
@@ -206,7 +206,7 @@ fn a_former_leader_released_its_restored_lock_when_it_stopped() {
 /// The leader loses contact with its voter and switches to a long lease. A restore then brings back
 /// its voter list for a fast takeover. The bug: the voter took over after the short lock-delay.
 #[test]
-fn a_restored_direct_list_was_believed_beside_a_long_lease() {
+fn restored_voter_list_allows_no_fast_takeover_during_long_lease() {
     let hosts = [host(0), host(1)];
     let faults = [
         (7_000, 9_000, Fault::Restore),

@@ -5,7 +5,7 @@ use super::*;
 /// Host 1's restarted daemon has never seen host 0 hold the lock. The bug: it refused to extend
 /// host 0's lease while the lock was vacant, but did so again once host 2 held the lock.
 #[test]
-fn a_restarted_voter_vouched_for_a_leader_whose_list_was_deleted() {
+fn restarted_voter_does_not_extend_lease_after_voter_list_deletion() {
     let hosts = [
         HostPlan {
             direct: None,
@@ -36,7 +36,7 @@ fn a_restarted_voter_vouched_for_a_leader_whose_list_was_deleted() {
 /// contact with its voter just before a non-voter may lead. The bug: it switched back to a long
 /// lease, which lasted beyond that time.
 #[test]
-fn a_lease_that_became_long_again_passed_the_limit_of_its_voters() {
+fn switch_to_long_lease_does_not_exceed_limit_without_store() {
     let hosts = [host(0), host(1)];
     let faults = [
         (8_000, 9_700, cut_heartbeats(0, 1)),
