@@ -126,7 +126,7 @@ fn servers(is_last_up: bool) -> Servers {
 }
 
 #[test]
-fn it_shows_the_verdict_with_its_remedy() {
+fn page_shows_verdict_with_remedy() {
     let daemon = Daemon::start([three_hosts("web/vip")]);
     let mut browser = Browser::start();
     browser.open(&daemon.page(), "document.title.startsWith('✓ web2 leads')");
@@ -149,7 +149,7 @@ fn it_shows_the_verdict_with_its_remedy() {
 }
 
 #[test]
-fn it_shows_the_newest_move_first_and_as_text() {
+fn page_shows_newest_move_first_and_escapes_html() {
     let moves = [(9, "web1", "web3", "earlier"), (0, "web3", "web2", EVIL)];
     let daemon = Daemon::start([three_hosts("web/vip").moved(&moves)]);
     let mut browser = Browser::start();
@@ -189,7 +189,7 @@ fn assert_quiet(browser: &Browser, daemon: &Daemon) {
 }
 
 #[test]
-fn it_says_who_leads_and_keeps_up() {
+fn page_shows_leader_and_updates_live() {
     let daemon = Daemon::start([three_hosts("web/vip")]);
     let mut browser = Browser::start();
     browser.open(&daemon.page(), "document.title.includes('web/vip')");
@@ -230,7 +230,7 @@ fn it_says_who_leads_and_keeps_up() {
 }
 
 #[test]
-fn names_from_outside_stay_text() {
+fn page_escapes_html_in_host_and_group_names() {
     let evil = Told::new(EVIL, 1).led_by(EVIL).with(&[EVIL, "web1"], &[]);
     let other = Told::new("other", 1)
         .led_by("web1")
@@ -247,7 +247,7 @@ fn names_from_outside_stay_text() {
 }
 
 #[test]
-fn one_of_a_thousand_groups_is_found_without_a_mouse() {
+fn group_among_thousand_is_found_by_keyboard() {
     let daemon = Daemon::start(many());
     let mut browser = Browser::start();
     browser.open(&daemon.page(), "document.querySelector('#rows tr')");
@@ -267,7 +267,7 @@ fn one_of_a_thousand_groups_is_found_without_a_mouse() {
 }
 
 #[test]
-fn a_daemon_that_stops_is_reported() {
+fn page_reports_unreachable_daemon() {
     let daemon = Daemon::start([three_hosts("web/vip")]);
     let mut browser = Browser::start();
     browser.open(&daemon.page(), "document.title.includes('web/vip')");
@@ -294,7 +294,7 @@ fn a_daemon_that_stops_is_reported() {
 /// `VIP_PICTURES=DIRECTORY cargo test --test browser picture`. Without that variable, the test
 /// takes only one.
 #[test]
-fn it_has_a_picture() {
+fn page_renders_to_png_picture() {
     let one = Daemon::start([three_hosts("network/sakura-internal/vip/lock")]);
     let mut browser = Browser::start();
     browser.open(&one.page(), "document.querySelector('#hosts li')");

@@ -23,18 +23,15 @@ use crate::{Host, access, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = vec![
-        trial("a_daemon_gets_in_plainly_and_by_socket", plainly),
-        trial("a_daemon_gets_in_by_tls_with_a_private_ca", private_ca),
-        trial("a_daemon_gets_in_with_a_client_certificate", certificate),
+        trial("daemon_connects_over_http_and_unix_socket", plainly),
+        trial("daemon_connects_over_tls_with_private_ca", private_ca),
+        trial("daemon_connects_with_client_certificate", certificate),
+        trial("daemon_connects_through_proxy_with_password", password),
         trial(
-            "a_daemon_gets_in_through_a_proxy_that_wants_a_password",
-            password,
+            "namespace_and_partition_are_sent_with_every_request",
+            namespace,
         ),
-        trial("namespace_and_partition_go_with_every_request", namespace),
-        trial(
-            "a_daemon_gets_in_where_the_acl_denies_by_default",
-            default_deny,
-        ),
+        trial("daemon_connects_with_default_deny_acl", default_deny),
     ];
     trials.extend(troubles::trials());
     trials

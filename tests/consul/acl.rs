@@ -24,10 +24,13 @@ const LACKS: &str = "the token needs";
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "the_printed_policy_is_enough_for_a_whole_election",
+            "printed_acl_policy_is_sufficient_for_whole_election",
             printed_policy_is_enough,
         ),
-        trial("each_missing_rule_is_named", each_missing_rule_is_named),
+        trial(
+            "each_missing_acl_rule_is_reported",
+            each_missing_acl_rule_is_reported,
+        ),
         trial(
             "patroni_mode_needs_only_read_permission",
             patroni_mode_needs_only_read_permission,
@@ -166,7 +169,7 @@ async fn printed_policy_is_enough() {
     assert_eq!(services[format!("vip-elector/{KEY}/host2")], Value::Null);
 }
 
-async fn each_missing_rule_is_named() {
+async fn each_missing_acl_rule_is_reported() {
     let (agent, root) = acl_agent();
     register_check(&agent, &root, "c1");
     let usual: &[&str] = &["--check-id=c1"];

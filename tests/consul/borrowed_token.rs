@@ -20,9 +20,12 @@ const SESSIONS: &str = r#"session "n1" { policy = "write" }"#;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = vec![
-        trial("vip_managers_token_stays_until_none_works_better", stays),
         trial(
-            "vip_managers_token_stays_if_it_lacks_only_lesser_rights",
+            "vip_manager_token_is_used_until_tokenless_access_works_better",
+            stays,
+        ),
+        trial(
+            "vip_manager_token_is_kept_if_it_lacks_only_optional_permissions",
             lesser,
         ),
     ];

@@ -23,25 +23,31 @@ const LONG: Duration = Duration::from_secs(30);
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("candidates_are_seen_by_all", candidates_are_seen_by_all),
         trial(
-            "a_candidate_goes_with_its_session",
-            a_candidate_goes_with_its_session,
-        ),
-        trial("a_member_needs_no_session", a_member_needs_no_session),
-        trial("a_handover_is_one_commit", a_handover_is_one_commit),
-        trial(
-            "a_request_that_is_withdrawn_too_late_is_followed",
-            a_request_that_is_withdrawn_too_late_is_followed,
+            "candidates_are_visible_to_all_hosts",
+            candidates_are_visible_to_all_hosts,
         ),
         trial(
-            "a_refused_handover_changes_nothing",
-            a_refused_handover_changes_nothing,
+            "candidate_entry_is_deleted_with_its_session",
+            candidate_entry_is_deleted_with_its_session,
+        ),
+        trial(
+            "member_entry_needs_no_session",
+            member_entry_needs_no_session,
+        ),
+        trial("handover_is_single_commit", handover_is_single_commit),
+        trial(
+            "switchover_request_withdrawn_too_late_is_still_carried_out",
+            switchover_request_withdrawn_too_late_is_still_carried_out,
+        ),
+        trial(
+            "refused_handover_leaves_keys_unchanged",
+            refused_handover_leaves_keys_unchanged,
         ),
     ]
 }
 
-async fn candidates_are_seen_by_all() {
+async fn candidates_are_visible_to_all_hosts() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
     let (one, two) = (host(&access, "host 1", 7), host(&access, "host2", -7));
@@ -97,7 +103,7 @@ async fn candidates_are_seen_by_all() {
     one.fails(seen, FailureKind::Changed).await;
 }
 
-async fn a_candidate_goes_with_its_session() {
+async fn candidate_entry_is_deleted_with_its_session() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
     let host = host(&access, "host1", 0);
@@ -149,7 +155,7 @@ async fn a_candidate_goes_with_its_session() {
     .await;
 }
 
-async fn a_handover_is_one_commit() {
+async fn handover_is_single_commit() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
     let (one, two) = (host(&access, "host1", 0), host(&access, "host 2", 0));
@@ -236,7 +242,7 @@ async fn a_handover_is_one_commit() {
 
 /// Ctrl-C on `switchover` deletes the request, possibly after the leader has already removed its
 /// VIP. The handover must then still succeed.
-async fn a_request_that_is_withdrawn_too_late_is_followed() {
+async fn switchover_request_withdrawn_too_late_is_still_carried_out() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
     let (one, two) = (host(&access, "host1", 0), host(&access, "host2", 0));
@@ -255,7 +261,7 @@ async fn a_request_that_is_withdrawn_too_late_is_followed() {
     assert_eq!(two.entry().await.session, Some(s2));
 }
 
-async fn a_refused_handover_changes_nothing() {
+async fn refused_handover_leaves_keys_unchanged() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
     let (one, two) = (host(&access, "host1", 0), host(&access, "host2", 0));
@@ -326,7 +332,7 @@ async fn a_refused_handover_changes_nothing() {
     assert_eq!(two.read().await.entry, None);
 }
 
-async fn a_member_needs_no_session() {
+async fn member_entry_needs_no_session() {
     let agent = Agent::server();
     let one = host(&access(&[agent.url()]), "host 1", 0);
     one.done(Call::Change(Change::RegisterMember)).await;

@@ -11,12 +11,12 @@ use crate::{access, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("the_agent_says_who_it_is", the_agent_says_who_it_is),
-        trial("a_node_s_checks_are_watched", a_node_s_checks_are_watched),
+        trial("agent_reports_its_identity", agent_reports_its_identity),
+        trial("node_checks_are_watched", node_checks_are_watched),
     ]
 }
 
-async fn the_agent_says_who_it_is() {
+async fn agent_reports_its_identity() {
     let agent = Agent::server();
     let client = Client::new(&access(&[agent.url()])).unwrap();
     assert_eq!(client.agent_node(GENEROUS).await.unwrap(), "n1");
@@ -42,7 +42,7 @@ async fn the_agent_says_who_it_is() {
     );
 }
 
-async fn a_node_s_checks_are_watched() {
+async fn node_checks_are_watched() {
     let agent = Agent::server();
     let client = Client::new(&access(&[agent.url()])).unwrap();
     let watch = |node: &'static str, index| {

@@ -30,8 +30,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     });
     let others = [
         trial(
-            "conformance::a_broken_model_is_noticed",
-            a_broken_model_is_noticed,
+            "conformance::suite_detects_flawed_model",
+            suite_detects_flawed_model,
         ),
         trial("conformance::random_operations", random::operations),
     ];
@@ -52,7 +52,7 @@ async fn both_show(behaviour: Behaviour) {
 }
 
 /// Tests the conformance suite itself: it must detect each deliberately flawed model.
-async fn a_broken_model_is_noticed() {
+async fn suite_detects_flawed_model() {
     for (flaw, behaviour) in Flaw::ALL {
         let verdict = behaviour.put_to(&mut Broken::new(flaw)).await;
         assert!(verdict.is_err(), "{behaviour:?} does not notice {flaw:?}");

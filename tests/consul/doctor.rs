@@ -13,8 +13,8 @@ const KEY: &str = "service/pg/leader";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("the_doctor_names_each_right_that_is_missing", rights),
-        trial("the_doctor_finds_what_is_wrong_in_consul", consul),
+        trial("doctor_reports_each_missing_permission", rights),
+        trial("doctor_finds_problems_in_consul", consul),
         trial(
             "doctor_reports_slow_store_and_suggests_lock_delay",
             || async {

@@ -21,31 +21,43 @@ const LONG: Duration = Duration::from_secs(30);
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("a_session_lives_and_dies", a_session_lives_and_dies),
         trial(
-            "a_session_depends_on_its_check",
-            a_session_depends_on_its_check,
+            "session_is_created_renewed_and_destroyed",
+            session_is_created_renewed_and_destroyed,
         ),
         trial(
-            "a_session_is_refused_for_good",
-            a_session_is_refused_for_good,
+            "session_depends_on_health_check",
+            session_depends_on_health_check,
         ),
-        trial("the_lock_has_one_holder", the_lock_has_one_holder),
-        trial("a_clean_release_is_immediate", a_clean_release_is_immediate),
-        trial("an_unclean_end_is_delayed", an_unclean_end_is_delayed),
         trial(
-            "an_overwritten_value_is_restored",
-            an_overwritten_value_is_restored,
+            "session_with_invalid_ttl_or_unknown_node_is_refused",
+            session_with_invalid_ttl_or_unknown_node_is_refused,
         ),
-        trial("a_watch_wakes_on_a_change", a_watch_wakes_on_a_change),
+        trial("only_one_session_holds_lock", only_one_session_holds_lock),
         trial(
-            "a_watch_returns_when_its_wait_is_over",
-            a_watch_returns_when_its_wait_is_over,
+            "released_lock_is_free_immediately",
+            released_lock_is_free_immediately,
+        ),
+        trial(
+            "lock_delay_applies_after_unclean_session_end",
+            lock_delay_applies_after_unclean_session_end,
+        ),
+        trial(
+            "overwritten_lock_value_is_restored",
+            overwritten_lock_value_is_restored,
+        ),
+        trial(
+            "watch_returns_when_key_changes",
+            watch_returns_when_key_changes,
+        ),
+        trial(
+            "watch_returns_when_wait_time_expires",
+            watch_returns_when_wait_time_expires,
         ),
     ]
 }
 
-async fn a_session_lives_and_dies() {
+async fn session_is_created_renewed_and_destroyed() {
     let agent = Agent::server();
     let host = Host::new(
         &access(&[agent.url()]),
@@ -91,7 +103,7 @@ async fn a_session_lives_and_dies() {
     );
 }
 
-async fn a_session_depends_on_its_check() {
+async fn session_depends_on_health_check() {
     let agent = Agent::server();
     for (register, id, bound) in [
         (
@@ -171,7 +183,7 @@ async fn a_session_depends_on_its_check() {
     }
 }
 
-async fn a_session_is_refused_for_good() {
+async fn session_with_invalid_ttl_or_unknown_node_is_refused() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
     let client = vip_store::consul::Client::new(&access).unwrap();
@@ -208,7 +220,7 @@ async fn a_session_is_refused_for_good() {
     );
 }
 
-async fn the_lock_has_one_holder() {
+async fn only_one_session_holds_lock() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
     let one = Host::new(&access, "host1", LONG);
@@ -285,7 +297,7 @@ async fn the_lock_has_one_holder() {
         .await;
 }
 
-async fn a_clean_release_is_immediate() {
+async fn released_lock_is_free_immediately() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
     let one = Host::new(&access, "host1", LONG);
@@ -316,7 +328,7 @@ async fn a_clean_release_is_immediate() {
     assert_eq!(one.entry().await.session, Some(s2));
 }
 
-async fn an_unclean_end_is_delayed() {
+async fn lock_delay_applies_after_unclean_session_end() {
     let lock_delay = Duration::from_secs(1);
     let agent = Agent::server();
     let access = access(&[agent.url()]);
@@ -370,7 +382,7 @@ async fn an_unclean_end_is_delayed() {
     );
 }
 
-async fn an_overwritten_value_is_restored() {
+async fn overwritten_lock_value_is_restored() {
     let agent = Agent::server();
     let host = Host::new(&access(&[agent.url()]), "host1", LONG);
     let session = host.session("one").await;
@@ -394,7 +406,7 @@ async fn an_overwritten_value_is_restored() {
     );
 }
 
-async fn a_watch_wakes_on_a_change() {
+async fn watch_returns_when_key_changes() {
     let agent = Agent::server();
     let host = Host::new(&access(&[agent.url()]), "host1", LONG);
     let session = host.session("one").await;
@@ -427,7 +439,7 @@ async fn a_watch_wakes_on_a_change() {
     }
 }
 
-async fn a_watch_returns_when_its_wait_is_over() {
+async fn watch_returns_when_wait_time_expires() {
     let agent = Agent::server();
     let host = Host::new(&access(&[agent.url()]), "host1", LONG);
     // The first round watches a missing key, and the second an existing one.

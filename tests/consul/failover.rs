@@ -16,29 +16,29 @@ const LOCK_DELAY: Duration = Duration::from_secs(1);
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "an_agent_killed_under_a_watch_ends_it",
-            an_agent_killed_under_a_watch_ends_it,
+            "watch_ends_when_agent_is_killed",
+            watch_ends_when_agent_is_killed,
         ),
         trial(
-            "an_agent_that_comes_back_is_used_again",
-            an_agent_that_comes_back_is_used_again,
+            "recovered_agent_is_used_again",
+            recovered_agent_is_used_again,
         ),
         trial(
-            "a_dead_first_endpoint_is_passed_over",
-            a_dead_first_endpoint_is_passed_over,
+            "dead_first_endpoint_is_skipped",
+            dead_first_endpoint_is_skipped,
         ),
         trial(
-            "a_session_stays_with_its_host",
-            a_session_stays_with_its_host,
+            "session_created_through_other_agent_stays_bound_to_own_node",
+            session_created_through_other_agent_stays_bound_to_own_node,
         ),
         trial(
-            "a_node_that_is_lost_is_left_for_another",
-            a_node_that_is_lost_is_left_for_another,
+            "session_moves_to_other_node_if_its_node_is_lost",
+            session_moves_to_other_node_if_its_node_is_lost,
         ),
     ]
 }
 
-async fn an_agent_killed_under_a_watch_ends_it() {
+async fn watch_ends_when_agent_is_killed() {
     let mut agent = Agent::server();
     let host = Host::new(&access(&[agent.url()]), "host1", LOCK_DELAY);
     let session = host.session("one").await;
@@ -64,7 +64,7 @@ async fn an_agent_killed_under_a_watch_ends_it() {
     assert!(message.contains("Connection refused"), "{message}");
 }
 
-async fn an_agent_that_comes_back_is_used_again() {
+async fn recovered_agent_is_used_again() {
     let mut agent = Agent::server();
     let ports = agent.ports;
     let host = Host::new(&access(&[agent.url()]), "host1", LOCK_DELAY);
@@ -75,7 +75,7 @@ async fn an_agent_that_comes_back_is_used_again() {
     host.session("two").await;
 }
 
-async fn a_dead_first_endpoint_is_passed_over() {
+async fn dead_first_endpoint_is_skipped() {
     let agent = Agent::server();
     let dead = TcpListener::bind("127.0.0.1:0")
         .unwrap()
@@ -93,7 +93,7 @@ async fn a_dead_first_endpoint_is_passed_over() {
 
 /// A session that is created through another host's agent must not depend on the health of that
 /// host.
-async fn a_session_stays_with_its_host() {
+async fn session_created_through_other_agent_stays_bound_to_own_node() {
     let server = Agent::server();
     let here = Agent::client_of(&server, Ports::take(), &json!({}));
     let access = access(&[here.url(), server.url()]);
@@ -144,7 +144,7 @@ async fn a_session_stays_with_its_host() {
 
 /// Once a node's agent is permanently gone, Consul rejects all sessions on that node. The client
 /// must then switch to the node of another agent.
-async fn a_node_that_is_lost_is_left_for_another() {
+async fn session_moves_to_other_node_if_its_node_is_lost() {
     let server = Agent::server();
     let mut here = Agent::client_of(&server, Ports::take(), &json!({}));
     let access = access(&[here.url(), server.url()]);

@@ -18,21 +18,24 @@ const LEADS: &str = "LOCK ACQUIRED";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("patronis_key_is_left_alone_missing_or_held", left_alone),
-        trial("a_key_that_another_program_holds_is_left_alone", held),
         trial(
-            "a_leader_whose_key_was_overwritten_is_no_other_program",
+            "patroni_key_is_not_written_whether_missing_or_held",
+            left_alone,
+        ),
+        trial("key_held_by_other_program_is_not_written", held),
+        trial(
+            "leader_with_overwritten_key_is_not_mistaken_for_other_program",
             overwritten,
         ),
         trial(
-            "other_groups_go_on_while_patroni_comes_and_goes",
+            "other_groups_keep_running_while_patroni_appears_and_disappears",
             comes_and_goes,
         ),
-        trial("a_crowd_does_not_mark_patronis_key", crowd),
-        trial("an_adopted_session_gives_patronis_key_back", adopted),
-        trial("a_leader_gives_the_key_back_when_patroni_appears", appears),
+        trial("daemon_with_many_groups_does_not_write_patroni_key", crowd),
+        trial("adopted_session_releases_patroni_key", adopted),
+        trial("leader_releases_key_when_patroni_appears", appears),
         trial(
-            "keys_of_patroni_that_the_token_may_not_read_stop_nothing",
+            "patroni_keys_hidden_from_token_do_not_block_election",
             hidden,
         ),
     ]

@@ -14,15 +14,15 @@ const KEY: &str = "network/vip/lock";
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "a_life_is_told_in_the_words_of_the_go_tool",
+            "daemon_lifecycle_is_logged_with_go_tool_messages",
             a_life_is_told_in_its_words,
         ),
         trial(
-            "what_the_go_tool_refuses_is_refused_in_its_words",
+            "invalid_input_is_refused_with_go_tool_messages",
             what_it_refuses_is_refused_in_its_words,
         ),
         trial(
-            "a_check_that_is_not_there_is_told_in_the_words_of_the_go_tool",
+            "missing_check_is_logged_with_go_tool_message",
             a_missing_check_is_told_in_its_words,
         ),
     ]

@@ -27,24 +27,21 @@ const CHECK: &str = "service:vip-elector/service/pg cluster/leader/host1";
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "a_session_dies_with_a_liveness_check_that_is_not_fed",
+            "session_ends_if_liveness_check_is_not_refreshed",
             a_session_dies_unfed,
         ),
         trial(
-            "a_session_outlives_what_its_service_says",
-            a_session_outlives_what_its_service_says,
+            "session_survives_changes_of_service_tag",
+            session_survives_changes_of_service_tag,
         ),
         trial(
-            "an_agent_that_has_forgotten_ends_no_session",
-            an_agent_that_has_forgotten_ends_no_session,
+            "session_survives_agent_that_lost_its_data",
+            session_survives_agent_that_lost_its_data,
         ),
+        trial("liveness_check_handles_agent_restart", an_agent_restarts),
         trial(
-            "an_agent_restarts_below_the_liveness_check",
-            an_agent_restarts,
-        ),
-        trial(
-            "a_check_of_the_process_before_outlives_a_silent_agent",
-            a_check_of_the_process_before_outlives_a_silent_agent,
+            "liveness_check_of_previous_process_survives_unreachable_agent",
+            liveness_check_of_previous_process_survives_unreachable_agent,
         ),
     ]
 }
@@ -89,7 +86,7 @@ async fn a_session_dies_unfed() {
     eventually("passing", || state_is(&agent, "passing"));
 }
 
-async fn a_session_outlives_what_its_service_says() {
+async fn session_survives_changes_of_service_tag() {
     let agent = Agent::server();
     agent.ask(
         "PUT",
@@ -151,7 +148,7 @@ async fn a_session_outlives_what_its_service_says() {
 
 /// An agent may lose its data while the servers' catalog still has the service. Registering the
 /// service again must not end a session that is bound to its check.
-async fn an_agent_that_has_forgotten_ends_no_session() {
+async fn session_survives_agent_that_lost_its_data() {
     let agent = Agent::server();
     let host = host(&access(&[agent.url()]), LONG);
     let remembered = json!({
@@ -242,7 +239,7 @@ async fn an_agent_restarts() {
 
 /// An adopted session is bound to the liveness check of whichever group created it. The new process
 /// must keep passing that check, even after a fallback agent has reported it as unknown.
-async fn a_check_of_the_process_before_outlives_a_silent_agent() {
+async fn liveness_check_of_previous_process_survives_unreachable_agent() {
     let server = Agent::server();
     let here = Agent::client_of(&server, Ports::take(), &json!({}));
     let access = access(&[here.url(), server.url()]);

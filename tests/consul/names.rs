@@ -28,31 +28,31 @@ const DNS: &str = "DNS does not say where consul.test is";
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "a_look_up_may_take_longer_than_a_request",
+            "dns_lookup_may_outlast_request_timeout",
             a_look_up_takes_its_time,
         ),
         trial(
-            "what_dns_said_last_counts_while_it_is_silent",
+            "last_dns_result_is_used_while_dns_is_down",
             what_dns_said_last_counts,
         ),
         trial(
-            "each_address_of_a_name_is_tried_within_a_call",
+            "each_resolved_address_is_tried_within_one_call",
             each_address_is_tried,
         ),
-        trial("consul_may_move_to_another_address", consul_may_move),
+        trial("client_follows_consul_to_new_address", consul_may_move),
         // Run with no other tests in parallel. The error names DNS only if the request times out
         // before the election's own timeout, which is just a few milliseconds later.
         trial(
-            "a_daemon_leads_though_its_first_name_server_is_dead",
+            "daemon_leads_although_first_name_server_is_dead",
             a_daemon_leads,
         )
         .with_kind(vip_lab::runner::ALONE),
         trial(
-            "a_host_stays_healthy_though_no_name_server_answers",
+            "host_stays_healthy_although_no_name_server_responds",
             a_host_stays_healthy,
         ),
         trial(
-            "a_daemon_stops_though_no_name_server_answers",
+            "daemon_stops_although_no_name_server_responds",
             a_daemon_stops,
         ),
     ]

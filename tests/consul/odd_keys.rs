@@ -12,16 +12,17 @@ use crate::trial;
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("a_trigger_key_may_have_a_colon_and_an_at_sign", || async {
+        trial("trigger_key_may_contain_colon_and_at_sign", || async {
             works("vip/db:5432/web@dc1")
         }),
         trial(
-            "a_trigger_key_may_have_what_urls_and_shells_escape",
+            "trigger_key_may_contain_url_and_shell_metacharacters",
             || async { works("größe/a b+c%41#2?;*[x]~$y'") },
         ),
-        trial("a_trigger_key_may_have_what_policies_escape", || async {
-            works(r#"a"b\n/{c}`"#)
-        }),
+        trial(
+            "trigger_key_may_contain_characters_escaped_in_acl_policies",
+            || async { works(r#"a"b\n/{c}`"#) },
+        ),
     ]
 }
 

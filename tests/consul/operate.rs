@@ -17,20 +17,20 @@ const KEY: &str = "service/op/leader";
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "a_group_is_operated_from_a_host_that_takes_no_part",
+            "commands_work_from_host_outside_group",
             a_group_is_operated_from_elsewhere,
         ),
         trial(
-            "a_host_says_in_consul_why_it_would_not_lead_and_since_when",
+            "host_publishes_why_and_since_when_it_cannot_lead",
             a_host_says_why_it_would_not_lead,
         ),
         trial(
-            "without_the_right_the_order_is_refused_and_named",
+            "command_without_permission_is_refused_and_names_missing_rule",
             without_the_right_it_is_named,
         ),
         trial(
-            "several_groups_are_operated_together",
-            several_groups_are_operated_together,
+            "commands_operate_on_several_groups_at_once",
+            commands_operate_on_several_groups_at_once,
         ),
     ]
 }
@@ -279,7 +279,7 @@ async fn without_the_right_it_is_named() {
     daemon.stop();
 }
 
-async fn several_groups_are_operated_together() {
+async fn commands_operate_on_several_groups_at_once() {
     let another = |site: Site| {
         let text = "dcs-type: consul\ntrigger-key: service/op/another\n";
         let file = site.file("another.yml", text);

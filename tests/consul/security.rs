@@ -18,13 +18,13 @@ const LOCK_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("an_acl_denies_and_says_what_is_needed", an_acl_denies),
+        trial("acl_denial_names_required_permission", an_acl_denies),
         trial(
-            "the_documented_policy_is_enough",
-            the_documented_policy_is_enough,
+            "documented_acl_policy_is_sufficient",
+            documented_acl_policy_is_sufficient,
         ),
         trial(
-            "an_old_policy_is_enough_for_an_election",
+            "old_acl_policy_is_sufficient_for_election",
             an_old_policy_is_enough,
         ),
     ]
@@ -70,7 +70,7 @@ async fn an_acl_denies() {
     }
 }
 
-async fn the_documented_policy_is_enough() {
+async fn documented_acl_policy_is_sufficient() {
     let (agent, root) = acl_agent();
     let token = token_for(&agent, &root, "elector", &election_policy());
     let service = agent.path().join("service.json");

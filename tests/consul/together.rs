@@ -27,12 +27,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             several_keys_are_read_together,
         ),
         trial(
-            "one_listing_is_the_first_look_of_all_groups_that_have_entered",
-            one_listing_is_the_first_look_of_all_groups_that_have_entered,
+            "groups_already_registered_share_one_initial_listing",
+            groups_already_registered_share_one_initial_listing,
         ),
         trial(
-            "locks_are_proven_before_their_groups_run",
-            locks_are_proven_before_their_groups_run,
+            "locks_are_confirmed_before_their_groups_start",
+            locks_are_confirmed_before_their_groups_start,
         ),
     ]
 }
@@ -68,7 +68,7 @@ impl Process {
     }
 }
 
-async fn locks_are_proven_before_their_groups_run() {
+async fn locks_are_confirmed_before_their_groups_start() {
     let agent = Agent::server();
     let (here, there) = (Process::new(&agent, "host1"), Process::new(&agent, "host2"));
     let held = there.group("vips/held");
@@ -137,7 +137,7 @@ async fn several_keys_are_read_together() {
     assert_eq!(none, [KeyLookup::Missing, KeyLookup::Missing]);
 }
 
-async fn one_listing_is_the_first_look_of_all_groups_that_have_entered() {
+async fn groups_already_registered_share_one_initial_listing() {
     let agent = Agent::server();
     let drain = |key: &str, host: &str| agent.ask("PUT", &format!("kv/{key}/drain/{host}"), "x");
     let process = Process::new(&agent, "host1");

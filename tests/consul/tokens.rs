@@ -23,27 +23,27 @@ const LOCK_DELAY: Duration = Duration::from_secs(1);
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "a_session_outlives_the_token_that_made_it",
+            "session_outlives_token_that_created_it",
             a_session_outlives_its_token,
         ),
         trial(
-            "a_liveness_check_outlives_the_token_that_registered_it",
+            "liveness_check_outlives_token_that_registered_it",
             a_check_outlives_its_token,
         ),
         trial(
-            "a_process_goes_on_with_the_service_of_the_one_before_by_its_own_token",
+            "new_process_takes_over_previous_service_with_its_own_token",
             a_process_goes_on_with_the_service,
         ),
         trial(
-            "a_service_is_removed_by_another_token_than_it_was_registered_with",
+            "service_can_be_deregistered_with_different_token",
             a_service_is_removed_by_another_token,
         ),
         trial(
-            "a_frozen_daemon_is_missed_after_its_token_was_rotated",
+            "frozen_daemon_is_detected_after_token_rotation",
             a_frozen_daemon_is_missed,
         ),
         trial(
-            "a_liveness_check_is_found_again_under_another_address",
+            "liveness_check_is_found_after_endpoints_change",
             a_check_is_found_again,
         ),
     ]

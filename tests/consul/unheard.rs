@@ -19,10 +19,7 @@ const PIPE: usize = 4096;
 const ROOM: usize = 1024 * 1024;
 
 pub(crate) fn trials() -> Vec<Trial> {
-    vec![trial(
-        "a_log_that_nobody_reads_keeps_nobody_from_leading",
-        unheard,
-    )]
+    vec![trial("unread_log_does_not_block_leadership", unheard)]
 }
 
 async fn unheard() {

@@ -29,13 +29,19 @@ type Test = fn(&Root, &Builder) -> Result<(), String>;
 
 const TESTS: [(&str, Test); 7] = [
     (
-        "a_deb_is_the_same_twice_and_has_no_fault",
+        "deb_is_reproducible_and_passes_package_checks",
         deb::has_no_fault,
     ),
-    ("a_deb_comes_and_goes_without_a_trace", deb::comes_and_goes),
-    ("an_rpm_comes_and_goes_without_a_trace", rpm::comes_and_goes),
     (
-        "an_upgrade_replaces_no_process_that_could_not_start_again",
+        "deb_is_installed_and_purged_without_a_trace",
+        deb::comes_and_goes,
+    ),
+    (
+        "rpm_is_installed_and_removed_without_a_trace",
+        rpm::comes_and_goes,
+    ),
+    (
+        "upgrade_does_not_restart_daemon_that_could_not_start_again",
         upgrade::checks_first,
     ),
     ("upgrade_keeps_vip_with_custom_unit", upgrade::custom_unit),
@@ -44,7 +50,7 @@ const TESTS: [(&str, Test); 7] = [
         old_daemon::relabelled,
     ),
     (
-        "renewed_credentials_arrive_and_no_address_moves",
+        "renewed_credentials_are_applied_without_moving_vips",
         renewal::keeps_the_addresses,
     ),
 ];
@@ -75,7 +81,7 @@ fn main() -> ExitCode {
     let trials = TESTS.map(trial).into_iter().chain([
         with_package(
             upgrade::RELEASED,
-            "an_upgrade_from_a_released_package_keeps_the_address",
+            "upgrade_from_released_package_keeps_vip",
             upgrade::from_released as Test,
         ),
         with_package(

@@ -16,17 +16,20 @@ type Tried<T> = Result<T, Box<dyn Error>>;
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 5] = [
         (
-            "a_host_whose_network_is_configured_anew_keeps_its_own_addresses",
+            "host_keeps_own_addresses_when_network_is_reconfigured",
             configured_anew,
         ),
         (
-            "clients_are_answered_when_the_hosts_own_address_has_moved_away",
+            "clients_are_served_after_host_address_has_moved_away",
             moved_away,
         ),
-        ("a_host_alone_in_its_network_goes_on_by_its_gateway", single),
-        ("an_address_on_loopback_takes_no_network_away", loopback),
         (
-            "an_address_that_somebody_makes_last_goes_with_its_lease",
+            "vip_does_not_change_gateway_routes_of_host_alone_in_subnet",
+            single,
+        ),
+        ("vip_on_loopback_does_not_capture_its_subnet", loopback),
+        (
+            "vip_made_permanent_externally_still_expires_with_lease",
             made_to_last,
         ),
     ];

@@ -43,32 +43,32 @@ pub(crate) fn trials() -> Vec<Trial> {
     let quiet = Setup::new().daemon(program().args(["--lock-delay=6s", "--address-lifetime=15s"]));
     let tests: [(&str, Setup, Test); 6] = [
         (
-            "a_restarted_daemon_with_a_chosen_lifetime_adds_its_address_anew",
+            "restarted_daemon_with_configured_lifetime_adds_vip_again",
             quiet.supervised(Duration::from_millis(200)),
             restarted_with_a_lifetime,
         ),
         (
-            "a_killed_daemon_that_is_restarted_leads_on_and_nobody_notices",
+            "killed_and_restarted_leader_keeps_leading_without_outage",
             patient.supervised(Duration::from_millis(200)),
             restarted,
         ),
         (
-            "a_restarted_daemon_does_not_take_off_an_address_with_a_short_lease",
+            "restarted_daemon_does_not_remove_vip_with_short_lease",
             short.supervised(Duration::ZERO),
             restarted_with_a_short_lease,
         ),
         (
-            "a_standby_that_has_lost_its_runtime_directory_is_not_taken_for_its_dead_process",
+            "standby_without_runtime_directory_is_not_mistaken_for_previous_process",
             plain(),
             forgetful,
         ),
         (
-            "the_kernel_removes_the_address_of_a_killed_daemon",
+            "kernel_removes_vip_of_killed_daemon",
             plain(),
             not_restarted,
         ),
         (
-            "a_frozen_leader_is_replaced_and_stands_by_when_it_wakes",
+            "frozen_leader_is_replaced_and_resumes_as_standby",
             plain(),
             frozen,
         ),

@@ -28,17 +28,16 @@ const GROWTH: u64 = 1024;
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        Trial::test("who_leads_is_answered_over_http_while_it_moves", || {
+        Trial::test("http_api_reports_leader_during_leadership_changes", || {
             let program = site_daemon().args(["--listen=0.0.0.0:8548"]);
             Setup::new()
                 .daemon(program)
                 .run(moves)
                 .map_err(Failed::from)
         }),
-        Trial::test(
-            "promtool_takes_the_metrics_the_alerts_and_the_dashboard",
-            || alone::run(judged),
-        ),
+        Trial::test("promtool_accepts_metrics_alerts_and_dashboard", || {
+            alone::run(judged)
+        }),
     ]
 }
 

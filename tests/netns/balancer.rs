@@ -19,7 +19,7 @@ use crate::site_daemon;
 
 /// Returns the HAProxy test, which is marked as ignored if HAProxy is not installed.
 pub(crate) fn trials() -> Vec<Trial> {
-    let follows = Trial::test("clients_of_haproxy_follow_the_leader", || {
+    let follows = Trial::test("haproxy_clients_follow_leader", || {
         let program = site_daemon().args(["--listen=0.0.0.0:8548"]);
         Setup::new()
             .daemon(program)

@@ -31,57 +31,52 @@ pub(crate) fn trials() -> Vec<Trial> {
         .is_err();
     // Columns: test name, lock-delay, whether the test needs `nft`, test function.
     let tests: [(&str, &str, bool, Test); 10] = [
-        ("a_healthy_leader_stays", "2s", false, stays),
+        ("healthy_leader_keeps_vip", "2s", false, stays),
         (
-            "a_healthy_leader_with_a_long_lease_stays",
+            "healthy_leader_with_long_lease_keeps_vip",
             "3s",
             false,
             stays,
         ),
         (
-            "a_leader_that_gives_up_is_mute_and_waited_out",
+            "leader_stepping_down_is_muted_and_successor_waits",
             "2s",
             false,
             gives_up,
         ),
         (
-            "a_successor_that_cannot_add_the_address_is_replaced",
+            "successor_that_cannot_add_vip_is_replaced",
             "2s",
             false,
             cannot_add,
         ),
+        ("interrupted_stop_leaves_no_fence_entries", "2s", true, stop),
         (
-            "a_stop_that_is_cut_short_leaves_nothing_in_the_fence",
-            "2s",
-            true,
-            stop,
-        ),
-        (
-            "a_dead_leader_stays_mute_until_a_daemon_sees_its_address_gone",
+            "dead_leader_stays_muted_until_daemon_sees_vip_removed",
             "3s",
             true,
             dead,
         ),
         (
-            "an_address_that_has_left_the_file_is_mute_only_until_it_is_gone",
+            "vip_removed_from_config_is_muted_only_until_gone",
             "3s",
             true,
             taken_out,
         ),
         (
-            "another_daemon_leaves_the_address_of_a_frozen_one_mute",
+            "other_daemon_keeps_vip_of_frozen_daemon_muted",
             "3s",
             true,
             neighbour,
         ),
         (
-            "a_leader_that_wakes_up_mute_takes_its_successor_for_no_conflict",
+            "resumed_muted_leader_reports_no_conflict_with_successor",
             "2s",
             false,
             wakes_up,
         ),
         (
-            "the_chosen_lifetime_goes_and_returns_with_the_fence",
+            "configured_vip_lifetime_applies_only_while_fence_works",
             "3s",
             true,
             lost_fence,
@@ -106,7 +101,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = Vec::from(tests.map(trial));
     let probing = Program::manager(DAEMON).args(["--lock-delay=1s", "--probe-before-takeover=2s"]);
     trials.push(Trial::test(
-        "busy_kernel::a_long_probe_is_not_taken_for_one",
+        "busy_kernel::long_takeover_probe_is_not_mistaken_for_busy_kernel",
         move || {
             let setup = Setup::new().servers(1).hosts(1).daemon(probing);
             Ok(setup.run(|cluster, leader| {

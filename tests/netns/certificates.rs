@@ -21,41 +21,47 @@ const SERVERS: [(&str, Server); 5] = [
 /// comes with the `make.sh` commands that create it.
 const OF_SERVERS: [(&str, &str); 11] = [
     ("a_usual_certificate", ""),
-    ("a_self_signed_certificate", "key=rsa:2048; self_signed"),
     (
-        "a_ca_with_p521",
+        "self_signed_server_certificate",
+        "key=rsa:2048; self_signed",
+    ),
+    (
+        "ca_with_p521_key",
         "key=P-521 digest=sha512; authority ca; key=P-256; signed server ca",
     ),
     ("p256_with_sha512", "digest=sha512; new_server; new_client"),
-    ("a_server_with_p521", "key=P-521; signed server ca"),
+    ("server_with_p521_key", "key=P-521; signed server ca"),
     (
-        "a_server_that_says_it_is_a_ca",
+        "server_certificate_with_ca_flag",
         "extensions=basicConstraints=critical,CA:TRUE; signed server ca",
     ),
-    ("a_server_behind_an_intermediate", "behind_intermediate"),
+    ("server_signed_by_intermediate", "behind_intermediate"),
     (
-        "an_intermediate_named_as_the_ca",
+        "intermediate_configured_as_ca",
         "behind_intermediate; cp intermediate.pem ca.pem",
     ),
-    ("a_leaf_named_as_the_ca", "cp server.pem ca.pem"),
+    ("leaf_configured_as_ca", "cp server.pem ca.pem"),
     (
-        "a_leaf_with_the_subject_of_its_ca",
+        "leaf_with_same_subject_as_ca",
         "subject=ca; signed server ca",
     ),
     // OpenSSL 1.1 omits the key identifiers like this. Only the signature then shows that the
     // certificate is not self-signed.
     (
-        "a_leaf_with_the_subject_of_its_ca_and_no_key_ids",
+        "leaf_with_same_subject_as_ca_and_no_key_ids",
         "subject=ca extensions='authorityKeyIdentifier=none subjectKeyIdentifier=none'; signed server ca",
     ),
 ];
 
 /// Client certificates that Go's TLS client can present, and that the daemon must support too.
 const OF_CLIENTS: [(&str, &str); 3] = [
-    ("a_client_of_version_1", "client_of_version_1"),
-    ("a_client_with_p521", "key=P-521; signed client clients-ca"),
+    ("x509_v1_client_certificate", "client_of_version_1"),
     (
-        "one_certificate_for_everything",
+        "client_with_p521_key",
+        "key=P-521; signed client clients-ca",
+    ),
+    (
+        "same_certificate_for_server_client_and_ca",
         "self_signed; cp server.pem client.pem; cp server.key client.key; cp server.pem clients-ca.pem",
     ),
 ];
@@ -73,13 +79,13 @@ const REFUSED: [(&str, &str, &str); 8] = [
         OTHER_NAME,
     ),
     (
-        "a_self_signed_wrong_name",
+        "self_signed_certificate_with_wrong_name",
         "names=IP:127.0.0.2; self_signed",
         OTHER_NAME,
     ),
     ("an_expired_certificate", "expire ca", EXPIRED),
     (
-        "a_self_signed_expired_certificate",
+        "expired_self_signed_certificate",
         "self_signed; expire server; cp server.pem ca.pem",
         EXPIRED,
     ),
@@ -88,14 +94,18 @@ const REFUSED: [(&str, &str, &str); 8] = [
         "authority other; signed server other",
         NOT_TRUSTED,
     ),
-    ("a_stranger_as_issuer", "authority ca", NOT_TRUSTED),
     (
-        "a_self_signed_stranger",
+        "issuer_with_trusted_subject_but_other_key",
+        "authority ca",
+        NOT_TRUSTED,
+    ),
+    (
+        "self_signed_certificate_with_other_key",
         "self_signed; mv ca.pem first.pem; self_signed; mv first.pem ca.pem",
         NOT_TRUSTED,
     ),
     (
-        "a_sibling_of_the_named_leaf",
+        "sibling_of_leaf_configured_as_ca",
         "mv server.pem first.pem; signed server ca; mv first.pem ca.pem",
         NOT_TRUSTED,
     ),
@@ -178,7 +188,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             }));
         }
         for (what, file, commands) in renewals {
-            let name = format!("a_renewed_{what}_is_used_and_half_of_one_is_not");
+            let name = format!("a_renewed_{what}_is_used_but_half_written_file_is_not");
             trials.push(trial(server, &name, |site| renewed(site, file, commands)));
         }
     }

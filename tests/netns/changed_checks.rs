@@ -37,24 +37,23 @@ pub(crate) fn trials() -> Vec<Trial> {
         Setup::new().store(store).hosts(2).daemon(program)
     };
     let mut trials = vec![
-        Trial::test("a_changed_check_of_any_kind_is_tried_first", || {
-            alone::run(every_kind)
-        }),
-        Trial::test("a_changed_check_that_hangs_holds_up_no_stop", || {
+        Trial::test(
+            "reload_tests_changed_check_of_any_kind_before_applying_it",
+            || alone::run(every_kind),
+        ),
+        Trial::test("hanging_changed_check_does_not_delay_stop", || {
             alone::run(hangs)
         }),
-        Trial::test(
-            "a_changed_check_that_all_hosts_get_leaves_the_address_up",
-            move || pair(Store::Consul).run(everywhere).map_err(Failed::from),
-        ),
-        Trial::test(
-            "a_changed_check_that_only_the_leader_gets_moves_the_address",
-            move || pair(Store::Consul).run(on_the_leader).map_err(Failed::from),
-        ),
+        Trial::test("changing_check_on_all_hosts_keeps_vip_up", move || {
+            pair(Store::Consul).run(everywhere).map_err(Failed::from)
+        }),
+        Trial::test("changing_check_only_on_leader_moves_vip", move || {
+            pair(Store::Consul).run(on_the_leader).map_err(Failed::from)
+        }),
     ];
     trials.extend([Store::Consul, Store::Etcd].map(|store| {
         let name = format!(
-            "a_changed_check_result_reaches_other_hosts_on_{}",
+            "changed_check_result_reaches_other_hosts_on_{}",
             store.name()
         );
         Trial::test(name, move || {

@@ -26,27 +26,27 @@ const A_WHILE: Duration = Duration::from_secs(6);
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Value, Test); 5] = [
         (
-            "the_history_has_the_output_of_a_critical_check",
+            "history_shows_output_of_critical_check",
             by_hand(),
             ill_leader,
         ),
         (
-            "a_standby_that_has_lost_its_check_is_unfit",
+            "standby_with_missing_check_cannot_lead",
             by_hand(),
             standby_without_check,
         ),
         (
-            "a_script_that_exits_with_1_only_prefers",
+            "check_script_exiting_with_1_only_lowers_preference",
             script(0),
             script_warns,
         ),
         (
-            "another_warning_is_named_and_moves_nothing",
+            "other_check_warning_is_reported_without_moving_vip",
             by_hand(),
             other_warns,
         ),
         (
-            "an_ill_standby_is_shown_with_its_output",
+            "unhealthy_standby_is_shown_with_check_output",
             by_hand(),
             ill_standby,
         ),

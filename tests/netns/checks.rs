@@ -47,37 +47,37 @@ const READ_SERVICES: &str = r#"service_prefix "" { policy = "read" }"#;
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Setup, Test); 7] = [
         (
-            "a_check_that_fails_silently_moves_the_address",
+            "check_failing_without_output_moves_vip",
             setup("session").consul(silent_check(0)),
             fails_silently,
         ),
         (
-            "a_check_that_fails_with_discarded_output_moves_the_address",
+            "check_failing_with_discarded_output_moves_vip",
             setup("session").consul(json!({ "discard_check_output": true })),
             fails,
         ),
         (
-            "a_check_that_is_deregistered_moves_the_address",
+            "deregistered_check_moves_vip",
             setup("session"),
             deregistered,
         ),
         (
-            "a_leader_without_its_agent_lets_go_when_its_probe_fails",
+            "leader_without_consul_agent_drops_vip_when_health_probe_fails",
             setup("session"),
             probe_fails,
         ),
         (
-            "a_leader_without_its_agent_gives_way_to_a_healthy_host",
+            "leader_without_consul_agent_steps_down_for_healthy_host",
             setup("session"),
             agent_gone,
         ),
         (
-            "a_check_that_has_not_run_yet_costs_nothing",
+            "vip_stays_until_restarted_agent_runs_session_check",
             setup("session"),
             agent_back,
         ),
         (
-            "a_check_that_is_watched_and_has_not_run_yet_costs_nothing",
+            "vip_stays_until_restarted_agent_runs_watched_check",
             setup("watch"),
             agent_back,
         ),

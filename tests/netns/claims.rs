@@ -14,7 +14,7 @@ use crate::network::{Cable, V4, V6, start};
 const ELSEWHERE: &str = "02:00:00:00:00:77";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let name = "clients_come_back_when_another_machine_has_gone_in_silence";
+    let name = "clients_return_to_leader_after_conflicting_host_disappears";
     vec![Trial::test(name, || run(come_back))]
 }
 

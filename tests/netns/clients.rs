@@ -21,7 +21,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 const SOON: Duration = Duration::from_secs(5);
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let follow = Trial::test("clients_follow_the_address_at_once", || {
+    let follow = Trial::test("clients_follow_moved_vip_immediately", || {
         let program = site_daemon();
         Setup::new()
             .daemon(program)
@@ -29,20 +29,23 @@ pub(crate) fn trials() -> Vec<Trial> {
             .map_err(Failed::from)
     });
     let stay = Trial::test(
-        "connections_stay_where_a_host_has_the_address_elsewhere_too",
+        "connections_survive_if_host_also_has_vip_on_loopback",
         || {
             let program = site_daemon();
             Setup::new().daemon(program).run(stay).map_err(Failed::from)
         },
     );
-    let forwarded = Trial::test("clients_of_a_published_port_are_told_too", || {
-        let program = site_daemon();
-        Setup::new()
-            .daemon(program)
-            .run(published)
-            .map_err(Failed::from)
-    });
-    let newest = Trial::test("a_living_leader_passes_on_its_newest_clients", || {
+    let forwarded = Trial::test(
+        "clients_of_published_container_port_are_notified_of_move",
+        || {
+            let program = site_daemon();
+            Setup::new()
+                .daemon(program)
+                .run(published)
+                .map_err(Failed::from)
+        },
+    );
+    let newest = Trial::test("live_leader_passes_newest_connections_to_successor", || {
         let program = site_daemon();
         Setup::new()
             .daemon(program)

@@ -17,16 +17,15 @@ type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 4] = [
-        ("a_handover_waits_for_a_vip_manager_that_is_late", waits),
-        ("vip_manager_follows_the_elector_through_a_stop", |c, l| {
+        ("handover_waits_for_slow_vip_manager", waits),
+        ("vip_manager_moves_vip_after_elector_stops", |c, l| {
             follows(c, l, Fault::Stop)
         }),
+        ("vip_manager_moves_vip_after_check_failure", |c, l| {
+            follows(c, l, Fault::CheckFailure)
+        }),
         (
-            "vip_manager_follows_the_elector_through_a_check_failure",
-            |c, l| follows(c, l, Fault::CheckFailure),
-        ),
-        (
-            "beside_vip_manager_the_elector_touches_no_address",
+            "elector_alongside_vip_manager_never_touches_vip",
             touches_nothing,
         ),
     ];

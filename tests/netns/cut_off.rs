@@ -31,12 +31,12 @@ pub(crate) fn trials() -> Vec<Trial> {
     let short = || with(Program::manager(DAEMON));
     let tests: [(&str, Setup, Test); 11] = [
         (
-            "on_etcd_a_standby_that_is_cut_off_takes_nothing",
+            "on_etcd_standby_cut_off_from_clients_does_not_take_over",
             site().store(Store::Etcd),
             cut_off,
         ),
         (
-            "on_etcd_a_leader_that_is_cut_off_gives_way",
+            "on_etcd_leader_cut_off_from_clients_steps_down",
             site().store(Store::Etcd),
             |cluster, leader| {
                 until_all_stand(cluster, leader)?;
@@ -46,40 +46,40 @@ pub(crate) fn trials() -> Vec<Trial> {
                     .map(drop)?)
             },
         ),
-        ("a_standby_that_is_cut_off_takes_nothing", site(), cut_off),
         (
-            "a_standby_that_is_cut_off_is_given_nothing",
+            "standby_cut_off_from_clients_does_not_take_over",
+            site(),
+            cut_off,
+        ),
+        (
+            "switchover_does_not_move_vip_to_standby_cut_off_from_clients",
             site(),
             asked_for,
         ),
+        ("renumbered_standby_still_hears_leader", site(), renumbered),
+        ("leader_keeps_vip_while_carrier_flickers", short(), flickers),
         (
-            "a_standby_with_another_address_goes_on_hearing_the_leader",
-            site(),
-            renumbered,
-        ),
-        (
-            "a_leader_whose_carrier_flickers_keeps_the_address",
-            short(),
-            flickers,
-        ),
-        (
-            "a_leader_that_is_cut_off_gives_way_although_it_was_never_heard",
+            "cut_off_leader_steps_down_although_peers_never_heard_it",
             site(),
             never_heard,
         ),
         (
-            "a_leader_that_is_cut_off_gives_way_although_it_is_heard_on_another_network",
+            "cut_off_leader_steps_down_although_reachable_on_other_network",
             site(),
             heard_elsewhere,
         ),
         (
-            "a_client_that_looks_for_the_address_is_the_third_machine_of_a_pair",
+            "client_arp_requests_let_two_hosts_detect_cut_off_leader",
             site(),
             pair,
         ),
-        ("of_two_hosts_one_replaces_the_other", site(), one_of_two),
         (
-            "a_consul_that_is_always_late_costs_nobody_the_address",
+            "only_remaining_standby_replaces_crashed_leader",
+            site(),
+            one_of_two,
+        ),
+        (
+            "consistently_slow_consul_does_not_cost_leader_its_vip",
             short(),
             always_late,
         ),

@@ -18,41 +18,41 @@ use crate::{DAEMON, LOCK_FLAG};
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 15] = [
         (
-            "a_missing_capability_is_named_before_consul_is_touched",
+            "missing_capability_is_reported_before_contacting_consul",
             missing_capability,
         ),
         (
-            "bad_input_is_refused_all_at_once_and_nothing_is_touched",
+            "invalid_settings_are_reported_together_without_side_effects",
             bad_input,
         ),
         (
-            "check_config_prints_the_result_and_touches_nothing",
+            "check_config_prints_result_without_side_effects",
             check_config,
         ),
-        ("a_key_that_is_no_lock_is_refused", not_a_lock),
-        ("an_address_of_somebody_else_is_left_alone", foreign_address),
+        ("daemon_refuses_trigger_key_that_is_not_lock", not_a_lock),
+        ("vip_added_by_other_program_is_not_removed", foreign_address),
+        ("vip_left_by_killed_daemon_is_removed_at_startup", leftover),
+        ("externally_removed_vip_is_restored", put_back),
         (
-            "the_leftover_of_a_killed_process_is_taken_off_first",
-            leftover,
+            "vip_is_removed_even_if_last_address_on_interface",
+            last_address,
         ),
-        ("an_address_that_somebody_removes_is_put_back", put_back),
-        ("the_interfaces_last_address_is_removed_too", last_address),
         (
-            "an_interface_that_goes_down_costs_the_lock_until_it_is_back",
+            "leader_gives_up_lock_while_interface_is_down",
             interface_down,
         ),
-        ("an_interface_that_is_gone_is_waited_for", interface_gone),
+        ("daemon_waits_for_missing_interface", interface_gone),
+        ("vip_is_removed_from_renamed_interface", interface_renamed),
+        ("overwritten_trigger_key_is_restored", overwritten),
         (
-            "an_address_on_a_renamed_interface_is_taken_off_there",
-            interface_renamed,
+            "deleted_trigger_key_is_reacquired_after_lock_delay",
+            deleted,
         ),
-        ("a_key_that_somebody_writes_over_is_set_right", overwritten),
-        ("a_key_that_somebody_deletes_costs_a_lock_delay", deleted),
         (
-            "a_consul_that_falls_silent_costs_the_address_and_comes_back",
+            "vip_is_removed_during_consul_outage_and_restored_afterwards",
             silent_consul,
         ),
-        ("a_second_signal_ends_it_at_once", second_signal),
+        ("second_signal_exits_daemon_immediately", second_signal),
     ];
     tests
         .map(|(name, test)| Trial::test(name, move || run(test)))

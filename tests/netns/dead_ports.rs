@@ -20,17 +20,17 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 4] = [
-        ("a_leader_whose_port_only_receives_gives_way", mute),
+        ("leader_with_receive_only_port_steps_down", mute),
         (
-            "a_leader_with_a_dead_port_and_no_store_is_replaced",
+            "leader_with_dead_port_and_no_store_is_replaced",
             dead_without_store,
         ),
         (
-            "a_leader_without_the_store_stays_beside_a_standby_whose_port_only_receives",
+            "leader_without_store_keeps_vip_if_standby_port_is_receive_only",
             mute_standby,
         ),
         (
-            "a_leader_waits_a_second_for_its_own_address",
+            "leader_tolerates_brief_loss_of_host_address",
             own_address_blinks,
         ),
     ];

@@ -15,16 +15,10 @@ use crate::alone::{Test, command, ends_with, lead, run, run_on, shown};
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 4] = [
-        ("the_doctor_judges_a_witness_as_one", witness),
-        (
-            "the_doctor_finds_what_is_wrong_and_changes_nothing",
-            examined,
-        ),
-        ("the_doctor_tries_the_health_probe_once", probed),
-        (
-            "the_doctor_knows_the_hosts_own_address_from_a_stray_one",
-            spared,
-        ),
+        ("doctor_recognises_witness_host", witness),
+        ("doctor_finds_problems_without_changing_anything", examined),
+        ("doctor_runs_health_probe_once", probed),
+        ("doctor_distinguishes_host_address_from_stray_vip", spared),
     ];
     let mut trials: Vec<_> = tests
         .map(|(name, test)| Trial::test(name, move || run(test)))
@@ -48,7 +42,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ];
     trials.extend(stores.map(|(name, setup, test)| {
         Trial::test(
-            format!("the_doctor_sees_who_may_write_to_{name}"),
+            format!("doctor_checks_who_may_write_to_{name}"),
             move || run_on(setup, test),
         )
     }));

@@ -23,11 +23,17 @@ const LIMIT: Duration = Duration::from_secs(45);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 5] = [
-        ("drift_by_a_refused_reload_gets_other_advice", refused_edit),
-        ("drift_by_an_edit_without_a_reload_shows_on_all_hosts", edit),
-        ("drift_in_the_settings_shows_on_all_hosts", settings),
-        ("drift_by_a_typo_shows_without_a_reload", typo),
-        ("drift_by_a_copied_name_shows_on_the_copy", copied_name),
+        (
+            "config_drift_after_refused_reload_gets_specific_advice",
+            refused_edit,
+        ),
+        ("config_edit_without_reload_is_reported_by_all_hosts", edit),
+        ("differing_settings_are_reported_by_all_hosts", settings),
+        ("config_typo_is_reported_without_reload", typo),
+        (
+            "duplicate_host_name_is_reported_by_copied_host",
+            copied_name,
+        ),
     ];
     let trials = [Store::Consul, Store::Etcd].map(|store| {
         tests.map(|(name, test)| {

@@ -35,15 +35,15 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     vec![
         Trial::test(
-            "every_leader_leaves_out_a_duplicate_until_it_is_gone",
+            "every_leader_withholds_conflicting_vip_until_conflict_ends",
             move || Ok(setup(FILE.to_owned()).run(beside_printer)?),
         ),
-        Trial::test("a_duplicate_holds_up_none_of_many_addresses", move || {
+        Trial::test("one_conflicting_vip_does_not_delay_other_vips", move || {
             let more = Vec::from_iter((160..200).map(|last| format!(", 10.77.0.{last}")));
             Ok(setup(FILE.replace(']', &(more.concat() + "]"))).run(among_many)?)
         }),
         Trial::test(
-            "a_standby_does_not_miss_an_address_that_only_its_file_has",
+            "standby_does_not_report_vip_missing_that_only_it_has_configured",
             move || {
                 let file = FILE.split("  addresses:").next().unwrap_or_default();
                 Ok(setup(file.to_owned()).run(rolled_out)?)

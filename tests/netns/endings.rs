@@ -21,22 +21,22 @@ const USUAL: u64 = 3;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, u64, Test); 4] = [
+        ("lock_delay_survives_raft_leader_crash", LONG, |c, _| {
+            raft_leader(c, Signal::SIGKILL)
+        }),
+        ("lock_delay_survives_frozen_raft_leader", LONG, |c, _| {
+            raft_leader(c, Signal::SIGSTOP)
+        }),
         (
-            "a_lock_delay_survives_the_death_of_the_raft_leader",
-            LONG,
-            |c, _| raft_leader(c, Signal::SIGKILL),
-        ),
-        (
-            "a_lock_delay_survives_a_raft_leader_that_stands_still",
-            LONG,
-            |c, _| raft_leader(c, Signal::SIGSTOP),
-        ),
-        (
-            "a_key_deleted_under_a_live_leader_is_waited_out",
+            "lock_delay_applies_after_key_of_live_leader_is_deleted",
             USUAL,
             deleted,
         ),
-        ("a_value_that_nobody_holds_is_waited_out", USUAL, abandoned),
+        (
+            "lock_delay_applies_to_key_with_value_but_no_session",
+            USUAL,
+            abandoned,
+        ),
     ];
     tests
         .map(|(name, delay, test)| Trial::test(name, move || run(delay, test)))

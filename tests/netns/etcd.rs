@@ -38,37 +38,37 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]);
     let tests: [(&str, Setup, Test); 7] = [
         (
-            "on_etcd_a_stop_and_a_switchover_are_handed_over",
+            "on_etcd_stop_and_switchover_hand_over_lock",
             plain(),
             handed_over,
         ),
         (
-            "on_etcd_another_host_takes_over_after_a_health_failure",
+            "on_etcd_standby_takes_over_after_leader_fails_health_check",
             on_etcd(site_daemon().args([format!("--health-url={LOCAL_URL}")])),
             |cluster, leader| replaced(cluster, leader, Fault::LocalHealth).map(drop),
         ),
         (
-            "on_etcd_another_host_takes_over_after_a_kill",
+            "on_etcd_standby_takes_over_after_leader_is_killed",
             plain(),
             |cluster, leader| replaced(cluster, leader, Fault::Kill).map(drop),
         ),
         (
-            "on_etcd_another_host_takes_over_after_a_freeze",
+            "on_etcd_standby_takes_over_after_leader_freezes",
             plain(),
             |cluster, leader| replaced(cluster, leader, Fault::Freeze).map(drop),
         ),
         (
-            "on_etcd_another_host_takes_over_after_a_crash",
+            "on_etcd_standby_takes_over_after_leader_crashes",
             plain(),
             |cluster, leader| replaced(cluster, leader, Fault::Crash).map(drop),
         ),
         (
-            "on_etcd_another_host_takes_over_after_a_partition",
+            "on_etcd_standby_takes_over_after_leader_is_partitioned",
             plain(),
             |cluster, leader| replaced(cluster, leader, Fault::Partition).map(drop),
         ),
         (
-            "on_etcd_a_killed_daemon_that_is_restarted_leads_on",
+            "on_etcd_killed_and_restarted_leader_keeps_leading",
             on_etcd(patient).supervised(Duration::from_millis(200)),
             restarted,
         ),
@@ -76,22 +76,22 @@ pub(crate) fn trials() -> Vec<Trial> {
     let short = || on_etcd(Program::manager(DAEMON));
     let of_the_lease: [(&str, Setup, Test); 4] = [
         (
-            "on_etcd_a_short_lease_ends_before_the_takeover_after_a_partition",
+            "on_etcd_short_lease_of_partitioned_leader_ends_before_takeover",
             short(),
             |cluster, leader| replaced(cluster, leader, Fault::Partition).map(drop),
         ),
         (
-            "on_etcd_members_that_restart_in_turn_move_nothing",
+            "on_etcd_rolling_restart_of_members_does_not_move_vip",
             short(),
             |cluster, leader| ridden_out(cluster, leader, restart_in_turn),
         ),
         (
-            "on_etcd_members_that_are_silent_move_nothing",
+            "on_etcd_unresponsive_members_do_not_move_vip",
             short(),
             |cluster, leader| ridden_out(cluster, leader, fall_silent),
         ),
         (
-            "on_etcd_a_revoked_lease_moves_nothing",
+            "on_etcd_revoked_etcd_lease_does_not_move_vip",
             short(),
             |cluster, leader| ridden_out(cluster, leader, revoke),
         ),
@@ -102,7 +102,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     // Run these tests with no others in parallel. Three etcd members use most of a CPU core, and a
     // leader does not switch to the short lease while etcd responds slowly.
     let alone = of_the_lease.map(|test| trial(test).with_kind(ALONE));
-    let beside = Trial::test("on_etcd_vip_manager_follows_the_elector", move || {
+    let beside = Trial::test("on_etcd_vip_manager_follows_elected_leader", move || {
         let vip_manager = parts::vip_manager2().map_err(|error| chain(&error))?;
         let setup = on_etcd(Program::elector(DAEMON).args(["--lock-delay=2s"]))
             .companion(Program::new(vip_manager).args(["--config={config}"]));

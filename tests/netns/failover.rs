@@ -31,52 +31,48 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let tests: [(&str, Setup, Test); 10] = [
         (
-            "a_forced_failover_changes_only_the_key_that_it_saw",
+            "forced_failover_changes_key_only_if_unchanged_since_read",
             two(),
             overtaken,
         ),
         (
-            "replaced_hosts_name_the_forced_failover_that_ends_their_wait",
+            "replacement_hosts_suggest_forced_failover_to_end_their_wait",
             two(),
             replaced,
         ),
+        ("rebooted_hosts_need_no_forced_failover", two(), rebooted),
         (
-            "hosts_that_boot_as_themselves_need_no_forced_failover",
-            two(),
-            rebooted,
-        ),
-        (
-            "a_forced_failover_is_refused_while_the_old_process_answers",
+            "forced_failover_is_refused_while_old_daemon_responds",
             two(),
             process_answers,
         ),
         (
-            "a_forced_failover_is_refused_while_the_address_answers",
+            "forced_failover_is_refused_while_vip_responds",
             two(),
             address_answers,
         ),
         (
-            "a_forced_failover_is_refused_while_an_ipv6_address_answers",
+            "forced_failover_is_refused_while_ipv6_vip_responds",
             two().ipv6(),
             address_answers,
         ),
         (
-            "a_forced_failover_is_refused_while_a_routed_address_answers",
+            "forced_failover_is_refused_while_routed_vip_responds",
             two(),
             routed,
         ),
         (
-            "a_forced_failover_ignores_a_gateway_that_answers_for_all",
+            "forced_failover_ignores_gateway_answering_for_every_ip",
             two(),
             gateway,
         ),
         (
-            "doctor_a_forced_failover_and_a_first_leader_agree_beside_proxy_arp",
+            "doctor_forced_failover_and_first_leader_treat_proxy_arp_alike",
             two(),
             proxy_arp,
         ),
         (
-            "a_forced_failover_changes_only_the_groups_that_wait",
+            "forced_failover_changes_only_waiting_groups",
             two().groups(3),
             several,
         ),

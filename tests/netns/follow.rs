@@ -32,22 +32,22 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     vec![
         trial(
-            "an_address_for_replicas_is_on_the_first_of_them",
+            "replica_vip_is_held_by_first_replica",
             Store::Consul,
             replica,
         ),
         trial(
-            "patronis_primary_keeps_the_address_while_the_store_is_frozen",
+            "patroni_primary_keeps_vip_while_store_is_frozen",
             Store::Etcd,
             kept,
         ),
         trial(
-            "a_frozen_follower_of_patroni_makes_no_second_holder",
+            "frozen_patroni_follower_causes_no_split_brain",
             Store::Etcd,
             frozen,
         ),
         trial(
-            "patronis_switchover_is_handed_over_and_clients_are_told",
+            "patroni_switchover_moves_vip_and_notifies_clients",
             Store::Consul,
             handed_over,
         ),

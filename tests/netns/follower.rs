@@ -25,33 +25,21 @@ const VIP: &str = "10.77.0.200";
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 9] = [
         (
-            "a_follower_that_cannot_tell_who_leads_leaves_the_address_alone",
+            "follower_leaves_vip_untouched_while_leader_is_unknown",
             unknown,
         ),
         (
-            "a_follower_with_the_file_of_another_host_takes_nothing",
+            "follower_with_config_of_other_host_does_not_take_vip",
             copied,
         ),
+        ("follower_adopts_leftover_vip_without_protocol_id", unmarked),
+        ("follower_does_not_remove_possible_host_address", guards),
+        ("follower_takes_over_existing_vip_without_gap", taken_over),
+        ("follower_removes_leftover_vip_on_replica", left_behind),
+        ("follower_keeps_route_to_ipv6_subnet_of_host", route_kept),
+        ("killed_and_restarted_follower_keeps_vip", inherited),
         (
-            "a_follower_goes_on_with_an_address_that_has_kept_no_mark",
-            unmarked,
-        ),
-        (
-            "a_follower_leaves_what_may_be_the_hosts_own_address",
-            guards,
-        ),
-        (
-            "a_follower_takes_the_address_over_without_a_gap",
-            taken_over,
-        ),
-        ("a_follower_removes_what_was_left_on_a_replica", left_behind),
-        (
-            "a_follower_keeps_the_route_of_the_hosts_ipv6_network",
-            route_kept,
-        ),
-        ("a_follower_that_is_killed_and_started_goes_on", inherited),
-        (
-            "a_follower_asks_hetzner_until_it_routes_the_address_here",
+            "follower_retries_until_hetzner_routes_vip_to_its_host",
             hetzner,
         ),
     ];

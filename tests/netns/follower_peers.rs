@@ -29,9 +29,9 @@ vip-elector: {listen: '127.0.0.1:8548'}";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("a_replica_says_whether_the_address_answers", answers),
+        trial("replica_reports_whether_vip_is_reachable", answers),
         trial(
-            "a_replica_ignores_unsigned_hellos_from_another_port",
+            "replica_ignores_unsigned_hellos_from_other_port",
             other_port,
         ),
     ]

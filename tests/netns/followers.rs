@@ -73,109 +73,105 @@ pub(crate) fn trials() -> Vec<Trial> {
     (paused.patroni.is_paused, nameless.patroni.is_nameless) = (true, true);
     let tests: [(&str, Site, Test); 23] = [
         (
-            "are_at_risk_while_that_of_the_replica_is_gone",
+            "report_at_risk_while_replica_follower_is_gone",
             pair,
             verdicts::replica_gone,
         ),
         (
-            "are_at_risk_while_the_port_of_patroni_is_closed",
+            "report_at_risk_while_patroni_port_is_closed",
             pair,
             verdicts::closed_port,
         ),
         (
-            "are_down_while_that_of_the_primary_is_gone",
+            "report_down_while_primary_follower_is_gone",
             pair,
             verdicts::primary_gone,
         ),
         (
-            "go_on_without_a_wait_after_a_short_lease_has_run_out",
+            "resume_without_waiting_after_short_lease_expires",
             with_ttl(SHORT_TTL),
             short_pause,
         ),
         (
-            "behind_a_firewall_leave_the_address_to_the_first_replica",
+            "behind_firewall_leave_vip_to_first_replica",
             replicas,
             replicas::firewall,
         ),
         (
-            "keep_the_address_when_a_replica_dies_and_the_store_is_silent",
+            "keep_vip_when_replica_dies_during_store_outage",
             three,
             dead_replica,
         ),
         (
-            "keep_the_address_without_the_store_while_a_replica_is_out_of_reach",
+            "keep_vip_during_store_outage_while_replica_is_unreachable",
             pair,
             blink,
         ),
         (
-            "keep_the_address_without_the_store_through_an_upgrade",
+            "keep_vip_through_upgrade_during_store_outage",
             pair,
             upgrade_without_store,
         ),
         (
-            "in_pause_keep_the_address_when_all_keys_are_removed",
+            "keep_vip_when_keys_of_paused_patroni_are_removed",
             paused,
             removed_in_pause,
         ),
         (
-            "in_pause_keep_the_address_without_a_key_through_an_upgrade",
+            "keep_vip_through_upgrade_while_paused_patroni_has_no_key",
             paused,
             upgrade_in_pause,
         ),
         (
-            "in_pause_take_the_address_back_when_the_store_answers_again",
+            "of_paused_patroni_restore_vip_when_store_recovers",
             paused,
             silence_in_pause,
         ),
         (
-            "in_pause_give_the_address_to_the_newer_of_two_primaries",
+            "of_paused_patroni_give_vip_to_newer_of_two_primaries",
             paused,
             two_primaries,
         ),
         (
-            "wait_for_a_cut_off_primary_whose_key_is_deleted",
+            "wait_for_partitioned_primary_whose_key_is_deleted",
             with_ttl(14),
             deleted_key,
         ),
         (
-            "do_not_wait_a_whole_lock_delay_after_a_death",
+            "wait_less_than_lock_delay_after_primary_dies",
             with_ttl(SHORT_TTL),
             death,
         ),
-        ("of_the_key_do_not_wait_for_a_killed_patroni", pair, killed),
+        ("watching_key_do_not_wait_for_killed_patroni", pair, killed),
+        ("polling_api_do_not_wait_for_killed_patroni", by_api, killed),
+        ("do_not_inherit_muted_vip", with_ttl(SHORT_TTL), muted),
         (
-            "of_the_api_do_not_wait_for_a_killed_patroni",
-            by_api,
-            killed,
-        ),
-        ("do_not_inherit_a_muted_address", with_ttl(SHORT_TTL), muted),
-        (
-            "pass_over_a_replica_whose_follower_is_stopped",
+            "skip_replica_whose_follower_is_stopped",
             replicas,
             replicas::stopped,
         ),
         (
-            "pass_over_a_replica_whose_api_is_dead",
+            "skip_replica_whose_patroni_api_is_down",
             replicas,
             replicas::dead_api,
         ),
         (
-            "pass_over_a_replica_that_is_unhealthy",
+            "skip_replica_that_is_unhealthy",
             replicas,
             replicas::unhealthy,
         ),
         (
-            "that_do_not_hear_each_other_agree_on_one_replica",
+            "without_peer_contact_agree_on_one_replica",
             replicas,
             replicas::closed_port,
         ),
         (
-            "that_do_not_hear_each_other_bear_lost_pings",
+            "without_peer_contact_tolerate_lost_pings",
             replicas,
             replicas::lost_pings,
         ),
         (
-            "know_their_host_by_a_name_at_a_loopback_address",
+            "recognise_own_host_by_name_resolving_to_loopback",
             nameless,
             replicas::own_name,
         ),
@@ -187,10 +183,10 @@ pub(crate) fn trials() -> Vec<Trial> {
     });
     let spare: Test = |cluster, _| crate::slow_store::is_spared(cluster);
     let tests = tests.into_iter().chain([
-        ("spare_a_slow_etcd", slow[0], spare),
-        ("spare_a_slow_consul", slow[1], spare),
+        ("send_no_extra_requests_to_slow_etcd", slow[0], spare),
+        ("send_no_extra_requests_to_slow_consul", slow[1], spare),
         (
-            "take_the_address_back_after_a_pause_beside_a_slow_store",
+            "restore_vip_after_pause_with_slow_store",
             slow[0],
             slow_return,
         ),
@@ -211,7 +207,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let lacks_strace = Command::new("strace").arg("-V").output().is_err();
     let busy = trial((
-        "on_a_busy_host_do_not_miss_the_reply_to_a_ping",
+        "on_busy_host_do_not_miss_ping_reply",
         replicas,
         replicas::busy_host,
     ));

@@ -23,16 +23,16 @@ const PORT: &str = "127.0.0.1:8548";
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 5] = [
         (
-            "groups_come_change_and_go_and_the_others_are_not_touched",
+            "adding_changing_and_removing_groups_leaves_other_groups_untouched",
             come_and_go,
         ),
-        ("a_group_that_fails_disturbs_no_other", failing),
-        ("all_addresses_of_a_group_are_held_or_none", all_or_none),
+        ("failing_group_does_not_affect_other_groups", failing),
+        ("group_holds_all_its_vips_or_none", all_or_none),
         (
-            "an_address_goes_with_its_interface_and_the_others_with_it",
+            "deleting_interface_of_one_vip_removes_all_vips_of_group",
             interface,
         ),
-        ("each_address_is_announced_as_it_was_asked_for", announced),
+        ("each_vip_is_announced_as_configured", announced),
     ];
     let trial = |(name, test)| Trial::test(name, move || alone::run(test));
     tests.map(trial).into()

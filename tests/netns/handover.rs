@@ -31,14 +31,14 @@ pub(crate) fn trials() -> Vec<Trial> {
         // One round trip for the old leader's handover transaction, and one for the successor's
         // confirmation of the lock.
         (
-            "a_handover_takes_two_requests_and_two_commits",
+            "handover_takes_two_store_requests_and_two_kernel_commits",
             Store::Consul,
             2,
         ),
         // One more than on Consul: a successor that learns of the handover from etcd's watch stream
         // first reads the lock.
         (
-            "on_etcd_a_handover_takes_at_most_three_requests_and_two_commits",
+            "on_etcd_handover_takes_at_most_three_store_requests_and_two_kernel_commits",
             Store::Etcd,
             3,
         ),

@@ -25,11 +25,14 @@ const ROUTED: &str = "Hetzner routes the address to this host";
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         Trial::test(
-            "a_refusal_of_hetzner_shows_until_the_password_is_corrected",
+            "hetzner_login_failure_is_shown_until_password_is_corrected",
             || run(refusal_shows),
         ),
-        Trial::test("hetzner_gets_no_third_wrong_login", || run(no_third_login)),
-        Trial::test("a_late_move_at_hetzner_is_undone", || run(late_move)),
+        Trial::test(
+            "hetzner_login_is_not_tried_third_time_with_wrong_password",
+            || run(no_third_login),
+        ),
+        Trial::test("late_rerouting_at_hetzner_is_reverted", || run(late_move)),
     ]
 }
 

@@ -27,32 +27,28 @@ pub(crate) fn trials() -> Vec<Trial> {
     let service = &["--listen=0.0.0.0:8548", "--service-port=8548"];
     let tests: [(&str, &'static [&str], Test); 6] = [
         (
-            "heartbeats_do_not_hide_the_dead_port_of_a_standby",
+            "dead_standby_port_is_reported_despite_working_heartbeats",
             &[],
             standbys_port,
         ),
         (
-            "a_missing_standby_does_not_hide_the_dead_port_of_the_leader",
+            "dead_leader_port_is_detected_despite_missing_standby",
             &[],
             last_port,
         ),
         (
-            "a_proxy_does_not_hide_the_dead_port_of_the_leader",
+            "leader_with_dead_port_is_replaced_despite_proxy_arp",
             &[],
             proxy,
         ),
         (
-            "an_old_answer_does_not_hide_an_outage_without_the_store",
+            "vip_outage_without_store_is_reported_despite_earlier_reply",
             &[],
             survivor,
         ),
+        ("broken_hook_is_reported_although_vip_is_up", &[], hook),
         (
-            "an_address_that_is_up_does_not_hide_a_broken_hook",
-            &[],
-            hook,
-        ),
-        (
-            "a_healthy_service_does_not_hide_the_firewall_of_a_standby",
+            "firewall_on_standby_is_reported_despite_healthy_service",
             service,
             firewall,
         ),
@@ -60,7 +56,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, arguments, test)| Trial::test(name, move || run(arguments, test));
     let lacks_nft = Command::new("nft").arg("-v").output().is_err();
     let link = Trial::test(
-        "commits_do_not_hide_a_broken_link_between_etcds_followers",
+        "broken_link_between_etcd_followers_is_reported_despite_commits",
         link,
     );
     tests

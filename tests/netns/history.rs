@@ -31,32 +31,32 @@ pub(crate) fn trials() -> Vec<Trial> {
     let patient = two(Store::Consul, &["--peer-interval=300ms", "--lock-delay=6s"]);
     let tests: [(&str, Setup, Test); 6] = [
         (
-            "the_history_names_each_cause",
+            "history_records_cause_of_each_move",
             two(Store::Consul, &sick),
             causes,
         ),
         (
-            "on_etcd_the_history_names_each_cause",
+            "on_etcd_history_records_cause_of_each_move",
             two(Store::Etcd, &sick),
             causes,
         ),
         (
-            "the_history_replaces_garbage_and_outlasts_all_hosts",
+            "history_replaces_corrupt_value_and_survives_restart_of_all_hosts",
             two(Store::Consul, &[]),
             outlasts,
         ),
         (
-            "on_etcd_the_history_replaces_garbage_and_outlasts_all_hosts",
+            "on_etcd_history_replaces_corrupt_value_and_survives_restart_of_all_hosts",
             two(Store::Etcd, &[]),
             outlasts,
         ),
         (
-            "the_history_names_a_check_of_consul",
+            "history_names_failed_consul_check",
             two(Store::Consul, &[]),
             consul_check,
         ),
         (
-            "the_history_has_no_move_for_an_adoption",
+            "history_records_no_move_for_session_adoption",
             patient.supervised(Duration::from_millis(200)),
             adoption,
         ),

@@ -13,7 +13,7 @@ use crate::alone::{LIMIT, Test, ends_with, lead, run, until_up};
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 1] = [(
-        "hooks_are_told_and_one_that_hangs_keeps_neither_address_nor_lock",
+        "hooks_run_and_hanging_hook_blocks_neither_vip_removal_nor_lock_release",
         told,
     )];
     tests

@@ -13,7 +13,7 @@ use crate::DAEMON;
 const SEEDS: [u32; 3] = [3, 14, 45];
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let name = "imported_pairs_differ_from_keepalived_only_as_the_import_says";
+    let name = "imported_configs_differ_from_keepalived_only_as_import_reports";
     vec![
         Trial::test(name, || {
             let pairs = SEEDS.map(|seed| std::thread::spawn(move || compare(seed)));

@@ -21,11 +21,11 @@ type Test = fn(&mut Cluster, [&str; 2]) -> Outcome;
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 4] = [
         (
-            "a_leader_with_a_foreign_copy_of_the_address_hands_nothing_over",
+            "leader_with_foreign_copy_of_vip_does_not_hand_over",
             |cluster, hosts| beside_copy(cluster, hosts, "eth0"),
         ),
         (
-            "a_leader_with_a_copy_on_another_interface_hands_nothing_over",
+            "leader_with_vip_copy_on_other_interface_does_not_hand_over",
             |cluster, hosts| {
                 ip(cluster, hosts[0], "link add eth7 type veth peer name eth8")?;
                 ip(cluster, hosts[0], "link set eth7 up")?;
@@ -33,11 +33,11 @@ pub(crate) fn trials() -> Vec<Trial> {
             },
         ),
         (
-            "an_emptied_interface_gets_the_address_only_with_its_own",
+            "flushed_interface_gets_vip_back_only_after_host_address",
             emptied,
         ),
         (
-            "nobody_claims_the_own_address_of_a_leader_that_has_lost_it",
+            "peers_do_not_probe_host_address_that_leader_has_lost",
             unprobed,
         ),
     ];

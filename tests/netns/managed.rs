@@ -15,32 +15,30 @@ type Test = fn(&mut Cluster, &str) -> Result<(), Box<dyn Error>>;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, u8, Test); 8] = [
-        ("another_host_takes_over_after_a_stop", 3, |c, l| {
+        ("standby_takes_over_after_leader_stops", 3, |c, l| {
             takeover(c, l, Fault::Stop)
         }),
         (
-            "another_host_takes_over_after_a_check_failure",
+            "standby_takes_over_after_leader_fails_consul_check",
             3,
             |c, l| takeover(c, l, Fault::CheckFailure),
         ),
-        ("another_host_takes_over_after_a_kill", 3, |c, l| {
+        ("standby_takes_over_after_leader_is_killed", 3, |c, l| {
             takeover(c, l, Fault::Kill)
         }),
-        ("another_host_takes_over_after_a_freeze", 3, |c, l| {
+        ("standby_takes_over_after_leader_freezes", 3, |c, l| {
             takeover(c, l, Fault::Freeze)
         }),
-        ("another_host_takes_over_after_a_crash", 3, |c, l| {
+        ("standby_takes_over_after_leader_crashes", 3, |c, l| {
             takeover(c, l, Fault::Crash)
         }),
-        ("another_host_takes_over_after_a_partition", 3, |c, l| {
-            takeover(c, l, Fault::Partition)
-        }),
-        ("a_critical_check_ends_the_session", 3, critical_check),
         (
-            "a_stop_leaves_an_empty_lock_and_nothing_else",
-            1,
-            clean_stop,
+            "standby_takes_over_after_leader_is_partitioned",
+            3,
+            |c, l| takeover(c, l, Fault::Partition),
         ),
+        ("critical_check_ends_session", 3, critical_check),
+        ("clean_stop_leaves_only_empty_lock_key", 1, clean_stop),
     ];
     tests
         .map(|(name, hosts, test)| Trial::test(name, move || run(hosts, test)))

@@ -29,25 +29,28 @@ const REST: Duration = Duration::from_secs(3);
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        Trial::test("many_groups_bear_what_goes_wrong", || {
-            borne(Store::Consul).map_err(|error| Failed::from(error.to_string()))
-        })
+        Trial::test(
+            "many_groups_recover_from_faults_without_split_brain",
+            || borne(Store::Consul).map_err(|error| Failed::from(error.to_string())),
+        )
         .with_kind(ALONE),
-        Trial::test("on_etcd_many_groups_bear_what_goes_wrong", || {
-            borne(Store::Etcd).map_err(|error| Failed::from(error.to_string()))
-        })
+        Trial::test(
+            "on_etcd_many_groups_recover_from_faults_without_split_brain",
+            || borne(Store::Etcd).map_err(|error| Failed::from(error.to_string())),
+        )
         .with_kind(ALONE),
-        Trial::test("a_group_comes_and_goes_and_the_others_lose_nothing", || {
-            reloaded().map_err(|error| Failed::from(error.to_string()))
-        })
+        Trial::test(
+            "adding_and_removing_group_does_not_disturb_other_groups",
+            || reloaded().map_err(|error| Failed::from(error.to_string())),
+        )
         .with_kind(ALONE),
-        Trial::test("many_groups_cost_consul_little_more_than_one", || {
+        Trial::test("many_groups_load_consul_little_more_than_one_group", || {
             cost().map_err(|error| Failed::from(error.to_string()))
         }),
-        Trial::test("a_restart_with_other_default_times_keeps_the_lock", || {
+        Trial::test("restart_with_different_default_timings_keeps_lock", || {
             restarted_with_more().map_err(|error| Failed::from(error.to_string()))
         }),
-        Trial::test("a_voter_that_stops_leaves_its_leader_a_long_lease", || {
+        Trial::test("stopping_voter_leaves_leader_with_long_lease", || {
             notice().map_err(|error| Failed::from(error.to_string()))
         }),
     ]

@@ -33,37 +33,37 @@ const CLONE: &str = "web4";
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, u8, Program, Test); 6] = [
         (
-            "a_clone_of_the_leader_does_not_answer_beside_it",
+            "clone_of_leader_causes_no_split_brain",
             4,
             unchecked(),
             |cluster| cloned(cluster, LEADER),
         ),
         (
-            "a_clone_of_a_voter_does_not_answer_beside_the_leader",
+            "clone_of_voter_causes_no_split_brain",
             4,
             unchecked(),
             |cluster| cloned(cluster, VOTER),
         ),
         (
-            "a_dead_leader_is_replaced_although_its_only_voter_is_ill",
+            "dead_leader_is_replaced_although_only_voter_is_unhealthy",
             3,
             site_daemon(),
             only_voter_is_ill,
         ),
         (
-            "a_renamed_voter_replaces_a_dead_leader",
+            "renamed_voter_replaces_dead_leader",
             3,
             unchecked(),
             renamed,
         ),
         (
-            "replicas_that_were_never_healthy_vouch_for_the_primary",
+            "never_healthy_replicas_extend_lease_of_primary",
             3,
             database(),
             replicas_vouch,
         ),
         (
-            "clients_follow_a_replica_that_is_promoted_after_a_crash",
+            "clients_follow_replica_promoted_after_crash",
             3,
             database(),
             promoted,

@@ -24,32 +24,32 @@ pub(crate) fn trials() -> Vec<Trial> {
     let slow = || Program::manager(DAEMON).args(["--lock-delay=3s"]);
     let tests: [(&str, Setup, Test); 6] = [
         (
-            "a_host_with_a_wrong_address_leads_last",
+            "host_with_wrong_vip_is_last_choice_as_leader",
             three(&["--preempt", "--preempt-delay=1s"]),
             wrong_address,
         ),
         (
-            "a_host_with_a_wrong_key_does_not_slip_into_a_failover",
+            "host_with_wrong_key_does_not_take_vip_during_failover",
             of(slow()),
             wrong_key,
         ),
         (
-            "a_host_with_a_wrong_key_that_starts_in_a_failover_waits",
+            "host_with_wrong_key_waits_if_started_during_failover",
             of(slow()).ipv6(),
             starts_in_failover,
         ),
         (
-            "a_wrong_key_waits_for_a_failover_that_needs_the_liveness_check",
+            "host_with_wrong_key_waits_for_slow_failover_by_liveness_check",
             of(slow().args(["--peer-watch=off"])),
             starts_in_slow_failover,
         ),
         (
-            "a_wrong_key_is_seen_behind_a_gateway_that_answers_for_all",
+            "wrong_key_is_detected_despite_gateway_answering_for_every_ip",
             three(&[]),
             gateway,
         ),
         (
-            "a_forced_failover_ends_the_wait_of_a_wrong_key",
+            "forced_failover_ends_wait_of_host_with_wrong_key",
             three(&[]),
             forced,
         ),

@@ -21,11 +21,11 @@ const ETCD: &str = "http://127.0.0.1:23790";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        Trial::test("a_follower_goes_with_patroni_to_a_rebuilt_etcd", || {
+        Trial::test("follower_moves_with_patroni_to_rebuilt_etcd", || {
             run(rebuilt)
         }),
         Trial::test(
-            "a_replicas_follower_refuses_a_store_without_patronis_keys",
+            "replica_follower_refuses_store_without_patroni_keys",
             || run(elsewhere),
         ),
     ]

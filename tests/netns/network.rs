@@ -23,38 +23,44 @@ type Tried<T> = Result<T, Box<dyn Error>>;
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 12] = [
         (
-            "a_carrier_that_flaps_costs_nothing_and_one_that_is_lost_the_lock",
+            "leader_survives_carrier_flap_but_gives_up_lock_on_carrier_loss",
             carrier,
         ),
-        ("a_parent_without_a_carrier_is_none_for_its_child", parent),
+        ("carrier_loss_on_parent_interface_applies_to_child", parent),
         (
-            "another_machine_that_has_the_address_is_told_and_answered",
+            "conflicting_announcement_is_reported_and_vip_is_kept",
             conflict,
         ),
         (
-            "a_machine_that_only_answers_for_the_address_is_noticed",
+            "conflicting_host_is_detected_without_its_announcement",
             |cluster, host| quiet(cluster, host, V4),
         ),
         (
-            "a_machine_that_only_answers_for_an_ipv6_address_is_noticed",
+            "conflicting_ipv6_host_is_detected_without_its_announcement",
             |cluster, host| quiet(cluster, host, V6),
         ),
         (
-            "a_second_holder_is_reported_for_as_long_as_it_stays",
+            "vip_conflict_is_reported_as_long_as_it_lasts",
             stays_and_goes,
         ),
         (
-            "a_machine_that_answers_for_every_address_is_no_conflict",
+            "gateway_answering_for_every_ip_is_not_reported_as_conflict",
             answers_for_all,
         ),
         (
-            "who_is_answered_before_it_takes_the_address_leaves_it",
+            "vip_is_not_added_while_takeover_probe_is_answered",
             answered,
         ),
-        ("detection_that_finds_another_holder_is_heeded", detected),
-        ("a_host_without_ipv4_takes_part", without_ipv4),
-        ("a_link_local_address_alone_will_do", link_local),
-        ("an_interface_without_ipv6_keeps_from_standing", disabled),
+        ("vip_is_withdrawn_if_ipv6_dad_finds_duplicate", detected),
+        ("ipv6_only_host_takes_part_in_election", without_ipv4),
+        (
+            "interface_with_only_link_local_address_can_hold_vips",
+            link_local,
+        ),
+        (
+            "host_is_not_candidate_while_ipv6_is_disabled_on_interface",
+            disabled,
+        ),
     ];
     tests
         .map(|(name, test)| Trial::test(name, move || run(test)))

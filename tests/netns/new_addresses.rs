@@ -19,11 +19,8 @@ type Test = fn(&mut Cluster, &str) -> Outcome;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 2] = [
-        ("only_a_new_address_waits", added),
-        (
-            "an_address_that_comes_back_waits_until_the_owner_ends_that",
-            reverted,
-        ),
+        ("only_newly_added_vip_is_held_back", added),
+        ("re_added_vip_is_held_back_until_forced_failover", reverted),
     ];
     let of = |store: Store| {
         tests.map(|(name, test)| {

@@ -28,27 +28,27 @@ pub(crate) fn trials() -> Vec<Trial> {
     let lasting = || with(Program::manager(DAEMON).args(["--kernel-lease=off"]));
     let tests: [(&str, Setup, Test); 5] = [
         (
-            "a_host_waits_while_the_kernel_of_a_dead_leader_answers",
+            "takeover_waits_while_kernel_of_dead_leader_answers_for_vip",
             lasting(),
             left_behind,
         ),
         (
-            "a_host_waits_while_the_kernel_of_a_dead_leader_answers_by_ipv6",
+            "takeover_waits_while_kernel_of_dead_leader_answers_for_ipv6_vip",
             lasting().ipv6(),
             left_behind,
         ),
         (
-            "a_stranger_with_the_address_holds_up_a_new_process_but_no_failover",
+            "unknown_host_with_vip_delays_new_daemon_but_not_failover",
             with(site_daemon()),
             stranger,
         ),
         (
-            "a_switch_that_answers_from_its_cache_holds_up_no_failover",
+            "switch_answering_from_arp_cache_does_not_delay_failover",
             with(site_daemon()),
             cached,
         ),
         (
-            "a_host_that_serves_behind_the_address_holds_nobody_up",
+            "host_with_vip_on_loopback_does_not_delay_takeover",
             with(site_daemon()),
             on_loopback,
         ),

@@ -18,9 +18,9 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 2] = [
-        ("a_drain_outlives_the_daemon_and_the_agent", drained),
+        ("drain_survives_restart_of_daemon_and_consul_agent", drained),
         (
-            "a_switchover_from_a_host_without_a_daemon_says_what_came_of_it",
+            "switchover_from_host_without_daemon_reports_outcome",
             switched_over,
         ),
     ];
@@ -30,15 +30,15 @@ pub(crate) fn trials() -> Vec<Trial> {
         .map(|(name, test)| Trial::test(name, move || run(calm(), test)))
         .into();
     trials.push(Trial::test(
-        "a_leader_without_a_session_is_explained_on_a_standby",
+        "status_on_standby_explains_sessionless_leader",
         || run(site_daemon(), explained),
     ));
     trials.push(Trial::test(
-        "a_command_that_moves_the_leader_ends_when_others_vouch_for_the_new_one",
+        "command_moving_leader_returns_once_new_leader_has_voters",
         || run(site_daemon(), moved),
     ));
     trials.push(Trial::test(
-        "of_hosts_that_are_drained_at_once_unless_last_one_is_left",
+        "concurrent_drains_with_unless_last_leave_at_least_one_host",
         || {
             let setups =
                 [1, 3].map(|groups| Setup::new().servers(1).groups(groups).daemon(site_daemon()));
@@ -48,7 +48,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         },
     ));
     trials.push(Trial::test(
-        "commands_know_a_group_whose_file_is_gone_and_a_drained_host_that_is",
+        "commands_handle_deleted_group_file_and_stopped_drained_host",
         || {
             let setup = Setup::new().servers(1).groups(3).daemon(site_daemon());
             Ok(setup.run(|cluster, _| gone(cluster))?)
@@ -61,7 +61,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         (3, ["drain", "web1"]),
     ] {
         let name = format!(
-            "a_{}_of_{groups}_takes_no_frozen_successor_for_a_leader",
+            "a_{}_of_{groups}_groups_does_not_report_frozen_successor_as_leader",
             words[0]
         );
         trials.push(Trial::test(name, move || {
@@ -73,7 +73,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         }));
     }
     trials.push(Trial::test(
-        "a_drain_succeeds_if_the_second_successor_leads",
+        "drain_succeeds_if_second_successor_leads",
         move || run(calm(), second_successor),
     ));
     trials

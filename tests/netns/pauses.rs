@@ -32,39 +32,39 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let tests: [(&str, Setup, Test); 7] = [
         (
-            "a_longer_lock_delay_rides_out_the_same_pause_of_a_voter_and_the_store",
+            "longer_lock_delay_tolerates_simultaneous_pause_of_voter_and_store",
             with(&["--lock-delay=3s"]).hosts(2),
             voter_and_store,
         ),
         (
-            "an_agent_that_pauses_beyond_the_timeout_of_its_check_costs_the_lead",
+            "consul_agent_pause_beyond_check_timeout_ends_leadership",
             with(&["--lock-delay=3s"])
                 .hosts(2)
                 .consul(json!({ "service": { "check": { "timeout": "1s" } } })),
             check_times_out,
         ),
         (
-            "a_pause_moves_nothing_and_a_death_costs_one_lock_delay",
+            "short_pause_keeps_vip_and_crash_fails_over_after_one_lock_delay",
             with(&["--lock-delay=2s"]),
             pause_and_death,
         ),
         (
-            "a_death_just_after_a_handover_costs_one_lock_delay",
+            "crash_right_after_handover_fails_over_after_one_lock_delay",
             with(&[]),
             early_death,
         ),
         (
-            "a_leader_whose_heartbeats_are_lost_for_one_host_after_the_other_stays",
+            "leader_keeps_vip_when_heartbeats_to_each_peer_are_lost_in_turn",
             with(&[]),
             firewall,
         ),
         (
-            "a_restart_with_the_default_lock_delay_costs_clients_less_than_a_failover",
+            "restart_with_default_lock_delay_is_shorter_than_failover",
             with(&[]).supervised(Duration::ZERO),
             restart,
         ),
         (
-            "a_port_that_was_in_use_at_the_start_is_taken_when_it_is_free",
+            "port_in_use_at_startup_is_bound_once_free",
             with(&[]).hosts(2),
             port_in_use,
         ),

@@ -10,7 +10,7 @@ use crate::alone::{lead, run, until_up};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![Trial::test(
-        "a_port_on_localhost_may_be_of_either_family",
+        "health_port_on_localhost_works_with_ipv4_or_ipv6",
         || run(localhost),
     )]
 }

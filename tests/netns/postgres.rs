@@ -24,7 +24,7 @@ const ACKNOWLEDGED: Duration = Duration::from_millis(300);
 const WHO: &str = "show cluster_name";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let name = "a_query_that_waits_fails_at_once_when_the_address_moves";
+    let name = "pending_query_fails_immediately_when_vip_moves";
     vec![Trial::test(name, || {
         let setup = Setup::new().daemon(site_daemon());
         setup.run(follows).map_err(Failed::from)

@@ -23,10 +23,10 @@ pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(on, store)| {
         let setup = Setup::new().hosts(2).store(store).servers(1).store_apart();
         let setup = setup.daemon(site_daemon().args(FLAGS));
-        let name = format!("{on}a_check_that_only_prefers_leaves_the_address_on_some_host");
+        let name = format!("{on}health_mode_prefer_keeps_vip_up_when_all_hosts_fail");
         Trial::test(name, move || Ok(setup.run(prefers)?))
     };
-    let reload = Trial::test("a_reload_takes_a_failing_check_that_only_prefers", || {
+    let reload = Trial::test("reload_accepts_failing_check_in_health_mode_prefer", || {
         let setup = Setup::new().hosts(1).daemon(Program::manager(DAEMON));
         Ok(setup.run(reloaded)?)
     });

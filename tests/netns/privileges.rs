@@ -28,13 +28,10 @@ const SECRETS: [&str; 4] = [
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 2] = [
         (
-            "a_process_keeps_what_its_work_takes_before_consul_says_a_word",
+            "daemon_drops_unneeded_privileges_before_first_consul_response",
             little_from_the_start,
         ),
-        (
-            "a_command_in_a_container_finds_the_settings_of_process_1",
-            in_container,
-        ),
+        ("command_in_container_finds_settings_of_pid_1", in_container),
     ];
     tests
         .map(|(name, test)| Trial::test(name, move || run(test)))

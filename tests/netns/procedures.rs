@@ -22,10 +22,10 @@ const MANUAL: &str = include_str!("../../docs/stores.md");
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Store, Test); 3] = [
-        ("the_manual_restores_consul", Store::Consul, restore),
-        ("the_manual_restores_etcd", Store::Etcd, restore),
+        ("documented_consul_restore_works", Store::Consul, restore),
+        ("documented_etcd_restore_works", Store::Etcd, restore),
         (
-            "the_manual_moves_from_consul_to_etcd",
+            "documented_migration_from_consul_to_etcd_works",
             Store::Consul,
             move_to_etcd,
         ),

@@ -28,27 +28,26 @@ const HTTPS: &str = ":20FB";
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 2] = [
         (
-            "another_ca_and_certificate_are_put_into_force_by_a_leader",
+            "leader_applies_new_ca_and_certificate_on_reload",
             certificates,
         ),
-        (
-            "a_reload_that_is_refused_leaves_everything_as_it_was",
-            refused,
-        ),
+        ("refused_reload_leaves_running_daemon_unchanged", refused),
     ];
     let tests = tests.map(|(name, test)| {
         let setup = Setup::new().tls();
         let setup = setup.consul(json!({ "verify_incoming_https": true }));
         Trial::test(name, move || run_on(setup, test))
     });
-    let listens = Trial::test("another_port_is_listened_at_by_a_leader", || {
+    let listens = Trial::test("leader_listens_on_new_port_after_reload", || {
         alone::run(listens)
     });
-    let early = Trial::test("a_reload_may_be_asked_for_at_once", || alone::run(early));
-    let still = Trial::test("a_reload_waits_for_no_disk_of_the_log", || {
+    let early = Trial::test("daemon_survives_sighup_right_after_start", || {
+        alone::run(early)
+    });
+    let still = Trial::test("reload_is_not_blocked_by_stalled_log_disk", || {
         alone::run(log_stands_still)
     });
-    let together = Trial::test("all_hosts_may_reload_at_once", || {
+    let together = Trial::test("all_hosts_can_reload_simultaneously", || {
         let program = Program::manager(DAEMON);
         Setup::new()
             .daemon(program)

@@ -28,34 +28,34 @@ const SHORT: [&str; 3] = ["--manage-vip", "--lock-delay=3s", "--ttl=20s"];
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 15] = [
-        ("a_killed_leader_leads_on_with_its_session", adopted),
-        (
-            "a_killed_standby_stands_by_with_its_session",
-            standby_adopted,
-        ),
+        ("restarted_leader_adopts_session_and_keeps_leading", adopted),
+        ("restarted_standby_adopts_its_session", standby_adopted),
         (
             "host_without_fence_raises_lock_delay_and_adopts_session",
             unfenced,
         ),
-        ("a_dead_session_is_not_adopted", dead),
-        ("a_session_of_somebody_else_is_not_adopted", foreign),
-        ("a_session_of_another_boot_is_destroyed", other_boot),
-        ("a_spent_session_is_destroyed", spent),
-        ("a_session_on_other_terms_is_destroyed", other_terms),
+        ("ended_session_is_not_adopted", dead),
+        ("session_of_other_owner_is_not_adopted", foreign),
+        ("session_from_earlier_boot_is_destroyed", other_boot),
+        ("session_recorded_as_spent_is_destroyed", spent),
         (
-            "an_address_on_the_interface_of_an_earlier_configuration_is_taken_off",
+            "session_with_different_lease_parameters_is_destroyed",
+            other_terms,
+        ),
+        (
+            "leftover_vip_on_previously_configured_interface_is_removed",
             other_interface,
         ),
-        ("a_garbled_record_is_no_record", garbage),
-        ("a_second_daemon_for_the_group_is_refused", second),
-        ("a_second_daemon_for_the_address_is_refused", elsewhere),
+        ("corrupt_session_record_is_ignored", garbage),
+        ("second_daemon_for_same_group_is_refused", second),
+        ("second_daemon_for_same_vip_is_refused", elsewhere),
         ("host_lock_without_own_socket_is_ignored", stray_lock),
         (
             "ignored_host_lock_does_not_hide_running_daemon",
             covered_lock,
         ),
         (
-            "without_a_kernel_lease_the_address_has_no_lifetime_and_the_daemon_ends_it",
+            "without_kernel_lease_vip_has_no_lifetime_and_daemon_removes_it",
             no_kernel_lease,
         ),
     ];

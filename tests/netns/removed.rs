@@ -48,7 +48,10 @@ pub(crate) fn trials() -> Vec<Trial> {
             Store::Consul => setup.consul(acl),
             Store::Etcd => setup,
         };
-        let name = format!("removed::on_{}_no_host_adds_a_marked_address", store.name());
+        let name = format!(
+            "removed::on_{}_no_host_adds_vip_with_tombstone",
+            store.name()
+        );
         Trial::test(name, move || Ok(setup.run(marked)?))
     };
     vec![of(Store::Consul), of(Store::Etcd)]

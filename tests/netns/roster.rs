@@ -20,17 +20,17 @@ const LIMIT: Duration = Duration::from_secs(30);
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Store, Test); 3] = [
         (
-            "a_host_that_is_off_is_missing_until_it_is_retired",
+            "offline_host_is_reported_missing_until_retired",
             Store::Consul,
             missing,
         ),
         (
-            "on_etcd_a_host_that_is_off_is_missing_until_it_is_retired",
+            "on_etcd_offline_host_is_reported_missing_until_retired",
             Store::Etcd,
             missing,
         ),
         (
-            "a_switchover_ends_the_pause_of_the_host_that_it_names",
+            "switchover_ends_hold_down_of_target_host",
             Store::Consul,
             paused,
         ),

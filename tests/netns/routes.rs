@@ -39,11 +39,11 @@ const BLOCK: &str = "routes: |
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 3] = [
         (
-            "the_attributes_of_routes_reach_the_kernel_and_routes_of_others_stay",
+            "route_attributes_reach_kernel_and_foreign_routes_are_kept",
             attributes,
         ),
-        ("routes_come_and_go_with_their_address", routes),
-        ("a_hook_runs_each_time_that_the_address_is_added", hook),
+        ("routes_are_added_and_removed_with_vip", routes),
+        ("hook_runs_each_time_vip_is_added", hook),
     ];
     tests
         .map(|(name, test)| Trial::test(name, move || run(test)))

@@ -29,8 +29,14 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test(name, move || setup.run(test).map_err(Failed::from))
     };
     let stores = [
-        ("electors_spare_a_slow_store", Store::Consul),
-        ("on_etcd_electors_spare_a_slow_store", Store::Etcd),
+        (
+            "electors_send_no_extra_requests_to_slow_store",
+            Store::Consul,
+        ),
+        (
+            "on_etcd_electors_send_no_extra_requests_to_slow_store",
+            Store::Etcd,
+        ),
     ];
     stores.map(trial).into()
 }

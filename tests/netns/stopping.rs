@@ -15,7 +15,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .store_apart()
         .groups(2)
         .daemon(daemon);
-    let name = "two_hosts_that_stop_together_hand_their_locks_to_the_third";
+    let name = "two_hosts_stopping_together_hand_locks_to_third_host";
     vec![Trial::test(name, move || Ok(setup.run(together)?))]
 }
 

@@ -24,16 +24,16 @@ enum Role {
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 4] = [
-        ("a_stopping_elector_gets_time_for_its_hook", |_, host| {
+        ("stopping_elector_waits_for_slow_hook", |_, host| {
             slow_hook(host, Role::Elector)
         }),
-        ("a_stopping_follower_gets_time_for_its_hook", |_, host| {
+        ("stopping_follower_waits_for_slow_hook", |_, host| {
             slow_hook(host, Role::Follower)
         }),
-        ("a_stopping_elector_hears_a_second_signal", |_, host| {
+        ("stopping_elector_exits_on_second_signal", |_, host| {
             told_twice(host, Role::Elector)
         }),
-        ("a_stopping_follower_hears_a_second_signal", |_, host| {
+        ("stopping_follower_exits_on_second_signal", |_, host| {
             told_twice(host, Role::Follower)
         }),
     ];

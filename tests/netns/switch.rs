@@ -28,27 +28,24 @@ const SILENT: &str = "the leader is silent";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let setup = || Setup::new().daemon(site_daemon());
-    let rate = Trial::test(
-        "no_host_sends_more_than_ten_arp_frames_in_a_second",
-        move || {
-            // The rate limit must hold with the default timings, which are shorter than those that
-            // `init` configures.
-            Setup::new()
-                .daemon(Program::manager(DAEMON))
-                .hosts(4)
-                .groups(16)
-                .without_roll_call()
-                .run(rate)
-                .map_err(Failed::from)
-        },
-    )
+    let rate = Trial::test("hosts_send_at_most_ten_arp_frames_per_second", move || {
+        // The rate limit must hold with the default timings, which are shorter than those that
+        // `init` configures.
+        Setup::new()
+            .daemon(Program::manager(DAEMON))
+            .hosts(4)
+            .groups(16)
+            .without_roll_call()
+            .run(rate)
+            .map_err(Failed::from)
+    })
     .with_kind(ALONE);
     let probes = Trial::test(
-        "where_probes_are_dropped_only_a_dead_leader_is_replaced",
+        "only_dead_leader_is_replaced_if_switch_drops_arp_probes",
         move || setup().store_apart().run(no_probes).map_err(Failed::from),
     );
     let forced = Trial::test(
-        "where_probes_are_dropped_a_forced_failover_hears_the_address",
+        "forced_failover_detects_live_vip_if_switch_drops_arp_probes",
         move || {
             let setup = setup().hosts(2).servers(1).store_apart();
             Ok(setup.run(|cluster, leader| {
@@ -59,12 +56,13 @@ pub(crate) fn trials() -> Vec<Trial> {
         },
     );
     let kernel = Trial::test(
-        "a_leaders_kernel_does_not_ask_for_standbys_that_answer",
+        "leader_keeps_neighbour_entries_of_live_standbys_reachable",
         move || Ok(setup().servers(1).store_apart().run(confirmed)?),
     );
-    let proxy = Trial::test("proxy_arp_does_not_keep_a_dead_leader_alive", move || {
-        Ok(setup().store_apart().run(proxy_arp)?)
-    });
+    let proxy = Trial::test(
+        "proxy_arp_does_not_make_dead_leader_look_alive",
+        move || Ok(setup().store_apart().run(proxy_arp)?),
+    );
     let lacks_nft = Command::new("nft").arg("--version").output().is_err();
     let with_nft = |trial: Trial| {
         trial

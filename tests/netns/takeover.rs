@@ -33,29 +33,25 @@ const SILENT: &str = "the leader is silent";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, &'static [&str], Test); 6] = [
+        ("stop_and_switchover_hand_over_lock", &[DEAF], handed_over),
         (
-            "a_stop_and_a_switchover_are_handed_over",
-            &[DEAF],
-            handed_over,
-        ),
-        (
-            "a_host_that_finds_itself_ill_hands_over",
+            "leader_hands_over_when_local_health_check_fails",
             &[DEAF, "--health-interval=50ms", "--health-fall=2", SICK],
             ill,
         ),
         (
-            "a_host_that_flaps_is_passed_over",
+            "flapping_host_is_skipped_as_successor",
             &[DEAF, "--health-interval=50ms", "--health-fall=2", SICK],
             flapping,
         ),
         (
-            "a_killed_daemon_is_missed_by_its_liveness_check",
+            "killed_daemon_is_detected_by_liveness_check",
             &[DEAF, "--liveness-ttl=2s"],
             killed,
         ),
-        ("a_lost_host_is_missed_by_the_others", &[], lost),
+        ("crashed_leader_is_detected_by_peers", &[], lost),
         (
-            "a_link_that_is_broken_one_way_moves_nothing",
+            "one_way_heartbeat_loss_does_not_move_vip",
             &["--peer-interval=200ms"],
             one_way,
         ),

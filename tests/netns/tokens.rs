@@ -25,12 +25,12 @@ pub(crate) fn trials() -> Vec<Trial> {
         "default_policy": "deny",
         "tokens": { "master": ROOT, "agent": ROOT, "default": ROOT },
     }}));
-    let name = "a_token_that_rotates_costs_nothing_and_one_that_is_revoked_the_address_until_there_is_another";
+    let name = "vip_survives_token_rotation_but_is_dropped_while_token_is_revoked";
     let other = setup.clone();
     vec![
         Trial::test(name, move || run_on(setup, rotation_and_revocation)),
         Trial::test(
-            "a_check_that_a_token_cannot_see_is_not_missing",
+            "check_hidden_from_token_is_not_reported_missing",
             move || run_on(other, hidden_check),
         ),
     ]

@@ -27,7 +27,7 @@ const ARGUMENTS: [&str; 3] = [
 ];
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let name = "an_address_that_answers_nobody_is_reported_and_moves_once";
+    let name = "unreachable_vip_is_reported_and_moves_once";
     let test = || {
         let program = site_daemon().args(ARGUMENTS);
         let setup = Setup::new().daemon(program);

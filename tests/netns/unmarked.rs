@@ -26,11 +26,11 @@ const FOREIGN: &str = "was not put there by vip-elector";
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 2] = [
         (
-            "without_marks_an_older_record_proves_only_a_later_short_lease",
+            "without_protocol_id_only_short_lived_vip_added_after_record_is_removed",
             older_record,
         ),
         (
-            "without_marks_our_leftover_is_adopted_and_its_lookalike_is_not",
+            "without_protocol_id_own_leftover_vip_is_adopted_but_lookalike_is_not",
             leftover,
         ),
     ];

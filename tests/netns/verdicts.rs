@@ -11,17 +11,17 @@ use crate::DAEMON;
 pub(crate) fn trials() -> Vec<Trial> {
     let tests = [
         (
-            "the_verdict_ready_is_followed_by_a_takeover_in_its_time",
+            "verdict_ready_is_followed_by_takeover_within_stated_time",
             "witness",
             Store::Consul,
         ),
         (
-            "the_verdict_is_at_risk_while_the_third_machine_is_off",
+            "verdict_is_at_risk_while_third_machine_is_off",
             "third-machine-off",
             Store::Etcd,
         ),
         (
-            "the_verdict_is_down_while_no_host_is_healthy",
+            "verdict_is_down_while_no_host_is_healthy",
             "no-healthy-host",
             Store::Etcd,
         ),

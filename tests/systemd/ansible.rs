@@ -35,21 +35,21 @@ pub(crate) fn trials() -> Vec<Trial> {
     // no others in parallel.
     let mut all = vec![
         of(
-            "ansible::the_playbook_adds_changes_and_removes_addresses_and_replaces_a_host",
+            "ansible::playbook_adds_changes_and_removes_vips_and_replaces_host",
             addresses::new_site,
         )
         .with_kind(ALONE),
         of(
-            "ansible::the_playbook_stops_at_a_mistake_and_completes_what_is_left",
+            "ansible::playbook_stops_at_mistake_and_completes_on_rerun",
             addresses::mistakes,
         )
         .with_kind(ALONE),
         of(
-            "ansible::the_playbook_sets_a_site_up_once_and_leaves_no_key",
+            "ansible::playbook_sets_up_site_idempotently_and_leaves_no_key",
             twice,
         ),
         of(
-            "ansible::a_current_one_adds_changes_and_removes_addresses_and_replaces_a_host",
+            "ansible::current_ansible_adds_changes_and_removes_vips_and_replaces_host",
             |hosts| {
                 choose_current()?;
                 addresses::new_site(hosts)
@@ -57,7 +57,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         )
         .with_kind(ALONE),
         of(
-            "ansible::a_current_one_stops_at_a_mistake_and_completes_what_is_left",
+            "ansible::current_ansible_stops_at_mistake_and_completes_on_rerun",
             |hosts| {
                 choose_current()?;
                 addresses::mistakes(hosts)
@@ -65,7 +65,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         )
         .with_kind(ALONE),
         of(
-            "ansible::a_current_one_sets_a_site_up_once_and_leaves_no_key",
+            "ansible::current_ansible_sets_up_site_idempotently_and_leaves_no_key",
             |hosts| {
                 choose_current()?;
                 twice(hosts)
@@ -73,7 +73,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
     ];
     let released = of(
-        "ansible::the_playbook_does_the_same_on_a_released_site",
+        "ansible::playbook_manages_site_set_up_by_released_package",
         addresses::released_site,
     );
     let old = of(

@@ -48,7 +48,7 @@ done"#;
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![trial(
-        "daemons_that_cannot_start_hold_no_boot_up_and_start_later_by_themselves",
+        "failing_daemons_do_not_block_boot_and_start_later_automatically",
         ("setup.md", NAMES),
         Part::Etcd34,
         HAPROXY,

@@ -27,7 +27,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let of = |name, etcd, test| trial(name, ("setup.md", NAMES), etcd, HAPROXY, test);
     vec![
         of(
-            "changes::an_older_site_follows_the_page",
+            "changes::documented_vip_changes_work_on_older_site",
             Part::Etcd,
             |hosts| {
                 set_up(hosts, AS_OLDER_SITE)?;
@@ -35,7 +35,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             },
         ),
         of(
-            "changes::a_released_site_follows_the_page_after_its_upgrade",
+            "changes::documented_vip_changes_work_on_released_site_after_upgrade",
             Part::Etcd,
             |hosts| {
                 set_up_release(hosts, RELEASED)?;
@@ -55,7 +55,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         )
         .with_ignored_flag(std::env::var_os(OLD_DEB).is_none()),
         of(
-            "changes::each_is_refused_when_unsafe_and_can_be_interrupted",
+            "changes::unsafe_changes_are_refused_and_interrupted_ones_are_harmless",
             Part::Etcd34,
             obstacles,
         ),

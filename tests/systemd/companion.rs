@@ -9,7 +9,7 @@ const VIP_MANAGER: &str = "vip-manager.service";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![trial(
-        "the_drop_in_makes_vip_manager_take_its_address_off_when_it_is_stopped",
+        "drop_in_makes_stopped_vip_manager_remove_vip",
         stopped,
     )]
 }

@@ -43,14 +43,14 @@ pub(crate) fn trials() -> Vec<Trial> {
     let page = ("setup.md", NAMES);
     vec![
         trial(
-            "diagnosis_lets_the_last_machine_serve_and_return",
+            "diagnosis_advice_lets_last_machine_serve_vip_and_rejoin",
             page,
             Part::Etcd,
             "/usr/sbin/nft",
             last_machine,
         ),
         trial(
-            "diagnosis_names_each_fault_of_a_member_first",
+            "diagnosis_reports_each_etcd_member_fault_first",
             page,
             Part::Etcd34,
             HAPROXY,

@@ -20,7 +20,7 @@ curl -sS -m 5 --noproxy '*' --cacert ca.pem --cert cert.pem --key key.pem https:
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![trial(
-        "etcd_skips_no_series_and_is_upgraded_and_cured_as_advised",
+        "etcd_cannot_skip_minor_version_and_advised_upgrade_and_repair_work",
         ("setup.md", NAMES),
         Part::Etcd34,
         HAPROXY,

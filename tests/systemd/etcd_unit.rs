@@ -15,7 +15,7 @@ const LOG: &str = "journalctl -o cat -t vip-elector-etcd";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![trial(
-        "bare_machines_start_their_etcd_bound_its_log_and_judge_its_ca",
+        "private_etcd_starts_with_bounded_log_and_upgrade_checks_its_ca",
         ("setup.md", NAMES),
         Part::Etcd34,
         HAPROXY,

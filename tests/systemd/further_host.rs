@@ -12,7 +12,7 @@ use crate::site::Outcome;
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "a_further_host_joins_leads_and_leaves_without_being_missed",
+            "additional_host_joins_leads_and_leaves_without_being_reported_missing",
             ("setup.md", ["lb1", "lb2", "arb", "lb3"]),
             Part::Etcd34,
             HAPROXY,

@@ -38,10 +38,13 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     vec![
         trial(
-            "the_go_tools_site_goes_to_one_program_and_back",
+            "go_tool_site_migrates_to_single_daemon_and_rolls_back",
             there_and_back,
         ),
-        trial("the_go_tools_unit_and_token_are_looked_after", looked_after),
+        trial(
+            "problems_with_go_tool_unit_and_token_are_diagnosed",
+            looked_after,
+        ),
     ]
 }
 

@@ -21,15 +21,18 @@ const STEP: &str = "for _ in $(seq 900); do [ -e /run/hold-$1 ] || break; sleep 
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("health_unit_follows_every_state_of_a_service", states),
-        trial("health_unit_takes_aliases_instances_and_oneshots", names),
-        trial("health_unit_rides_out_a_systemd_that_is_busy", busy),
+        trial("health_unit_tracks_every_service_state", states),
+        trial("health_unit_accepts_aliases_instances_and_oneshots", names),
+        trial("health_unit_tolerates_busy_systemd", busy),
         trial(
-            "health_unit_works_on_in_a_released_unit_and_warns",
+            "health_unit_still_works_with_released_unit_file_and_warns",
             released,
         ),
         trial("health_unit_needs_no_socket_as_root", as_root),
-        trial("health_unit_socket_takes_a_line_for_a_name_only", bad_lines),
+        trial(
+            "health_unit_socket_treats_each_line_only_as_unit_name",
+            bad_lines,
+        ),
     ]
 }
 

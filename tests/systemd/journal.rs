@@ -7,9 +7,12 @@ use crate::site::{KEY, LIMIT, Outcome, Site, UNIT, message, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("entries_have_fields_and_the_words_of_the_text_log", fields),
-        trial("a_log_that_is_asked_for_as_text_or_json_stays_so", shapes),
-        trial("a_failed_start_is_logged_as_an_error", failed_start),
+        trial(
+            "journal_entries_have_fields_and_same_messages_as_text_log",
+            fields,
+        ),
+        trial("explicit_text_or_json_log_format_is_kept", shapes),
+        trial("failed_start_is_logged_as_error", failed_start),
     ]
 }
 

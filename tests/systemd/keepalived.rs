@@ -10,18 +10,18 @@ use crate::site::Outcome;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let page = ("keepalived.md", ["web1", "web2"]);
-    let name = "a_file_of_keepalived_is_carried_over_as_the_page_says";
+    let name = "documented_import_of_keepalived_config_works";
     vec![
         trial_of(page, name, Some("/usr/sbin/keepalived"), carried_over),
         setup::trial(
-            "bare_machines_take_over_from_a_running_keepalived",
+            "fresh_machines_take_over_from_running_keepalived",
             ("keepalived.md", ["web1", "web2", "arb"]),
             Part::Etcd,
             "/usr/sbin/keepalived",
             without_a_store,
         ),
         setup::trial(
-            "every_machine_says_which_step_is_left_while_keepalived_serves",
+            "each_machine_reports_remaining_step_while_keepalived_serves",
             ("keepalived.md", ["web1", "web2", "arb"]),
             Part::Etcd,
             "/usr/sbin/keepalived",

@@ -22,7 +22,7 @@ const RESTART: &str = "systemctl restart vip-elector-etcd";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![trial(
-        "the_etcd_that_is_judged_or_kept_is_the_one_that_the_unit_runs",
+        "etcd_binary_that_is_checked_or_kept_is_one_that_unit_runs",
         ("setup.md", NAMES),
         Part::Etcd34,
         HAPROXY,

@@ -10,7 +10,7 @@ use crate::site::Outcome;
 pub(crate) fn trials() -> Vec<Trial> {
     vec![trial_of(
         ("recipes.md", ["web1", "web2"]),
-        "kubeadm_gets_its_address_during_init_and_it_leaves_an_api_server_that_is_not_ready",
+        "vip_is_up_during_kubeadm_init_and_leaves_unready_api_server",
         Some("/usr/bin/python3"),
         control_plane,
     )]

@@ -8,11 +8,11 @@ use crate::site::{Outcome, Site, UNIT, trial};
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "a_low_limit_of_locked_memory_goes_to_our_code_and_is_reported",
+            "low_memlock_limit_still_locks_daemon_code_and_is_reported",
             low_limit,
         ),
         trial(
-            "no_unit_is_set_to_stop_when_the_oom_killer_ends_a_hook",
+            "units_are_configured_to_survive_oom_kill_of_hook",
             oom_policy,
         ),
     ]

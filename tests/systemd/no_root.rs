@@ -22,8 +22,8 @@ consul kv put service/demo/leader host1"#;
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("the_followers_unit_allows_its_work_as_root", works),
-        trial("the_followers_unit_allows_its_work_without_root", |site| {
+        trial("follower_works_in_its_unit_as_root", works),
+        trial("follower_works_in_its_unit_without_root", |site| {
             site.install(
                 "vip-elector.service.d/no-root.conf",
                 &format!("{TEMPLATE}.d/no-root.conf"),

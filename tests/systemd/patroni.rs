@@ -10,15 +10,15 @@ use crate::site::Outcome;
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "a_new_address_follows_patroni_through_a_switchover_and_a_stop",
+            "new_vip_follows_patroni_through_switchover_and_stop",
             new_address,
         ),
         trial(
-            "a_follower_replaces_vip_manager_and_breaks_no_connection",
+            "follower_replaces_vip_manager_without_breaking_connections",
             |hosts| replace(hosts, ""),
         ),
         trial(
-            "so_it_does_if_vip_managers_unit_deletes_the_address",
+            "follower_replaces_vip_manager_whose_unit_deletes_vip_on_stop",
             |hosts| {
                 replace(
                     hosts,

@@ -15,14 +15,13 @@ const SECOND: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 227, 201));
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        Trial::test(
-            "promise::two_holders_of_a_sites_second_address_fail_a_test",
-            || is_breach(setup::run(("setup.md", NAMES), Part::Etcd, second_holder)),
-        )
+        Trial::test("promise::split_brain_on_second_vip_fails_test", || {
+            is_breach(setup::run(("setup.md", NAMES), Part::Etcd, second_holder))
+        })
         .with_kind(format!("needs {HAPROXY}"))
         .with_ignored_flag(!Path::new(HAPROXY).exists()),
         Trial::test(
-            "promise::a_host_is_excused_only_while_it_is_announced_or_off",
+            "promise::split_brain_check_exempts_host_only_while_declared_or_off",
             excuses,
         ),
     ]

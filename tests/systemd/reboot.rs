@@ -16,7 +16,7 @@ const WAITS: &str =
     "...switch the leader off first, and then run `vip-elector failover --force`...";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let name = "a_leader_goes_on_alone_after_a_shutdown_and_the_others_wait_for_it";
+    let name = "leader_keeps_vip_after_shutdown_breaks_quorum_and_peers_wait";
     vec![trial(
         name,
         ("setup.md", NAMES),

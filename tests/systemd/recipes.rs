@@ -23,7 +23,7 @@ use crate::site::{LIMIT, Outcome};
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "bird_announces_the_address_from_the_host_that_has_it",
+            "bird_announces_vip_from_host_that_holds_it",
             Some("/usr/sbin/bird"),
             |hosts| {
                 hosts.run("client", ROUTER)?;
@@ -41,7 +41,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             },
         ),
         trial(
-            "haproxy_answers_where_the_address_is_and_ends_after_it_has_left",
+            "haproxy_serves_on_vip_holder_and_stops_after_vip_has_moved",
             Some("/usr/sbin/haproxy"),
             |hosts| {
                 hosts.everywhere(SERVERS)?;
@@ -56,7 +56,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             },
         ),
         trial(
-            "nginx_answers_where_the_address_is",
+            "nginx_serves_on_vip_holder",
             Some("/usr/sbin/nginx"),
             |hosts| {
                 hosts.follow("A service that binds to the VIP")?;
@@ -66,19 +66,15 @@ pub(crate) fn trials() -> Vec<Trial> {
             },
         ),
         trial(
-            "unbound_replies_from_the_address_that_was_asked",
+            "unbound_replies_from_queried_address",
             Some("/usr/sbin/unbound"),
             dns,
         ),
-        trial(
-            "a_cloud_sends_packets_to_the_host_with_the_address",
-            None,
-            |hosts| {
-                hosts.everywhere("echo 127.0.0.1 cloud.example >>/etc/hosts")?;
-                hosts.open_cloud()?;
-                hosts.follow("A floating IP in a cloud")
-            },
-        ),
+        trial("cloud_floating_ip_is_routed_to_vip_holder", None, |hosts| {
+            hosts.everywhere("echo 127.0.0.1 cloud.example >>/etc/hosts")?;
+            hosts.open_cloud()?;
+            hosts.follow("A floating IP in a cloud")
+        }),
         trial("groups_are_spread_by_priority_or_evenly", None, |hosts| {
             let blocks = hosts.blocks("Groups spread over the hosts")?;
             let (set_up, rebalance) = blocks.split_at(blocks.len() - 2);
@@ -88,7 +84,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             hosts.run_blocks(rebalance)
         }),
         trial(
-            "postgres_is_promoted_with_the_address_and_an_old_primary_is_not",
+            "postgres_replica_is_promoted_with_vip_but_old_primary_is_not",
             Some("/usr/bin/pg_createcluster"),
             postgres,
         ),

@@ -20,32 +20,32 @@ pub(crate) fn trials() -> Vec<Trial> {
     let of = |name, etcd, test| trial(name, ("setup.md", NAMES), etcd, HAPROXY, test);
     vec![
         of(
-            "removed::a_host_that_was_off_adds_nothing_until_a_change_is_taken_back",
+            "removed::host_that_was_off_adds_no_removed_vip_until_change_is_reverted",
             Part::Etcd,
             missed_changes,
         ),
         of(
-            "removed::a_name_that_is_used_again_while_a_host_is_off_is_new",
+            "removed::group_name_reused_while_host_is_off_is_treated_as_new",
             Part::Etcd34,
             name_while_off,
         ),
         of(
-            "removed::a_name_that_is_used_again_leaves_a_running_leader_alone",
+            "removed::reused_group_name_does_not_disturb_running_leader",
             Part::Etcd35,
             name_beside_leader,
         ),
         of(
-            "removed::a_name_whose_last_leader_was_lost_is_new",
+            "removed::reused_group_name_is_treated_as_new_if_last_leader_was_lost",
             Part::Etcd,
             name_after_loss,
         ),
         of(
-            "removed::a_leader_joins_only_when_its_standby_has_found_the_new_address_free",
+            "removed::leader_joins_only_after_standby_finds_new_vip_unused",
             Part::Etcd,
             changed_by_flag,
         ),
         of(
-            "removed::a_renewal_marks_no_address_that_an_edit_has_brought_back",
+            "removed::renewal_writes_no_tombstone_for_vip_restored_by_edit",
             Part::Etcd,
             renewal,
         ),

@@ -32,14 +32,14 @@ pub(crate) fn trials() -> Vec<Trial> {
     let page = ("setup.md", NAMES);
     vec![
         trial(
-            "a_repair_is_refused_or_interrupted_without_harm",
+            "refused_or_interrupted_repair_does_no_harm",
             page,
             Part::Etcd34,
             HAPROXY,
             interrupted,
         ),
         trial(
-            "a_repair_ends_alarms_and_two_at_once_keep_the_quorum",
+            "repair_clears_etcd_alarms_and_concurrent_repairs_keep_quorum",
             page,
             // The test expects 3.4 to be refused, so pin the cluster to 3.5. The system's etcd may
             // itself be 3.4.

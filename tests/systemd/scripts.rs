@@ -10,7 +10,7 @@ use crate::site::Outcome;
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![setup::trial(
-        "a_service_that_scripts_switch_survives_a_migration_and_an_upgrade",
+        "service_controlled_by_scripts_survives_migration_and_upgrade",
         ("keepalived.md", ["web1", "web2", "arb"]),
         Part::Etcd,
         "/usr/sbin/keepalived",

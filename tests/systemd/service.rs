@@ -8,15 +8,15 @@ use crate::site::{KEY, Outcome, Site, UNIT, VIP, message, trial};
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "it_is_up_when_it_takes_part_and_a_stop_leaves_nothing_behind",
+            "service_is_ready_once_in_election_and_stop_leaves_nothing_behind",
             lives,
         ),
         trial(
-            "it_is_up_before_consul_is_and_says_what_it_waits_for",
+            "service_starts_before_consul_and_reports_what_it_waits_for",
             waits,
         ),
         trial(
-            "a_reload_is_one_for_systemd_too_and_a_refused_one_changes_nothing",
+            "reload_is_reported_to_systemd_and_refused_reload_changes_nothing",
             reloads,
         ),
     ]

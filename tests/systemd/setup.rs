@@ -33,21 +33,21 @@ pub(crate) fn trials() -> Vec<Trial> {
     let page = ("setup.md", NAMES);
     vec![
         trial(
-            "bare_machines_are_set_up_kept_and_cleared_as_the_page_says",
+            "documented_setup_maintenance_and_removal_work_on_fresh_machines",
             page,
             Part::Etcd,
             HAPROXY,
             whole_life,
         ),
         trial(
-            "bare_machines_join_at_once_and_never_form_a_second_cluster",
+            "concurrent_joins_never_form_second_etcd_cluster",
             page,
             Part::Etcd34,
             HAPROXY,
             one_cluster,
         ),
         trial(
-            "bare_machines_stay_unchanged_by_a_join_that_is_refused",
+            "refused_join_leaves_machines_unchanged",
             page,
             Part::Etcd,
             HAPROXY,

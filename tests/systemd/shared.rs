@@ -16,19 +16,23 @@ const RELOAD: &str = "systemctl reload vip-elector@api";
 pub(crate) fn trials() -> Vec<Trial> {
     let of = |name, etcd, test| trial(name, ("setup.md", NAMES), etcd, HAPROXY, test);
     vec![
-        of("shared::a_running_site_follows_the_page", Part::Etcd, page),
         of(
-            "shared::no_old_file_brings_back_an_address_of_another_server",
+            "shared::documented_vip_changes_work_on_running_site",
+            Part::Etcd,
+            page,
+        ),
+        of(
+            "shared::stale_file_does_not_restore_vip_now_used_by_other_server",
             Part::Etcd34,
             old_files,
         ),
         of(
-            "shared::only_a_file_with_a_service_stops_a_start",
+            "shared::duplicate_config_file_blocks_start_only_if_it_has_service",
             Part::Etcd,
             copies,
         ),
         of(
-            "shared::the_address_of_a_server_is_taken_over_as_the_page_says",
+            "shared::documented_takeover_of_existing_server_address_works",
             Part::Etcd,
             inherited,
         ),

@@ -13,17 +13,14 @@ use crate::site::{KEY, Outcome, Site, UNIT, VIP, message, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
+        trial("two_template_instances_run_side_by_side", side_by_side),
         trial(
-            "two_instances_of_the_template_live_side_by_side",
-            side_by_side,
-        ),
-        trial(
-            "the_units_do_without_the_group_of_calls_that_systemd_237_lacks",
+            "units_work_without_syscall_group_missing_in_systemd_237",
             without_the_group,
         ),
-        trial("the_drop_in_for_etcd_brings_its_certificates", on_etcd),
+        trial("etcd_drop_in_provides_certificates", on_etcd),
         trial(
-            "the_drop_in_for_secrets_lets_a_reload_change_the_user",
+            "secrets_drop_in_lets_reload_change_store_user",
             secrets_of_a_group,
         ),
     ]

@@ -13,22 +13,13 @@ use crate::site::{KEY, LIMIT, Outcome, Site, UNIT, VIP, message, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
+        trial("killed_daemon_is_restarted_and_keeps_lock_and_vip", killed),
         trial(
-            "a_killed_daemon_is_started_again_and_goes_on_with_lock_and_address",
-            killed,
-        ),
-        trial(
-            "a_frozen_daemon_is_ended_by_the_watchdog_and_another_one_leads",
+            "watchdog_kills_frozen_daemon_and_other_daemon_leads",
             frozen,
         ),
-        trial(
-            "a_daemon_that_aborts_is_started_again_but_not_at_once",
-            aborted,
-        ),
-        trial(
-            "a_daemon_that_cannot_start_is_tried_again_now_and_then",
-            refused,
-        ),
+        trial("aborted_daemon_is_restarted_after_delay", aborted),
+        trial("daemon_that_cannot_start_is_retried_periodically", refused),
     ]
 }
 

@@ -35,7 +35,7 @@ system("/bin/true"); try("starts programs", $? == 0);
 "#;
 
 pub(crate) fn trials() -> Vec<Trial> {
-    vec![trial("what_the_units_forbid_is_forbidden", forbidden)]
+    vec![trial("unit_sandbox_blocks_forbidden_operations", forbidden)]
 }
 
 fn forbidden(site: &Site) -> Outcome {

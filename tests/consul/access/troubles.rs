@@ -14,9 +14,9 @@ use crate::{Host, access, trial};
 
 pub(super) fn trials() -> Vec<Trial> {
     vec![
-        trial("what_is_wrong_with_consuls_certificate_is_said", of_consul),
-        trial("what_is_wrong_with_our_certificate_is_said", of_ours),
-        trial("tls_and_plain_http_are_told_apart", mixed_up),
+        trial("server_certificate_problems_are_explained", of_consul),
+        trial("client_certificate_problems_are_explained", of_ours),
+        trial("mixing_up_tls_and_plain_http_is_explained", mixed_up),
     ]
 }
 

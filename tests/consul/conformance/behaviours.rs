@@ -40,40 +40,40 @@ macro_rules! behaviours {
 
 behaviours! {
     sessions:
-        a_session_lives_for_its_ttl_and_no_more_than_twice
-        a_ttl_out_of_range_is_refused
-        a_session_needs_its_node_and_its_checks
-        a_dead_session_is_not_renewed
-        an_unknown_session_is_destroyed_without_complaint;
+        session_expires_between_one_and_two_ttls
+        session_ttl_out_of_range_is_refused
+        session_creation_requires_node_and_passing_checks
+        ended_session_cannot_be_renewed
+        destroying_unknown_session_succeeds;
     deaths:
-        every_death_deletes_and_delays
-        other_checks_end_nothing
-        only_keys_that_were_held_are_delayed
-        a_lock_delay_of_zero_is_none
-        a_lock_delay_is_the_dead_session_s
-        a_lock_delay_lasts_as_long_as_it_says;
+        every_session_end_deletes_key_and_starts_lock_delay
+        unrelated_check_does_not_end_session
+        lock_delay_applies_only_to_keys_held_by_ended_session
+        zero_lock_delay_frees_key_immediately
+        lock_delay_is_taken_from_ended_session
+        lock_delay_lasts_for_configured_time;
     locks:
-        a_lock_has_one_holder
-        a_release_keeps_the_key_and_delays_nobody
-        a_deleted_key_is_free_at_once
-        a_plain_write_leaves_the_holder
-        an_empty_value_is_none;
+        held_lock_is_refused_to_other_sessions
+        release_keeps_key_and_starts_no_lock_delay
+        deleted_key_can_be_locked_immediately
+        plain_write_keeps_lock_holder
+        empty_value_is_read_as_none;
     transactions:
         all_or_nothing
-        each_operation_sees_those_before_it
-        checks_fail_when_they_should
-        a_handover_takes_one_commit
-        the_most_telling_reason_counts;
+        transaction_operation_sees_earlier_operations
+        transaction_checks_fail_on_unmet_conditions
+        unlock_and_lock_in_transaction_take_one_commit
+        failed_transaction_reports_most_specific_reason;
     handovers:
-        a_handover_is_all_or_nothing
-        the_dead_give_nothing
-        a_handover_delays_nobody
-        a_successor_must_be_a_candidate;
+        handover_transaction_is_atomic
+        ended_session_cannot_hand_over_lock
+        handover_starts_no_lock_delay
+        handover_requires_successor_to_be_candidate;
     indexes:
-        a_missing_key_has_the_index_of_all_keys
-        an_existing_key_has_an_index_of_its_own
-        the_same_again_is_no_change
-        a_key_put_in_its_own_place_is_changed;
+        missing_key_reports_index_of_whole_kv_store
+        existing_key_reports_its_own_modify_index
+        identical_write_keeps_modify_index
+        recreating_identical_key_changes_modify_index;
 }
 
 /// A lock-delay that outlasts every test.

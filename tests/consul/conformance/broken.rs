@@ -52,49 +52,55 @@ impl Flaw {
 
     /// Every flaw, paired with the behaviour test that must detect it.
     pub(crate) const ALL: [(Self, Behaviour); 14] = [
-        (Self::NoLockDelay, Behaviour::every_death_deletes_and_delays),
+        (
+            Self::NoLockDelay,
+            Behaviour::every_session_end_deletes_key_and_starts_lock_delay,
+        ),
         (
             Self::ShortLockDelay,
-            Behaviour::a_lock_delay_lasts_as_long_as_it_says,
+            Behaviour::lock_delay_lasts_for_configured_time,
         ),
         (
             Self::DelayAfterRelease,
-            Behaviour::a_release_keeps_the_key_and_delays_nobody,
+            Behaviour::release_keeps_key_and_starts_no_lock_delay,
         ),
         (
             Self::DelayAfterDelete,
-            Behaviour::a_deleted_key_is_free_at_once,
+            Behaviour::deleted_key_can_be_locked_immediately,
         ),
         (
             Self::KeysOutliveTheirSession,
-            Behaviour::every_death_deletes_and_delays,
+            Behaviour::every_session_end_deletes_key_and_starts_lock_delay,
         ),
         (
             Self::CriticalIsHarmless,
-            Behaviour::every_death_deletes_and_delays,
+            Behaviour::every_session_end_deletes_key_and_starts_lock_delay,
         ),
         (
             Self::DeadIsRenewed,
-            Behaviour::a_dead_session_is_not_renewed,
+            Behaviour::ended_session_cannot_be_renewed,
         ),
         (
             Self::ShortTtl,
-            Behaviour::a_session_lives_for_its_ttl_and_no_more_than_twice,
+            Behaviour::session_expires_between_one_and_two_ttls,
         ),
         (
             Self::EndlessTtl,
-            Behaviour::a_session_lives_for_its_ttl_and_no_more_than_twice,
+            Behaviour::session_expires_between_one_and_two_ttls,
         ),
         (Self::TornTransaction, Behaviour::all_or_nothing),
-        (Self::BlindCheck, Behaviour::a_successor_must_be_a_candidate),
-        (Self::UnlockByAnybody, Behaviour::the_dead_give_nothing),
         (
-            Self::WriteUnlocks,
-            Behaviour::a_plain_write_leaves_the_holder,
+            Self::BlindCheck,
+            Behaviour::handover_requires_successor_to_be_candidate,
         ),
         (
+            Self::UnlockByAnybody,
+            Behaviour::ended_session_cannot_hand_over_lock,
+        ),
+        (Self::WriteUnlocks, Behaviour::plain_write_keeps_lock_holder),
+        (
             Self::StillIndex,
-            Behaviour::a_missing_key_has_the_index_of_all_keys,
+            Behaviour::missing_key_reports_index_of_whole_kv_store,
         ),
     ];
 }

@@ -27,8 +27,8 @@ const LONG: Duration = Duration::from_secs(60);
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "conformance::a_lock_under_way_overtakes_a_death_unless_it_checks_the_index",
-            a_lock_under_way_overtakes_a_death_unless_it_checks_the_index,
+            "conformance::in_flight_acquire_bypasses_lock_delay_unless_it_checks_index",
+            in_flight_acquire_bypasses_lock_delay_unless_it_checks_index,
         ),
         trial(
             "conformance::overlapping_lock_delays_end_when_earlier_one_ends",
@@ -37,7 +37,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-async fn a_lock_under_way_overtakes_a_death_unless_it_checks_the_index() {
+async fn in_flight_acquire_bypasses_lock_delay_unless_it_checks_index() {
     assert_eq!(refusal_of_the_model(false), None);
     assert_eq!(refusal_of_the_model(true), Some(FailureKind::Changed));
     let mut real = Real::start();

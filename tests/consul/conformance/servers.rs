@@ -24,23 +24,23 @@ const SHORT: Duration = Duration::from_secs(2);
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "conformance::without_a_quorum_a_renewal_may_succeed_and_a_consistent_read_cannot",
-            without_a_quorum_a_renewal_may_succeed_and_a_consistent_read_cannot,
+            "conformance::without_quorum_renewal_may_succeed_but_consistent_read_fails",
+            without_quorum_renewal_may_succeed_but_consistent_read_fails,
         ),
         trial(
-            "conformance::a_lock_delay_outlives_its_raft_leader",
-            a_lock_delay_outlives_its_raft_leader,
+            "conformance::lock_delay_survives_raft_leader_change",
+            lock_delay_survives_raft_leader_change,
         ),
         trial(
-            "conformance::a_restored_server_has_its_sessions_again_and_no_lock_delay",
-            a_restored_server_has_its_sessions_again_and_no_lock_delay,
+            "conformance::snapshot_restore_brings_back_sessions_but_no_lock_delay",
+            snapshot_restore_brings_back_sessions_but_no_lock_delay,
         ),
     ]
 }
 
 /// A raft leader that has just lost its quorum does not know that yet, and still accepts session
 /// renewals.
-async fn without_a_quorum_a_renewal_may_succeed_and_a_consistent_read_cannot() {
+async fn without_quorum_renewal_may_succeed_but_consistent_read_fails() {
     // Triple the raft timeouts, so that the isolated raft leader has not stepped down by the time
     // the renewal arrives.
     let servers = Servers::start(3);
@@ -76,7 +76,7 @@ async fn without_a_quorum_a_renewal_may_succeed_and_a_consistent_read_cannot() {
 /// session's destruction, since each times the lock-delay itself. A server that becomes leader
 /// before applying it would grant the lock at once, which is why the daemons also wait on their
 /// own.
-async fn a_lock_delay_outlives_its_raft_leader() {
+async fn lock_delay_survives_raft_leader_change() {
     let lock_delay = Duration::from_secs(15);
     let mut servers = Servers::start(1);
     let leader = servers.leader();
@@ -123,7 +123,7 @@ async fn a_lock_delay_outlives_its_raft_leader() {
 
 /// After a snapshot is restored, the session that held the lock in the snapshot holds it again. If
 /// that session had already ended, its lock-delay is lost.
-async fn a_restored_server_has_its_sessions_again_and_no_lock_delay() {
+async fn snapshot_restore_brings_back_sessions_but_no_lock_delay() {
     let server = Agent::server();
     let snapshot = |verb: &str, name: &str| {
         let file = server.path().join(name);

@@ -25,7 +25,9 @@ fn set(check: &str, health: Health) -> Command {
     }
 }
 
-pub(super) async fn every_death_deletes_and_delays<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn every_session_end_deletes_key_and_starts_lock_delay<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     let deaths = [
         ("a critical check", Some(set("c", Health::Critical))),
         (
@@ -68,7 +70,7 @@ pub(super) async fn every_death_deletes_and_delays<C: Consul>(consul: &mut C) ->
     Ok(())
 }
 
-pub(super) async fn other_checks_end_nothing<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn unrelated_check_does_not_end_session<C: Consul>(consul: &mut C) -> Verdict {
     consul.write(&set("c", Health::Passing)).await.unwrap();
     consul.write(&set("d", Health::Passing)).await.unwrap();
     let id = consul.create(&bound_to(AWAY, &["c"], LONG)).await.unwrap();
@@ -79,7 +81,9 @@ pub(super) async fn other_checks_end_nothing<C: Consul>(consul: &mut C) -> Verdi
     same("the holder", consul.holder("k").await, Some(id))
 }
 
-pub(super) async fn only_keys_that_were_held_are_delayed<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn lock_delay_applies_only_to_keys_held_by_ended_session<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     let (dies, other) = (consul.session(LONG).await, consul.session(LONG).await);
     same("a", consul.lock("a", &dies).await, Ok(()))?;
     same("b", consul.lock("b", &dies).await, Ok(()))?;
@@ -92,7 +96,7 @@ pub(super) async fn only_keys_that_were_held_are_delayed<C: Consul>(consul: &mut
     same("another's", consul.holder("c").await, Some(other))
 }
 
-pub(super) async fn a_lock_delay_of_zero_is_none<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn zero_lock_delay_frees_key_immediately<C: Consul>(consul: &mut C) -> Verdict {
     let dies = consul.session(Duration::ZERO).await;
     let other = consul.session(LONG).await;
     same("the lock", consul.lock("k", &dies).await, Ok(()))?;
@@ -101,7 +105,7 @@ pub(super) async fn a_lock_delay_of_zero_is_none<C: Consul>(consul: &mut C) -> V
     same("another's lock", consul.lock("k", &other).await, Ok(()))
 }
 
-pub(super) async fn a_lock_delay_is_the_dead_session_s<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn lock_delay_is_taken_from_ended_session<C: Consul>(consul: &mut C) -> Verdict {
     let dies = consul.session(LONG).await;
     let other = consul.session(Duration::ZERO).await;
     same("the lock", consul.lock("k", &dies).await, Ok(()))?;
@@ -111,7 +115,7 @@ pub(super) async fn a_lock_delay_is_the_dead_session_s<C: Consul>(consul: &mut C
 
 /// Measures from before the session is destroyed until after the lock is acquired, so that a slow
 /// machine can only make the lock-delay look longer.
-pub(super) async fn a_lock_delay_lasts_as_long_as_it_says<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn lock_delay_lasts_for_configured_time<C: Consul>(consul: &mut C) -> Verdict {
     let lock_delay = Duration::from_millis(1_500);
     let dies = consul.session(lock_delay).await;
     let other = consul.session(LONG).await;

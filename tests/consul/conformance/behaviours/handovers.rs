@@ -45,7 +45,7 @@ async fn hand_over<C: Consul>(
     consul.txn(&operations).await.map(drop)
 }
 
-pub(super) async fn a_handover_is_all_or_nothing<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn handover_transaction_is_atomic<C: Consul>(consul: &mut C) -> Verdict {
     let (giver, successor) = stage(consul).await?;
     let stranger = consul.session(LONG).await;
     let request = consul.changed(REQUEST).await;
@@ -73,7 +73,7 @@ pub(super) async fn a_handover_is_all_or_nothing<C: Consul>(consul: &mut C) -> V
 
 /// A leader whose session is gone can no longer hand the lock over, however late its request
 /// arrives.
-pub(super) async fn the_dead_give_nothing<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn ended_session_cannot_hand_over_lock<C: Consul>(consul: &mut C) -> Verdict {
     let (giver, successor) = stage(consul).await?;
     let request = consul.changed(REQUEST).await;
     consul.destroy(&giver).await;
@@ -110,7 +110,7 @@ pub(super) async fn the_dead_give_nothing<C: Consul>(consul: &mut C) -> Verdict 
 
 /// A handover starts no lock-delay, on either the lock or the giver's candidate entry. Keys that
 /// are released or deleted explicitly are free at once.
-pub(super) async fn a_handover_delays_nobody<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn handover_starts_no_lock_delay<C: Consul>(consul: &mut C) -> Verdict {
     let (giver, successor) = stage(consul).await?;
     let request = consul.changed(REQUEST).await;
     let done = hand_over(consul, &giver, &successor, request).await;
@@ -140,7 +140,9 @@ pub(super) async fn a_handover_delays_nobody<C: Consul>(consul: &mut C) -> Verdi
 }
 
 /// The lock only goes to a session that holds the successor's candidate entry.
-pub(super) async fn a_successor_must_be_a_candidate<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn handover_requires_successor_to_be_candidate<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     let (giver, successor) = stage(consul).await?;
     let request = consul.changed(REQUEST).await;
     let changed = Err(FailureKind::Changed);

@@ -6,7 +6,9 @@ use vip_store::consul::kv::Entry;
 use super::{Deeds, LONG, Verdict, same, write};
 use crate::conformance::interface::Consul;
 
-pub(super) async fn a_missing_key_has_the_index_of_all_keys<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn missing_key_reports_index_of_whole_kv_store<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     let missing = async |consul: &mut C| consul.read("missing").await.index;
     same("before all keys", missing(consul).await, 1)?;
     consul.put("other", "x").await;
@@ -38,7 +40,9 @@ pub(super) async fn a_missing_key_has_the_index_of_all_keys<C: Consul>(consul: &
     same("of what was deleted", other.index, deleted)
 }
 
-pub(super) async fn an_existing_key_has_an_index_of_its_own<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn existing_key_reports_its_own_modify_index<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     consul.put("k", "x").await;
     let index = consul.read("k").await.index;
     same("its own change", index, consul.changed("k").await)?;
@@ -56,7 +60,7 @@ pub(super) async fn an_existing_key_has_an_index_of_its_own<C: Consul>(consul: &
 
 /// A write that leaves a key unchanged does not raise its index, and so wakes no watch. The
 /// exception is a plain write that resets the key's `LockIndex`, even though nothing else changes.
-pub(super) async fn the_same_again_is_no_change<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn identical_write_keeps_modify_index<C: Consul>(consul: &mut C) -> Verdict {
     let id = consul.session(LONG).await;
     consul.put("k", "locked").await;
     let written = consul.changed("k").await;
@@ -86,7 +90,9 @@ pub(super) async fn the_same_again_is_no_change<C: Consul>(consul: &mut C) -> Ve
 
 /// Deleting a key and rewriting the same content in one transaction raises its index, and changes
 /// nothing else that is visible.
-pub(super) async fn a_key_put_in_its_own_place_is_changed<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn recreating_identical_key_changes_modify_index<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     consul.put("k", "x").await;
     let mut last = consul.changed("k").await;
     let before = consul.read("k").await.entry;

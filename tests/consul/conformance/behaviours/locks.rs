@@ -9,7 +9,7 @@ use crate::conformance::interface::Consul;
 const HELD: Result<(), FailureKind> = Err(FailureKind::Held);
 const CHANGED: Result<(), FailureKind> = Err(FailureKind::Changed);
 
-pub(super) async fn a_lock_has_one_holder<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn held_lock_is_refused_to_other_sessions<C: Consul>(consul: &mut C) -> Verdict {
     let (a, b) = (consul.session(LONG).await, consul.session(LONG).await);
     same("the first", consul.lock("k", &a).await, Ok(()))?;
     same("another", consul.lock("k", &b).await, HELD)?;
@@ -26,7 +26,7 @@ pub(super) async fn a_lock_has_one_holder<C: Consul>(consul: &mut C) -> Verdict 
     )
 }
 
-pub(super) async fn a_release_keeps_the_key_and_delays_nobody<C: Consul>(
+pub(super) async fn release_keeps_key_and_starts_no_lock_delay<C: Consul>(
     consul: &mut C,
 ) -> Verdict {
     let (a, b) = (consul.session(LONG).await, consul.session(LONG).await);
@@ -47,7 +47,7 @@ pub(super) async fn a_release_keeps_the_key_and_delays_nobody<C: Consul>(
     same("a third one's lock", consul.lock("k", &c).await, Ok(()))
 }
 
-pub(super) async fn a_deleted_key_is_free_at_once<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn deleted_key_can_be_locked_immediately<C: Consul>(consul: &mut C) -> Verdict {
     let (a, b) = (consul.session(LONG).await, consul.session(LONG).await);
     same("the lock", consul.lock("k", &a).await, Ok(()))?;
     consul.delete("k").await;
@@ -60,7 +60,7 @@ pub(super) async fn a_deleted_key_is_free_at_once<C: Consul>(consul: &mut C) -> 
     Ok(())
 }
 
-pub(super) async fn a_plain_write_leaves_the_holder<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn plain_write_keeps_lock_holder<C: Consul>(consul: &mut C) -> Verdict {
     let (a, b) = (consul.session(LONG).await, consul.session(LONG).await);
     same("the lock", consul.lock("k", &a).await, Ok(()))?;
     let before = consul.changed("k").await;
@@ -82,7 +82,7 @@ pub(super) async fn a_plain_write_leaves_the_holder<C: Consul>(consul: &mut C) -
     same("the holder's lock", consul.lock("k", &a).await, Ok(()))
 }
 
-pub(super) async fn an_empty_value_is_none<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn empty_value_is_read_as_none<C: Consul>(consul: &mut C) -> Verdict {
     consul.put("k", "").await;
     let entry = consul.entry("k").await.ok_or("no key")?;
     same("the value", entry.value, None)?;

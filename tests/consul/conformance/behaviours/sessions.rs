@@ -16,9 +16,7 @@ const STEP: Duration = Duration::from_millis(250);
 
 /// Consul guarantees that a session lives for at least its TTL. That it expires within twice the
 /// TTL is not guaranteed, but holds for all Consul versions and for the model.
-pub(super) async fn a_session_lives_for_its_ttl_and_no_more_than_twice<C: Consul>(
-    consul: &mut C,
-) -> Verdict {
+pub(super) async fn session_expires_between_one_and_two_ttls<C: Consul>(consul: &mut C) -> Verdict {
     let left_alone = consul.session(LONG).await;
     let renewed = consul.session(LONG).await;
     same("the lock", consul.lock("k", &left_alone).await, Ok(()))?;
@@ -53,7 +51,7 @@ pub(super) async fn a_session_lives_for_its_ttl_and_no_more_than_twice<C: Consul
     Err(format!("alive {:?} after its TTL began", 2 * TTL + NOISE))
 }
 
-pub(super) async fn a_ttl_out_of_range_is_refused<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn session_ttl_out_of_range_is_refused<C: Consul>(consul: &mut C) -> Verdict {
     for (ttl, expected) in [
         (9_999, Err(FailureKind::Refused)),
         (10_000, Ok(())),
@@ -70,7 +68,9 @@ pub(super) async fn a_ttl_out_of_range_is_refused<C: Consul>(consul: &mut C) -> 
     Ok(())
 }
 
-pub(super) async fn a_session_needs_its_node_and_its_checks<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn session_creation_requires_node_and_passing_checks<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     let node = "away";
     let made = async |consul: &mut C, checks: &[&str]| {
         let made = consul.create(&bound_to(node, checks, LONG)).await;
@@ -108,7 +108,7 @@ pub(super) async fn a_session_needs_its_node_and_its_checks<C: Consul>(consul: &
     same("without a node again", made(consul, &[]).await, missing)
 }
 
-pub(super) async fn a_dead_session_is_not_renewed<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn ended_session_cannot_be_renewed<C: Consul>(consul: &mut C) -> Verdict {
     let id = consul.session(LONG).await;
     same("while it lives", consul.renew(&id).await, Ok(()))?;
     consul.destroy(&id).await;
@@ -118,9 +118,7 @@ pub(super) async fn a_dead_session_is_not_renewed<C: Consul>(consul: &mut C) -> 
     same("its lock", consul.lock("k", &id).await, gone)
 }
 
-pub(super) async fn an_unknown_session_is_destroyed_without_complaint<C: Consul>(
-    consul: &mut C,
-) -> Verdict {
+pub(super) async fn destroying_unknown_session_succeeds<C: Consul>(consul: &mut C) -> Verdict {
     let id = consul.session(LONG).await;
     consul.destroy(&id).await;
     consul.destroy(&id).await;

@@ -47,7 +47,9 @@ pub(super) async fn all_or_nothing<C: Consul>(consul: &mut C) -> Verdict {
     Ok(())
 }
 
-pub(super) async fn each_operation_sees_those_before_it<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn transaction_operation_sees_earlier_operations<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     let (a, b) = (consul.session(LONG).await, consul.session(LONG).await);
     same("the lock", consul.lock("k", &a).await, Ok(()))?;
     let operations = [
@@ -74,7 +76,9 @@ pub(super) async fn each_operation_sees_those_before_it<C: Consul>(consul: &mut 
     )
 }
 
-pub(super) async fn checks_fail_when_they_should<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn transaction_checks_fail_on_unmet_conditions<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     let (a, b) = (consul.session(LONG).await, consul.session(LONG).await);
     let changed = Err(FailureKind::Changed);
     let missing = || key("missing");
@@ -104,7 +108,9 @@ pub(super) async fn checks_fail_when_they_should<C: Consul>(consul: &mut C) -> V
     same("nothing", consul.txn(&[]).await, Ok(Vec::new()))
 }
 
-pub(super) async fn a_handover_takes_one_commit<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn unlock_and_lock_in_transaction_take_one_commit<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     let (a, b) = (consul.session(LONG).await, consul.session(LONG).await);
     same("the lock", consul.lock("k", &a).await, Ok(()))?;
     let handover = [
@@ -125,7 +131,9 @@ pub(super) async fn a_handover_takes_one_commit<C: Consul>(consul: &mut C) -> Ve
     same("the holder's lock", consul.lock("k", &b).await, Ok(()))
 }
 
-pub(super) async fn the_most_telling_reason_counts<C: Consul>(consul: &mut C) -> Verdict {
+pub(super) async fn failed_transaction_reports_most_specific_reason<C: Consul>(
+    consul: &mut C,
+) -> Verdict {
     let (a, b) = (consul.session(LONG).await, consul.session(LONG).await);
     let dead = consul.session(LONG).await;
     consul.destroy(&dead).await;
