@@ -75,7 +75,7 @@ fn reverted(cluster: &mut Cluster, leader: &str) -> Outcome {
     let force = ["failover", "--force", "leader"];
     refuses(&force, "10.77.0.201 still answers")?;
     ip(cluster, server, "address delete 10.77.0.201/32 dev eth0")?;
-    refuses(&force[..2], "with this group's name")?;
+    refuses(&force[..2], "failover --force service/demo/leader")?;
     refuses(&["failover", "leader"], "nothing was changed")?;
     until_said(cluster, leader, &["may only be rebooting", " s more"])?;
     until_has(cluster, leader, "0")?;
