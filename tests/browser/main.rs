@@ -143,7 +143,7 @@ fn page_shows_verdict_with_remedy() {
         "{shown}"
     );
     daemon.board.hear_of_servers(Err(EVIL.to_owned()));
-    browser.wait("document.title.startsWith('? it is not known')");
+    browser.wait("document.title.startsWith('? cannot check whether')");
     assert!(browser.text("#problems li").contains(EVIL));
     assert_quiet(&browser, &daemon);
 }
