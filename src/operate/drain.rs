@@ -178,7 +178,7 @@ impl<S: Admin> Operator<'_, S> {
     }
 
     /// Writes per-group drain keys unless `host` is seen to react to the host-wide key. `all` has
-    /// one item for each of `views`. Returns the groups for which a key was written.
+    /// one item for each of `views`. Returns the groups that `host` has not been seen to leave.
     async fn drain_each_unless_followed<'s>(
         &self,
         views: &[GroupView],
@@ -203,7 +203,8 @@ impl<S: Admin> Operator<'_, S> {
                 })
                 .await?;
             if left.is_empty() {
-                return Ok(left);
+                // The host may have become a candidate in these groups before the key was written.
+                return Ok(unable);
             }
         }
         left.append(&mut unable);

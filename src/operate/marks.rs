@@ -19,8 +19,8 @@ use crate::daemon::store::AdminClient;
 ///
 /// # Errors
 ///
-/// Fails if a write fails or no group knows the VIP. A failed read is an error only if no other
-/// group knows the VIP.
+/// Fails if a write fails or no group knows the VIP. A failed read is an error only if an unread
+/// group's file has the VIP, or if no other group knows it.
 pub(crate) fn mark(
     targets: &[(AdminClient, Config)],
     address: IpAddr,
@@ -30,10 +30,14 @@ pub(crate) fn mark(
     runtime()?.block_on(async {
         let (mut is_known, mut unread) = (false, None);
         for (store, Config { groups, .. }) in targets {
-            for group in groups {
+            for (position, group) in groups.iter().enumerate() {
                 let read = match store.read_entries(group.name(), PATIENCE).await {
                     Ok(entries) => entries.read,
                     Err(failure) => {
+                        let mut skipped = groups.iter().skip(position);
+                        if skipped.any(|group| group.unmanaged.contains(&address)) {
+                            return Err(failure.into());
+                        }
                         // Skip this store's remaining groups, whose reads would each time out in
                         // the same way.
                         unread = Some(failure);

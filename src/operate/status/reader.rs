@@ -178,6 +178,11 @@ impl<'a> StatusReader<'a> {
                 (groups, HostDrains::default(), None, Some(why.clone()))
             }
         };
+        // For a follower, or with an unreadable config file, `status HOST` selects no group when the
+        // leader is unknown. That must still exit with 1.
+        let is_judged_whole = is_follower || unreadable_configuration.is_some();
+        let is_served = if is_follower { follows } else { leads };
+        let has_hidden_failure = is_judged_whole && !groups.iter().all(is_served);
         let found = keep_named(&mut groups, self.names).map_err(|why| {
             groups.clear();
             self.no_such_group(why, failure.as_ref())
@@ -195,7 +200,7 @@ impl<'a> StatusReader<'a> {
             // report it as an error too.
             failure = None;
         }
-        let is_well = groups.iter().all(if is_follower { follows } else { leads });
+        let is_well = groups.iter().all(is_served) && !(groups.is_empty() && has_hidden_failure);
         Reading {
             groups,
             drains,

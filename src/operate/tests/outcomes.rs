@@ -26,6 +26,9 @@ enum Daemons {
     HaveFollowed,
     /// At the start, web1 is a drained witness.
     AreWitness,
+    /// web1 is no candidate in `vip/2` at the start. It then takes that lock and ignores the drain,
+    /// while it leaves the other groups.
+    GainOneGroup,
 }
 
 /// Which store reads time out.
@@ -82,10 +85,14 @@ impl Store {
             .get()
             .map_or(0, |at| at.elapsed().as_millis() / 100);
         let (leader, candidates): (_, &[_]) = match (self.daemons, steps) {
+            (Daemons::GainOneGroup, 0) if group == "vip/2" => (Some("web2"), &["web2"]),
+            (Daemons::GainOneGroup, _) if group == "vip/2" => (Some("web1"), &["web1", "web2"]),
             (Daemons::HaveFollowed, 0) | (Daemons::AreWitness, _) => (Some("web2"), &["web2"]),
             (Daemons::HaveFollowed, _) => (Some("web2"), &["web1", "web2"]),
             (Daemons::AreDeaf | Daemons::Refuse, _) | (_, 0) => (Some("web1"), &["web1", "web2"]),
-            (Daemons::Follow, _) | (Daemons::LoseSuccessor, 1..10) => (Some("web2"), &["web2"]),
+            (Daemons::Follow | Daemons::GainOneGroup, _) | (Daemons::LoseSuccessor, 1..10) => {
+                (Some("web2"), &["web2"])
+            }
             (Daemons::LoseSuccessor, _) => (None, &[]),
         };
         if steps > 0 && self.daemons != Daemons::AreDeaf {
@@ -472,6 +479,13 @@ async fn drain_survives_outage_only_after_new_leader_was_seen() {
     assert_ends(command.clone(), Daemons::Follow, Outage::AfterResult, true).await;
     assert_ends(command.clone(), Daemons::Follow, Outage::AfterWrite, false).await;
     assert_ends(command, Daemons::LoseSuccessor, Outage::AfterResult, false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_fails_if_host_keeps_group_that_it_gained_meanwhile() {
+    let command = OperatorCommand::Drain(Some("web1".to_owned()));
+    let (is_well, _, _) = play(&config(3), &command, Daemons::GainOneGroup, Outage::Never).await;
+    assert!(!is_well);
 }
 
 #[tokio::test(start_paused = true)]
