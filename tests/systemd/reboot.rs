@@ -55,7 +55,10 @@ fn reboots(hosts: &mut Hosts) -> Outcome {
     hosts.run("lb1", "ip route add blackhole 192.168.227.12/31")?;
     hosts.machines[1].power_on()?;
     hosts.machines[2].power_on()?;
-    hosts.shows("lb2", VERDICT, WAITS)?;
+    // lb2 waits, and sees that the leader still serves the VIP.
+    let status = "vip-elector status || true";
+    hosts.shows("lb2", status, "...lb1 leads without a session...")?;
+    hosts.shows("lb2", VERDICT, "AT RISK: ...")?;
     hosts.run("lb1", "ip route del blackhole 192.168.227.12/31")?;
     until_ready(hosts)?;
     let tenures = measure::tenures(&addresses.events()?, VIP);
