@@ -76,8 +76,8 @@ impl Clients {
         let connections = Connections::open().inspect_err(|error| {
             warn!(
                 error = %Chain(error),
-                "clients that wait for an answer will not notice that the address has moved; let this process open \
-                 netlink sockets, or set --reset-clients=off"
+                "cannot reset client connections after the VIP moves, so waiting clients may \
+                 hang; allow this process to open netlink sockets, or set --reset-clients=off"
             );
         });
         let (words, heard) = channel();
@@ -87,8 +87,8 @@ impl Clients {
         let started = thread.spawn(move || worker.run()).inspect_err(|error| {
             warn!(
                 %error,
-                "clients that wait for an answer will not notice that the address has moved; let this process have \
-                 more tasks (TasksMax=, ulimit -u)"
+                "cannot reset client connections after the VIP moves, so waiting clients may \
+                 hang; raise the task limit (TasksMax=, ulimit -u)"
             );
         });
         started.ok().map(|_| Self {

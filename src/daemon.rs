@@ -60,13 +60,13 @@ use crate::wording;
 #[derive(Debug, Error)]
 pub(crate) enum Error {
     /// The store client could not be built from the configuration.
-    #[error("preparing the connection to {}", wording::store().name)]
+    #[error("cannot set up the connection to {}", wording::store().name)]
     Client(#[from] AccessError),
     /// Opening a netlink or packet socket failed.
-    #[error("opening the connection to the kernel's addresses")]
+    #[error("cannot open a netlink socket to manage IP addresses")]
     Netlink(#[source] vip_netlink::Error),
     /// Setting up a timer, a signal handler or the session record failed.
-    #[error("preparing {what}")]
+    #[error("cannot set up {what}")]
     Setup {
         /// The resource that could not be set up, such as "a timer".
         what: &'static str,
@@ -78,9 +78,7 @@ pub(crate) enum Error {
     #[error(transparent)]
     Files(#[from] TooFewFiles),
     /// The kernel refused to start a thread.
-    #[error(
-        "starting the threads that it will need; let this process have more tasks (TasksMax=, ulimit -u)"
-    )]
+    #[error("cannot start threads; raise the task limit (TasksMax=, ulimit -u)")]
     Threads(#[source] io::Error),
     /// Another process on this host already runs one of the configured groups.
     #[error(transparent)]
@@ -94,8 +92,8 @@ pub(crate) enum Error {
     /// `--kernel-lease=off` is set, but the kernel cannot tag addresses with a protocol ID. Without
     /// that tag, a later process could not recognise a VIP that has no lifetime as ours.
     #[error(
-        "--kernel-lease=off needs Linux 5.18 or later, which marks addresses as vip-elector's own; leave \
-         it out, or write auto"
+        "--kernel-lease=off needs Linux 5.18 or later, which can tag VIPs as added by \
+         vip-elector; omit the option, or set it to auto"
     )]
     Unmarked,
     /// Another program uses a group's trigger key, so the key is not a lock. The group has stopped
@@ -111,18 +109,22 @@ pub(crate) enum Error {
     #[error("{0}")]
     LeaderUnknown(String),
     /// A task that must keep running has ended unexpectedly. The string names the affected group.
-    #[error("the election of {0} ended by itself; this is a bug in vip-elector, please report it")]
+    #[error(
+        "the election task of {0} ended unexpectedly; this is a bug in vip-elector, please report it"
+    )]
     Crashed(String),
     /// An elector exited without releasing its locks, because the shutdown timed out or a second
     /// signal arrived.
     #[error(
-        "left without giving the lock up; it is free when the session's ttl and lock-delay are over, if this host held it"
+        "exited without releasing the lock; if this host held the lock, it becomes free after the \
+         session's ttl and the lock-delay"
     )]
     LeftAtOnce,
     /// A follower (a daemon in Patroni mode) exited without handing over its VIP, because the
     /// shutdown timed out or a second signal arrived.
     #[error(
-        "left without handing the address over; if this host still has it, the kernel removes it within the lock-delay"
+        "exited without handing the VIP over; if the VIP is still on this host, the kernel \
+         removes it within the lock-delay"
     )]
     FollowerLeftAtOnce,
 }

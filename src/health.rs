@@ -294,26 +294,26 @@ fn publish(group: &str, check_id: Option<&str>, health: Health, sender: &watch::
             | Health::Failing { .. },
             Health::Bad(reason),
         ) => {
-            let what = check_id.map_or("", |_| " the groups with this check");
-            warn!(target: TRANSITION, group, check_id, reason = reason.text, "this host is not healthy, and does not lead{what} until it is");
+            let what = check_id.map_or("", |_| " of the groups that use this check");
+            warn!(target: TRANSITION, group, check_id, reason = reason.text, "this host is not healthy, and cannot be the leader{what} until it recovers");
         }
         (Health::Bad(_), Health::Bad(reason))
         | (Health::Failing { .. }, Health::Failing { reason, .. }) => {
             debug!(group, reason = reason.text, "still not healthy")
         }
         (_, Health::Failing { reason, .. }) => {
-            warn!(target: TRANSITION, group, reason = reason.text, "this host is not healthy, and leads only while no other is");
+            warn!(target: TRANSITION, group, reason = reason.text, "this host is not healthy, and can be the leader only while no other host is healthy");
         }
         (_, Health::Stale) => warn!(
             target: TRANSITION,
             group,
             check_id,
-            "this host's check was not seen passing for {GRACE:?}, so it gives way to any healthy host; see that its \
-             consul agent runs, and runs the check soon after a start: give the check a short interval, or the initial \
-             status `passing`"
+            "this host's check has not been seen passing for {GRACE:?}, so any healthy host takes \
+             precedence; check that the local Consul agent runs, and give the check a short \
+             interval or the initial status `passing`"
         ),
         (_, Health::Unknown) => {
-            debug!(group, "how healthy this host is has to be found out");
+            debug!(group, "this host's health is not known yet");
         }
     }
 }

@@ -191,7 +191,7 @@ async fn run_and_log(
         hook,
         error = error.text,
         failures = *failures,
-        "hook failed, going on without; it is not tried again: correct it, and run it by hand if it matters now{}",
+        "hook failed, and will not be retried; fix the hook, and run it manually if needed{}",
         sandbox_advice()
             .map(|advice| format!("; {advice}"))
             .unwrap_or_default()
@@ -223,9 +223,9 @@ pub(crate) async fn run_one(
     let mut lines = 0;
     let mut output = Output::new(pipe, move |line: &str| {
         if lines < MOST_LINES {
-            info!(group, hook, line, "hook says");
+            info!(group, hook, line, "hook output");
         } else if lines == MOST_LINES {
-            info!(group, hook, "hook says more, which is not logged");
+            info!(group, hook, "further hook output is not logged");
         }
         lines += 1;
     });
@@ -242,7 +242,10 @@ pub(crate) async fn run_one(
         Err(_) => {
             running.kill();
             let _ = timeout(KILLED_WITHIN, running.end()).await;
-            Err(format!("did not end within {}, and was killed", Go(limit)))
+            Err(format!(
+                "did not finish within {}, and was killed",
+                Go(limit)
+            ))
         }
     };
     output.finish(&running, result).await

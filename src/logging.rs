@@ -38,8 +38,8 @@ pub(crate) const REPEATED: &str = "vip_elector::repeated";
 /// The target of the error that ends the process.
 pub(crate) const FATAL: &str = "vip_elector::fatal";
 
-const LOST: &str = "lines of this log were lost, because nobody took them; see whether what reads it stands still, or its disk \
-                    is full";
+const LOST: &str = "log lines were dropped because the log's reader did not keep up; check \
+    whether the reader is stalled or its disk is full";
 
 /// A handle for reconfiguring and flushing the running log.
 #[derive(Clone, Debug)]

@@ -98,8 +98,9 @@ impl Systemd {
                     warn!(
                         socket = %address.display(),
                         %error,
-                        "systemd cannot be told that this service is up, and will end it; use Type=simple \
-                         without WatchdogSec= where its socket is out of reach"
+                        "cannot notify systemd that this service is ready, so systemd will stop \
+                         it; if the notify socket is not accessible, use Type=simple without \
+                         WatchdogSec="
                     );
                 })
                 .ok()
@@ -124,7 +125,7 @@ impl Systemd {
     pub fn tell(&self, word: &Notification<'_>) {
         let Some(socket) = &self.socket else { return };
         if let Err(error) = socket.send(word.to_string().as_bytes()) {
-            debug!(%error, ?word, "systemd could not be told");
+            debug!(%error, ?word, "cannot notify systemd");
         }
     }
 
@@ -198,9 +199,9 @@ impl Systemd {
                 self.tell(&Notification::Alive);
             } else {
                 warn!(
-                    "a group stands still, and systemd is not told that this service lives: it starts another \
-                     process when WatchdogSec= is over; should that happen again, look for what keeps this one from \
-                     running: processor, memory, disk"
+                    "a group is stalled, so watchdog notifications have stopped, and systemd \
+                     restarts this service after WatchdogSec=; if this recurs, check for CPU, \
+                     memory or disk pressure"
                 );
             }
         }

@@ -63,8 +63,8 @@ const MEMORY: usize = 20_000;
 /// is useless after that long.
 const IDLE: Duration = Duration::from_secs(3600);
 
-const SOCKETS: &str = "let this process ask the kernel for its sockets";
-const FIREWALL: &str = "let this host's firewall pass SYN/ACK packets from the address";
+const SOCKETS: &str = "allow this process to list the kernel's sockets";
+const FIREWALL: &str = "allow SYN/ACK packets from the VIP in this host's firewall";
 
 pub(super) struct Worker {
     netlink: Arc<Netlink>,
@@ -165,7 +165,7 @@ impl Worker {
                     let clients = place.address.announced(now);
                     if clients > 0 {
                         let group = &place.group.snapshot.borrow().about.group;
-                        info!(group, address = %ip, clients, "resetting the clients of the last holder");
+                        info!(group, address = %ip, clients, "resetting the previous leader's client connections");
                     }
                 }
             }
@@ -368,7 +368,7 @@ impl Worker {
         // Log only at debug level, because most hosts with connection tracking forward no
         // connections.
         if let Err(error) = list_forwarded(add) {
-            debug!(%error, "cannot list the connections that are forwarded, as to containers");
+            debug!(%error, "cannot list forwarded connections, such as those to containers");
         }
         self.complain(listed.err(), SOCKETS);
         let (mut sent, mut has_changed) = (0, false);
@@ -447,7 +447,7 @@ impl Worker {
                     group = snapshot.about.group,
                     address = %ip,
                     connections = ended,
-                    "ended what was left of the connections to the address, which another host has"
+                    "closed the remaining connections to the VIP, which has moved to another host"
                 );
             }
         }
@@ -463,7 +463,8 @@ impl Worker {
                 self.trouble = Some(remedy);
                 warn!(
                     error = %Chain(&error),
-                    "clients may not notice that an address has moved, going on; {remedy}, or set --reset-clients=off"
+                    "cannot reset client connections, so clients may hang after the VIP moves; \
+                     {remedy}, or set --reset-clients=off"
                 );
             }
             None if is_known => self.trouble = None,

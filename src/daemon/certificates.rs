@@ -97,7 +97,7 @@ impl Reach {
                 Ok(Some(shown)) => drop(self.shown.insert(name, shown)),
                 Ok(None) => checks
                     .unchecked
-                    .push(format!("the certificate of {name}: no answer")),
+                    .push(format!("the certificate of {name}: no response")),
                 Err(why) => checks.reasons.push(State::AtRisk.because(
                     Kind::Certificate,
                     format!("a new connection to {name} fails"),

@@ -116,7 +116,7 @@ pub(super) async fn of_store(
 /// out of disk space.
 async fn full_disk() -> Option<Reason> {
     let is_full = wording::store().is_private && spawn_blocking(lacks_room).await.ok()?;
-    let what = "its disk is full or nearly so, and etcd stops without room";
+    let what = "its disk is full or nearly full, and etcd stops when space runs out";
     is_full.then(|| State::AtRisk.because(Kind::DiskFull, what, MAKE_ROOM))
 }
 
@@ -210,7 +210,12 @@ pub(super) fn first_group(board: &Board) -> Option<watch::Receiver<Snapshot>> {
 /// Queries the health of the store's servers. `store` is `None`, and the call fails, if the daemon
 /// talks only to Patroni.
 pub(crate) async fn servers(store: Option<&AdminClient>) -> Result<StoreHealth, Failure> {
-    let none = || Failure::new(FailureKind::Refused, "only Patroni is asked");
+    let none = || {
+        Failure::new(
+            FailureKind::Refused,
+            "no store is configured, only Patroni's API",
+        )
+    };
     store
         .ok_or_else(none)?
         .store_health(wording::store().commit_limit, TIMEOUT)
@@ -265,7 +270,7 @@ fn only_endpoint(reach: &Reach, health: &StoreHealth) -> Option<Reason> {
         .find(|server| server.addresses.contains(&address))?
         .name;
     let what = format!("it reaches the store only through {name}");
-    let remedy = "name all servers in dcs-endpoints, and let that host reach them";
+    let remedy = "list all servers in dcs-endpoints, and check that the host can reach them";
     let reason = State::AtRisk.because(Kind::OneEndpoint, what, remedy);
     Some(reason.if_lost(name.as_str()))
 }
@@ -410,14 +415,15 @@ fn of_vip_manager(group: &Group, is_stopped: bool, checks_vip: bool) -> Vec<Reas
         true => State::Down,
         false => State::Unknown,
     };
-    let remedy =
-        "see that vip-manager runs there; in a container, give vip-elector the host's network";
+    let remedy = "check that vip-manager runs on that host; in a container, run vip-elector with host \
+         networking";
     let vips = group.unmanaged.iter();
     let missing = vips.filter(|vip| checks_vip && lacks_address(**vip));
-    let missing = missing.map(|vip| format!("it leads, and {vip} is not seen there"));
+    let missing =
+        missing.map(|vip| format!("it is the leader, but {vip} is not visible on its interfaces"));
     let stopped = is_stopped.then(|| {
-        let what = "vip-manager is stopped, so the VIP can move neither to nor from that host";
-        State::AtRisk.because(Kind::NoVipManager, what, "start vip-manager there")
+        let what = "vip-manager is stopped, so the VIP cannot move to or from that host";
+        State::AtRisk.because(Kind::NoVipManager, what, "start vip-manager on that host")
     });
     let missing = missing.map(|what| state.because(Kind::NoAddress, what, remedy));
     missing.chain(stopped).collect()
@@ -441,7 +447,7 @@ fn of_routes(group: &Group, kernel: &SharedKernel) -> Vec<Reason> {
             .netlink
             .glance(|tables| obstacle(tables, group, route))??;
         let what = format!("it cannot add the route {route}: {why}");
-        let remedy = "correct `routes`, or the network of that host";
+        let remedy = "fix `routes`, or that host's network configuration";
         Some(State::AtRisk.because(Kind::Route, what, remedy))
     });
     reasons.collect()

@@ -211,7 +211,7 @@ impl ProcessContext {
             ttl = ?session.ttl,
             lock_delay = ?terms.direct().lock_delay(),
             manage_vip = self.config.manage_vip,
-            "taking part in the election"
+            "joining the election"
         );
     }
 
@@ -257,6 +257,6 @@ impl ProcessContext {
 
     fn session_file(&self, group: &Group, terms: String) -> Result<SessionFile, Error> {
         SessionFile::of(&self.directory, group.name(), &group.trigger_value, terms)
-            .map_err(setup("the record of the session"))
+            .map_err(setup("the session record"))
     }
 }

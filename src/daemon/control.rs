@@ -54,8 +54,8 @@ impl ControlSocket {
             warn!(
                 directory = %directory.path().display(),
                 %error,
-                "creating the control socket failed, so who asks for a reload may not learn how it has ended; make \
-                 the directory writable, or set RUNTIME_DIRECTORY"
+                "cannot create the control socket, so `vip-elector reload` may not be able to \
+                 report its result; make the directory writable, or set RUNTIME_DIRECTORY"
             );
         });
         opened.ok()

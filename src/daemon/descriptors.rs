@@ -38,8 +38,8 @@ pub(crate) struct OpenFiles {
 /// The open file limit is too low for a configuration.
 #[derive(Debug, Error)]
 #[error(
-    "{groups} groups need up to {needed} open files, and this process may have {limit}; write LimitNOFILE={needed} into the unit, \
-     or raise the hard limit of `ulimit -n`, then restart",
+    "{groups} groups need up to {needed} open files, but the limit is {limit}; set \
+     LimitNOFILE={needed} in the unit, or raise the hard limit of `ulimit -n`, then restart",
     groups = .0.groups,
     needed = .0.needed,
     limit = .0.limit
@@ -56,8 +56,8 @@ pub(super) fn raise() {
         Ok((soft, hard))
     });
     match raised {
-        Ok((from, to)) => debug!(from, to, "this process may have more files open"),
-        Err(error) => debug!(%error, "this process may have no more files open"),
+        Ok((from, to)) => debug!(from, to, "raised the open file limit"),
+        Err(error) => debug!(%error, "cannot raise the open file limit"),
     }
 }
 

@@ -106,7 +106,8 @@ pub(super) async fn supervise(
     let (mut shutdown, _tasks) = services.serve(config, prober, prepare, replace);
     if common.config.lacks_health_check() {
         info!(
-            "there is no health check: this host leads even if its service stops; set {}",
+            "no health check is configured, so this host keeps the VIP even if its service stops; \
+             set {}",
             wording::store().health_checks
         );
     }
@@ -264,8 +265,9 @@ fn machine(config: &Config) -> Option<MachineId> {
     let machine = own::machine();
     if machine.is_none() {
         info!(
-            "/etc/machine-id has no id, so the hosts of a group do not vouch for one another: while {} is silent, \
-             nobody keeps the address; create it with `systemd-machine-id-setup`, then restart",
+            "/etc/machine-id is missing or invalid, so the hosts cannot vouch for each other, and \
+             the VIP goes down whenever {} is unreachable; run `systemd-machine-id-setup`, then \
+             restart",
             wording::store().name
         );
     }

@@ -29,7 +29,7 @@ pub(super) async fn run(board: Board, store: impl Admin) {
                 debug!(
                     host,
                     error = error.message,
-                    "cannot write that the host belongs to its groups"
+                    "cannot register this host as a member of its groups"
                 );
                 sleep(PAUSE).await;
                 break;

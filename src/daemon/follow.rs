@@ -235,8 +235,8 @@ fn open_peers(
     if let Err(error) = peers.bind() {
         warn!(
             error,
-            "followers cannot hear one another here, going on without: every move takes a lock-delay; free the port, which is \
-             tried again every second, or set peer-listen on all hosts"
+            "cannot open the UDP port for other followers, so every move of the VIP takes a \
+             lock-delay; free the port (retrying every second), or set peer-listen on all hosts"
         );
     }
     Ok(Some(peers))
@@ -329,8 +329,8 @@ fn first_snapshot(group: &Group, follow: &Follow) -> Snapshot {
 }
 
 fn random() -> Result<u128, Error> {
-    let secret =
-        own::fresh_secret().map_err(|error| setup("a random number")(io::Error::other(error)))?;
+    let secret = own::fresh_secret()
+        .map_err(|error| setup("the random number generator")(io::Error::other(error)))?;
     Ok(u128::from_ne_bytes(
         secret.0.first_chunk().copied().unwrap_or_default(),
     ))

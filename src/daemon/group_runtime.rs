@@ -133,7 +133,8 @@ impl GroupRuntime {
             Outcome::SessionLeft => {
                 warn!(
                     group = name,
-                    "{} did not take the session back; it ends with its ttl",
+                    "{} did not confirm that the session was destroyed; the session expires after \
+                     its ttl",
                     wording::store().name
                 );
                 Ok(())

@@ -316,7 +316,7 @@ impl GroupHandle {
                     );
                 }
             }
-            None => info!(group = self.name, "this group is wanted again"),
+            None => info!(group = self.name, "this group is back in the configuration"),
         }
         self.wanted.send_replace(Some(Arc::clone(group)));
     }
@@ -325,7 +325,7 @@ impl GroupHandle {
         if self.wanted.send_replace(None).is_some() {
             info!(
                 group = self.name,
-                "this group is gone from the configuration, and is given up"
+                "this group was removed from the configuration; stopping it"
             );
         }
     }

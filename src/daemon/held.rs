@@ -36,7 +36,9 @@ pub(super) async fn run(
                     warn!(
                         group,
                         error = error.message,
-                        "cannot record whether the group serves {address}, so new addresses may be added without a wait; let this host write {}",
+                        "cannot record whether the group serves {address}, so new VIPs may be \
+                         added without first waiting to see that they are unused; grant this \
+                         host write access to {}",
                         held_key(&group, address)
                     );
                 }

@@ -71,10 +71,10 @@ impl HistoryWriter {
                 let (from, cause) = (&moved.from, moved.why());
                 match moved.is_failover() {
                     true => {
-                        warn!(target: TRANSITION, group, from, cause, "this host took the lead")
+                        warn!(target: TRANSITION, group, from, cause, "this host became the leader")
                     }
                     false => {
-                        info!(target: TRANSITION, group, from, cause, "this host took the lead")
+                        info!(target: TRANSITION, group, from, cause, "this host became the leader")
                     }
                 }
             }
@@ -113,7 +113,10 @@ impl HistoryWriter {
                     Err(failure) if failure.kind == FailureKind::Unavailable => {
                         // Log only at debug level, because the election already reports an
                         // unreachable store.
-                        debug!(error = failure.message, "the history is written later");
+                        debug!(
+                            error = failure.message,
+                            "cannot write the history yet; retrying"
+                        );
                         return Some(PAUSE);
                     }
                     Err(failure) => refusal = Some(failure.message),
@@ -123,7 +126,7 @@ impl HistoryWriter {
         if let Some(error) = refusal {
             info!(
                 error,
-                "a move is not in the history yet; it is tried again with the next one"
+                "cannot record a leader change in the history; retrying at the next change"
             );
         }
         again

@@ -67,9 +67,9 @@ pub(super) struct HostLockGuard {
 /// Another process on this host already manages the VIP.
 #[derive(Debug, Error)]
 #[error(
-    "{address} is another vip-elector's on this host{}, which goes on with it; stop that one, or take the address out of one of \
-     the two configurations",
-    process.map(|id| format!(" (process {id}; `systemctl status {id}` names its unit)")).unwrap_or_default()
+    "{address} is already managed by another vip-elector on this host{}; stop that daemon, or \
+     remove the VIP from one of the two configurations",
+    process.map(|id| format!(" (process {id}; `systemctl status {id}` shows its unit)")).unwrap_or_default()
 )]
 pub(crate) struct Taken {
     address: IpAddr,
@@ -80,7 +80,8 @@ pub(crate) struct Taken {
 /// Another process on this host already runs the groups of a configuration directory.
 #[derive(Debug, Error)]
 #[error(
-    "another vip-elector{} already runs for the groups in {directory} on this host; reload that one, or stop it first",
+    "another vip-elector{} already runs for the groups in {directory} on this host; reload that \
+     daemon, or stop it first",
     process.map(|id| format!(" (process {id})")).unwrap_or_default()
 )]
 pub(crate) struct DirectoryTaken {
@@ -210,7 +211,8 @@ impl HostLocks {
             warn!(
                 what,
                 %error,
-                "another process of this host that is configured with the same would not be noticed, going on without"
+                "cannot check for a second daemon with the same configuration on this host; \
+                 continuing without the check"
             );
         } else if other.l_type != kind(libc::F_UNLCK)
             && let Some(holder) =

@@ -60,7 +60,8 @@ async fn unmute(
             {
                 fence.unmute(address).await;
                 fence.hand_back(&[address]).await;
-                info!(%address, "an earlier process had left this address in the fence, and it is no longer mute");
+                info!(%address, "unmuted an address that an earlier vip-elector process had left \
+                    in the nftables fence");
             }
         }
     }

@@ -40,26 +40,27 @@ pub(super) async fn run(
             {
                 Ok(_) => info!(
                     group,
-                    "asked for a switchover, because this host has a higher priority and reclaim-after"
+                    "requested a switchover to this host, which has a higher priority and \
+                     reclaim-after set"
                 ),
                 Err(error) => warn!(
                     group,
                     error = error.message,
-                    "cannot ask for the switchover of reclaim-after; trying again"
+                    "cannot request the switchover for reclaim-after; retrying"
                 ),
             }
         }
         for Move { group, from, to } in balancer.due(now, if spreads { &groups } else { &[] }) {
             info!(
                 group,
-                to, "handing this group over, because {to} leads fewer than {from}"
+                to, "handing this group over, because {to} leads fewer groups than {from}"
             );
             let by = format!("spread on {from}");
             if let Err(error) = store
                 .ask_for_switchover(&group, Some(&to), &by, CALL_TIMEOUT)
                 .await
             {
-                debug!(group, error = error.message, "cannot ask for the handover");
+                debug!(group, error = error.message, "cannot request the handover");
             }
         }
     }

@@ -91,9 +91,9 @@ fn take_lock(directory: &RuntimeDirectory, group: &str) -> Result<Option<GroupLo
             warn!(
                 group,
                 error = %Chain(&error),
-                "nothing can be remembered here: a second process for this group would not be noticed, \
-                 and after a crash, the next one waits for the session's end instead of going on with \
-                 it; make the directory writable, or set RUNTIME_DIRECTORY"
+                "cannot use the runtime directory, so a second daemon for this group would go \
+                 unnoticed, and a restart after a crash must wait for the old session to \
+                 expire; make the directory writable, or set RUNTIME_DIRECTORY"
             );
             Ok(None)
         }
@@ -113,8 +113,8 @@ fn socket(
                 group,
                 path = %path.display(),
                 %error,
-                "nobody on this host can ask how this daemon is; make the directory writable, or set \
-                 RUNTIME_DIRECTORY"
+                "cannot create the status socket, so local commands cannot query this daemon; \
+                 make the directory writable, or set RUNTIME_DIRECTORY"
             );
         })
         .ok()

@@ -91,8 +91,9 @@ impl PeerNetwork {
         {
             warn!(
                 error = %Chain(&error),
-                "hosts cannot hear one another here, going on without: a host that is lost is \
-                 replaced when {} has noticed; free the port, which is tried again every second, or set --peer-listen",
+                "cannot open the UDP port for heartbeats, so a failover must wait until {} \
+                 detects the failed host; free the port (retrying every second), or set \
+                 --peer-listen",
                 wording::store().name
             );
         }
@@ -174,8 +175,8 @@ impl PeerNetwork {
                 warn!(
                     group = name,
                     %error,
-                    "no secret can be made by which others would know this host, and it is not heard by them, going \
-                     on without; let this process call getrandom(2)"
+                    "cannot generate the secret that identifies this host to the others; \
+                     continuing without heartbeats; allow this process to call getrandom(2)"
                 );
                 return None;
             }
@@ -204,8 +205,8 @@ impl PeerNetwork {
         if contact.borrow().is_none() && socket.bound_to().is_some() {
             info!(
                 group = name,
-                "this host has no address that others could reach it by, and is not heard by them until it has one; \
-                 or set --peer-listen to one"
+                "this host has no IP address that other hosts can reach, so heartbeats are off \
+                 until it gets one; add an address, or set --peer-listen"
             );
         }
         let asks = !self.own.is_witness || self.own.is_on_network_of(group).await;
@@ -331,9 +332,9 @@ impl OwnContact {
                 if moved {
                     match &contact {
                         Some(Contact { address, .. }) => {
-                            debug!(group = group.group, %address, "other hosts are heard");
+                            debug!(group = group.group, %address, "heartbeats are enabled");
                         }
-                        None => debug!(group = group.group, "other hosts are not heard"),
+                        None => debug!(group = group.group, "heartbeats are disabled"),
                     }
                     *last = contact;
                 }

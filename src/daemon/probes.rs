@@ -160,7 +160,8 @@ impl Probes for GroupProbes {
             warn!(
                 group = self.group.name(),
                 %address,
-                "the group has given this address up, so this host will not add it; `vip-elector status` says how to update its file"
+                "this VIP was removed from the group, so this host will not add it; run \
+                 `vip-elector status` to see how to update the config file"
             );
         }
         let (group, all, awaited) = (self.group.name(), list(&new.all), list(&new.awaited));
@@ -168,13 +169,14 @@ impl Probes for GroupProbes {
             _ if new.all.is_empty() || !has_new_changed => {}
             (Some(occupant), _) => warn!(
                 group,
-                "{awaited} is new to the group, and {occupant}, so this host does not add it; free the address, or correct the file"
+                "not adding {awaited}, which is new to the group: {occupant}; remove the VIP from \
+                 the other machine, or fix the config file"
             ),
             (None, false) => info!(
                 group,
-                "{awaited} is new to the group; asking whether another machine has it"
+                "{awaited} is new to the group; checking that no other machine uses it"
             ),
-            (None, true) => info!(group, "no other machine has answered for {all}"),
+            (None, true) => info!(group, "no other machine responded to probes for {all}"),
         }
     }
 

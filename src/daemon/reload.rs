@@ -124,7 +124,7 @@ impl<A: Send + 'static> Reloading<A> {
                     continue;
                 }
             };
-            info!("reading the configuration again");
+            info!("reloading the configuration");
             self.systemd.reloading();
             let (reread, prepare) = (Arc::clone(&self.reread), self.prepare);
             // Read on another thread, because a slow disk must not delay lease renewals.
@@ -133,7 +133,7 @@ impl<A: Send + 'static> Reloading<A> {
             let outcome = match reading.await {
                 Ok(Ok((config, access))) => self.put_into_force(config, access, is_forced).await,
                 Ok(Err(lines)) => Err(lines),
-                Err(error) => Err(vec![format!("reading the configuration failed: {error}")]),
+                Err(error) => Err(vec![format!("cannot read the configuration: {error}")]),
             };
             match &outcome {
                 Ok(_) => files.publish(&self.in_force),
@@ -158,7 +158,7 @@ impl<A: Send + 'static> Reloading<A> {
         let changes = self.in_force.restart_for(&config);
         if !changes.is_empty() {
             let changes = changes.into_iter();
-            let lines = changes.map(|change| format!("this needs a restart: {change}"));
+            let lines = changes.map(|change| format!("this change needs a restart: {change}"));
             return Err(lines.collect());
         }
         if let Err(too_few) = OpenFiles::of(&config).check() {
@@ -194,8 +194,8 @@ impl<A: Send + 'static> Reloading<A> {
         }
         error!(
             target: TRANSITION,
-            "not reloaded; nothing has changed, and the configuration that was in force stays; correct it and \
-             reload again"
+            "reload failed, and the previous configuration stays active; fix the error and reload \
+             again"
         );
         self.refused.send_replace(Some(RefusedReload {
             at: rfc3339(SystemTime::now()),

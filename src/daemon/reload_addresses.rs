@@ -59,8 +59,9 @@ pub(super) async fn check(
         // begun to lead with the new VIP.
         let dropped = dropped_vips(&snapshot.borrow(), group, new.has_machine_file)?;
         Some(format!(
-            "{} would give up {} for a VIP that is in use: {occupant}; correct the file, or take \
-             that IP off the other machine first (a restart with this file would drop the VIP)",
+            "{} would drop {} for a VIP that is in use: {occupant}; fix the config file, or first \
+             remove that IP from the other machine (a restart with this file would drop the \
+             current VIP)",
             group.name(),
             list(&dropped)
         ))

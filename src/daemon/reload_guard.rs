@@ -39,7 +39,10 @@ pub(super) async fn try_checks(
     let (mut probe, checks) = tokio::join!(trial::try_probe(old, new), failing_check_ids(old, new));
     let harmless = probe.take_if(|_| new.probe.as_ref().is_some_and(|it| it.only_prefers));
     let harmless = harmless.map(|why| {
-        format!("the new health check fails, so this host leads only while no other passes: {why}")
+        format!(
+            "the new health check fails, so this host can be the leader only while no other \
+            host is healthy: {why}"
+        )
     });
     let (checks, groups): (Vec<_>, Vec<_>) = checks.into_iter().unzip();
     let groups = BTreeSet::from_iter(groups.into_iter().flatten());
@@ -65,7 +68,10 @@ pub(super) async fn try_checks(
     let failures = probe.into_iter().chain(checks);
     let Some((first, others)) = needed.split_first().filter(|_| !is_forced) else {
         let warning = |why| {
-            format!("the new health check fails, so this host cannot lead until it passes: {why}")
+            format!(
+                "the new health check fails, so this host cannot become the leader until it \
+                passes: {why}"
+            )
         };
         return Ok((
             failures.map(warning).chain(harmless).collect(),
@@ -77,8 +83,9 @@ pub(super) async fn try_checks(
         count => format!(" and {count} more"),
     };
     let advice = format!(
-        "no other host is sure to lead {first}{more}, so that could take the address down; if the check is right, let another host \
-         lead first, or run `vip-elector reload --force`"
+        "no other host is known to be ready to lead {first}{more}, so the reload could take the \
+         VIP down; if the check is correct, move the VIP to another host first, or run \
+         `vip-elector reload --force`"
     );
     let failures = failures.map(|why| format!("the new health check fails: {why}"));
     Err(failures.chain([advice]).collect())

@@ -208,8 +208,8 @@ fn presence() -> Option<Arc<HostLocks>> {
     let opened = HostLocks::open().inspect_err(|error| {
         warn!(
             %error,
-            "another process of this host that is configured as this one would not be noticed, going on \
-             without; let this process open Unix sockets, and /proc/self/ns/net"
+            "cannot check for a second daemon with the same configuration on this host; allow \
+             this process to open Unix sockets and /proc/self/ns/net"
         );
     });
     opened.ok().map(Arc::new)

@@ -61,7 +61,8 @@ impl Shutdown {
             }
             () = stalled(self.stop.as_ref()) => {
                 error!(
-                    "stopping takes too long, and is cut short; see above whether {} or the kernel did not answer",
+                    "shutdown timed out; check the lines above for missing responses from {} or \
+                     the kernel",
                     wording::store().name
                 );
                 Order::LeaveAtOnce
@@ -117,8 +118,8 @@ impl Shutdown {
             _ = hooks => {}
             signal = self.signals.next() => warn!(
                 signal,
-                "told twice to stop, left before the last hook was done; run its command by hand, or set a shorter \
-                 --hook-timeout"
+                "received a second stop signal, and exited before the last hook finished; run the \
+                 hook manually, or set a shorter --hook-timeout"
             ),
         }
     }

@@ -257,9 +257,7 @@ impl GroupSupervisor {
         if let Some(reservation) = self.common.reservations.take(&addresses) {
             return Some(reservation);
         }
-        self.fail(
-            "it waits for an address that another group of this process has to give up first",
-        );
+        self.fail("it is waiting for another group of this daemon to release a VIP");
         tokio::select! {
             reservation = self.common.reservations.wait(&addresses) => Some(reservation),
             _ = self.wanted.changed() => None,
@@ -296,7 +294,7 @@ impl GroupSupervisor {
         error!(
             group = self.name,
             again_in_s = pause.as_secs(),
-            "this group takes no part any more, and is tried again: {why}"
+            "this group has stopped, and will be restarted: {why}"
         );
     }
 }

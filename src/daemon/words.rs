@@ -33,7 +33,10 @@ pub(super) async fn run(words: HostReasons, store: impl Admin) {
                 )
             }
             Err(error) => {
-                debug!(error = error.message, "cannot read what other hosts say");
+                debug!(
+                    error = error.message,
+                    "cannot read the status of the other hosts"
+                );
                 None
             }
         });

@@ -231,7 +231,7 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
             return;
         };
         let writing = timeout(NOTE_TIMEOUT, self.memory.remember(note));
-        let late = || (false, Some("its disk stands still".to_owned()));
+        let late = || (false, Some("the disk write timed out".to_owned()));
         let note = writing.map(move |noted| noted.unwrap_or_else(|_| late()));
         let note = note.boxed().shared();
         self.note = Some(note.clone());
@@ -276,7 +276,7 @@ fn unanswered(store: &str, what: &str, timeout: Duration) -> Failure {
     Failure::new(
         FailureKind::Unavailable,
         format!(
-            "{what}: no answer from {store} within {} ms",
+            "{what}: no response from {store} within {} ms",
             timeout.as_millis()
         ),
     )

@@ -44,8 +44,9 @@ impl Countdown {
             warn!(
                 group,
                 left_s = until.since(now).as_secs(),
-                "nobody holds the lock, and this host waits: it was no voter of the last leader, which may still have the \
-                 address; to end the wait, switch the leader off first, and then run `vip-elector failover --force`"
+                "the lock is free, but this host must wait: the previous leader may still have \
+                 the VIP, and this host was not one of its voters; to end the wait, power off \
+                 the previous leader, then run `vip-elector failover --force`"
             );
         }
     }
@@ -57,9 +58,8 @@ pub(super) fn not_remembered(group: &str, error: &str) {
     warn!(
         group,
         error,
-        "remembering the session failed: if this process is killed while that session lives, the next one \
-         waits for its end instead of going on with it; make the runtime directory writable, and see that it \
-         is not full"
+        "cannot save the session record, so a restart after a crash must wait for the session to \
+         expire; check that the runtime directory is writable and not full"
     );
 }
 
@@ -72,8 +72,8 @@ pub(super) fn log_pause(group: &str, late: Duration, before: &Status, after: &St
         warn!(
             group,
             late_ms = millis(late),
-            "this process did not run in time to keep its lease; find out what paused it or its machine, such as a \
-             snapshot, swapping or other load, or raise --lock-delay"
+            "this process was paused for too long to renew its lease on the VIP; look for a VM \
+             snapshot, swapping or high load, or raise --lock-delay"
         );
     }
 }
@@ -94,8 +94,9 @@ pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) 
         warn!(
             group,
             mark,
-            "the trigger key is not a lock any more, so this host cannot lead; delete it with `{delete}`, unless another program \
-             elects by it, as Patroni does"
+            "the trigger key is no longer a lock, so this host cannot become the leader; delete \
+             the key with `{delete}`, unless another program, such as Patroni, uses it for its \
+             own election"
         );
     }
     log_takeover(group, before, after);
@@ -105,7 +106,8 @@ pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) 
     if after.overwritten > before.overwritten {
         warn!(
             group,
-            "somebody wrote over the trigger key while we hold it, setting it right; nobody else should write it"
+            "another client overwrote the trigger key while this host holds the lock; restoring \
+             its value; only vip-elector should write this key"
         );
     }
 }
@@ -124,45 +126,48 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
     match (before.drained, after.drained) {
         (false, true) => info!(
             group,
-            "this host is drained: it does not lead until `vip-elector resume` says so"
+            "this host is drained, and cannot become the leader until you run `vip-elector resume`"
         ),
-        (true, false) => info!(group, "this host is drained no more"),
+        (true, false) => info!(group, "this host is no longer drained"),
         (false, false) | (true, true) => {}
     }
     match (before.cut_off, after.cut_off) {
         (false, true) if matches!(after.phase, Phase::Leading(_)) => warn!(
             group,
-            "{CUT_OFF}, and it gives way to a standby that reaches a machine there; {IF_CUT_OFF}"
+            "{CUT_OFF}, so this host hands over to a standby that can reach that network; \
+             {IF_CUT_OFF}"
         ),
         (false, true) => warn!(
             group,
-            "{CUT_OFF}, and it cannot lead until somebody does; {IF_CUT_OFF}"
+            "{CUT_OFF}, so this host cannot become the leader; {IF_CUT_OFF}"
         ),
-        (true, false) => info!(group, "this host reaches the network of the address again"),
+        (true, false) => info!(group, "this host can reach the VIP's network again"),
         (false, false) | (true, true) => {}
     }
     if let (None, Some(session)) = (&before.predecessor, &after.predecessor) {
         info!(
             group,
             %session,
-            "an earlier process of this host has left a session behind and no note of it, ending that session"
+            "destroying a session that an earlier process on this host left behind without a \
+             session record"
         );
     }
     match (before.twin, after.twin) {
         (None, Some(other)) => warn!(
             group,
             %other,
-            "another host has the same trigger value as this one, as a clone would, and only one of them can be a \
-             candidate or a voter; give each its own --hostname and /etc/machine-id"
+            "another host, perhaps a clone, has the same trigger value, and only one of the two \
+             can be a candidate or a voter; give each host its own --hostname and \
+             /etc/machine-id"
         ),
-        (Some(_), None) => info!(group, "no other host has this trigger value any more"),
+        (Some(_), None) => info!(group, "this host's trigger value is unique again"),
         (None, None) | (Some(_), Some(_)) => {}
     }
     if after.is_address_left {
         warn!(
             group,
-            "vip-manager has not taken the address off this host, releasing the lock all the same; see that it runs, and \
-             remove the address if it is still here"
+            "vip-manager has not removed the VIP from this host; releasing the lock anyway; check \
+             that vip-manager runs, and remove the VIP manually if it is still here"
         );
     }
     if let Some(reason) = &after.refused_move {
@@ -180,18 +185,20 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
         warn!(
             group,
             reason,
-            "the switchover that was asked for is not possible, and forgotten; ask for a host that `vip-elector \
-             status` shows as a standby"
+            "the requested switchover is not possible, and was cancelled; choose a host that \
+             `vip-elector status` shows as a standby"
         );
     }
     if let Some((leader, silence)) = &after.deposed {
         let done = match matches!(after.phase, Phase::Leading(_)) {
             true => {
-                "for the lock-delay, its lock was taken; if that host is healthy, raise --lock-delay"
+                "for a whole lock-delay, so its lock was taken over; if that host is healthy, \
+                 raise --lock-delay"
             }
             false => {
-                "and no other host hears it, its session was ended or its lock freed; if that host \
-                 is healthy, let UDP of --peer-listen through between the hosts, and see its switch port"
+                "here or at any other host, so its session was ended or its lock freed; if that \
+                 host is healthy, allow UDP on the --peer-listen port between the hosts, and \
+                 check its switch port"
             }
         };
         warn!(
@@ -199,7 +206,7 @@ fn log_takeover(group: &str, before: &Status, after: &Status) {
             leader = leader.value,
             session = %leader.session,
             silent_ms = millis(*silence),
-            "the leader is silent {done}"
+            "no heartbeat received from the leader {done}"
         );
     }
 }
@@ -211,7 +218,8 @@ fn log_mistakes(group: &str, before: &Status, after: &Status) {
         .occupant
         .filter(|occupant| Some(*occupant) != before.occupant)
     {
-        warn!(group, reason = %occupant, "nobody has led by this trigger key, but its address is in use, so this host waits; {IF_OCCUPIED}");
+        warn!(group, reason = %occupant, "this trigger key has never had a leader, but its VIP is \
+            already in use, so this host waits; {IF_OCCUPIED}");
     }
     if let Some(holder) = after
         .old_holder
@@ -230,11 +238,12 @@ fn log_mistakes(group: &str, before: &Status, after: &Status) {
                 group,
                 here,
                 there,
-                "this host has other virtual IPs than the last leader, and leads only if no host with those can; {IF_MISMATCHED}"
+                "this host's VIPs differ from the last leader's, so it becomes the leader only if \
+                 no host with the same VIPs as that leader can; {IF_MISMATCHED}"
             ),
             false => warn!(
                 group,
-                here, there, "no other host has the virtual IPs of this host; {IF_MISMATCHED}"
+                here, there, "no other host is configured with this host's VIPs; {IF_MISMATCHED}"
             ),
         }
     }
@@ -248,11 +257,13 @@ fn log_unanswered(group: &str, before: &Status, after: &Status) {
             warn!(
                 group,
                 leader,
-                "the leader's address does not answer this host; see the switch port, VLAN and firewall of the leader, and \
-                 the service at --service-port"
+                "the VIP on the leader does not respond to this host; check the leader's switch \
+                 port, VLAN and firewall, and the service at --service-port"
             );
         }
-        (Some(false), Some(true)) => info!(group, "the leader's address answers this host again"),
+        (Some(false), Some(true)) => {
+            info!(group, "the VIP on the leader responds to this host again")
+        }
         (_, _) => {}
     }
     match (before.unanswered, after.unanswered) {
@@ -260,11 +271,11 @@ fn log_unanswered(group: &str, before: &Status, after: &Status) {
             group,
             silent,
             asking,
-            "standbys get no answer from the address of this host; see its switch port, VLAN and firewall, and the \
-             service at --service-port"
+            "the standbys get no response from the VIP on this host; check this host's switch \
+             port, VLAN and firewall, and the service at --service-port"
         ),
         (Some(_), None) if matches!(after.phase, Phase::Leading(_)) => {
-            info!(group, "the address of this host answers the standbys again");
+            info!(group, "the VIP on this host responds to the standbys again");
         }
         (_, _) => {}
     }
@@ -282,14 +293,15 @@ fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterS
             match (needed(before), needed(after)) {
                 (false, true) if hosts.is_empty() => warn!(
                     group,
-                    "{} has lost its quorum to a shutdown: this host goes on leading alone, for up to 10 minutes; switch another \
-                     machine on",
+                    "{} lost its quorum because a machine was shut down; this host keeps the VIP \
+                     alone for up to 10 minutes; power on another machine",
                     wording::store().name
                 ),
                 (false, true) => warn!(
                     group,
                     hosts,
-                    "{} does not confirm the lock: this host goes on leading, because the others vouch for it",
+                    "{} does not confirm the lock; this host keeps the VIP with the support of \
+                     the other hosts",
                     wording::store().name
                 ),
                 (true, false) => info!(
@@ -298,7 +310,7 @@ fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterS
                     wording::store().name
                 ),
                 (false, false) | (true, true) if before != after => {
-                    tracing::debug!(group, hosts, "others vouch for this host");
+                    tracing::debug!(group, hosts, "other hosts vouch for this host");
                 }
                 (false, false) | (true, true) => {}
             }
@@ -307,12 +319,12 @@ fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterS
             // These states normally clear by themselves, so they are logged only at debug level.
             (_, NoVotersReason::NotYet)
             | (None | Some(VoterSupport::Nobody(_)), NoVotersReason::NobodyAnswers) => {
-                tracing::debug!(group, %why, "nobody vouches for this host");
+                tracing::debug!(group, %why, "no other host vouches for this host");
             }
             (_, NoVotersReason::Off) => {}
             (_, _) => {
                 let (why, store) = (wording::of_core(why), wording::store().name);
-                info!(group, %why, "if {store} falls silent, this host gives the address up");
+                info!(group, %why, "this host will release the VIP if {store} becomes unreachable");
             }
         },
         Some(VoterSupport::Nobody(_)) | None => {}
@@ -323,23 +335,23 @@ fn without(feature: Feature) -> String {
     let store = wording::store();
     match feature {
         Feature::Candidates => format!(
-            "cannot register as a standby, going on without: a leader that stops releases the lock instead of \
-             handing it over; {}",
+            "cannot register as a standby, so a leader that stops releases the lock instead of \
+             handing it over to this host; {}",
             store.grant_keys
         ),
         Feature::Liveness => format!(
-            "cannot register the liveness check, going on without: a daemon that is killed or frozen is \
-             replaced when its session's ttl is over; {}",
+            "cannot register the liveness check, so a killed or frozen daemon is replaced only \
+             after its session's ttl; {}",
             store.grant_liveness
         ),
         Feature::PeerWatch => format!(
-            "cannot end the session of a silent leader, going on without: a host that is lost is replaced \
-             when {} has noticed; {}",
+            "cannot end the session of an unreachable leader, so a failover must wait until {} \
+             detects the failed host; {}",
             store.name, store.grant_sessions
         ),
         Feature::Voters => format!(
-            "cannot write which hosts vouch for this one, going on without: if {} falls silent, the address is given \
-             up; {}",
+            "cannot write the voter list, so this host will release the VIP if {} becomes \
+             unreachable; {}",
             store.name, store.grant_keys
         ),
     }
@@ -364,16 +376,13 @@ fn log_phase(group: &str, now: Timestamp, before: &Status, after: &Status) {
         }
         (Phase::Adopting, Phase::Standby) => {
             let session = after.session.as_ref().map(tracing::field::display);
-            info!(
-                group,
-                session, "went on with the session of the process before"
-            );
+            info!(group, session, "resumed the previous process's session");
         }
         (Phase::Adopting, Phase::Clearing) => {
             let session = before.session.as_ref().map(tracing::field::display);
             info!(
                 group,
-                session, "the session of the process before is not to be had"
+                session, "cannot resume the previous process's session"
             );
         }
         (Phase::Joining, Phase::Standby) => {
@@ -413,7 +422,7 @@ fn log_lock_lost(group: &str, lease_ms: u64, before: &Status, ending: Option<&En
 }
 
 fn log_trouble(group: &str, before: &Status, after: &Status) {
-    const RETRYING: &str = "does not answer as it should, trying again";
+    const RETRYING: &str = "request failed; retrying";
     let store = wording::store().name;
     let Some(trouble) = &after.trouble else {
         if before
@@ -421,7 +430,7 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
             .as_ref()
             .is_some_and(|before| is_outage(before.kind) && !is_left_out(before))
         {
-            info!(target: REPEATED, group, "{store} answers again");
+            info!(target: REPEATED, group, "{store} responds again");
         }
         return;
     };
@@ -433,7 +442,7 @@ fn log_trouble(group: &str, before: &Status, after: &Status) {
     }
     let error = &trouble.message;
     if is_left_out(trouble) {
-        warn!(group, error, "this host cannot lead");
+        warn!(group, error, "this host cannot become the leader");
         return;
     }
     match trouble.kind {

@@ -68,10 +68,10 @@ impl Answers {
         match (std::mem::replace(&mut self.answers, answers), answers) {
             (None | Some(true), Some(false)) => warn!(
                 group,
-                "the address does not answer this host; see the follower, switch port, VLAN and firewall of the member that \
-                 should have it"
+                "the VIP does not respond to this host; check the follower, switch port, VLAN and \
+                 firewall on the member that should have the VIP"
             ),
-            (Some(false), Some(true)) => info!(group, "the address answers this host again"),
+            (Some(false), Some(true)) => info!(group, "the VIP responds to this host again"),
             (_, _) => {}
         }
         answers

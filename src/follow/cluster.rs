@@ -15,8 +15,9 @@ use crate::peers::wire::group_id;
 const MAX_FORMER: usize = 16;
 
 /// The advice shown when Patroni reports a leader, but none of its keys are in the store.
-pub(crate) const NOT_IN_V3: &str = "check trigger-key and dcs-endpoints; if Patroni has an `etcd:` section, it writes keys that etcd's v3 API \
-                                    does not show: write `dcs-type: patroni`, or move Patroni to `etcd3:`";
+pub(crate) const NOT_IN_V3: &str = "check trigger-key and dcs-endpoints; with an `etcd:` section, \
+    Patroni writes keys that etcd's v3 API cannot read, so set `dcs-type: patroni`, or switch \
+    Patroni to `etcd3:`";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cluster {

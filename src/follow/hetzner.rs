@@ -42,7 +42,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10 * 60);
 pub(crate) async fn run(addresses: Vec<IpAddr>, mut snapshot: watch::Receiver<Snapshot>) {
     let about = snapshot.borrow().about.clone();
     loop {
-        let unknown = |address: &IpAddr| (*address, Err("Hetzner has not answered yet".to_owned()));
+        let unknown = |address: &IpAddr| (*address, Err("no response from Hetzner yet".to_owned()));
         *lock(&about.address_counters.routes) = addresses.iter().map(unknown).collect();
         let leading = snapshot.wait_for(|snapshot| snapshot.role == Role::Leader);
         if leading.await.is_err() {
@@ -75,7 +75,8 @@ async fn keep_routed(about: &About, addresses: &[IpAddr]) {
             group = about.group,
             error = sentence(&failed),
             again_in_s = pause.as_secs(),
-            "having Hetzner route the address here failed, trying again; see what the hook has said"
+            "the request to Hetzner to route the VIP to this host failed; retrying; check the \
+             hook's output"
         );
         sleep(pause).await;
         retry = (retry * 2).min(LONGEST_PAUSE);
@@ -120,7 +121,7 @@ async fn ask(
     let routed = result.as_ref().copied().map_err(sentence);
     let before = lock(&about.address_counters.routes).insert(address, routed);
     if result.is_ok() && before != Some(Ok(())) {
-        info!(group = about.group, %address, "Hetzner routes the address to this host");
+        info!(group = about.group, %address, "Hetzner routes the VIP to this host");
     }
     result
 }

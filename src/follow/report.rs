@@ -77,10 +77,10 @@ impl Reporter {
                 warn!(
                     group,
                     error = message,
-                    "cannot tell who leads, trying again"
+                    "cannot determine the leader; retrying"
                 );
             }
-            (Some(_), None) => info!(target: REPEATED, group, "{store} answers again"),
+            (Some(_), None) => info!(target: REPEATED, group, "{store} responds again"),
             (_, _) => {}
         }
         self.read = Some((sent, failure));
@@ -88,7 +88,7 @@ impl Reporter {
 
     pub(super) fn gave_to(&mut self, asker: Asker) {
         if self.logged.given_to.replace(asker) != Some(asker) {
-            info!(group = self.group, to = %asker.address.ip(), "the address is off, and handed over");
+            info!(group = self.group, to = %asker.address.ip(), "VIP removed and handed over");
         }
     }
 
@@ -202,50 +202,53 @@ impl Reporter {
             _ if self.is_stopping => None,
             (Some(blocker), ..) => Some((
                 Cause::Blocked,
-                format!("the address cannot be held here: {blocker}"),
+                format!("this host cannot hold the VIP: {blocker}"),
             )),
             (_, Health::Bad(why), ..) => {
                 Some((Cause::Unhealthy, format!("this host is not healthy: {why}")))
             }
             (_, _, _, Position::Holding { .. }) => None,
             (_, _, Some(failure), _) => Some((Cause::LeaseExpired, failure.message.clone())),
-            (..) => holder.map(|it| (Cause::Taken, format!("{} leads", it.value))),
+            (..) => holder.map(|it| (Cause::Taken, format!("{} is the leader", it.value))),
         };
         let expired = (
             Cause::LeaseExpired,
-            "no proof that this host leads has come in time",
+            "this host was not confirmed as the leader in time",
         );
         let (cause, why) = match (position, seen) {
-            _ if self.is_stopping => (Cause::Stopping, "it was stopped"),
+            _ if self.is_stopping => (Cause::Stopping, "the daemon was stopped"),
             (Position::Holding { .. }, _) => (Cause::Acquired, "Patroni has chosen this host"),
             // First report why this host lost the VIP. The next report explains what it is waiting
             // for.
             (Position::Waiting(_), _) if self.logged.holds => expired,
             (Position::Waiting(_), _) if self.occupant.is_some() => (
                 Cause::Joined,
-                "another machine still answers for the address; if that lasts, take it off there",
+                "another machine still responds for the VIP; if this persists, remove the VIP \
+                 from that machine",
             ),
             (Position::Waiting(_), Some(Seen::Vacant)) => (
                 Cause::KeyDeleted,
-                "Patroni's key is missing; the last holder takes the address back when all followers have said that they do not have it",
+                "Patroni's leader key is missing; the host that last had the VIP adds it again \
+                 once all followers report that they do not have it",
             ),
             (Position::Waiting(None), _) => (
                 Cause::Joined,
-                "the key names this host, and its Patroni has not said so yet",
+                "the leader key names this host, but the local Patroni has not confirmed that yet",
             ),
             (Position::Waiting(Some(_)), _) => (
                 Cause::Joined,
-                "Patroni has chosen this host, which waits until no other one can have the address",
+                "Patroni has chosen this host; waiting until no other host can still have the VIP",
             ),
             (_, Some(Seen::Other(_))) => (Cause::Taken, "Patroni has not chosen this host"),
-            (_, Some(Seen::Vacant)) => {
-                (Cause::KeyDeleted, "nobody leads: Patroni's key is missing")
-            }
+            (_, Some(Seen::Vacant)) => (
+                Cause::KeyDeleted,
+                "no leader: Patroni's leader key is missing",
+            ),
             (_, Some(Seen::Unlocked { .. })) => {
-                (Cause::Unlocked, "this host's Patroni knows of no leader")
+                (Cause::Unlocked, "this host's Patroni reports no leader")
             }
             (_, Some(Seen::Own { .. })) => expired,
-            (_, None) => (Cause::Joined, "it is not known yet who leads"),
+            (_, None) => (Cause::Joined, "the leader is not known yet"),
         };
         obstacle.unwrap_or_else(|| (cause, why.to_owned()))
     }
@@ -255,13 +258,13 @@ impl Reporter {
         let holds = matches!(status.phase, Phase::Leading(_));
         match (std::mem::replace(&mut logged.holds, holds), holds) {
             (false, true) => {
-                info!(target: TRANSITION, group, "Patroni has chosen this host, which takes the address")
+                info!(target: TRANSITION, group, "Patroni has chosen this host; adding the VIP")
             }
             (true, false) if matches!(cause, Cause::LeaseExpired | Cause::Blocked) => {
-                warn!(target: TRANSITION, group, reason, "this host gives the address up");
+                warn!(target: TRANSITION, group, reason, "releasing the VIP");
             }
             (true, false) => {
-                info!(target: TRANSITION, group, reason, "this host gives the address up")
+                info!(target: TRANSITION, group, reason, "releasing the VIP")
             }
             (false, false)
                 if logged.why != *reason
@@ -280,7 +283,8 @@ impl Reporter {
         if !std::mem::replace(&mut logged.on_word, on_word) && on_word {
             warn!(
                 group,
-                "this host keeps the address without the store, because its Patroni leads and every other member agrees"
+                "this host keeps the VIP without the store, because its Patroni is the leader and \
+                 every other member agrees"
             );
         }
     }
@@ -290,13 +294,15 @@ impl Reporter {
         let (lack, error) = match &cluster.own {
             None => (
                 Some(
-                    "the trigger key is not Patroni's, so every move takes a lock-delay, and a silent store costs the address",
+                    "the trigger key is not Patroni's leader key, so every move of the VIP takes \
+                     a lock-delay, and the VIP goes down if the store is unreachable",
                 ),
                 "",
             ),
             Some(Err(error)) => (
                 Some(
-                    "this host's Patroni does not answer; until it does, a silent store costs the address",
+                    "no response from this host's Patroni; until it responds, the VIP goes down \
+                     if the store is unreachable",
                 ),
                 &*error.text,
             ),
@@ -318,8 +324,9 @@ impl Reporter {
             warn!(
                 group,
                 member,
-                "no follower answers on this member, so a move between it and this host takes a lock-delay; start one there, and \
-                 let UDP of peer-listen through"
+                "no response from a follower on this member, so moving the VIP between it and \
+                 this host takes a lock-delay; start a follower there, and allow UDP on the \
+                 peer-listen port"
             );
         }
         logged.silent = silent.to_vec();

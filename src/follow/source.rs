@@ -150,14 +150,16 @@ impl Source {
                 match member.and_then(|member| elsewhere(&member.addresses)) {
                     None => Ok(Seen::Own { index: key.index }),
                     Some(address) => Err(refused(format!(
-                        "trigger-value is {}, and that member is at {address}, which is not this host; write this host's name, or name \
-                         its Patroni with patroni-url",
+                        "trigger-value is {}, but that member is at {address}, which is not this \
+                         host; set trigger-value to this host's member name, or set patroni-url \
+                         to this host's Patroni",
                         self.value
                     ))),
                 }
             }
             (Some(_), Some(name)) => Err(refused(format!(
-                "trigger-value is {}, but this host's Patroni is called {name}; write that name",
+                "trigger-value is {}, but this host's Patroni is called {name}; set trigger-value \
+                 to that name",
                 self.value
             ))),
         }
@@ -175,7 +177,7 @@ impl Source {
             Seen::Vacant => Err(
                 "the leader key is missing; check trigger-key, and that Patroni runs".to_owned(),
             ),
-            Seen::Unlocked { .. } => Err("this host's Patroni knows of no leader".to_owned()),
+            Seen::Unlocked { .. } => Err("this host's Patroni reports no leader".to_owned()),
         }
     }
 
@@ -192,8 +194,9 @@ impl Source {
         };
         elsewhere(&self.api.addresses(host, self.timeout()).await).map_or(Ok(()), |address| {
             Err(refused(format!(
-                "dcs-endpoints names the Patroni at {address}, which is not this host; name this host's. If it is this host's, as \
-                 in a container, write its URL as patroni-url below `vip-elector:`"
+                "dcs-endpoints points to the Patroni at {address}, which is not this host; use \
+                 this host's Patroni. If that is this host's Patroni (in a container, for \
+                 example), set patroni-url to its URL under `vip-elector:`"
             )))
         })
     }
@@ -235,7 +238,11 @@ impl Source {
         // the store shows that it is still part of the cluster.
         let is_recent = |at| clock::now().since(at) < self.follow.terms.lock_delay / 2;
         if !cluster.has_us() || !cluster.listed_at.is_some_and(is_recent) {
-            return Err(unavailable("Patroni has not listed this host as a member lately; see that it reaches its store".to_owned()));
+            return Err(unavailable(
+                "Patroni has not listed this host as a member recently; check \
+                that Patroni can reach its store"
+                    .to_owned(),
+            ));
         }
         let earlier = || {
             cluster
@@ -275,7 +282,8 @@ impl Source {
         match is_same_scope && status.name.as_ref().is_none_or(|said| said == name) {
             true => Ok(status),
             false => Err(unavailable(format!(
-                "another Patroni answers in place of {name}; check its restapi.connect_address"
+                "a different Patroni responds at the API address of {name}; check that member's \
+                 restapi.connect_address"
             ))),
         }
     }
@@ -290,14 +298,15 @@ impl Source {
         path: &str,
     ) -> Result<(Status, bool), Failure> {
         let api = api.ok_or_else(|| {
-            unavailable("it is not known where Patroni's API is; set patroni-url".to_owned())
+            unavailable("the address of Patroni's API is unknown; set patroni-url".to_owned())
         })?;
         let (status, is_failsafe) = self.api.status(api, path, self.timeout()).await?;
         let is_in = |prefix| format!("/{prefix}/").contains(&format!("/{}/", status.scope));
         match self.prefix().is_none_or(is_in) {
             true => Ok((status, is_failsafe)),
             false => Err(unavailable(format!(
-                "the Patroni at {api} has the scope {}, which is not in trigger-key; check that, or set patroni-url",
+                "the Patroni at {api} has the scope {}, which does not match trigger-key; fix \
+                 trigger-key, or set patroni-url",
                 status.scope
             ))),
         }
@@ -306,11 +315,11 @@ impl Source {
     fn unclear(&self, answer: &Answer) -> Failure {
         unavailable(match answer.says_yes() {
             true => {
-                "Patroni is in pause and knows of no leader, so every primary says that it leads"
+                "Patroni is paused and has no leader, so every primary reports itself as the leader"
                     .to_owned()
             }
             false => format!(
-                "Patroni answers {} with HTTP {}; check trigger-key",
+                "Patroni responded to {} with HTTP {}; check trigger-key",
                 self.key, answer.status
             ),
         })

@@ -114,7 +114,7 @@ pub(super) async fn follow(group: &str, wanted: &Wanted, client: Option<&Client>
             sleep(LONG_PAUSE).await;
             continue;
         }
-        debug!(group, error, "cannot look at the checks of this host");
+        debug!(group, error, "cannot read this host's Consul checks");
         tries += 1;
         let unknown = *report.maintenance.borrow() == Health::Unknown;
         if unknown && tries >= TRIES && wanted.mode == CheckMode::Session {
@@ -128,8 +128,7 @@ pub(super) async fn follow(group: &str, wanted: &Wanted, client: Option<&Client>
 fn warn_hidden(group: &str, error: &str) {
     warn!(
         group,
-        error,
-        "consul does not show the checks of this host, so its maintenance is not noticed until it does"
+        error, "cannot read this host's Consul checks, so maintenance mode is not detected for now"
     );
 }
 
@@ -172,7 +171,7 @@ async fn read_on(
             known.node = None;
             return Failure::new(
                 FailureKind::Unavailable,
-                format!("node '{node}' has no checks any more"),
+                format!("node '{node}' no longer has any checks"),
             );
         }
         known.warned = false;
@@ -230,7 +229,8 @@ impl Unseen {
             warn!(
                 group,
                 error,
-                "consul does not show all checks of this host, so maintenance may not be noticed until it does"
+                "Consul shows only some of this host's checks, so maintenance mode may not be \
+                 detected for now"
             );
             self.warned = true;
         }

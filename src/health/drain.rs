@@ -58,8 +58,8 @@ pub(super) async fn follow(
                 info!(
                     group,
                     error = failure.message,
-                    "{} does not say whether this host is drained for all of its groups, so that is not noticed; \
-                     a drain of one group is",
+                    "cannot read from {} whether this whole host is drained; only drains of \
+                     single groups take effect",
                     wording::store().name
                 );
             }
@@ -67,7 +67,11 @@ pub(super) async fn follow(
             sleep(LONG_PAUSE).await;
             continue;
         }
-        debug!(group, error = failure.message, "cannot look for drains");
+        debug!(
+            group,
+            error = failure.message,
+            "cannot read the drain state"
+        );
         tries += 1;
         if is_unknown && tries >= TRIES {
             report_change(report, Health::Good);

@@ -14,7 +14,7 @@ use crate::interfaces;
 pub(super) async fn port(address: SocketAddr, timeout: Duration) -> ProbeResult {
     match tokio::time::timeout(timeout, TcpStream::connect(address)).await {
         Ok(Ok(_)) => ProbeResult::Answered(Ok(())),
-        Ok(Err(error)) => ProbeResult::failed(format!("accepts no connection: {error}")),
+        Ok(Err(error)) => ProbeResult::failed(format!("does not accept connections: {error}")),
         Err(_) => ProbeResult::failed(too_late(timeout)),
     }
 }
@@ -41,7 +41,7 @@ pub(super) async fn local_port(number: u16, timeout: Duration) -> ProbeResult {
 pub(super) fn interface(name: &str) -> ProbeResult {
     let flags = match interfaces::flags(name) {
         Ok(flags) => flags,
-        Err(error) => return ProbeResult::NotAsked(format!("cannot be looked at: {error}")),
+        Err(error) => return ProbeResult::NotAsked(format!("cannot be checked: {error}")),
     };
     let fault = match flags {
         None => "does not exist",

@@ -208,7 +208,8 @@ pub(crate) fn is_of_check(health: &str) -> bool {
 /// Returns the bad health, with advice, for a Consul check that cannot be found.
 pub(super) fn missing(id: &str) -> Health {
     let state = format!(
-        "is not visible: register it with this host's agent, or, if it is, the token needs {} and {}",
+        "is not visible: register it with this host's agent; if it is registered, the token needs \
+         {} and {}",
         Rule::read("node_prefix", ""),
         Rule::read("service_prefix", "")
     );
@@ -231,7 +232,8 @@ pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
     }
     match (&wanted.check_id, wanted.mode) {
         (Some(id), CheckMode::Session) if !sees(id) => Some(format!(
-            "check '{id}' is not visible: register it with this host's agent, or, if it is, the token needs {}",
+            "check '{id}' is not visible: register it with this host's agent; if it is \
+             registered, the token needs {}",
             Rule::read("service_prefix", "")
         )),
         (Some(_), CheckMode::Session | CheckMode::Watch) | (None, _) => None,
@@ -246,7 +248,7 @@ fn hidden(wanted: &Wanted) -> Health {
     match (wanted.mode, &wanted.check_id) {
         (CheckMode::Session, _) | (CheckMode::Watch, None) => Health::Good,
         (CheckMode::Watch, Some(id)) => {
-            Health::Bad(about_check(id, "cannot be read: consul refuses it").into())
+            Health::Bad(about_check(id, "cannot be read: Consul denies access").into())
         }
     }
 }
@@ -370,7 +372,7 @@ mod tests {
                 Watch,
                 "web-http",
                 vec![serf()],
-                "check 'web-http' is not visible: register it with this host's agent, or, if it is, the token \
+                "check 'web-http' is not visible: register it with this host's agent; if it is registered, the token \
                  needs node_prefix \"\" { policy = \"read\" } and service_prefix \"\" { policy = \"read\" }",
             ),
             (

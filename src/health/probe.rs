@@ -78,8 +78,9 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
             ProbeResult::NotAsked(why) => {
                 let since = *blind_since.get_or_insert_with(|| {
                     warn!(
-                        "{why}: going on with what is known of this host's health, for {} at most; see that processes \
-                         can be started (TasksMax=, a container's limit, ulimit -u), and for health-unit that systemd answers",
+                        "{why}; keeping the last health result for up to {}; check the task limit \
+                         (TasksMax=, the container's limit, ulimit -u) and, for health-unit, \
+                         that systemd responds",
                         Go(BLIND)
                     );
                     Instant::now()
@@ -114,7 +115,7 @@ pub(super) fn report_change<T: PartialEq>(report: &watch::Sender<T>, value: T) {
 
 /// Returns the failure reason for a probe that timed out.
 pub(super) fn too_late(timeout: Duration) -> String {
-    format!("did not answer within {}", Go(timeout))
+    format!("did not respond within {}", Go(timeout))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ const MOST_BYTES: usize = 256 * 1024;
 const MOST_FILES: usize = 16;
 const MOST_NAMES: usize = 32;
 
-pub(crate) const ADVICE: &str = "make that `exit 1` on each host";
+pub(crate) const ADVICE: &str = "replace that command with `exit 1` on each host";
 
 const SERVICE_MANAGERS: [&str; 7] = [
     "systemctl",
@@ -29,7 +29,7 @@ const SERVICE_MANAGERS: [&str; 7] = [
 /// names, and any `.sh` files that those name.
 pub(crate) fn stops_of_keepalived(command: &str) -> Vec<String> {
     let said = |place: &str| {
-        format!("{place} stops keepalived to give the address up, and vip-elector would keep it")
+        format!("{place} stops keepalived to release the VIP, which has no effect on vip-elector")
     };
     let mut found = Vec::from_iter(stopping_lines(command).first().map(|_| said("the command")));
     let mut paths = Vec::from_iter(paths_in(command));

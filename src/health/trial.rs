@@ -88,7 +88,7 @@ pub(crate) async fn try_check_ids(ids: &[&str], store: &AnyAdmin) -> Vec<Option<
             Ok(Ok(_)) => None,
             Ok(Err(failure)) => Some(failure.message),
             Err(_) => Some(format!(
-                "check '{id}' is not known: consul {}",
+                "the state of check '{id}' is unknown: Consul {}",
                 too_late(LIMIT)
             )),
         }

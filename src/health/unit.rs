@@ -20,8 +20,8 @@ use super::probe::{Ask, ProbeResult, too_late};
 use crate::process::command::Running;
 
 /// The advice shown to the operator when systemd cannot be queried.
-pub(crate) const UNIT_ADVICE: &str = "see that systemd answers, and that the units of this version are installed; then run \
-     `systemctl enable --now vip-elector-is-active.socket`";
+pub(crate) const UNIT_ADVICE: &str = "check that systemd responds and that this version's units \
+    are installed, then run `systemctl enable --now vip-elector-is-active.socket`";
 
 const SOCKET: &str = "/run/vip-elector-is-active.sock";
 
@@ -92,8 +92,8 @@ impl Ask for UnitProbe<'_> {
                     warn!(
                         unit = self.name,
                         error,
-                        "health-unit cannot ask systemd, so a service also passes while it starts or stops, and an alias \
-                         never does; {UNIT_ADVICE}"
+                        "health-unit cannot query systemd, so a service also passes while it is \
+                         starting or stopping, and a unit alias never passes; {UNIT_ADVICE}"
                     );
                 }
                 ProbeResult::Answered(link)
@@ -124,16 +124,16 @@ pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
 fn judge(state: &str) -> ProbeResult {
     ProbeResult::Answered(match state {
         "active" | "reloading" | "refreshing" => Ok(()),
-        "inactive" => Err("does not run".into()),
+        "inactive" => Err("is not running".into()),
         state => Err(Explanation::new(
-            format!("does not run ({state})"),
+            format!("is not running ({state})"),
             Vec::from_iter((state == "activating").then_some(Cause::UnitStarting)),
         )),
     })
 }
 
 fn unknown(why: &str) -> ProbeResult {
-    ProbeResult::NotAsked(format!("cannot be seen, because systemctl {why}"))
+    ProbeResult::NotAsked(format!("cannot be checked, because systemctl {why}"))
 }
 
 /// Queries a unit's state through the helper socket, or else by running `systemctl`. Also returns
@@ -176,7 +176,7 @@ async fn run_systemctl(name: &str, on_this_thread: bool) -> State {
     };
     let line = first_line(output).await;
     running.end().await?;
-    state_in(&line.map_err(|error| format!("gave no answer: {error}"))?)
+    state_in(&line.map_err(|error| format!("did not respond: {error}"))?)
 }
 
 async fn first_line(from: impl AsyncRead + Unpin) -> io::Result<String> {
@@ -196,7 +196,7 @@ fn state_in(line: &str) -> State {
     let line = line.trim();
     match !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_lowercase()) {
         true => Ok(line.to_owned()),
-        false => Err(format!("said {line:?}")),
+        false => Err(format!("printed {line:?}")),
     }
 }
 
@@ -205,10 +205,10 @@ fn link(name: &str) -> Result<(), Explanation> {
     match links.join(format!("invocation:{name}")).symlink_metadata() {
         Ok(_) => Ok(()),
         Err(_) if !links.exists() => {
-            Err(format!("cannot be seen: there is no {LINKS}, as without systemd").into())
+            Err(format!("cannot be checked: {LINKS} does not exist (is systemd running?)").into())
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Err("does not run".into()),
-        Err(error) => Err(format!("cannot be seen in {LINKS}: {error}").into()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err("is not running".into()),
+        Err(error) => Err(format!("cannot be checked in {LINKS}: {error}").into()),
     }
 }
 

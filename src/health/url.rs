@@ -119,7 +119,7 @@ impl Client {
         let mut response = sent.map_err(|error| {
             let of_tls = self.certificates.as_ref().and_then(|it| it.failed(&error));
             let why = of_tls.unwrap_or_else(|| innermost(&error.without_url()).into());
-            why.map(|why| format!("gave no answer: {why}"))
+            why.map(|why| format!("did not respond: {why}"))
         })?;
         let mut read = 0;
         while let Ok(Some(chunk)) = response.chunk().await {
@@ -130,7 +130,7 @@ impl Client {
         }
         let status = response.status();
         if !status.is_success() {
-            return Err(format!("answered {}", status.as_u16()).into());
+            return Err(format!("returned HTTP {}", status.as_u16()).into());
         }
         connections.served();
         Ok(())
@@ -138,5 +138,5 @@ impl Client {
 }
 
 fn cannot_ask(why: impl std::fmt::Display) -> String {
-    format!("cannot be asked: {why}")
+    format!("cannot be requested: {why}")
 }

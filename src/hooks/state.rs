@@ -7,7 +7,7 @@ use crate::config::HookKind;
 use crate::status::snapshot::Snapshot;
 use crate::wording;
 
-const LEADS_NO_LONGER: &str = "this host leads no longer";
+const LEADS_NO_LONGER: &str = "this host is no longer the leader";
 
 /// This host's state in a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub(crate) fn next(reported: Option<&HookState>, newest: HookState) -> Option<Ho
         }),
         (HookKind::Leader, HookKind::Leader) => Some(HookState {
             role: HookKind::Standby,
-            reason: "this host led no longer, and leads again".to_owned(),
+            reason: "this host lost the leadership, and has become the leader again".to_owned(),
             term: reported.term,
             leader: None,
         }),
@@ -159,9 +159,13 @@ impl Follower {
             return Some((HookKind::Fault, reason, leader));
         }
         match (leader, before.map(|state| state.role)) {
-            (Some(leader), _) => Some((HookKind::Standby, format!("{leader} leads"), Some(leader))),
+            (Some(leader), _) => Some((
+                HookKind::Standby,
+                format!("{leader} is the leader"),
+                Some(leader),
+            )),
             (None, Some(HookKind::Fault)) => {
-                Some((HookKind::Standby, "the fault is over".to_owned(), None))
+                Some((HookKind::Standby, "the fault has cleared".to_owned(), None))
             }
             (None, _) if self.may_inherit => {
                 let other = status.occupant.or(status.old_holder)?;
@@ -179,11 +183,11 @@ fn fault(status: &Status) -> Option<String> {
         return Some("the trigger key is not a lock".to_owned());
     }
     if status.not_a_lock.is_some() {
-        return Some("the trigger key is not a lock any more".to_owned());
+        return Some("the trigger key is no longer a lock".to_owned());
     }
     if let Some(blocker) = &status.blocker {
         let blocker = wording::of_core(blocker);
-        return Some(format!("the address cannot be held here: {blocker}"));
+        return Some(format!("this host cannot hold the VIP: {blocker}"));
     }
     if let Health::Bad(reason) = &status.health {
         return Some(format!("this host is not healthy: {reason}"));

@@ -13,7 +13,7 @@ use crate::interfaces::{finds, glance, ip};
 
 /// The kernel provided no random numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the kernel gives no random numbers for a secret")]
+#[error("cannot get random numbers from the kernel to generate a secret")]
 pub struct NoRandomness;
 
 /// Returns a new random secret.

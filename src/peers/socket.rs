@@ -93,7 +93,7 @@ const BIND_PAUSE: Duration = Duration::from_secs(1);
 
 /// The socket could not be opened.
 #[derive(Debug, Error)]
-#[error("listening for other hosts on udp {listen}")]
+#[error("cannot listen for other hosts on UDP {listen}")]
 pub struct BindError {
     /// The address that it should have listened on.
     pub listen: SocketAddr,
@@ -329,7 +329,7 @@ impl PeerSocket {
             }
         };
         if !was_open {
-            info!(listen = %self.listen(), "the port is free now, and hosts can hear one another");
+            info!(listen = %self.listen(), "the UDP port is free now; listening for other hosts");
         }
         // One byte more than the longest datagram, so that a longer one is recognised.
         let mut bytes = [0; list::LONGEST + 1];
@@ -349,7 +349,7 @@ impl PeerSocket {
             let read = |socket: &UdpSocket| self.take_turn(socket, &mut bytes);
             match readable.and_then(|_| socket.try_io(Interest::READABLE, read)) {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
-                    trace!(%error, "nothing can be heard from other hosts");
+                    trace!(%error, "cannot receive datagrams from other hosts");
                     sleep(PAUSE).await;
                 }
                 // The socket is drained, so the next wait yields to other tasks.
@@ -454,7 +454,8 @@ impl PeerSocket {
             count(&self.counts.unsent, 1);
             trace!(
                 ?datagram,
-                "consul gave a session a name that is no uuid, and no other can be sent"
+                "cannot send a session ID to other hosts, because Consul returned an ID that is \
+                 not a UUID"
             );
             return;
         };

@@ -19,8 +19,10 @@ use crate::process::descendants::{self, RunId};
 use crate::process::orphans::OwnCommand;
 use crate::process::{memory, privileges, shell};
 
-pub(crate) const SCRIPTS_DROP_IN: &str = "if it works by hand, the unit's sandbox is in its way: install the drop-in \
-     /usr/share/doc/vip-elector/examples/vip-elector.service.d/scripts.conf, as its first lines say";
+pub(crate) const SCRIPTS_DROP_IN: &str = "if the command works when run manually, the unit's \
+    sandbox is blocking it: install the drop-in \
+    /usr/share/doc/vip-elector/examples/vip-elector.service.d/scripts.conf as described at the top \
+    of that file";
 
 /// Variables that a command does not inherit: those for our connections to the store and systemd, and
 /// variables of vip-manager that hold secrets.

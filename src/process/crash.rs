@@ -26,10 +26,10 @@ pub fn abort_on_panic() {
 /// Formats the panic message. Only a message that is a constant in the source code is shown. One
 /// that was formatted at run time may contain anything, even a token.
 fn say(location: Option<&Location<'_>>, payload: &(dyn Any + Send)) -> String {
-    let place = location.map_or_else(|| "an unknown place".to_owned(), Location::to_string);
+    let place = location.map_or_else(|| "an unknown location".to_owned(), Location::to_string);
     let words = match payload.downcast_ref::<&'static str>() {
         Some(words) => words,
-        None => "no words, because they may hold a secret",
+        None => "message omitted, because it may contain a secret",
     };
     format!("vip-elector: this is a bug, please report it: panicked at {place}: {words}")
 }
@@ -47,6 +47,6 @@ mod tests {
         assert!(said.contains("src/process/crash.rs:"), "{said}");
         assert!(said.ends_with("index out of reach"), "{said}");
         assert!(!say(Some(here), made).contains("s3cr3t"));
-        assert!(say(None, made).contains("unknown place"));
+        assert!(say(None, made).contains("unknown location"));
     }
 }

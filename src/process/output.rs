@@ -46,7 +46,7 @@ impl From<Failed> for Explanation {
     fn from(Failed { why, said, .. }: Failed) -> Self {
         match said.as_str() {
             "" => why.into(),
-            said => Self::quoting_output(format!("{why}, and said \"{said}\""), why),
+            said => Self::quoting_output(format!("{why}, and printed \"{said}\""), why),
         }
     }
 }
@@ -99,7 +99,8 @@ impl<F: FnMut(&str)> Output<F> {
         if has_writers && let Err(error) = command.release(self.pipe).await {
             warn!(
                 %error,
-                "cannot start a reader for what a command has left in the background, which may die when it prints; redirect its output"
+                "cannot start a reader for the output of a command's background process, which \
+                 may die when it prints; redirect that process's output"
             );
         }
         let last = String::from_utf8_lossy(&self.last);

@@ -15,9 +15,10 @@ use tracing::error;
 use vip_base::error_chain::Chain;
 
 /// The advice on how to grant the capabilities to the systemd service, using the packaged drop-in.
-pub(crate) const DROP_IN: &str = "give the service AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW, as the drop-in manage-vip.conf does: \
-     copy it from /usr/share/doc/vip-elector/examples/vip-elector.service.d to the directory of the unit, like \
-     /etc/systemd/system/vip-elector.service.d, then systemctl daemon-reload";
+pub(crate) const DROP_IN: &str = "give the service AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW: \
+    copy the drop-in manage-vip.conf from \
+    /usr/share/doc/vip-elector/examples/vip-elector.service.d to the unit's drop-in directory, \
+    such as /etc/systemd/system/vip-elector.service.d, then run `systemctl daemon-reload`";
 
 /// Whether `--keep-privileges` is set. It is global because threads started by a runtime have no
 /// access to the configuration.
@@ -28,12 +29,12 @@ static ARE_KEPT: AtomicBool = AtomicBool::new(false);
 pub(crate) enum Error {
     /// Capabilities that `--manage-vip` needs and the process does not have.
     #[error(
-        "holding the address with --manage-vip needs {0}: run as root, or {how}",
+        "--manage-vip needs {0}: run as root, or {how}",
         how = DROP_IN
     )]
     Missing(String),
     /// The kernel did not allow reading or changing the capabilities.
-    #[error("restricting the process to the capabilities it needs")]
+    #[error("cannot drop unneeded capabilities")]
     Caps(#[from] caps::errors::CapsError),
     /// The kernel rejected another restriction.
     #[error("{what}")]
@@ -59,9 +60,11 @@ pub(crate) enum Error {
 ///
 /// When the kernel refuses.
 pub(crate) fn conceal_memory() -> Result<(), Error> {
-    prctl::set_dumpable(false).map_err(refused("keeping the memory from others"))?;
+    prctl::set_dumpable(false).map_err(refused(
+        "cannot protect this process's memory from other processes",
+    ))?;
     // Only the soft limit is changed. A health command inherits it, and may raise it for itself.
-    let what = "turning core dumps off";
+    let what = "cannot disable core dumps";
     let (_, hard) = getrlimit(Resource::RLIMIT_CORE).map_err(refused(what))?;
     setrlimit(Resource::RLIMIT_CORE, 0, hard).map_err(refused(what))
 }
@@ -182,7 +185,7 @@ pub(crate) fn enter_mounts_of(pid: u32) -> io::Result<()> {
 ///
 /// When the kernel refuses.
 pub(crate) fn forbid_new() -> Result<(), Error> {
-    prctl::set_no_new_privs().map_err(refused("giving up new privileges"))
+    prctl::set_no_new_privs().map_err(refused("cannot set no_new_privs"))
 }
 
 /// Returns the names of the capabilities that are needed but not permitted for this thread.
@@ -250,7 +253,8 @@ fn log_failure(restricted: Result<(), Error>) {
     if let Err(error) = restricted {
         error!(
             error = %Chain(&error),
-            "a thread keeps capabilities that it does not need, going on; let this process call capset(2)"
+            "a thread cannot drop its unneeded capabilities; continuing; allow this process to \
+             call capset(2)"
         );
     }
 }
@@ -305,7 +309,7 @@ impl FileRights {
         if self.user == root.as_raw() {
             return Ok(work());
         }
-        let what = "reading files with the rights of the daemon's user";
+        let what = "cannot read files as the daemon's user";
         let groups = getgroups().map_err(refused(what))?;
         let others: Vec<_> = self.groups.iter().copied().map(Gid::from_raw).collect();
         setgroups(&others).map_err(refused(what))?;

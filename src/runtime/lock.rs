@@ -25,7 +25,8 @@ pub(crate) struct GroupLock {
 pub(crate) enum Error {
     /// Another process has the lock.
     #[error(
-        "another vip-elector{} already runs for trigger key '{group}' on this host; stop that one first",
+        "another vip-elector{} already runs for trigger key '{group}' on this host; stop that \
+         daemon first",
         process.as_ref().map(|pid| format!(" (process {pid})")).unwrap_or_default()
     )]
     Taken {
@@ -35,7 +36,7 @@ pub(crate) enum Error {
         process: Option<u32>,
     },
     /// The lock file cannot be created or locked.
-    #[error("locking {path}")]
+    #[error("cannot lock {path}")]
     Unusable {
         /// The path of the file.
         path: PathBuf,
@@ -106,7 +107,7 @@ mod tests {
             refused.to_string(),
             format!(
                 "another vip-elector (process {pid}) already runs for trigger key 'service/vip' on \
-                 this host; stop that one first"
+                 this host; stop that daemon first"
             )
         );
         drop(first);

@@ -180,9 +180,12 @@ impl driver::SessionRecorder for Option<SessionWriter> {
         });
         async move {
             match writing {
-                Some(writing) => writing
-                    .await
-                    .unwrap_or_else(|| (false, Some("nobody writes any more".to_owned()))),
+                Some(writing) => writing.await.unwrap_or_else(|| {
+                    (
+                        false,
+                        Some("the thread that writes to disk has stopped".to_owned()),
+                    )
+                }),
                 None => (true, None),
             }
         }

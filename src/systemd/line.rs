@@ -65,7 +65,7 @@ fn one(report: &GroupReport) -> String {
         }
         Role::Standby => format!("standby of {group} since {since}: {why}"),
         Role::Joining => format!("joining {group}: {why}"),
-        Role::Resigning => format!("resigning from {group}: {why}"),
+        Role::Resigning => format!("stepping down from {group}: {why}"),
         Role::Stopped => format!("out of {group}: {why}"),
     }
 }
@@ -76,7 +76,7 @@ fn many(groups: &[GroupReport]) -> String {
         (Role::Leader, "leader of"),
         (Role::Standby, "standby of"),
         (Role::Joining, "joining"),
-        (Role::Resigning, "resigning from"),
+        (Role::Resigning, "stepping down from"),
         (Role::Stopped, "out of"),
     ];
     let parts = order.iter().filter_map(|(role, words)| {
@@ -179,7 +179,7 @@ mod tests {
                 "standby of service/db since 2026-11-22 12:03:11 UTC: web2 leads",
             ),
             (Role::Joining, "joining service/db: web2 leads"),
-            (Role::Resigning, "resigning from service/db: web2 leads"),
+            (Role::Resigning, "stepping down from service/db: web2 leads"),
             (Role::Stopped, "out of service/db: web2 leads"),
         ] {
             assert_eq!(

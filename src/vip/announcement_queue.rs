@@ -249,8 +249,8 @@ impl Shared {
             warn!(
                 address = %wanted.1,
                 error = %Chain(&error),
-                "announcing the address failed, trying again; others may look for it where it was until then: \
-                 grant CAP_NET_RAW, and see that the interface is up"
+                "cannot announce the VIP, so clients may still send to its previous host; \
+                 retrying; grant CAP_NET_RAW, and check that the interface is up"
             );
         }
     }

@@ -357,7 +357,7 @@ impl Shared {
             if service == Some(Outcome::Missed)
                 || asked.machines.as_ref().is_some_and(Vec::is_empty)
             {
-                debug!(address = %vip.address, port, "the leader's address does not answer");
+                debug!(address = %vip.address, port, "the VIP on the leader does not respond");
             }
             let needs_neighbours = lock(&group.watch).needs_neighbours(&asked);
             let neighbours = match needs_neighbours {

@@ -142,7 +142,7 @@ fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
 /// Sends gratuitous ARP or Neighbor Advertisements for these VIPs. A default Debian install has no
 /// tool for that.
 pub(crate) async fn announce(addresses: &[IpAddr]) -> Result<(), String> {
-    let failed = |error: Error| format!("announcing the addresses: {}", Chain(&error));
+    let failed = |error: Error| format!("cannot announce the VIPs: {}", Chain(&error));
     let read = |tables: &Tables| {
         let absent = addresses
             .iter()
@@ -166,7 +166,8 @@ pub(crate) async fn announce(addresses: &[IpAddr]) -> Result<(), String> {
         .map_err(failed)?;
     if !absent.is_empty() {
         return Err(format!(
-            "nothing was announced, because this host does not have {}; see sudo vip-elector status",
+            "nothing was announced, because this host does not have {}; run `sudo vip-elector \
+             status`",
             absent.join(", ")
         ));
     }

@@ -154,8 +154,8 @@ impl Shared {
                 Err(error) => {
                     warn!(
                         error = %Chain(&error),
-                        "nobody will notice if another machine uses an address of this host, going on without: grant \
-                         CAP_NET_RAW, and let this process open packet sockets (AF_PACKET)"
+                        "cannot watch for other machines that use this host's VIPs; grant \
+                         CAP_NET_RAW, and allow this process to open packet sockets (AF_PACKET)"
                     );
                     return;
                 }
@@ -165,7 +165,7 @@ impl Shared {
                     heard = listener.next() => match heard {
                         Ok((interface, claim)) => self.hear(interface, claim).await,
                         Err(error) => {
-                            debug!(error = %Chain(&error), "listening failed");
+                            debug!(error = %Chain(&error), "cannot listen for address conflicts");
                             tokio::time::sleep(PAUSE).await;
                         }
                     },
@@ -229,7 +229,7 @@ impl Shared {
             let others = told.iter().filter(|(place, _)| is_ours(place));
             let newest = others.map(|(_, it)| it).max_by_key(|it| it.heard);
             *lock(&group.counters.last_conflict) = newest.cloned();
-            info!(group = &*group.group, %address, mac, "the other machine no longer answers for the address");
+            info!(group = &*group.group, %address, mac, "the other machine no longer responds for the VIP");
         }
     }
 
@@ -258,7 +258,7 @@ impl Shared {
             return;
         }
         if is_answer && self.questions.answers_for_all(interface, mac) {
-            debug!(%address, %mac, "ignoring the answer of a machine that answers for every address");
+            debug!(%address, %mac, "ignoring a reply from a machine that responds for every address");
             return;
         }
         let is_mute = self.announcements.is_mute(address);
@@ -284,8 +284,8 @@ impl Shared {
                         group = &*group.group,
                         %address,
                         %mac,
-                        "another machine says that it has the address; find the one with this MAC, and take the \
-                         address off there"
+                        "address conflict: another machine claims the VIP; find the machine with \
+                         this MAC, and remove the VIP from it"
                     );
                 }
                 verdict
@@ -303,7 +303,7 @@ impl Shared {
             .announcements
             .announce(interface, address, Urgency::News);
         if let Err(error) = told.await {
-            debug!(%address, error = %Chain(&error), "announcing the address failed");
+            debug!(%address, error = %Chain(&error), "cannot announce the VIP");
         }
     }
 

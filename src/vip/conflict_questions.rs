@@ -84,9 +84,9 @@ impl ConflictQuestions {
                 warn!(
                     address = %place.1,
                     mac = %by,
-                    "another machine answers for this host's own address, and so probably for every address, as some \
-                     gateways and clouds do: not counting its answers for virtual IPs. If it is no such machine, take the \
-                     address off there"
+                    "another machine responds for this host's own address, and probably for every \
+                     address, as some gateways and clouds do; ignoring its replies for VIPs. If \
+                     it is not such a proxy, remove this host's address from that machine"
                 );
             }
         }
@@ -147,7 +147,7 @@ impl ConflictQuestions {
         match asked {
             // Loopback and tunnels have no neighbours.
             Ok(()) | Err(Error::NotEthernet(_)) => {}
-            Err(error) => debug!(%address, error = %Chain(&error), "asking for the address failed"),
+            Err(error) => debug!(%address, error = %Chain(&error), "cannot probe the VIP"),
         }
     }
 }

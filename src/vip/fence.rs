@@ -177,7 +177,7 @@ impl<K: KernelFence> AddressFence<K> {
             });
         };
         let thread = thread::Builder::new().name("fence".to_owned()).spawn(work);
-        thread.map_err(|error| format!("no thread can be started for it: {error}"))?;
+        thread.map_err(|error| format!("cannot start the fence's thread: {error}"))?;
         let kernel = opened.recv().map_err(|error| error.to_string())??;
         Ok(Self {
             kernel,

@@ -55,8 +55,8 @@ impl Journal {
                 target: TRANSITION,
                 group,
                 %address,
-                "the address is gone: the kernel ended its lifetime because no confirm came in time, \
-                 or somebody removed it"
+                "the VIP disappeared from the interface: either its lifetime expired because the \
+                 lock was not confirmed in time, or another program removed it"
             );
         }
     }
@@ -73,8 +73,9 @@ impl Journal {
                 group,
                 %address,
                 prefix,
-                "somebody else has put the address here as well, and it will stay when this host stops leading, so that no \
-                 other host can take over or two have it: take it off with `ip address del {address}/{prefix}` and the interface"
+                "another program also added the VIP on this host; that copy will stay when this \
+                 host steps down, and block a takeover or cause a split brain; remove it with \
+                 `ip address del {address}/{prefix} dev INTERFACE`"
             );
         }
         self.copy = copy;
@@ -92,8 +93,9 @@ impl Journal {
                 group = self.group,
                 address = %self.address,
                 interface,
-                "somebody else has put the address on another interface, so this host hands nothing over, and the next \
-                 leader waits if the address answers; remove it there"
+                "another program added the VIP to another interface, so this host will not hand \
+                 over, and the next leader waits while the VIP responds; remove the VIP from \
+                 that interface"
             );
         }
     }
@@ -105,7 +107,8 @@ impl Journal {
                 group = self.group,
                 address = %self.address,
                 error,
-                "looking at the interface failed, trying again; should that last for 5 s, this group starts over"
+                "cannot read the interface's state; retrying, and restarting this group if that \
+                 fails for 5 s"
             );
         }
     }
@@ -138,16 +141,16 @@ impl Journal {
             }
             (Step::Remove { prefix }, None) => info!(group, %address, prefix, "address removed"),
             (Step::Refresh { .. } | Step::Announce, None) => {
-                debug!(group, %address, ?step, "address kept up");
+                debug!(group, %address, ?step, "VIP refreshed or announced");
             }
-            (Step::Ask, None) => debug!(group, %address, "nobody else answers for the address"),
+            (Step::Ask, None) => debug!(group, %address, "no other machine responds for the VIP"),
             (Step::Ask, Some(error)) => {
                 warn!(
                     group,
                     %address,
                     error,
-                    "somebody else answers for the address, leaving it to others for 5 s; find the one with this MAC, \
-                     and take the address off there"
+                    "another machine responds for the VIP, so this host will not claim it for 5 \
+                     s; find the machine with this MAC, and remove the VIP from it"
                 );
             }
             (Step::Add { .. }, Some(error)) => {
@@ -155,8 +158,9 @@ impl Journal {
                     group,
                     %address,
                     error,
-                    "adding the address failed, trying again; should it fail three times, another host gets its turn: \
-                     grant CAP_NET_ADMIN, and see that the interface takes such an address and that nobody else adds it"
+                    "cannot add the VIP; retrying, and letting another host take over after three \
+                     failures; grant CAP_NET_ADMIN, and check that the interface accepts this \
+                     address and that no other program adds it"
                 );
             }
             (Step::Refresh { .. }, Some(error)) => {
@@ -164,8 +168,8 @@ impl Journal {
                     group,
                     %address,
                     error,
-                    "prolonging the address failed, trying again until the kernel takes it off; see that nobody else \
-                     removes or replaces it"
+                    "cannot refresh the VIP's lifetime; retrying until it expires; check that no \
+                     other program removes or replaces the VIP"
                 );
             }
             (Step::Remove { .. }, Some(error)) => {
@@ -173,7 +177,8 @@ impl Journal {
                     group,
                     %address,
                     error,
-                    "removing the address failed, trying again; if it stays, take it off with `ip address del`"
+                    "cannot remove the VIP; retrying; if the VIP stays, remove it with `ip \
+                     address del`"
                 );
             }
             (Step::Announce, Some(error)) => {
@@ -181,8 +186,8 @@ impl Journal {
                     group,
                     %address,
                     error,
-                    "announcing the address failed, trying again; others may look for it where it was until then: \
-                     grant CAP_NET_RAW, and see that the interface is up"
+                    "cannot announce the VIP, so clients may still send to its previous host; \
+                     retrying; grant CAP_NET_RAW, and check that the interface is up"
                 );
             }
         }
@@ -200,10 +205,10 @@ impl Journal {
                     group,
                     %address,
                     reason = %blocker,
-                    "this host cannot hold the address, and leaves it to others until it can"
+                    "this host cannot hold the VIP, and cannot be the leader until that is fixed"
                 );
             }
-            None => info!(group, %address, "this host can hold the address"),
+            None => info!(group, %address, "this host can hold the VIP"),
         }
         self.blocker = blocker.cloned();
     }

@@ -466,7 +466,8 @@ impl LinkKernel {
             Err(error) => warn!(
                 address = %self.vip.address,
                 error = %Chain(&error),
-                "clients in the network of the address may get no answer; give {} an address of its own there",
+                "clients in the VIP's network may get no response; give {} its own address in \
+                 that network",
                 link.name
             ),
         }
@@ -501,7 +502,12 @@ impl LinkKernel {
             Vip::new(self.vip.address, prefix)
                 .map(|vip| vip.labelled(self.vip.label.as_deref().and_then(Label::new)))
                 .map(|vip| vip.with_ipv6_options(manner))
-                .ok_or_else(|| format!("{} has no prefix length {prefix}", self.vip.address))
+                .ok_or_else(|| {
+                    format!(
+                        "{} cannot have the prefix length {prefix}",
+                        self.vip.address
+                    )
+                })
         };
         let prolongs = matches!(step, Step::Refresh { .. });
         if let (Some(end), Some(fence)) = (muted_at, &self.shared.fence) {
@@ -592,15 +598,17 @@ impl LinkKernel {
         match claims.map(|claims| claims.first().map(|claim| claim.mac)) {
             Ok(None) => Ok(()),
             Ok(Some(mac)) => Err(format!(
-                "another machine ({mac}) answers for {address} on {}; find it, and take the address off there",
+                "another machine ({mac}) responds for {address} on {}; find that machine, and \
+                 remove the VIP from it",
                 link.name
             )),
             Err(error) => {
                 warn!(
                     %address,
                     error = %Chain(&error),
-                    "cannot ask whether another machine has the address, going on without; see that the interface is \
-                     an Ethernet one, and that this process may open packet sockets"
+                    "cannot probe whether another machine has the VIP; continuing without the \
+                     check; check that the interface is Ethernet, and that this process may \
+                     open packet sockets"
                 );
                 Ok(())
             }

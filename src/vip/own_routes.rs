@@ -60,7 +60,8 @@ impl OwnRoutes {
                     %address,
                     %route,
                     %error,
-                    "cannot add the route, and goes on trying; see that its interface is up, and its gateway in a network there"
+                    "cannot add the route; retrying; check that its interface is up, and that its \
+                     gateway is in one of that interface's networks"
                 ),
             }
             *state = now;
@@ -86,7 +87,7 @@ impl OwnRoutes {
                 // A missing interface is no error, since its routes were deleted with it.
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     if std::mem::replace(state, State::Stuck) != State::Stuck {
-                        warn!(%address, %route, %error, "cannot remove the route, and goes on trying");
+                        warn!(%address, %route, %error, "cannot remove the route; retrying");
                     }
                 }
                 Ok(()) | Err(_) => *state = State::Removed,
@@ -113,7 +114,9 @@ pub(crate) fn obstacle(tables: &Tables, group: &Group, route: &Route) -> Option<
         .source
         .filter(|it| !is_vip(*it) && tables.count(*it) == 0)
     {
-        return Some(format!("it has no address {source}"));
+        return Some(format!(
+            "the host does not have the source address {source}"
+        ));
     }
     let gateway = route.via.filter(|_| !route.is_onlink)?;
     let direct = group
@@ -132,7 +135,7 @@ pub(crate) fn obstacle(tables: &Tables, group: &Group, route: &Route) -> Option<
     let is_near = brought.any(|it| covers(it, gateway))
         || links.any(|it| is_covered(gateway, tables.networks(it.index)))
         || is_on_link(gateway);
-    (!is_near).then(|| format!("{gateway} is in none of its networks"))
+    (!is_near).then(|| format!("the gateway {gateway} is not in a directly connected network"))
 }
 
 /// Returns whether this host can reach `address` directly, without a gateway. No packet is sent.
@@ -160,6 +163,6 @@ fn through_interface(
             io::ErrorKind::NotFound,
             format!("there is no interface {name}"),
         )),
-        None => Err(io::Error::other("the interfaces are being listed anew")),
+        None => Err(io::Error::other("the list of interfaces is being reloaded")),
     }
 }

@@ -89,7 +89,7 @@ impl Prober {
                 Err(error) => Err(error),
             };
             if let Err(error) = &found && !matches!(error, Error::NotEthernet(_)) {
-                warn!(%address, error = %Chain(error), "asking whether the address is in use failed, going on as if it were not");
+                warn!(%address, error = %Chain(error), "cannot probe whether the VIP is in use; assuming that it is free");
             }
             let Mac(mac) = found.ok()??;
             Some(Occupant { address, mac })

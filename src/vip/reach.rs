@@ -168,7 +168,12 @@ impl Reach {
         {
             leader = None;
         }
-        debug!(interface, ?others, ?leader, "asked who is on the network");
+        debug!(
+            interface,
+            ?others,
+            ?leader,
+            "probed for neighbours on the VIP's network"
+        );
         match (leader, others) {
             (Some(_), _) => Some(Neighbours::LeaderHost),
             (None, Some(other)) => Some(Neighbours::Others(other.at)),

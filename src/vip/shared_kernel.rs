@@ -96,8 +96,8 @@ fn open_fence(
         Err(why) => {
             info!(
                 error = why,
-                "this host cannot mute an address at once, so a leader that dies is replaced only when \
-                 the others have noticed that, and have waited for the lock-delay (3 s by default)"
+                "the nftables fence is unavailable on this host, so a failover must wait until \
+                 the dead leader is detected, and then for the lock-delay (3 s by default)"
             );
             (None, watch::channel(Some(why)).1)
         }

@@ -32,16 +32,17 @@ pub(crate) fn find(tables: &Tables, vip: &Vip, named: &[IpAddr]) -> Result<Optio
     for copy in tables.at(link.index, vip.address).filter(is_foreign) {
         let lifetime = copy
             .valid
-            .map(|_| "somebody else has given it a lifetime, as DHCP does".to_owned());
+            .map(|_| "another program, such as a DHCP client, gave it a lifetime".to_owned());
         let Some(why) = lifetime.or_else(|| guard(tables, link, vip, copy, named)) else {
             found = Some(link.clone());
             continue;
         };
         let (address, prefix, interface) = (copy.address, copy.prefix, &link.name);
         return Err(format!(
-            "{address}/{prefix} is on {interface} already, and is not taken over, because {why}. If it is this host's own address, \
-             correct ip in the file. If not, stop what adds it, remove it with `ip address del {address}/{prefix} dev {}`, \
-             and start again: it would stay here when another host leads",
+            "{address}/{prefix} is already on {interface}, and cannot be taken over, because \
+             {why}. If it is this host's own address, fix `ip` in the config file. Otherwise it \
+             would stay here when another host becomes the leader: stop the program that adds \
+             it, run `ip address del {address}/{prefix} dev {}`, and start vip-elector again",
             shell_word(interface)
         ));
     }
@@ -78,17 +79,18 @@ fn guard(
     };
     let beside = || others().filter(is_beside).filter(|it| it.address.is_ipv4());
     if named.contains(&copy.address) {
-        Some("Patroni names a member by it".to_owned())
+        Some("Patroni uses it as a member's address".to_owned())
     } else if let Some(own) = beside().next().filter(|_| !beside().any(is_older)) {
         Some(format!(
-            "it is the first address of its network there, and the kernel would remove {} with it unless \
-             net.ipv4.conf.{}.promote_secondaries is 1",
+            "it is the primary address of its subnet, and the kernel would remove {} with it \
+             unless net.ipv4.conf.{}.promote_secondaries is 1",
             own.address, link.name
         ))
     } else if !others().any(is_older) {
         Some("it is the only or the first address of that interface".to_owned())
     } else {
-        (copy.prefix != vip.prefix).then(|| format!("netmask is {} in the file", vip.prefix))
+        (copy.prefix != vip.prefix)
+            .then(|| format!("the config file sets netmask to {}", vip.prefix))
     }
 }
 
@@ -132,7 +134,7 @@ pub(crate) async fn take_over(
     named: &[IpAddr],
     lifetime: Duration,
 ) -> Result<bool, String> {
-    let failed = |error| format!("taking over {vip}: {}", Chain(&error));
+    let failed = |error| format!("cannot take over {vip}: {}", Chain(&error));
     let found = netlink.look(|tables| find(tables, vip, named)).await;
     let wanted =
         vip_netlink::Vip::new(vip.address, vip.prefix).zip(Lifetime::seconds(lifetime.as_secs()));

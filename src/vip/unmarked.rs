@@ -153,9 +153,9 @@ impl UnmarkedAddress {
                 warn!(
                     path = %file.path().display(),
                     %error,
-                    "recording the address failed, and this kernel (before 5.18) does not mark it: after \
-                     a crash, the next process will take it for somebody else's until it expires; make the \
-                     directory writable, and see that it is not full"
+                    "cannot record the VIP on disk, and this kernel (before 5.18) cannot tag it, \
+                     so after a crash the next process treats the VIP as another program's \
+                     until it expires; check that the directory is writable and not full"
                 );
             }
         });

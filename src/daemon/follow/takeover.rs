@@ -61,7 +61,10 @@ impl Takeover {
                 .map_err(Error::NotTakenOver)?;
         }
         known.map_err(|why| {
-            Error::LeaderUnknown(format!("{there} is there already, and is left as it is until Patroni's leader and members are known: {why}"))
+            Error::LeaderUnknown(format!(
+                "{there} is already on this host, and is left unchanged \
+                until Patroni's leader and members are known: {why}"
+            ))
         })?;
         for vip in &self.group.vips {
             self.take_over(vip).await.map_err(Error::NotTakenOver)?;
@@ -138,7 +141,7 @@ impl Takeover {
             false => Err(cluster
                 .unlisted
                 .as_ref()
-                .map_or("no answer in time", |why| &why.text)
+                .map_or("the request timed out", |why| &why.text)
                 .to_owned()),
         }
     }
@@ -159,7 +162,7 @@ impl Takeover {
             .await
             .map_err(|error| error.to_string())??
         {
-            info!(group = self.group.name(), address = %vip.address, "took over the address that another program has added");
+            info!(group = self.group.name(), address = %vip.address, "took over the VIP that another program had added");
         }
         Ok(())
     }

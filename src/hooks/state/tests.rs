@@ -94,10 +94,10 @@ fn standby_state_keeps_term_of_last_leadership() {
     let after = reported(follower.take(OWN, &standby(Some("web2")), None, None));
     assert_eq!(
         after,
-        "standby term=7 leader=web2: this host leads no longer"
+        "standby term=7 leader=web2: this host is no longer the leader"
     );
     let after = reported(follower.take(OWN, &standby(Some("web3")), None, None));
-    assert_eq!(after, "standby term=7 leader=web3: web3 leads");
+    assert_eq!(after, "standby term=7 leader=web3: web3 is the leader");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn status_maps_to_expected_hook_state() {
         (
             None,
             standby(Some("web2")),
-            "standby term=- leader=web2: web2 leads",
+            "standby term=- leader=web2: web2 is the leader",
         ),
         (
             None,
@@ -141,7 +141,7 @@ fn status_maps_to_expected_hook_state() {
         (
             None,
             blocked,
-            "fault term=- leader=web2: the address cannot be held here: the interface is down or has no carrier",
+            "fault term=- leader=web2: this host cannot hold the VIP: the interface is down or has no carrier",
         ),
         (
             None,
@@ -151,7 +151,7 @@ fn status_maps_to_expected_hook_state() {
         (
             None,
             no_lock,
-            "fault term=- leader=-: the trigger key is not a lock any more",
+            "fault term=- leader=-: the trigger key is no longer a lock",
         ),
         (
             None,
@@ -167,12 +167,12 @@ fn status_maps_to_expected_hook_state() {
         (
             Some(HookKind::Leader),
             unwell,
-            "standby term=- leader=web2: this host leads no longer",
+            "standby term=- leader=web2: this host is no longer the leader",
         ),
         (
             Some(HookKind::Fault),
             standby(None),
-            "standby term=- leader=-: the fault is over",
+            "standby term=- leader=-: the fault has cleared",
         ),
         (
             Some(HookKind::Standby),

@@ -168,7 +168,7 @@ impl Socket {
                 Err(error) => Err(error),
             };
             if let Err(error) = read {
-                debug!(error = %Chain(&error), "reading the answers of other machines failed");
+                debug!(error = %Chain(&error), "cannot read probe replies");
                 sleep(PAUSE).await;
             }
         }

@@ -35,7 +35,7 @@ impl Asker {
         let mut survey = Survey::new(vips.iter().map(|vip| vip.address), last);
         while let Some(questions) = survey.next_round(|| self.paces.recheck.allows_now()) {
             if let Err(error) = self.round(&mut survey, vips, questions, hosts).await {
-                warn!(error = %Chain(&error), "asking whether another host still has the address failed, going on by the lock alone");
+                warn!(error = %Chain(&error), "cannot probe whether another host still has the VIP; relying on the lock alone");
                 return (asked_at, Vec::new());
             }
         }

@@ -18,7 +18,7 @@ use super::{KernelFence, why_not};
 /// The retry delay after a failed attempt to restore the fence.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-const REMOVED: &str = "somebody has removed the nftables table vip-elector";
+const REMOVED: &str = "another program removed the nftables table vip-elector";
 
 /// A request to the fence thread. Requests are processed in order.
 pub(super) enum Change {
@@ -41,7 +41,7 @@ pub(super) struct Keeper<K> {
 pub(super) fn report_missing(trouble: &watch::Sender<Option<String>>) -> bool {
     trouble.send_if_modified(|trouble| {
         let is_news = trouble.is_none();
-        trouble.get_or_insert_with(|| format!("{REMOVED}, and it is being put back"));
+        trouble.get_or_insert_with(|| format!("{REMOVED}; restoring it"));
         is_news
     })
 }
@@ -81,7 +81,8 @@ impl<K: KernelFence> Keeper<K> {
                     warn!(
                         %address,
                         error = %Chain(&error),
-                        "the address stays mute on this host, also if another program adds it; see vip-elector doctor"
+                        "the VIP stays muted by the nftables fence on this host, even if another \
+                         program adds it; run `vip-elector doctor`"
                     );
                 }
             }
@@ -101,7 +102,9 @@ impl<K: KernelFence> Keeper<K> {
         let Err(error) = restored else {
             self.keep_exempt_out();
             self.trouble.send_replace(None);
-            return info!("somebody had removed the nftables table vip-elector, and it is back");
+            return info!(
+                "restored the nftables table vip-elector, which another program had removed"
+            );
         };
         let why = match error.is_permission() {
             // This thread has `CAP_NET_ADMIN`, so a permission error means that another program
@@ -112,11 +115,11 @@ impl<K: KernelFence> Keeper<K> {
         if !had_failed {
             warn!(
                 error = why,
-                "somebody has removed the nftables table vip-elector, and it cannot be put back"
+                "another program removed the nftables table vip-elector, and it cannot be restored"
             );
         }
         self.trouble
-            .send_replace(Some(format!("{REMOVED}, and it cannot be put back: {why}")));
+            .send_replace(Some(format!("{REMOVED}, and it cannot be restored: {why}")));
     }
 
     /// Removes exempt VIPs from the fence again, since a reloaded ruleset may contain them. If one

@@ -45,7 +45,8 @@ impl Request {
             KernelLifetime::MutedAt(_) => Lifetime::seconds(1),
         };
         Ok(Given {
-            lifetime: lifetime.ok_or("the lease has ended while the fence was renewed")?,
+            lifetime: lifetime
+                .ok_or("the lease expired while the nftables fence was being renewed")?,
             needs_fence: self.chosen().is_some(),
             at: self.now,
         })
