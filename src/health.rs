@@ -238,9 +238,9 @@ async fn publish_sums(
             id,
             only_warns: false,
         });
-        let common = common.filter(|it| {
+        let common = common.filter(|check| {
             mode == CheckMode::Watch
-                || polled.contains_key(&it.id) && subscriptions.borrow().contains_key(it)
+                || polled.contains_key(&check.id) && subscriptions.borrow().contains_key(check)
         });
         let health = common.as_ref().map_or_else(|| of_host.clone(), with);
         let was_same = *sender.borrow() == of_host;

@@ -82,7 +82,7 @@ impl RuntimeDirectory {
             .filter(|entry| {
                 instances
                     .iter()
-                    .any(|it| entry.file_name().to_string_lossy().starts_with(it))
+                    .any(|prefix| entry.file_name().to_string_lossy().starts_with(prefix))
             })
             .take(MAX_INSTANCES)
             .map(|entry| entry.path())

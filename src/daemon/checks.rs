@@ -145,7 +145,8 @@ impl ServerMemory {
     /// takes only half of its timeout.
     fn least_pause(&mut self, health: Option<&StoreHealth>, took: Duration) -> Duration {
         if let Some(StoreHealth { servers, slow, .. }) = health {
-            let is_quick = |it: &Server| it.is_up != Some(false) && !slow.contains(&it.name);
+            let is_quick =
+                |server: &Server| server.is_up != Some(false) && !slow.contains(&server.name);
             let works = !slow.is_empty() || took > TIMEOUT * 2 / 3;
             let is_slow = works && !servers.voters.iter().any(is_quick);
             // Require two slow checks in a row, since one may be due to a pause of this machine.
@@ -249,7 +250,12 @@ fn unlisted(reach: &Reach, health: &StoreHealth) -> Vec<String> {
         return Vec::new();
     };
     let servers = health.servers.voters.iter();
-    let unlisted = servers.filter(|server| !server.addresses.iter().any(|it| listed.contains(it)));
+    let unlisted = servers.filter(|server| {
+        !server
+            .addresses
+            .iter()
+            .any(|address| listed.contains(address))
+    });
     unlisted.map(|server| server.name.clone()).collect()
 }
 
@@ -547,7 +553,7 @@ mod tests {
     fn report_writes_back_off_only_after_two_slow_writes() {
         let mut pace = WritePace::default();
         let took = [5, 2500, 5, 900, 800, 900].map(Duration::from_millis);
-        let pauses = took.map(|it| pace.after(it).as_millis());
+        let pauses = took.map(|duration| pace.after(duration).as_millis());
         assert_eq!(pauses, [0, 20, 20, 20, 3200, 3200]);
     }
 }

@@ -61,7 +61,7 @@ impl HistoryWriter {
             let _ = timeout(quiet * MOST_WAITS, until_quiet).await;
             let mut moves = Vec::new();
             let again = self.write(&mut moves).await;
-            if moves.iter().any(|(_, it)| it.cause.is_none()) {
+            if moves.iter().any(|(_, change)| change.cause.is_none()) {
                 // The previous leader writes why it stepped down at about the same time, so wait
                 // and read the history again.
                 sleep(quiet * 2).await;
@@ -103,8 +103,10 @@ impl HistoryWriter {
             for (&(group, host, events), result) in some.iter().zip(results) {
                 match result {
                     Ok(history) => {
-                        let own = events.iter().filter_map(|it| history.move_of(host, it));
-                        moves.extend(own.map(|it| (group.to_owned(), it.clone())));
+                        let own = events
+                            .iter()
+                            .filter_map(|event| history.move_of(host, event));
+                        moves.extend(own.map(|change| (group.to_owned(), change.clone())));
                         self.forget(group, host, events);
                     }
                     Err(failure) if failure.kind == FailureKind::Changed => {
@@ -149,7 +151,7 @@ impl HistoryWriter {
         let histories = self.store.read_histories(&groups).await.unwrap_or_default();
         for ((_, own), history) in moves.iter_mut().zip(histories) {
             let mut read = history.unwrap_or_default().moves.into_iter();
-            if let Some(read) = read.find(|it| (&it.at, &it.to) == (&own.at, &own.to)) {
+            if let Some(read) = read.find(|entry| (&entry.at, &entry.to) == (&own.at, &own.to)) {
                 *own = read;
             }
         }
@@ -163,7 +165,7 @@ impl HistoryWriter {
             if let Ok(read) = self.store.read_histories(&groups).await {
                 let each = wanted.into_iter().zip(read);
                 *lock(&self.histories.read) = each
-                    .filter_map(|(group, it)| Some((group, it?.moves)))
+                    .filter_map(|(group, history)| Some((group, history?.moves)))
                     .collect();
             }
             sleep(PAUSE).await;

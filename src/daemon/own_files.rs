@@ -49,7 +49,7 @@ impl OwnFiles {
         // A process with more than 100 groups writes no host reports, so it need not collect the
         // settings.
         let groups = in_force.groups.iter().filter(|_| self.pause.is_some());
-        let settings = groups.map(|it| (it.name().to_owned(), Settings::of(in_force, it)));
+        let settings = groups.map(|group| (group.name().to_owned(), Settings::of(in_force, group)));
         self.board.update_checks(|checks| {
             checks.settings = settings.collect();
             checks.of_settings = drift::checks_of_address(in_force);
@@ -89,7 +89,7 @@ impl OwnFiles {
                 if was_refused {
                     self.refused = Some(Arc::clone(&config.texts));
                 }
-                let risk = edit.filter(|it| it.has_lasted).map(|edit| {
+                let risk = edit.filter(|edit| edit.has_lasted).map(|edit| {
                     let (unit, refused) = (edit.unit.as_deref(), self.refused.as_ref());
                     let is_same =
                         refused.is_some_and(|texts| texts.edited(&config.texts).is_none());
@@ -101,7 +101,8 @@ impl OwnFiles {
                 // Report the error only if it cannot be due to dropped privileges: either an
                 // earlier read succeeded, or the error is a duplicated file. A service for such a
                 // copy may be enabled right after startup.
-                let is_sure = |it: &&Problems| self.has_read || it.repeated_file().is_some();
+                let is_sure =
+                    |problems: &&Problems| self.has_read || problems.repeated_file().is_some();
                 let problems = error.downcast_ref::<Problems>().filter(is_sure);
                 (problems.and_then(drift::broken_file), Vec::new(), false)
             }
@@ -130,15 +131,17 @@ impl Edit {
         let file = in_force.edited(now)?;
         // Use ctime, because a copied file may keep its old mtime. For a deleted file, use the
         // ctime of its directory.
-        let about = file.ancestors().find_map(|it| fs::metadata(it).ok());
-        let changed = about.and_then(|it| u64::try_from(it.ctime()).ok());
+        let about = file.ancestors().find_map(|path| fs::metadata(path).ok());
+        let changed = about.and_then(|metadata| u64::try_from(metadata.ctime()).ok());
         let age = changed.and_then(|at| (UNIX_EPOCH + Duration::from_secs(at)).elapsed().ok());
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         let unit = groups.lines().filter_map(|line| line.rsplit('/').next());
         Some(Self {
             file: file.to_owned(),
             has_lasted: age.is_none_or(|age| age > PATIENCE),
-            unit: unit.map(str::to_owned).find(|it| it.ends_with(".service")),
+            unit: unit
+                .map(str::to_owned)
+                .find(|name| name.ends_with(".service")),
         })
     }
 }

@@ -196,17 +196,28 @@ impl Probes for GroupProbes {
             // While the store names no leader, any host may have the VIP.
             report
                 .macs
-                .extend(reports.values().flat_map(|it| it.macs()));
-            report.left_out = others.duplicates().to_report().map(|it| it.0).collect();
+                .extend(reports.values().flat_map(|host| host.macs()));
+            report.left_out = others
+                .duplicates()
+                .to_report()
+                .map(|duplicate| duplicate.0)
+                .collect();
         } else if let Some(leader) = leader {
             report.macs.extend(leader.macs());
-            report.left_out = leader.duplicates.iter().map(|it| it.0).collect();
+            report.left_out = leader
+                .duplicates
+                .iter()
+                .map(|duplicate| duplicate.0)
+                .collect();
             report.reaches_neighbour = leader.reaches_neighbour;
         }
         report.left_out.extend(snapshot.unknown_to_leader());
         report.left_out.extend(others.removed());
         report.left_out.extend(&others.new_addresses().all);
-        let mut standbys = snapshot.ready.iter().filter_map(|it| reports.get(&it.0));
+        let mut standbys = snapshot
+            .ready
+            .iter()
+            .filter_map(|standby| reports.get(&standby.0));
         if standbys.any(|standby| standby.answered_by == Answerer::Host) {
             report.reaches_neighbour.get_or_insert(true);
         }

@@ -37,7 +37,7 @@ pub(super) async fn try_checks(
 ) -> Result<(Vec<String>, Duration), Vec<String>> {
     let began = Instant::now();
     let (mut probe, checks) = tokio::join!(trial::try_probe(old, new), failing_check_ids(old, new));
-    let harmless = probe.take_if(|_| new.probe.as_ref().is_some_and(|it| it.only_prefers));
+    let harmless = probe.take_if(|_| new.probe.as_ref().is_some_and(|check| check.only_prefers));
     let harmless = harmless.map(|why| {
         format!(
             "the new health check fails, so this host can be the leader only while no other \
@@ -50,7 +50,7 @@ pub(super) async fn try_checks(
     let to_fall = new
         .probe
         .iter()
-        .map(|it| (it.interval + it.timeout).saturating_mul(it.fall))
+        .map(|check| (check.interval + check.timeout).saturating_mul(check.fall))
         .fold(TO_LEAVE, Duration::saturating_add);
     let is_needed = |seen: &Snapshot| fails(seen) && needs_this_host(seen);
     let may_hand_over = board
@@ -99,7 +99,9 @@ fn has_standby(seen: &Snapshot) -> bool {
 fn needs_this_host(seen: &Snapshot) -> bool {
     let is_unfit = matches!(seen.status.health, Health::Bad(_) | Health::Drained)
         || seen.public_reason().is_some();
-    let another_leads = seen.leader().is_some_and(|it| it != seen.about.value);
+    let another_leads = seen
+        .leader()
+        .is_some_and(|leader| leader != seen.about.value);
     seen.role == Role::Leader || !(another_leads || is_unfit || seen.failed().is_some())
 }
 
@@ -114,7 +116,7 @@ async fn failing_check_ids<'a>(old: &Config, new: &'a Config) -> Vec<(String, BT
     // trust store.
     let config = new.clone();
     let client =
-        spawn_blocking(move || store::client(&config).map_err(|it| Chain(&it).to_string()));
+        spawn_blocking(move || store::client(&config).map_err(|error| Chain(&error).to_string()));
     let failures = match client.await.unwrap_or_else(|error| Err(error.to_string())) {
         Ok(client) => trial::try_check_ids(&ids, &client).await,
         Err(why) => vec![Some(why); ids.len()],

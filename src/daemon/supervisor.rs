@@ -117,7 +117,9 @@ impl GroupSupervisor {
     /// Returns a handle for reading the group's lock in the store ahead of time. `None` unless the
     /// group is prepared and no other process on this host can run it.
     pub(super) fn lock(&self) -> Option<ProvenLock> {
-        self.ownership.as_ref().filter(|it| it.is_exclusive())?;
+        self.ownership
+            .as_ref()
+            .filter(|ownership| ownership.is_exclusive())?;
         Some(self.first.as_ref()?.lock.clone())
     }
 

@@ -45,7 +45,11 @@ impl Answers {
     /// Keeps probing the VIP while `state` shows that it belongs on another member. Returns whether
     /// the VIP responds, or `None` if there is no result.
     pub(super) fn check(&mut self, state: &Following) -> Option<bool> {
-        let name = state.status.holder.as_ref().map_or("", |it| &it.value);
+        let name = state
+            .status
+            .holder
+            .as_ref()
+            .map_or("", |holder| &holder.value);
         let holder = state.replaced.then_some(name);
         if holder != self.holder.as_deref() {
             self.holder = holder.map(str::to_owned);
@@ -64,7 +68,10 @@ impl Answers {
         self.watched.set_rank(rank, standbys);
 
         let found = term.and_then(|term| self.watched.found_for(&term));
-        let (group, answers) = (&self.group, found.map(|it| it == Reachability::Answers));
+        let (group, answers) = (
+            &self.group,
+            found.map(|result| result == Reachability::Answers),
+        );
         match (std::mem::replace(&mut self.answers, answers), answers) {
             (None | Some(true), Some(false)) => warn!(
                 group,

@@ -65,9 +65,11 @@ pub(super) fn peer_id(name: &str) -> PeerId {
 
 impl Cluster {
     pub(super) fn replace_members(&mut self, members: BTreeMap<String, Member>) {
-        let known = self.known().map(|(name, it)| (name.clone(), it.clone()));
+        let known = self
+            .known()
+            .map(|(name, member)| (name.clone(), member.clone()));
         let is_gone = |(name, old): &(String, Member)| {
-            !members.contains_key(name) && members.values().all(|it| it.api != old.api)
+            !members.contains_key(name) && members.values().all(|member| member.api != old.api)
         };
         self.former = known.filter(is_gone).take(MAX_FORMER).collect();
         self.members = members;
@@ -76,7 +78,7 @@ impl Cluster {
     /// Returns all current and former Patroni members, except this host.
     pub(super) fn known(&self) -> impl Iterator<Item = (&String, &Member)> {
         self.others()
-            .chain(self.former.iter().map(|(name, it)| (name, it)))
+            .chain(self.former.iter().map(|(name, member)| (name, member)))
     }
 
     pub(super) fn find(&self, id: PeerId) -> Option<(&String, &Member)> {
@@ -111,7 +113,7 @@ impl Cluster {
     pub(crate) fn named_addresses(&self) -> Vec<IpAddr> {
         let members = self.members.values();
         members
-            .flat_map(|it| it.addresses.iter().chain(&it.database))
+            .flat_map(|member| member.addresses.iter().chain(&member.database))
             .copied()
             .collect()
     }
@@ -129,7 +131,9 @@ impl Cluster {
     /// Returns whether Patroni's keys appear to be stored elsewhere: the local Patroni reports a
     /// leader, but the store lists no members.
     pub(crate) fn is_elsewhere(&self) -> bool {
-        let has_leader = self.own_status().is_some_and(|it| !it.answer.is_unlocked);
+        let has_leader = self
+            .own_status()
+            .is_some_and(|status| !status.answer.is_unlocked);
         has_leader && self.listed_at.is_some() && self.members.is_empty()
     }
 }

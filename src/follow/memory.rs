@@ -33,8 +33,14 @@ impl Memory {
     /// last to have the VIP. A record older than Patroni's failover time is ignored, since anything
     /// may have changed.
     pub(crate) fn recall(&self, cluster: &mut Cluster) -> bool {
-        let is_recent = |it: &Record| clock::now().since(Timestamp::from_boot(it.at)) < it.failover;
-        let is_ours = |it: &Record| cluster.name.as_ref().is_none_or(|name| *name == it.name);
+        let is_recent =
+            |record: &Record| clock::now().since(Timestamp::from_boot(record.at)) < record.failover;
+        let is_ours = |record: &Record| {
+            cluster
+                .name
+                .as_ref()
+                .is_none_or(|name| *name == record.name)
+        };
         let Some(record) = self.file.read().filter(is_recent).filter(is_ours) else {
             return false;
         };
@@ -46,7 +52,7 @@ impl Memory {
             database,
         } in record.members
         {
-            let api = api.and_then(|it| it.parse().ok());
+            let api = api.and_then(|url| url.parse().ok());
             let member = Member {
                 api,
                 addresses,
@@ -69,7 +75,7 @@ impl Memory {
 
     /// Writes the record if it has changed, or is getting old.
     pub(super) fn keep(&mut self, now: Timestamp, cluster: &Cluster, machine: &Machine) {
-        self.writing.take_if(|it| it.now_or_never().is_some());
+        self.writing.take_if(|write| write.now_or_never().is_some());
         let (Some(name), Some(_), None) = (&cluster.name, cluster.listed_at, &self.writing) else {
             return;
         };
@@ -77,21 +83,21 @@ impl Memory {
         let former = cluster
             .former
             .iter()
-            .map(|(name, it)| (name, it))
+            .map(|(name, member)| (name, member))
             .filter(|(name, _)| machine.counts(peer_id(name)));
         let members = cluster
             .members
             .iter()
             .chain(former)
-            .map(|(name, it)| follower::Member {
+            .map(|(name, member)| follower::Member {
                 name: name.clone(),
                 is_listed: cluster.members.contains_key(name),
-                api: it.api.as_ref().map(ToString::to_string),
-                addresses: it.addresses.clone(),
-                database: it.database.clone(),
+                api: member.api.as_ref().map(ToString::to_string),
+                addresses: member.addresses.clone(),
+                database: member.database.clone(),
             });
         let Times { promise, failover } = cluster.times;
-        let written_at = self.written.as_ref().map(|it| it.at);
+        let written_at = self.written.as_ref().map(|record| record.at);
         let record = Record {
             name: name.clone(),
             members: members.collect(),

@@ -103,7 +103,7 @@ impl Peers {
         loop {
             if let Ok(socket) = self.socket.try_to_bind()
                 && let Ok((length, from)) = socket
-                    .async_io(Interest::READABLE, |it| it.recv_from(buffer))
+                    .async_io(Interest::READABLE, |socket| socket.recv_from(buffer))
                     .await
             {
                 return (length, (from.ip().to_canonical(), from.port()).into());
@@ -164,8 +164,8 @@ impl Peers {
                 let same_process = self
                     .heard
                     .get(name)
-                    .filter(|it| it.contact.secret == contact.secret);
-                let declines = same_process.is_some_and(|it| it.declines);
+                    .filter(|peer| peer.contact.secret == contact.secret);
+                let declines = same_process.is_some_and(|peer| peer.declines);
                 self.heard.insert(
                     name.clone(),
                     Heard {
@@ -175,7 +175,7 @@ impl Peers {
                         lock_delay,
                     },
                 );
-                let longest = self.heard.values().map(|it| it.lock_delay).max();
+                let longest = self.heard.values().map(|peer| peer.lock_delay).max();
                 Event::LockDelay(longest.unwrap_or_default())
             }
         })
@@ -188,20 +188,23 @@ impl Peers {
             self.send(to, Kind::Hello, self.hello);
         }
         // Remember a departed member for a while, since it may still hold a lease on the VIP.
-        let is_kept = |name: &String, it: &mut Heard| {
-            cluster.members.contains_key(name) || now.since(it.at) < SILENCE + it.lock_delay
+        let is_kept = |name: &String, peer: &mut Heard| {
+            cluster.members.contains_key(name) || now.since(peer.at) < SILENCE + peer.lock_delay
         };
         self.heard.retain(is_kept);
         let sender = SessionId::new(uuid::format(self.hello.to_be_bytes()));
-        let hosts = self.heard.values().filter(|it| now.since(it.at) < SILENCE);
+        let hosts = self
+            .heard
+            .values()
+            .filter(|peer| now.since(peer.at) < SILENCE);
         self.listeners
-            .replace(now, &sender, hosts.map(|it| it.contact));
+            .replace(now, &sender, hosts.map(|peer| peer.contact));
     }
 
     pub(super) fn hears(&self, now: Timestamp, member: &str) -> bool {
         self.heard
             .get(member)
-            .is_some_and(|it| now.since(it.at) < SILENCE)
+            .is_some_and(|peer| now.since(peer.at) < SILENCE)
     }
 
     pub(super) fn has_heard(&self, member: &str) -> bool {
@@ -209,7 +212,7 @@ impl Peers {
     }
 
     pub(super) fn declines(&self, now: Timestamp, member: &str) -> bool {
-        self.hears(now, member) && self.heard.get(member).is_some_and(|it| it.declines)
+        self.hears(now, member) && self.heard.get(member).is_some_and(|peer| peer.declines)
     }
 
     pub(super) fn send_to_all(&self, cluster: &Cluster, kind: Kind, number: u128) {
@@ -228,7 +231,9 @@ impl Peers {
         &self,
         members: impl IntoIterator<Item = (&'a String, &'a Member)>,
     ) -> impl Iterator<Item = SocketAddr> {
-        let addresses = members.into_iter().flat_map(|(_, it)| &it.addresses);
+        let addresses = members
+            .into_iter()
+            .flat_map(|(_, member)| &member.addresses);
         addresses.map(|address| (*address, self.port).into())
     }
 

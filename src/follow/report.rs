@@ -72,7 +72,7 @@ impl Reporter {
             return;
         }
         let (group, store) = (&self.group, wording::store().name);
-        match (self.failure().map(|it| it.kind), &failure) {
+        match (self.failure().map(|previous| previous.kind), &failure) {
             (before, Some(Failure { kind, message, .. })) if before != Some(*kind) => {
                 warn!(
                     group,
@@ -105,21 +105,22 @@ impl Reporter {
         let leader = match seen {
             Some(Seen::Other(leader)) => leader
                 .as_ref()
-                .or(cluster.leader.as_ref().filter(|it| **it != name)),
+                .or(cluster.leader.as_ref().filter(|leader| **leader != name)),
             Some(Seen::Own { .. } | Seen::Vacant | Seen::Unlocked { .. }) | None => None,
         };
         let holder = leader.map(|name| Holder {
             session: SessionId::new(name.clone()),
             value: name.clone(),
         });
-        let blocker = self.address.as_ref().and_then(|it| it.blocker.clone());
+        let blocker = self.address.as_ref().and_then(|vip| vip.blocker.clone());
         let is_fit = self.is_fit();
         let is_settled = now.since(*self.started_at.get_or_insert(now)) >= SETTLING;
-        let is_silent = |member: &str| is_settled && peers.is_some_and(|it| !it.hears(now, member));
+        let is_silent =
+            |member: &str| is_settled && peers.is_some_and(|peers| !peers.hears(now, member));
         let others = || cluster.others().map(|(name, _)| name);
         let part = |is_ready| if is_ready { Part::Ready } else { Part::Out };
         let mut members: BTreeMap<_, _> = others()
-            .map(|it| (it.clone(), part(!is_silent(it))))
+            .map(|member| (member.clone(), part(!is_silent(member))))
             .collect();
         members.insert(name.clone(), part(is_fit));
         let why = self.why(position, seen, holder.as_ref());
@@ -158,7 +159,10 @@ impl Reporter {
                     needed: true,
                 }
             }),
-            silent_hosts: others().filter(|it| is_silent(it)).cloned().collect(),
+            silent_hosts: others()
+                .filter(|member| is_silent(member))
+                .cloned()
+                .collect(),
             ..Status::default()
         };
         self.log(&status, &why);
@@ -175,7 +179,7 @@ impl Reporter {
                 Some(Seen::Own { index }) if machine.terms().source == Source::Key => *index,
                 Some(_) | None => 0,
             },
-            held: self.address.as_ref().is_some_and(|it| it.held),
+            held: self.address.as_ref().is_some_and(|vip| vip.held),
             replaced: matches!(seen, Some(Seen::Other(_))),
             chosen: seen.cloned(),
             members,
@@ -183,7 +187,9 @@ impl Reporter {
     }
 
     pub(super) fn is_fit(&self) -> bool {
-        self.address.as_ref().is_none_or(|it| it.blocker.is_none())
+        self.address
+            .as_ref()
+            .is_none_or(|vip| vip.blocker.is_none())
             && !matches!(self.health, Health::Bad(_))
     }
 
@@ -197,7 +203,7 @@ impl Reporter {
         seen: Option<&Seen>,
         holder: Option<&Holder>,
     ) -> (Cause, String) {
-        let blocker = self.address.as_ref().and_then(|it| it.blocker.as_ref());
+        let blocker = self.address.as_ref().and_then(|vip| vip.blocker.as_ref());
         let obstacle = match (blocker, &self.health, self.failure(), position) {
             _ if self.is_stopping => None,
             (Some(blocker), ..) => Some((
@@ -209,7 +215,7 @@ impl Reporter {
             }
             (_, _, _, Position::Holding { .. }) => None,
             (_, _, Some(failure), _) => Some((Cause::LeaseExpired, failure.message.clone())),
-            (..) => holder.map(|it| (Cause::Taken, format!("{} is the leader", it.value))),
+            (..) => holder.map(|holder| (Cause::Taken, format!("{} is the leader", holder.value))),
         };
         let expired = (
             Cause::LeaseExpired,
@@ -315,12 +321,15 @@ impl Reporter {
         if let Some(lack) = lack.filter(|_| logged.lack != lack) {
             warn!(
                 group,
-                error = Some(error).filter(|it| !it.is_empty()),
+                error = Some(error).filter(|text| !text.is_empty()),
                 "{lack}"
             );
         }
         logged.lack = lack;
-        for member in silent.iter().filter(|it| !logged.silent.contains(it)) {
+        for member in silent
+            .iter()
+            .filter(|member| !logged.silent.contains(member))
+        {
             warn!(
                 group,
                 member,

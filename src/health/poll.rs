@@ -83,7 +83,7 @@ impl GroupChecks {
         self.healths
             .borrow()
             .keys()
-            .map(|it| it.id.clone())
+            .map(|check| check.id.clone())
             .collect()
     }
 }

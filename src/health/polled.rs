@@ -99,7 +99,10 @@ impl PolledCheck {
 
     /// Returns the check's warning text, if it has a warning that does not affect the health.
     pub(super) fn harmless_warning(&self, now: Timestamp) -> Option<String> {
-        let warning = self.warning.as_ref().filter(|it| !it.is_failure)?;
+        let warning = self
+            .warning
+            .as_ref()
+            .filter(|warning| !warning.is_failure)?;
         (self.judge.verdict(now) == Verdict::Passing).then(|| warning.what.text.clone())
     }
 
@@ -152,7 +155,10 @@ mod tests {
                 }),
                 _ => None,
             };
-            let states = state.into_iter().map(|it| ("db".to_owned(), it)).collect();
+            let states = state
+                .into_iter()
+                .map(|state| ("db".to_owned(), state))
+                .collect();
             let warning = Warning {
                 what: "".into(),
                 is_failure: answer == 'x',

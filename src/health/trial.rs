@@ -31,11 +31,11 @@ pub(crate) async fn try_probe(old: &Config, new: &Config) -> Option<String> {
     let known = old
         .probe
         .as_ref()
-        .filter(|it| it.timeout <= probe.timeout && (probe.only_prefers || !it.only_prefers));
+        .filter(|old| old.timeout <= probe.timeout && (probe.only_prefers || !old.only_prefers));
     // Skip unchanged parts: they are already running, and a command may not be safe to run
     // concurrently.
     let changed = probe.what.parts().iter().filter(|part| {
-        known.is_none_or(|it| !it.what.parts().contains(part))
+        known.is_none_or(|old| !old.what.parts().contains(part))
             || has_new_trust && matches!(part, ProbeTarget::Url(_))
     });
     let changed = Probe {
@@ -58,7 +58,7 @@ pub(crate) fn new_check_ids<'a>(
     let known = BTreeSet::from_iter(
         old.groups
             .iter()
-            .map(|it| (it.name(), &it.session.check_id)),
+            .map(|group| (group.name(), &group.session.check_id)),
     );
     let mut ids = BTreeMap::<_, BTreeSet<_>>::new();
     for group in &new.groups {

@@ -60,7 +60,7 @@ impl UrlProbe {
     async fn get(&mut self) -> Result<(), Explanation> {
         let has_changed = self.tls.has_changed().unwrap_or(false);
         self.client
-            .take_if(|it| has_changed && it.certificates.is_some());
+            .take_if(|client| has_changed && client.certificates.is_some());
         let client = match &self.client {
             Some(client) => client,
             None => {
@@ -117,7 +117,10 @@ impl Client {
             (sent, _) => sent,
         };
         let mut response = sent.map_err(|error| {
-            let of_tls = self.certificates.as_ref().and_then(|it| it.failed(&error));
+            let of_tls = self
+                .certificates
+                .as_ref()
+                .and_then(|certificates| certificates.failed(&error));
             let why = of_tls.unwrap_or_else(|| innermost(&error.without_url()).into());
             why.map(|why| format!("did not respond: {why}"))
         })?;

@@ -38,7 +38,9 @@ mod tests {
 
     fn sources(path: &Path) -> String {
         match fs::read_dir(path) {
-            Ok(folder) => folder.map(|it| sources(&it.unwrap().path())).collect(),
+            Ok(folder) => folder
+                .map(|entry| sources(&entry.unwrap().path()))
+                .collect(),
             Err(_) if path.ends_with("logging/code.rs") => String::new(),
             Err(_) => fs::read_to_string(path).unwrap_or_default(),
         }

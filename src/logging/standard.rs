@@ -209,11 +209,11 @@ mod tests {
         (&standard).write_all(b"after\n").unwrap();
         drop((standard, writer));
         let taken = reading.join().unwrap();
-        let whole = taken.lines().filter(|it| it.len() == 1023).count();
+        let whole = taken.lines().filter(|line| line.len() == 1023).count();
         assert!((1024..1200).contains(&whole), "{whole}");
         // The loss is reported once, or twice if the pipe accepted some lines after the queue was
         // full.
-        let counts = taken.lines().filter_map(|it| it.strip_suffix(" lost"));
+        let counts = taken.lines().filter_map(|line| line.strip_suffix(" lost"));
         let lost: usize = counts.map(|count| count.parse::<usize>().unwrap()).sum();
         assert_eq!(whole + lost, 3000);
         assert!(taken.ends_with(" lost\nafter\n") || taken.ends_with("x\nafter\n"));

@@ -366,7 +366,7 @@ impl PeerSocket {
         slots.values().find(|slot| slot.interval.is_some())?;
         let now = clock::now();
         lock(&self.reading).record(now);
-        let silence = slots.values().filter_map(|it| it.look_for_silence(now));
+        let silence = slots.values().filter_map(|slot| slot.look_for_silence(now));
         let silence = silence.min();
         drop(slots);
         let wait = self.repeat(now);

@@ -89,14 +89,19 @@ fn kill_all(commands: &[(Pid, RunId)]) {
         let environment = fs::read(format!("/proc/{pid}/environ")).unwrap_or_default();
         environment
             .split(|byte| *byte == 0)
-            .any(|it| variables.contains(it))
+            .any(|variable| variables.contains(variable))
     };
     let mut stopped = BTreeSet::new();
     for _ in 0..MAX_SCANS {
         let (processes, known) = (Process::all(), stopped.len());
         // Older processes cannot be descendants, so their environment is never read.
-        let of_shells = processes.iter().filter(|it| shells.contains(&it.pid));
-        let earliest = of_shells.map(|it| it.started).min().unwrap_or(u64::MAX);
+        let of_shells = processes
+            .iter()
+            .filter(|process| shells.contains(&process.pid));
+        let earliest = of_shells
+            .map(|process| process.started)
+            .min()
+            .unwrap_or(u64::MAX);
         for process in processes {
             if !stopped.contains(&process.pid)
                 && (shells.contains(&process.group)
@@ -140,7 +145,7 @@ impl Process {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         let mut all = Vec::from_iter(pids.map(Pid::from_raw).filter_map(Self::read));
-        all.sort_by_key(|it| it.started);
+        all.sort_by_key(|process| process.started);
         all
     }
 

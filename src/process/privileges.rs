@@ -129,9 +129,9 @@ pub(crate) fn reads_all_files(pid: u32) -> bool {
         .into_iter()
         .flatten()
         .flatten();
-    let mut sets = threads.filter_map(|it| {
+    let mut sets = threads.filter_map(|thread| {
         field(
-            &format!("{pid}/task/{}", it.file_name().display()),
+            &format!("{pid}/task/{}", thread.file_name().display()),
             "CapEff:",
         )
     });
@@ -161,8 +161,8 @@ fn field(process: &str, name: &str) -> Option<u64> {
 
 /// Returns whether a process is in the same namespace of this kind as this one.
 fn shares(kind: &str, pid: u32) -> bool {
-    let [own, its] =
-        ["self", &pid.to_string()].map(|it| fs::read_link(format!("/proc/{it}/ns/{kind}")).ok());
+    let [own, its] = ["self", &pid.to_string()]
+        .map(|process| fs::read_link(format!("/proc/{process}/ns/{kind}")).ok());
     own.is_some() && own == its
 }
 

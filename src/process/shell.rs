@@ -36,9 +36,11 @@ pub(super) fn pass(shell: &mut Command, command: &str) {
 /// repeats its command: for a syntax error, and for a child that was killed by a signal.
 pub(super) fn mask_command(line: &mut Vec<u8>) {
     let text = String::from_utf8_lossy(line);
-    let diagnostic = text.strip_prefix(PATH).and_then(|it| it.strip_prefix(": "));
+    let diagnostic = text
+        .strip_prefix(PATH)
+        .and_then(|rest| rest.strip_prefix(": "));
     let Some((_, message)) = diagnostic
-        .and_then(|it| it.split_once("line "))
+        .and_then(|rest| rest.split_once("line "))
         .and_then(|(_, numbered)| numbered.split_once(": "))
     else {
         return;

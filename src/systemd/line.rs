@@ -17,15 +17,17 @@ pub(super) fn line(groups: &[GroupReport]) -> String {
         [group] => one(group),
         groups => many(groups),
     };
-    let verdicts = || groups.iter().filter_map(|it| it.verdict.as_ref());
-    let Some(worst) = verdicts().rev().max_by_key(|it| it.state) else {
+    let verdicts = || groups.iter().filter_map(|group| group.verdict.as_ref());
+    let Some(worst) = verdicts().rev().max_by_key(|verdict| verdict.state) else {
         return cut(line);
     };
     let count = match groups.len() {
         1 => String::new(),
         _ => format!(
             "{} ",
-            verdicts().filter(|it| it.state == worst.state).count()
+            verdicts()
+                .filter(|verdict| verdict.state == worst.state)
+                .count()
         ),
     };
     match worst.state {

@@ -227,7 +227,9 @@ impl Shared {
                     .is_some_and(|(of, _)| of.group == group.group)
             };
             let others = told.iter().filter(|(place, _)| is_ours(place));
-            let newest = others.map(|(_, it)| it).max_by_key(|it| it.heard);
+            let newest = others
+                .map(|(_, conflict)| conflict)
+                .max_by_key(|conflict| conflict.heard);
             *lock(&group.counters.last_conflict) = newest.cloned();
             info!(group = &*group.group, %address, mac, "the other machine no longer responds for the VIP");
         }

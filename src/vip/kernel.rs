@@ -152,7 +152,11 @@ impl LinkKernel {
         let is_local = matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local());
         let answers =
             |link: &&Link| Some(link.index) == named || link.arp && link.name != "lo" && !is_local;
-        let has_copy = |link: &&Link| tables.at(link.index, address).any(|it| !self.is_ours(it));
+        let has_copy = |link: &&Link| {
+            tables
+                .at(link.index, address)
+                .any(|copy| !self.is_ours(copy))
+        };
         let link = tables.links().filter(answers).find(has_copy)?;
         Some(link.name.as_str().into())
     }

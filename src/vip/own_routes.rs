@@ -109,10 +109,10 @@ pub(crate) fn obstacle(tables: &Tables, group: &Group, route: &Route) -> Option<
         }
         found => found.and_then(|(_, link)| link),
     };
-    let is_vip = |address| group.vips.iter().any(|it| it.address == address);
+    let is_vip = |address| group.vips.iter().any(|vip| vip.address == address);
     if let Some(source) = route
         .source
-        .filter(|it| !is_vip(*it) && tables.count(*it) == 0)
+        .filter(|source| !is_vip(*source) && tables.count(*source) == 0)
     {
         return Some(format!(
             "the host does not have the source address {source}"
@@ -122,18 +122,18 @@ pub(crate) fn obstacle(tables: &Tables, group: &Group, route: &Route) -> Option<
     let direct = group
         .routes
         .iter()
-        .filter(|(_, it)| it.via.is_none())
-        .map(|(_, it)| it.to);
+        .filter(|(_, other)| other.via.is_none())
+        .map(|(_, other)| other.to);
     let mut brought = group
         .vips
         .iter()
-        .filter_map(|it| Vip::new(it.address, it.prefix))
+        .filter_map(|vip| Vip::new(vip.address, vip.prefix))
         .chain(direct);
     let mut links = tables
         .links()
-        .filter(|it| it.up && link.is_none_or(|link| link.index == it.index));
-    let is_near = brought.any(|it| covers(it, gateway))
-        || links.any(|it| is_covered(gateway, tables.networks(it.index)))
+        .filter(|candidate| candidate.up && link.is_none_or(|link| link.index == candidate.index));
+    let is_near = brought.any(|network| covers(network, gateway))
+        || links.any(|candidate| is_covered(gateway, tables.networks(candidate.index)))
         || is_on_link(gateway);
     (!is_near).then(|| format!("the gateway {gateway} is not in a directly connected network"))
 }

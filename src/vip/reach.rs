@@ -154,7 +154,8 @@ impl Reach {
         // Only treat a gateway as a proxy. Any other neighbour with the same MAC may be a second IP
         // of the leader's host.
         let gateway = others.filter(|other| gateways.contains(&other.address));
-        let mut leader = leader.filter(|leader| !gateway.is_some_and(|it| leader.is_by_proxy(&it)));
+        let mut leader =
+            leader.filter(|leader| !gateway.is_some_and(|gateway| leader.is_by_proxy(&gateway)));
         // If a third machine replies to a probe without a source IP but the leader's host did not,
         // that host is dead and a proxy replied for it. Do this last, so that a reply to an
         // ordinary request is not mistaken for one to this probe.
@@ -277,7 +278,7 @@ impl Reach {
         vips: &BTreeSet<IpAddr>,
     ) -> Option<Source> {
         let best = |tables: &Tables| {
-            source::own_or_borrowed(tables, link, address, |it| vips.contains(it))
+            source::own_or_borrowed(tables, link, address, |ip| vips.contains(ip))
         };
         self.netlink.look(best).await.ok()?
     }

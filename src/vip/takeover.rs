@@ -77,7 +77,11 @@ fn guard(
     let is_beside = |other: &&Address| {
         other.prefix == copy.prefix && is_covered(other.address, iter::once(copy))
     };
-    let beside = || others().filter(is_beside).filter(|it| it.address.is_ipv4());
+    let beside = || {
+        others()
+            .filter(is_beside)
+            .filter(|other| other.address.is_ipv4())
+    };
     if named.contains(&copy.address) {
         Some("Patroni uses it as a member's address".to_owned())
     } else if let Some(own) = beside().next().filter(|_| !beside().any(is_older)) {

@@ -118,7 +118,10 @@ impl UnmarkedAddress {
         };
         let is_added = std::mem::take(&mut self.is_added);
         let is_new = |copy: &Address| is_added && is_single(copy) && !copy.outlasts_leases();
-        let left = self.evidence.take().and_then(|it| it.find(tables, vip));
+        let left = self
+            .evidence
+            .take()
+            .and_then(|evidence| evidence.find(tables, vip));
         let known = copies(placed.or(named))
             .find(|copy| copy.is_ours() || self.is_ours(copy) || is_new(copy));
         self.own = known.or(left).cloned();

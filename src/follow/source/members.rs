@@ -79,7 +79,7 @@ impl Source {
             let own = self.ask(Some(api), "/leader").await;
             // Also take the pause state from the API: Patroni's `config` key may be missing or
             // outdated.
-            cluster.settings.pause |= own.as_ref().is_ok_and(|it| it.answer.is_paused);
+            cluster.settings.pause |= own.as_ref().is_ok_and(|status| status.answer.is_paused);
             cluster.own = Some(own.map_err(|failure| Explanation::from(&failure)));
         }
         published.send_replace(Arc::new(cluster.clone()));
@@ -120,7 +120,7 @@ impl Source {
     /// Lists the members from the store. Returns `false` if the store denies access.
     async fn list_in_store(&self, store: &AnyAdmin, prefix: &str, cluster: &mut Cluster) -> bool {
         let [members, failsafe, config] =
-            ["members/", "failsafe", "config"].map(|it| format!("{prefix}/{it}"));
+            ["members/", "failsafe", "config"].map(|suffix| format!("{prefix}/{suffix}"));
         // Always allow the longer timeout, since no lease depends on this request and a late
         // response is still useful.
         let (asked_at, timeout) = (clock::now(), self.follow.terms.read_timeout(true));
@@ -131,7 +131,7 @@ impl Source {
         )
         .await;
         let value = |key: Result<Option<Key>, Failure>| {
-            Ok::<_, Failure>(key?.map(|it| it.value).unwrap_or_default())
+            Ok::<_, Failure>(key?.map(|entry| entry.value).unwrap_or_default())
         };
         let (keys, failsafe, config) =
             match (|| Ok::<_, Failure>((keys?, value(failsafe)?, value(config)?)))() {
@@ -195,11 +195,14 @@ impl Source {
     }
 
     pub(crate) fn own_api(&self, cluster: &Cluster) -> Option<Url> {
-        let listed = cluster.members.get(&self.value).filter(|it| is_here(it));
+        let listed = cluster
+            .members
+            .get(&self.value)
+            .filter(|member| is_here(member));
         let usual = || self.prefix().and(LOCAL_API.parse().ok());
         // Keep the last known URL, since a member's key expires while its Patroni cannot reach the
         // store.
-        let known = || listed.map_or(cluster.own_api.clone(), |it| it.api.clone());
+        let known = || listed.map_or(cluster.own_api.clone(), |member| member.api.clone());
         self.follow
             .patroni_url
             .clone()
@@ -215,12 +218,12 @@ fn own_name(cluster: &Cluster, api: &Url) -> Option<String> {
         member
             .api
             .as_ref()
-            .is_some_and(|it| it.port() == api.port())
+            .is_some_and(|address| address.port() == api.port())
     };
     let found = cluster
         .members
         .iter()
-        .find(|(_, it)| is_here(it) && has_port(it));
+        .find(|(_, member)| is_here(member) && has_port(member));
     cluster
         .own_status()?
         .name

@@ -183,7 +183,7 @@ impl LogEvent {
     fn session(&mut self) -> (&'static str, Value) {
         let session = self.take("session");
         let digits = session.as_str().unwrap_or_default().chars();
-        let lease = String::from_iter(digits.filter(|it| *it != '-').take(16));
+        let lease = String::from_iter(digits.filter(|digit| *digit != '-').take(16));
         either(("session_id", session), ("lease_id", lease.into()))
     }
 
@@ -195,7 +195,7 @@ impl LogEvent {
 /// Converts a duration to nanoseconds, as slog writes it.
 fn nanoseconds(written: Value) -> Value {
     let duration = written.as_str().and_then(|text| duration::parse(text).ok());
-    let nanoseconds = duration.and_then(|it| u64::try_from(it.as_nanos()).ok());
+    let nanoseconds = duration.and_then(|duration| u64::try_from(duration.as_nanos()).ok());
     nanoseconds.map_or(written, Value::from)
 }
 

@@ -189,7 +189,7 @@ impl Inbox {
         // replace those of the session's other groups, which need replies.
         let asks =
             |said: &Datagram| matches!(said.message, Message::Heartbeat { question: 1.., .. });
-        if !asks(datagram) && repeats.get(&route).is_some_and(|it| asks(&it.said)) {
+        if !asks(datagram) && repeats.get(&route).is_some_and(|repeat| asks(&repeat.said)) {
             return;
         }
         let first = !repeats.contains_key(&route);

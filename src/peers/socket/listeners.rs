@@ -60,7 +60,9 @@ impl Listeners {
     ) {
         *lock(&self.inside) = ListenerState {
             leader: Some(sender.clone()),
-            hosts: hosts.map(|it| ((it.address, it.secret), now)).collect(),
+            hosts: hosts
+                .map(|host| ((host.address, host.secret), now))
+                .collect(),
         };
     }
 

@@ -197,7 +197,7 @@ impl Socket {
             overheard.clear();
         }
         let machines = overheard.entry(interface).or_default();
-        machines.retain(|it| *it != address);
+        machines.retain(|machine| *machine != address);
         machines.truncate(OVERHEARD - 1);
         machines.push_front(address);
     }

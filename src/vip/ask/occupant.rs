@@ -94,12 +94,15 @@ impl Asker {
             ask(asks(&second), own, second, PROXY_ANSWER_TIME)
         );
         let answered = |mac: Mac| {
-            let has =
-                |claims: &Result<Vec<Claim>, _>| claims.iter().flatten().any(|it| it.mac == mac);
+            let has = |claims: &Result<Vec<Claim>, _>| {
+                claims.iter().flatten().any(|claim| claim.mac == mac)
+            };
             Answered {
                 for_own: has(&for_own),
                 for_others: has(&for_first) && has(&for_second),
-                to_probe: probed.iter().any(|it| it.mac == mac && answers_probe(it)),
+                to_probe: probed
+                    .iter()
+                    .any(|claim| claim.mac == mac && answers_probe(claim)),
             }
         };
         let mut machines = named.iter().chain(&probed).map(|claim| claim.mac);

@@ -104,8 +104,13 @@ mod tests {
         ] {
             let all = Vec::from_iter(own.split(' ').map(address));
             let is_vip = |other: &IpAddr| *other == IpAddr::from([10, 0, 0, 8]);
-            let words =
-                |it: Source| format!("{}{}", it.address, if it.is_near { " near" } else { "" });
+            let words = |source: Source| {
+                format!(
+                    "{}{}",
+                    source.address,
+                    if source.is_near { " near" } else { "" }
+                )
+            };
             let found = best(all.iter(), asked.parse().unwrap(), is_vip);
             assert_eq!(found.map(words).unwrap_or_default(), expected, "{own}");
         }
