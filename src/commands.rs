@@ -76,7 +76,7 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
 /// a fault may be the real cause: with a wrong clock, even loading the configuration fails.
 fn with_local_cause(error: anyhow::Error) -> anyhow::Error {
     match crate::private_etcd::local_trouble() {
-        Some(trouble) => error.context(format!("{trouble}\nbesides")),
+        Some(trouble) => error.context(format!("{trouble}\nin addition")),
         None => error,
     }
 }
@@ -113,6 +113,6 @@ pub fn exit_code(error: &anyhow::Error) -> ExitCode {
 }
 
 fn print(text: &str) -> anyhow::Result<ExitCode> {
-    output::print(text).context("printing the result")?;
+    output::print(text).context("cannot write the output")?;
     Ok(ExitCode::SUCCESS)
 }

@@ -79,8 +79,8 @@ pub(crate) const NAMED: usize = 5;
 
 /// The advice for a group that was not found, possibly because its config file is invalid and no
 /// local daemon runs it.
-const NAME_ITS_KEY: &str = "if its file is one of those with mistakes, name its trigger key with --trigger-key instead of the \
-     files";
+const NAME_ITS_KEY: &str =
+    "if the group's config file has errors, select the group with --trigger-key instead";
 
 /// An operator command that modifies the state in the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,7 +128,7 @@ pub struct CommandContext<'a> {
 #[derive(Debug, Error)]
 pub enum Error {
     /// The client of the store could not be created from the configuration.
-    #[error("preparing the connection to {}", wording::store().name)]
+    #[error("cannot set up the connection to {}", wording::store().name)]
     Client(#[from] AccessError),
     /// The runtime could not be started, or the output could not be written.
     #[error("{what}")]
@@ -148,7 +148,7 @@ pub enum Error {
     /// The drain was not written, because a host that was expected to take over has been drained
     /// concurrently.
     #[error(
-        "this drain was not written, because other hosts were drained at the same time; try again"
+        "the drain was not applied, because other hosts were drained at the same time; try again"
     )]
     Overtaken,
     /// No group matches the name that the operator gave.
@@ -243,7 +243,7 @@ pub(crate) fn concurrently<I: Send, T: Send>(
             .collect())
     });
     results.map_err(|source| Error::Io {
-        what: "starting a thread",
+        what: "cannot start a thread",
         source,
     })
 }
@@ -253,7 +253,7 @@ pub(crate) fn concurrently<I: Send, T: Send>(
 fn runtime() -> Result<ManuallyDrop<Runtime>, Error> {
     let runtime = Builder::new_current_thread().enable_all().build();
     runtime.map(ManuallyDrop::new).map_err(|source| Error::Io {
-        what: "preparing the runtime",
+        what: "cannot start the async runtime",
         source,
     })
 }
@@ -261,7 +261,7 @@ fn runtime() -> Result<ManuallyDrop<Runtime>, Error> {
 /// Returns the warning that is appended to a command's error if the store is unreachable.
 fn nothing_moves() -> String {
     format!(
-        "no address can be moved to another host before {} answers: do not stop any vip-elector meanwhile",
+        "no VIP can move while {} is unreachable, so do not stop vip-elector on any host",
         wording::store().name
     )
 }
@@ -303,7 +303,7 @@ impl<S: Admin> Operator<'_, S> {
                     .await?;
             }
             OperatorCommand::Drain(_) if self.groups.is_empty() => {
-                let why = "nothing was drained: without a group, no host is known";
+                let why = "nothing was drained: no group is configured";
                 return Err(Error::NoSuchGroup(why.to_owned()));
             }
             OperatorCommand::Drain(named) => {
@@ -373,7 +373,7 @@ impl<S: Admin> Operator<'_, S> {
 /// Prints `text` to stdout. Returns `false` if the reader has closed the pipe.
 fn write(text: &str) -> Result<bool, Error> {
     output::print(text).map_err(|source| Error::Io {
-        what: "printing the result",
+        what: "cannot write the output",
         source,
     })
 }

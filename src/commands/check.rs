@@ -155,7 +155,7 @@ fn refuse_expired_ca(config: &Config) -> anyhow::Result<()> {
         && until < SystemTime::now()
     {
         anyhow::bail!(
-            "cannot trust the store: every certificate in its CA file has expired, the last at {}; renew the file, or set this host's clock right",
+            "every certificate in the store's CA file has expired (the last at {}); renew the file, or correct this host's clock",
             rfc3339(until)
         );
     }
@@ -173,13 +173,11 @@ fn of_kernel(config: &Config) -> String {
         return String::new();
     }
     match fence::check() {
-        Some(Ok(())) => "kernel: it can mute the address of a leader that has died\n".to_owned(),
+        Some(Ok(())) => "kernel: supports the nftables fence, which blocks the VIP if the daemon dies\n".to_owned(),
         Some(Err(why)) => format!(
-            "warning: this host cannot mute an address ({why}), so its lock-delay is at least 3s, \
-             and a failover takes 3.6 s or more. See whether `modprobe nf_tables` works, or use \
-             another kernel\n"
+            "warning: the nftables fence is unavailable on this host ({why}), so the lock-delay is at least 3s and a failover takes 3.6 s or more. Check that `modprobe nf_tables` works, or use another kernel\n"
         ),
-        None => "kernel: not checked without root; a takeover in under a second needs one that can mute an address\n".to_owned(),
+        None => "kernel: run as root to check for nftables support, which a failover in under a second needs\n".to_owned(),
     }
 }
 

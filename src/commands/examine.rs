@@ -68,7 +68,7 @@ fn merge(
             Err(error) => {
                 let mut failed = Findings::of(None);
                 let what = format!("this daemon was not checked: {error:#}");
-                failed.problem(Subject::Daemon, what, "correct that, and run doctor again");
+                failed.problem(Subject::Daemon, what, "fix the error and rerun doctor");
                 failed.done()
             }
         };
@@ -148,15 +148,15 @@ fn show(mut report: Report, cli: &Cli) -> anyhow::Result<ExitCode> {
 fn advise(problems: Problems, settings: &Settings) -> anyhow::Error {
     let hint = match problems.lack_permission() {
         true if settings.has_daemon() => {
-            "the service's user cannot read a file, so a reload fails, and so does its next start"
+            "the service's user cannot read a file, so the next reload or restart will fail"
                 .to_owned()
         }
         true => format!(
-            "this user may not look at this host's configuration; {}",
+            "no permission to read this host's configuration; {}",
             doctor::AS_ROOT
         ),
         false if problems.suggest_a_follower() => {
-            "this seems to be a follower's file, so add --follow".to_owned()
+            "this looks like a config file for Patroni mode; add --follow".to_owned()
         }
         false => return problems.into(),
     };

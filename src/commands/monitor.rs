@@ -25,10 +25,10 @@ pub(super) fn run(cli: &Cli) -> ExitCode {
     let (cli, (found_tx, found)) = (cli.clone(), mpsc::channel());
     let asking = thread::Builder::new()
         .spawn(move || found_tx.send(of_host(&cli).map_err(with_local_cause)));
-    let asking = asking.context("starting a thread for the check");
+    let asking = asking.context("cannot start a thread for the check");
     let found = asking.and_then(|_| {
         let late = |_| {
-            anyhow!("a file, the daemon or the store has not answered within {CHECK_TIMEOUT:?}")
+            anyhow!("timed out after {CHECK_TIMEOUT:?} waiting for a file, the daemon or the store")
         };
         found.recv_timeout(CHECK_TIMEOUT).map_err(late)?
     });
@@ -58,7 +58,7 @@ fn report(all: &[(String, Verdict)]) -> ExitCode {
 fn failed(subject: String, error: &anyhow::Error) -> Verdicts {
     vec![(
         subject,
-        Verdict::unknown(format!("{error:#}"), "see vip-elector status"),
+        Verdict::unknown(format!("{error:#}"), "run `vip-elector status`"),
     )]
 }
 
@@ -89,7 +89,7 @@ fn of_host(cli: &Cli) -> anyhow::Result<Verdicts> {
         });
     }
     for (_, verdict) in running.iter_mut().filter(|_| stopped.is_none()) {
-        let what = "whether all enabled services run: systemd does not answer";
+        let what = "whether all enabled services are running (no response from systemd)";
         verdict.unchecked.push(what.to_owned());
     }
     let stopped = stopped.into_iter().flatten();

@@ -23,9 +23,7 @@ pub(super) fn run(cli: &Cli, order: &OperatorCommand, host_name: &str) -> anyhow
     };
     all.retain(|settings| !settings.cli.follows());
     match all.as_slice() {
-        [] => anyhow::bail!(
-            "this host follows Patroni, and Patroni chooses the leader: use patronictl"
-        ),
+        [] => anyhow::bail!("Patroni chooses the leader on this host; use patronictl"),
         [only] => carry_out(only, order, host_name),
         all => for_each(all, |settings| carry_out(settings, order, host_name)),
     }
@@ -63,8 +61,7 @@ pub(super) fn usable_target(settings: &Settings, host_name: &str) -> anyhow::Res
     let found = target::find(settings, Purpose::Operate, host_name)?;
     found.map_err(|problems| match settings.has_daemon() {
         true => anyhow::Error::from(problems).context(
-            "the daemon goes on with the configuration that it has read before; correct the file, or name \
-             only the group with --trigger-key",
+            "the config file is invalid, so the daemon keeps using what it has read before; fix the file, or select the group with --trigger-key",
         ),
         false => problems.into(),
     })

@@ -34,7 +34,7 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
     if cli.follows() {
         // Start the reader thread before dropping privileges, because vip-manager's config file
         // refers to TLS keys owned by Patroni's user.
-        reader::start().context("starting the thread that reads the configuration")?;
+        reader::start().context("cannot start the thread that reads the configuration")?;
     }
     let locked = config.manage_vip.then(memory::lock_program);
     match config.keeps_privileges {
@@ -42,14 +42,12 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
         false => privileges::restrict(config.manage_vip)?,
     }
     daemon::set_up_heap(&config);
-    let logging = logging::init(&config.log).context(
-        "starting the thread that writes the log; let this process have more tasks (TasksMax=, ulimit -u)",
-    )?;
+    let logging = logging::init(&config.log)
+        .context("cannot start the logging thread; raise the task limit (TasksMax=, ulimit -u)")?;
     if let Some(Err(error)) = locked {
         tracing::warn!(
             %error,
-            "cannot lock the whole program in memory, so this host may lose the address when it is short of memory; give the \
-             unit LimitMEMLOCK=8M:128M, and give a container such a limit or the capability IPC_LOCK"
+            "cannot lock the executable in memory, so this host may lose the VIP under memory pressure; set LimitMEMLOCK=8M:128M in the unit (in a container, set that limit or add the capability IPC_LOCK)"
         );
     }
     for warning in config.all_warnings() {
@@ -58,7 +56,7 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
     if cli.ignored > 0 {
         tracing::warn!(
             arguments = cli.ignored,
-            "the last arguments are ignored, from a word on that is neither a flag nor a command; take them out"
+            "ignoring an argument that is neither a flag nor a command, and all arguments after it; remove them from the command line"
         );
     }
     let ended = daemon::run(config, reread, logging.clone());
@@ -115,8 +113,7 @@ fn reload(cli: &Cli, host_name: &str, store: &str) -> anyhow::Result<Config> {
     };
     if now != host_name && load(cli, &now).is_ok_and(|other| values(&other) != values(&config)) {
         WARNING.call_once(|| tracing::warn!(
-            "this host is called {now} by now, and goes on as {host_name} here; restart vip-elector, and vip-manager where it \
-             runs beside it, for both to take the new name"
+            "this host was renamed to {now}, but vip-elector still uses the name {host_name}; restart vip-elector (and vip-manager, if it runs here) to use the new name"
         ));
     }
     Ok(config)

@@ -80,7 +80,7 @@ fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusR
         Err(problems) if settings.has_daemon() => {
             let cause = local_trouble().map(|trouble| trouble + "\n\n");
             let why = format!(
-                "{}the configuration of the running daemon cannot be read again:\n{problems}",
+                "{}cannot read the running daemon's configuration:\n{problems}",
                 cause.unwrap_or_default()
             );
             return Ok(StatusReader::of_daemon(settings, why)?);

@@ -26,7 +26,7 @@ pub(super) fn arguments() -> Vec<OsString> {
 }
 
 pub(super) fn host_name() -> anyhow::Result<String> {
-    let name = nix::unistd::gethostname().context("asking for the host name")?;
+    let name = nix::unistd::gethostname().context("cannot get the host name")?;
     Ok(name.to_string_lossy().into_owned())
 }
 

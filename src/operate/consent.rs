@@ -61,11 +61,11 @@ impl<S: Admin> Operator<'_, S> {
     pub(super) fn agree_to_drain(&self, host: &str, views: &[GroupView]) -> Result<(), Error> {
         let resume = format!("vip-elector resume {}", shell_word(host));
         if let Some((groups, why)) = affected(views, |view| refuse::leaves_nobody(view, host)) {
-            let loss = format!("{groups}: nobody else is fit to lead, so nobody will{why}");
+            let loss = format!("{groups}: no other host can become the leader{why}");
             let warning = format!(
-                "{host} is the last host that can lead. After this drain NO HOST HAS THE ADDRESS, until: {resume}"
+                "{host} is the last host that can lead. After this drain NO HOST HAS THE VIP until you run `{resume}`"
             );
-            let advice = "wait until another host is a standby (vip-elector status says what each one lacks)";
+            let advice = "wait until `vip-elector status` shows another host as standby";
             self.agree_to_risk(host, &loss, &warning, advice)?;
         }
         if let Some((groups, why)) = affected(views, |view| refuse::leaves_only_failing(view, host))
@@ -93,15 +93,15 @@ impl<S: Admin> Operator<'_, S> {
         let refused = format!("{host} was not drained");
         if self.place.consent == Consent::Refused {
             return Err(Error::Refused(format!(
-                "{risk}; {refused}: {advice}, or leave --unless-last out to drain {host} anyway"
+                "{risk}; {refused}: {advice}, or omit --unless-last to drain {host} anyway"
             )));
         }
         self.say(risk);
         if self.place.consent == Consent::ToBeAsked {
-            return confirm(&format!("drain {host} all the same?"), refused);
+            return confirm(&format!("drain {host} anyway?"), refused);
         }
         warn(&format!(
-            "WARNING: {warning}. With --unless-last, such a drain is refused"
+            "WARNING: {warning}. Use --unless-last to refuse such a drain"
         ));
         Ok(())
     }

@@ -98,7 +98,7 @@ impl<S: Admin> Operator<'_, S> {
             }
             self.say(&words::drained(host, only, views.len(), began.elapsed()));
             if has_host_key && !(self.place.has_daemon && self.hosts(None).contains(host)) {
-                self.say("  if it has other groups than these, it is drained there, too");
+                self.say("  the drain also applies to any other groups of that host");
             }
             all.retain(|one| one.from == host);
             self.until_succeeded(all.iter_mut().collect()).await?;
@@ -138,7 +138,7 @@ impl<S: Admin> Operator<'_, S> {
             // An ACL policy from an older version does not allow this key.
             Err(failure) if failure.kind == FailureKind::Denied => Ok(false),
             Err(failure) => Err(Error::of_drain(failure)
-                .and("the key may have been written all the same: see `vip-elector status`")),
+                .and("the drain may have been applied anyway; check with `vip-elector status`")),
         }
     }
 
@@ -169,8 +169,8 @@ impl<S: Admin> Operator<'_, S> {
         match withdrawal.await {
             Ok(()) if groups.iter().all(|group| new.contains(group)) => {
                 error.and(match before.len() > groups.len() {
-                    true => "the drain was withdrawn; groups that have moved stay where they are",
-                    false => "the drain was withdrawn",
+                    true => "the drain was cancelled; groups that have moved stay where they are",
+                    false => "the drain was cancelled",
                 })
             }
             Ok(()) | Err(_) => error.and(&words::stands(host, self.only(before))),
@@ -251,7 +251,7 @@ impl<S: Admin> Operator<'_, S> {
         match Vec::from_iter(unled.iter().map(|one| one.group.as_str())).as_slice() {
             [] => Ok(()),
             groups => Err(Error::Refused(format!(
-                "{host} has given up {}, and no other host was seen to lead: do not switch {host} off, and see `vip-elector status`",
+                "{host} stepped down in {}, but no other host has taken over yet; do not power {host} off, and run `vip-elector status`",
                 listed(groups, NAMED)
             ))),
         }

@@ -64,7 +64,7 @@ impl<S: Admin> Operator<'_, S> {
     ) -> Result<(), Error> {
         let (waits, mut failed) = self.waits(groups, is_named).await?;
         if waits.is_empty() && failed.is_empty() {
-            self.say("nothing was changed: no host waits for a lost leader beyond the lock-delay; see `vip-elector status`");
+            self.say("nothing was changed: there is no blocked failover to force; see `vip-elector status`");
         }
         let promises = waits
             .iter()

@@ -35,7 +35,7 @@ pub(super) type Outcome = (Succession, Result<String, NoHandover>);
 pub(super) enum NoHandover {
     #[error("{0}")]
     Refused(NoSwitchover),
-    #[error("somebody else has just asked for a switchover: wait until it is done")]
+    #[error("another switchover is in progress; wait until it has finished")]
     AskedAlready,
     /// The store rejected the write of the switchover request.
     #[error("{0}")]
@@ -43,30 +43,27 @@ pub(super) enum NoHandover {
     /// The store did not respond to the write of the switchover request.
     #[error("{0}")]
     StoreSilent(String),
-    #[error("its leader does not follow: its log says why")]
+    #[error("the leader ignored the request; see the leader's log")]
     Ignored,
     /// The named leader refused the handover, because vip-manager did not remove the VIP.
     #[error(
-        "{0} still leads, because vip-manager has not removed the VIP there and two hosts would have it; start or \
+        "{0} is still the leader, because its vip-manager did not remove the VIP; start or \
          restart vip-manager on {0}, then try again"
     )]
     VipStays(String),
     #[error(
-        "its leader has not handed over within {} s. The standby may not answer its heartbeats, or {} may not answer on \
-         its host; see `vip-elector status` and the leader's log; the request was withdrawn",
+        "the leader did not hand over within {} s, so the request was cancelled. The leader may be unable to reach the standby or {}; see `vip-elector status` and the leader's log",
         LIMIT.as_secs(),
         wording::store().title
     )]
     Late,
     #[error(
-        "its leader has not handed over, and may still do so: the request could not be withdrawn"
+        "the leader has not handed over, but may still do so, because the request could not be cancelled"
     )]
     StillAsked,
-    #[error(
-        "{leader} leads it, and not {to}: the handover was refused, see the log of the last leader"
-    )]
+    #[error("{leader} became the leader instead of {to}; see the previous leader's log")]
     OtherLeader { leader: String, to: String },
-    #[error("{0} has got the lock, and was not seen to lead: see its log")]
+    #[error("{0} got the lock, but has not confirmed taking over; see the log on {0}")]
     Unseen(String),
 }
 
@@ -171,11 +168,10 @@ impl<S: Admin> Operator<'_, S> {
         };
         if let Err(error) = interruptible(following).await {
             return Err(match (self.withdraw(&mut requests).await, asked) {
-                (true, Some(_)) => error.and("the request was withdrawn"),
+                (true, Some(_)) => error.and("the request was cancelled"),
                 (false, Some(_)) => error,
-                (_, None) => {
-                    error.and("groups that have moved stay where they are: see vip-elector status")
-                }
+                (_, None) => error
+                    .and("groups that have moved stay where they are; see `vip-elector status`"),
             });
         }
         Ok(requests.into_iter().map(Request::into_outcome).collect())
@@ -211,7 +207,7 @@ impl<S: Admin> Operator<'_, S> {
         match self.settle(LIMIT, open, |one, now| one.see(now)).await {
             Ok(_) => Ok(()),
             Err(failure) => Err(Error::from(failure)
-                .and("the leader has stepped down, but its successor was not seen to lead")),
+                .and("the leader has stepped down, but no new leader is confirmed yet")),
         }
     }
 
@@ -347,10 +343,13 @@ mod tests {
             outcome.and_then(Result::err).unwrap().to_string()
         };
         let ignored = failed(None, &held("web1"), None);
-        assert!(ignored.contains("does not follow"), "{ignored}");
+        assert!(ignored.contains("ignored the request"), "{ignored}");
         let replaced = failed(None, &held("web1"), Some(8));
-        assert!(replaced.contains("does not follow"), "{replaced}");
+        assert!(replaced.contains("ignored the request"), "{replaced}");
         let refused = failed(Some("web3"), &held("web2"), None);
-        assert!(refused.contains("web2 leads it, and not web3"), "{refused}");
+        assert!(
+            refused.contains("web2 became the leader instead of web3"),
+            "{refused}"
+        );
     }
 }

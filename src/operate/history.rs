@@ -84,7 +84,7 @@ fn stored(config: &Config, groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Er
 fn followed(groups: &[&str]) -> Result<Vec<Option<Vec<Move>>>, Error> {
     let moves = |group: &&str| Some(Some(local::report(&directories(), group)?.moves));
     let moves: Option<_> = groups.iter().map(moves).collect();
-    let why = "only a running follower knows the moves, and none answers; run this with sudo beside one, or see `patronictl history`";
+    let why = "no response from `vip-elector follow`, which keeps the history in Patroni mode; run this with sudo on a host where it is running, or use `patronictl history`";
     moves.ok_or_else(|| Error::Refused(why.to_owned()))
 }
 
@@ -97,13 +97,13 @@ fn table(history: &GroupMoves<'_>, layout: Layout) -> String {
     };
     let body = match history.moves.as_deref() {
         None => format!(
-            "  '{}' holds no history; the next move replaces it\n",
+            "  the key '{}' contains no valid history; the next leader change overwrites it\n",
             history::key(group)
         ),
         Some([]) if history.is_followed => {
-            "  no move since this host's follower was started\n".to_owned()
+            "  no leader change since vip-elector started on this host\n".to_owned()
         }
-        Some([]) => "  no move is on record\n".to_owned(),
+        Some([]) => "  no leader change recorded\n".to_owned(),
         Some(moves) => {
             let rows = Vec::from_iter(moves.iter().map(row));
             aligned(["WHEN", "FROM", "TO", "CAUSE"], &rows, layout)

@@ -54,13 +54,13 @@ pub(crate) fn mark(
         match (is_known, unread) {
             (true, None) => {}
             (true, Some(failure)) => warn(&format!(
-                "WARNING: not all other groups were checked for {address}: {}",
+                "WARNING: could not check all other groups for {address}: {}",
                 failure.message
             )),
             (false, Some(failure)) => return Err(failure.into()),
             (false, None) => {
                 return Err(Error::NoSuchGroup(format!(
-                    "nothing has changed: no group here has had {address}; if its daemon does not run here, name its file with --config"
+                    "nothing was changed: no group here has had {address}; if the VIP's daemon is not running on this host, name its config file with --config"
                 )));
             }
         }
@@ -107,11 +107,11 @@ async fn change(
         return Ok(format!("{group}: {address} may be added again\n"));
     }
     store.set_mark(group, &mark, Some(&[]), PATIENCE).await?;
-    let mut said = format!("{group}: {address} is removed, and no host adds it any more");
+    let mut said = format!("{group}: {address} is removed; no host will add it again");
     if let hosts @ [_, ..] = &hosts_with(read, address)[..] {
         let hosts = hosts.join(" and ");
         said += &format!(
-            ". A leader keeps it until it is out of its file, which is still to do on {hosts}"
+            ". The leader keeps the VIP while its config file lists it; remove it from the file on {hosts}"
         );
     }
     Ok(format!("{said}\n"))

@@ -68,13 +68,10 @@ pub(super) fn named<'a, G: Named>(groups: &'a [G], names: &[String]) -> Result<V
 fn unknown(groups: &[&str], name: &str) -> String {
     let similar = groups.iter().min_by_key(|group| difference(group, name));
     let similar = similar.filter(|group| difference(group, name) <= name.chars().count() / 2);
-    let what = format!(
-        "no group of this configuration is called {}",
-        one_line(name)
-    );
+    let what = format!("no group named {} in this configuration", one_line(name));
     match similar {
         Some(similar) => format!("{what}; did you mean {similar}?"),
-        None => format!("{what}; there are: {}", listed(groups, LISTED)),
+        None => format!("{what}; known groups: {}", listed(groups, LISTED)),
     }
 }
 
@@ -123,13 +120,13 @@ mod tests {
     #[test]
     fn unknown_group_name_error_suggests_existing_groups() {
         let why = |name| pick(&[name]).unwrap_err();
-        assert!(why("bd").ends_with("there are: vip/web, vip/db, old/web, service/mail/leader"));
+        assert!(why("bd").ends_with("known groups: vip/web, vip/db, old/web, service/mail/leader"));
         assert!(
             why("vip/wbe").ends_with("did you mean vip/web?"),
             "{}",
             why("vip/wbe")
         );
-        assert!(why("").contains("there are"), "{}", why(""));
+        assert!(why("").contains("known groups"), "{}", why(""));
         assert_eq!(listed(&GROUPS, 2), "vip/web, vip/db and 2 more");
         assert!(named::<String>(&[], &["web".to_owned()]).is_err());
     }

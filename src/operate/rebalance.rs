@@ -20,12 +20,12 @@ impl<S: Admin> Operator<'_, S> {
         if unled > 0 {
             let unled = text::groups(unled);
             self.say(&format!(
-                "left out {unled} without a leader: vip-elector status says why"
+                "skipped {unled} without a leader; run `vip-elector status` to see why"
             ));
         }
         let moves = balance::moves(&views);
         if moves.is_empty() {
-            self.say("no group has to move: they are spread as evenly as their hosts allow");
+            self.say("nothing to move: the groups are already spread as evenly as possible");
             return Ok(true);
         }
         let views: BTreeMap<&str, &GroupView> = views

@@ -44,19 +44,18 @@ pub(super) fn switchover(
     let quoting = |what, quoted| Err(NoSwitchover { what, quoted });
     let refuse = |what| quoting(what, String::new());
     let Some(leader) = &view.leader else {
-        let what = format!("nobody leads {group}, so that nobody can hand over: ");
+        let what = format!("cannot switch over, because {group} has no leader: ");
         return quoting(what, view.remarks.first().cloned().unwrap_or_default());
     };
     if view.lock == Lock::Abandoned {
         return refuse(format!(
-            "the session of {leader}, which leads {group}, has ended, and it would not follow: to move the address, stop \
-             vip-elector on its host"
+            "{leader} leads {group}, but cannot hand over because its session has ended; to move the VIP, stop vip-elector on {leader}"
         ));
     }
     let led_by = view.host(leader);
     if led_by.is_none_or(|host| host.priority.is_none() && host.node.is_none()) {
         return refuse(format!(
-            "{leader}, which leads {group}, is no vip-elector that can be seen from here, and would not follow"
+            "{leader} leads {group}, but would ignore a switchover: no vip-elector that supports switchovers is visible there"
         ));
     }
     let mut reasons = view.verdict.reasons.iter();
@@ -72,9 +71,9 @@ pub(super) fn switchover(
         };
     };
     match view.host(to) {
-        _ if to == leader => refuse(format!("{to} leads {group} already")),
+        _ if to == leader => refuse(format!("{to} already leads {group}")),
         _ if is_drained(view, to) => refuse(format!(
-            "{to} is drained; end that first with: vip-elector resume {}",
+            "{to} is drained; first run: vip-elector resume {}",
             shell_word(to)
         )),
         Some(host) if host.role == HostRole::Candidate && is_fit_successor(view, host) => Ok(()),
@@ -155,8 +154,11 @@ pub(super) fn drain(views: &[GroupView], host: &str) -> Result<(), String> {
         return Ok(());
     }
     let (which, key) = match views {
-        [view] => ("is to come", shell_word(&drain_key(&view.group, host))),
-        _ => ("is down or is to come", host_drain_key(host)),
+        [view] => (
+            "has not joined yet",
+            shell_word(&drain_key(&view.group, host)),
+        ),
+        _ => ("is down or has not joined yet", host_drain_key(host)),
     };
     let how = wording::store().put(&format!("; to drain a host that {which}"), &key);
     resume(views, host).map_err(|why| format!("{why}{how}"))
@@ -218,10 +220,10 @@ fn hosts(view: &GroupView) -> Vec<String> {
 
 fn no_such_host(group: &str, host: &str, known: &[String]) -> String {
     let known = match known {
-        [] => "there is none".to_owned(),
-        known => format!("there are: {}", known.join(", ")),
+        [] => "no hosts are known".to_owned(),
+        known => format!("known hosts: {}", known.join(", ")),
     };
-    format!("no host {host} takes part in {group}; {known}")
+    format!("no host named {host} in {group}; {known}")
 }
 
 /// Returns a parenthesised list of the unfit or unhealthy hosts with their reasons, or an empty

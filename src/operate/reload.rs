@@ -67,7 +67,7 @@ impl Reload {
         let Some(pid) = self.found.or(self.named.filter(is_main)) else {
             return Err(Error::Refused(match self.named {
                 Some(pid) => format!(
-                    "not reloaded: process {pid} is no vip-elector that answers; leave the number out"
+                    "not reloaded: process {pid} is not a responding vip-elector daemon; omit the process ID"
                 ),
                 None => format!("not reloaded: {}", why_none_runs()),
             }));
@@ -92,7 +92,7 @@ fn find(cli: &Cli) -> Result<Option<u32>, SettingsError> {
         }
         None if pids.len() == 1 => pids.pop_first(),
         None => {
-            let line = |pid| format!("\n  or by its process: vip-elector reload {pid}");
+            let line = |pid| format!("\n  vip-elector reload {pid}");
             return Err(SettingsError::Several(pids.iter().map(line).collect()));
         }
     };
@@ -111,18 +111,18 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
     let pid = control.pid;
     let answer = control.ask(request, RELOAD_TIMEOUT).map_err(|error| {
         let what = match error.kind() == ErrorKind::WouldBlock {
- true => format!("has not answered for {} s", RELOAD_TIMEOUT.as_secs()),
-            false => format!("has given no answer ({error})"),
+            true => format!("did not respond within {} s", RELOAD_TIMEOUT.as_secs()),
+            false => format!("did not respond ({error})"),
         };
         // A daemon closes the connection when it does not know a request.
         let hint = match error.kind() == ErrorKind::UnexpectedEof {
- true => {
+            true => {
                 format!(". If the daemon is older than 0.8, reload it with: sudo kill -HUP {pid}")
             }
             false => String::new(),
         };
         Error::Refused(format!(
-            "process {pid} was asked to reload, and {what}; its log says whether it has reloaded or ended{hint}"
+            "process {pid} {what}; check its log to see whether it reloaded or exited{hint}"
         ))
     })?;
     let answer = String::from_utf8_lossy(&answer);
@@ -132,7 +132,7 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
         .lines();
     let warnings =
         String::from_iter(warnings.map(|warning| format!("WARNING: {}\n", sentence(warning))));
-    Ok(format!("the new configuration is in force\n{warnings}"))
+    Ok(format!("configuration reloaded\n{warnings}"))
 }
 
 /// Reloads a daemon that has no control socket by sending it SIGHUP. Its status report can reveal a
@@ -149,7 +149,7 @@ fn by_signal(pid: u32) -> Result<String, Error> {
         kill(Pid::from_raw(pid), Signal::SIGHUP)
     });
     sent.map_err(|errno| Error::Io {
-        what: "sending SIGHUP to the daemon, which only root and its own user may do",
+        what: "cannot send SIGHUP to the daemon (requires root or the daemon's user)",
         source: errno.into(),
     })?;
     let began = Instant::now();
@@ -167,7 +167,7 @@ fn by_signal(pid: u32) -> Result<String, Error> {
 fn refused(why: &str) -> Error {
     let lines: Vec<String> = why.lines().map(sentence).collect();
     Error::Refused(format!(
-        "not reloaded, the daemon goes on as before; correct this and reload again:\n{}",
+        "not reloaded, the daemon keeps its previous configuration; fix the following and reload again:\n{}",
         lines.join("\n")
     ))
 }

@@ -21,8 +21,7 @@ impl<S: Admin> Operator<'_, S> {
         let only = self.only(&views);
         if let Some(note) = only.and_then(|view| view.host_drains.get(host)) {
             return Err(Error::Refused(format!(
-                "{host} is drained in all its groups, by {}; to end that, name the folder of these groups with \
-                 --config-dir{}",
+                "{host} is drained in all its groups, by {}; to resume it, rerun with --config-dir set to the directory of those groups{}",
                 text::one_line(&note.by),
                 wording::store().delete(", or", &entries::host_drain_key(host))
             )));
@@ -41,7 +40,7 @@ impl<S: Admin> Operator<'_, S> {
             it.role == HostRole::Missing || it.role == HostRole::Absent && it.node.is_none()
         };
         let state = match views.iter().filter_map(|view| view.host(host)).all(is_off) {
-            true => Ok("; it takes no part now".to_owned()),
+            true => Ok(", but its daemon is not running or is unreachable".to_owned()),
             false => {
                 interruptible(async { Ok(self.state_after_resume(host, &drained).await) }).await?
             }
@@ -50,12 +49,12 @@ impl<S: Admin> Operator<'_, S> {
         let state = state.unwrap_or_else(|failure| {
             format!("; cannot check whether it can lead: {}", failure.message)
         });
-        self.say(&format!("{who} is drained no more{state}"));
+        self.say(&format!("{who} is no longer drained{state}"));
         Ok(())
     }
 
     /// Waits until `host` has rejoined the `resumed` groups, and returns its state as a phrase to
-    /// append to "HOST is drained no more".
+    /// append to "HOST is no longer drained".
     async fn state_after_resume(&self, host: &str, resumed: &[&str]) -> Result<String, Failure> {
         let mut is_witness = false;
         let back = self.settle(UNTIL_READY, resumed.to_vec(), |_, now| {
@@ -85,7 +84,7 @@ impl<S: Admin> Operator<'_, S> {
         let mut state = format!(", and can lead {back}");
         if !reasons.is_empty() {
             let (missing, why) = (text::groups(reasons.groups()), reasons.show());
-            state += &format!("\nit cannot lead {missing}:\n{}", why.trim_end());
+            state += &format!("\n{host} cannot lead {missing}:\n{}", why.trim_end());
         }
         Ok(state)
     }

@@ -20,7 +20,7 @@ impl<S: Admin> Operator<'_, S> {
         if missed.is_empty() {
             let known = refuse::resume(&views, host);
             return Err(Error::Refused(known.err().unwrap_or_else(|| {
-                format!("{host} is not missing: stop and disable vip-elector there first; one that has died while it was unfit is missed after 10 minutes")
+                format!("{host} still appears to be running; stop and disable vip-elector there first. If {host} died while it was unfit, try again in 10 minutes")
             })));
         }
         self.store().resume_each(&missed, host, PATIENCE).await?;
@@ -32,8 +32,10 @@ impl<S: Admin> Operator<'_, S> {
         // Keep a host-wide drain, because it may also apply to groups that this command does not
         // know about.
         if views.iter().any(|view| view.host_drains.contains_key(host)) {
-            let delete = wording::store()
-                .delete("; if it has none left", &shell_word(&host_drain_key(host)));
+            let delete = wording::store().delete(
+                "; if it is in no other group, remove the drain",
+                &shell_word(&host_drain_key(host)),
+            );
             self.say(&format!("{host} stays drained for all groups{delete}"));
         }
         Ok(())

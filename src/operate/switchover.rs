@@ -40,7 +40,7 @@ impl<S: Admin> Operator<'_, S> {
             && !matches!(done, Ok(true))
         {
             self.say(&format!(
-                "{group} is a group, and the next leader comes first: vip-elector switchover HOST {}",
+                "{group} is a group, not a host; name the new leader first: vip-elector switchover HOST {}",
                 shell_word(group)
             ));
         }
@@ -58,7 +58,7 @@ impl<S: Admin> Operator<'_, S> {
             let one = Succession::new(view, to);
             let whom = to.unwrap_or("the best standby");
             let asked = format!(
-                "{}: {} is asked to hand over to {whom}",
+                "{}: requested a handover from {} to {whom}",
                 one.group, one.from
             );
             for outcome in self.hand_over(vec![one], Some(&asked)).await? {
@@ -77,7 +77,7 @@ impl<S: Admin> Operator<'_, S> {
         }
         outcomes.extend(self.hand_over(wanted, None).await?);
         if let Some(to) = to.filter(|_| led > 0) {
-            self.say(&format!("{to} leads {} already", text::groups(led)));
+            self.say(&format!("{to} already leads {}", text::groups(led)));
         }
         Ok(self.report(&outcomes, began))
     }
@@ -131,7 +131,7 @@ impl<S: Admin> Operator<'_, S> {
             self.say(&format!("{name}: {}", one.leads_now(new)));
             let priority = |host: &str| before.host(host)?.priority;
             if priority(new).is_some_and(|new| priority(leader) > Some(new)) {
-                self.say(&format!("{name}: {leader} has a higher priority, so preempt or reclaim-after would move it back; `drain` there prevents that"));
+                self.say(&format!("{name}: {leader} has a higher priority, so preempt or reclaim-after would move the VIP back; drain {leader} to prevent that"));
             }
         }
         match outcome {
@@ -162,7 +162,7 @@ impl<S: Admin> Operator<'_, S> {
         let count: usize = moved.values().map(Vec::len).sum();
         if count > 0 {
             let (groups, time) = (text::groups(count), began.elapsed().as_secs_f64());
-            self.say(&format!("{groups} with a new leader, after {time:.2} s"));
+            self.say(&format!("moved {groups} in {time:.2} s"));
         }
         for ((from, to), groups) in &moved {
             let (count, named) = (text::groups(groups.len()), listed(groups, NAMED));
@@ -172,7 +172,7 @@ impl<S: Admin> Operator<'_, S> {
             let kept = text::groups(outcomes.len() - count);
             let why = failed.show();
             self.say(&format!(
-                "{kept} where it did not work:\n{}",
+                "the switchover failed for {kept}:\n{}",
                 why.trim_end()
             ));
         }

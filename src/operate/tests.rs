@@ -370,7 +370,7 @@ fn sessionless_leader_is_shown_as_leader_while_evidently_alive() {
     let mut gone = group.clone();
     insta::assert_snapshot!("goes_on", shown("desk", group.clone()));
     let refused = refuse::switchover(&seen("desk", group.clone()), KEY, None);
-    assert!(refused.is_err_and(|why| why.to_string().contains("stop vip-elector on its host")));
+    assert!(refused.is_err_and(|why| why.to_string().contains("stop vip-elector on web1")));
     edit(&mut gone.services)[0].alive = false;
     insta::assert_snapshot!("may_go_on", shown("desk", gone));
 
@@ -728,7 +728,7 @@ fn host_is_found_if_session_is_named_after_another_group() {
     let host = |name: &str| view.hosts.iter().find(|host| host.host == name).unwrap();
     assert_eq!(host("web1").node.as_deref(), Some("n1"));
     assert!(host("web1").fit);
-    assert_eq!(host("web2").health, "its daemon does not answer");
+    assert_eq!(host("web2").health, "no response from its daemon");
 }
 
 #[test]

@@ -35,12 +35,10 @@ impl<S: Admin> Operator<'_, S> {
         if self.place.consent == Consent::Refused {
             let state = match views.iter().all(|view| refuse::is_drained(view, host)) {
                 true => format!(
-                    "was drained before; to end that: vip-elector resume {}",
+                    "is already drained; to undo: vip-elector resume {}",
                     shell_word(host)
                 ),
-                false => {
-                    "was not drained: leave --unless-last out to drain it all the same".to_owned()
-                }
+                false => "was not drained: omit --unless-last to drain it anyway".to_owned(),
             };
             let refusal = |why| Error::Refused(format!("{why}; {host} {state}"));
             // Refuse the drain if the handover would not work: the standby would take the VIP but

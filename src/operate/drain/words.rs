@@ -22,7 +22,7 @@ pub(super) fn drained(
 ) -> String {
     match only {
         Some(view) if refuse::is_drained(view, host) => {
-            format!("{}: {host} was drained before", view.group)
+            format!("{}: {host} is already drained", view.group)
         }
         Some(view) => format!("{}: {host} is drained", view.group),
         None => {
@@ -36,12 +36,11 @@ pub(super) fn not_followed(host: &str, is_only_group: bool, groups: &[&str]) -> 
     let (seconds, store, named) = (LIMIT.as_secs(), wording::store(), listed(groups, NAMED));
     match is_only_group {
         true => format!(
-            "{host} has not followed within {seconds} s: is its vip-elector of this version, and may its {} read below {named}?",
+            "{host} did not react to the drain within {seconds} s; check that it runs this version of vip-elector, and that its {} may read the keys under {named}",
             store.account
         ),
         false => format!(
-            "{host} has not followed within {seconds} s in {} ({named}): its log says why, or {} does not answer there; to move \
-             the addresses now, stop vip-elector on it",
+            "{host} did not react to the drain within {seconds} s in {} ({named}); check its log and its connection to {}. To move the VIPs now, stop vip-elector on {host}",
             text::groups(groups.len()),
             store.name
         ),
@@ -55,7 +54,7 @@ pub(super) fn stands(host: &str, only: Option<&GroupView>) -> String {
         None => wording::store().name.to_owned(),
     };
     format!(
-        "it stays drained in {place}; to end that: vip-elector resume {}",
+        "{host} stays drained in {place}; to undo: vip-elector resume {}",
         shell_word(host)
     )
 }
@@ -67,7 +66,7 @@ pub(super) fn successor(one: &Succession, now: Option<&GroupView>) -> String {
         Successor::Leads(new) => one.leads_now(new),
         Successor::Unseen(_) => outcome(&one.successor),
         Successor::Nobody => format!(
-            "nobody leads now{}",
+            "no leader now{}",
             now.map(refuse::others).unwrap_or_default()
         ),
     };
@@ -93,7 +92,9 @@ pub(super) fn successors(all: &[Succession]) -> impl Iterator<Item = String> {
 fn outcome(successor: &Successor) -> String {
     match successor {
         Successor::Leads(host) => format!("{host} has taken over"),
-        Successor::Unseen(host) => format!("{host} has got the lock, and was not seen to lead"),
-        Successor::Nobody => "nobody has taken over".to_owned(),
+        Successor::Unseen(host) => {
+            format!("{host} got the lock, but has not confirmed taking over")
+        }
+        Successor::Nobody => "no host has taken over".to_owned(),
     }
 }

@@ -20,7 +20,7 @@ pub(super) enum Outcome {
     #[error("{0}")]
     Waits(Promise),
     #[error(
-        "nothing was changed: to end the wait, switch the leader off first, and then run `vip-elector failover --force`"
+        "nothing was changed: to fail over now, power off the previous leader, then run `vip-elector failover --force`"
     )]
     NotForced,
     #[error("nothing was changed: {0}")]
@@ -28,15 +28,15 @@ pub(super) enum Outcome {
     /// The write to the store failed with this error message.
     #[error("{0}")]
     NotWritten(String),
-    #[error("the wait is ended; a standby takes over after the lock-delay")]
+    #[error("failover forced; a standby takes over after the lock-delay")]
     Ended,
     #[error(
-        "the wait is ended, and the leader adds the address; if its file lacks that, change the file and reload there now"
+        "wait skipped; the leader now adds the VIP. If the leader's config file lacks the VIP, add it there and reload now"
     )]
     Recorded,
     #[error("{0} leads now")]
     Led(String),
-    #[error("no leader was seen yet; `vip-elector status` says why")]
+    #[error("no leader yet; run `vip-elector status` to see why")]
     NotLedYet,
 }
 
@@ -97,7 +97,7 @@ mod tests {
             Outcome::Refused(Refusal::AddressAnswers([192, 0, 2, last].into(), place))
         };
         let shown = show(vec![("a", answers(1)), ("b", answers(2))]);
-        assert!(shown.contains("192.0.2.1 still answers"), "{shown}");
+        assert!(shown.contains("192.0.2.1 is still in use"), "{shown}");
         assert!(shown.ends_with("\n    a, b"), "{shown}");
     }
 

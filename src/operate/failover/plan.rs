@@ -63,39 +63,41 @@ pub(super) enum Promise {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Error)]
 pub(super) enum Refusal {
     #[error(
-        "{0} holds the lock; `vip-elector switchover` moves the address, and the session of a dead host ends by itself"
+        "{0} holds the lock. To move the VIP, run `vip-elector switchover`; if {0} is dead, its lock expires automatically"
     )]
     Held(String),
-    #[error("the trigger key is not a lock; `vip-elector status` says what to do")]
+    #[error("the trigger key is not a lock; run `vip-elector status` for the fix")]
     NotALock,
-    #[error("{0} still leads, without a session; to move the address, stop vip-elector there")]
+    #[error(
+        "{0} is still the leader, although its session has ended; to move the VIP, stop vip-elector on {0}"
+    )]
     GoesOn(String),
     #[error(
-        "the vip-elector that led on {0} still answers at {1}; stop it, or let it reach {store} again",
+        "vip-elector on the previous leader {0} still responds at {1}; stop it, or restore its connection to {store}",
         store = wording::store().name
     )]
     ProcessAnswers(String, SocketAddr),
-    #[error("{0} still answers, {1}; take the address off there, or switch that machine off")]
+    #[error("{0} is still in use {1}; remove the VIP there, or power that machine off")]
     AddressAnswers(IpAddr, String),
-    #[error("{0}; stop vip-elector there, take the address off, or switch that machine off")]
+    #[error("{0}; on that machine, stop vip-elector, remove the VIP, or power off")]
     StillHeld(String),
-    #[error("cannot ask whether {0} answers: {1}; run this as root on a standby")]
+    #[error("cannot check whether {0} is in use ({1}); run this as root on a standby")]
     CannotAsk(IpAddr, String),
     #[error(
-        "cannot ask whether the virtual IP answers, because it is not known here; run this as root on a standby"
+        "cannot check whether the VIP is in use, because this host does not know the VIP; run this as root on a standby"
     )]
     NoAddress,
     #[error(
-        "the trigger key has changed meanwhile; see `vip-elector status`, and try again if the hosts still wait"
+        "the trigger key changed while this command ran; check `vip-elector status`, and try again if there is still no leader"
     )]
     Changed,
     #[error(
-        "its address may belong to another group; to force this one, name its trigger key alone"
+        "the VIP may belong to another group; to force the failover, rerun with only this group's trigger key"
     )]
     NotNamed,
     /// Contains the trigger key.
     #[error(
-        "this host waits for a new address; to end that, take it off its old server for good, and run `vip-elector failover --force {}`",
+        "this host is waiting before it adds a new VIP; to skip the wait, remove the VIP from its old server permanently, then run `vip-elector failover --force {}`",
         shell_word(.0)
     )]
     NewAddress(String),
@@ -204,24 +206,23 @@ impl fmt::Display for Promise {
         match self {
             Self::Unused(occupied) => write!(
                 f,
-                "{occupied}; with --force you vouch that it does not use the address: if it does, two hosts have it from now on"
+                "{occupied}; with --force you confirm that this machine does not use the VIP. If it does, two hosts will have the VIP"
             ),
             Self::GivenUp(addresses) => write!(
                 f,
-                "with --force you vouch that no other server will have {addresses} again: if one only reboots, two machines have it afterwards"
+                "with --force you confirm that no other server will use {addresses} again. If the old server is only rebooting, two machines will have the VIP"
             ),
             Self::LeaderIsOff { leader, can_ask } => {
                 let name = leader.as_ref().map(|name| format!(" ({name})"));
                 let unasked = match can_ask {
                     true => "",
                     false => {
-                        "; that leader's daemon cannot be asked, because no voter list has its address, so only the VIP is probed"
+                        ". The previous leader's own IP address is unknown, so this command can only probe the VIP"
                     }
                 };
                 write!(
                     f,
-                    "with --force you vouch that the last leader{} is off: if it is only cut off, two hosts have the address for \
-                     up to 10 minutes{unasked}",
+                    "with --force you confirm that the previous leader{} is powered off. If it is only unreachable, two hosts will have the VIP for up to 10 minutes{unasked}",
                     name.unwrap_or_default()
                 )
             }

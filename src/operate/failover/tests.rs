@@ -109,7 +109,9 @@ fn failover_probes_every_host_that_may_have_been_leader() {
         let asked: Vec<_> = wait.processes.iter().map(|(host, _)| host).collect();
         assert_eq!(asked, expected, "{value} {addresses:?}");
         assert_eq!(
-            wait.promise().to_string().contains("cannot be asked"),
+            wait.promise()
+                .to_string()
+                .contains("can only probe the VIP"),
             asked.is_empty()
         );
     }

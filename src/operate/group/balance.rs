@@ -20,7 +20,7 @@ pub(crate) fn advice(groups: &[GroupView]) -> Option<String> {
     let moves = moves(groups).len();
     (moves * UNEVEN >= groups.len()).then(|| {
         format!(
-            "some hosts lead far fewer groups than they could: `vip-elector rebalance` moves {} to them",
+            "the groups are spread unevenly over the hosts; run `vip-elector rebalance` to move {}",
             text::groups(moves)
         )
     })

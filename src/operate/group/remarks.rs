@@ -20,12 +20,12 @@ pub(crate) fn of_sessions(
         && leader != written
     {
         let what = format!(
-            "trigger value is {leader}, the key says {written}: somebody wrote over it, or vip-manager compares another value"
+            "the leader is {leader}, but the trigger key contains {written}; the key was overwritten, or vip-manager uses a different trigger value"
         );
         reasons.push(State::AtRisk.because(
             Kind::KeyOverwritten,
             what,
-            "the leader writes it again; stop what else writes this key",
+            "stop any other program that writes this key; the leader restores the value",
         ));
     }
     for (value, part) in parts {
@@ -33,13 +33,13 @@ pub(crate) fn of_sessions(
             BTreeSet::from_iter(part.sessions.iter().filter_map(|(_, node)| node.as_deref()));
         if nodes.len() > 1 {
             let what = format!(
-                "several hosts call themselves {value}, on the nodes {}",
+                "several hosts use the name {value}, on the nodes {}",
                 Vec::from_iter(nodes).join(", ")
             );
             reasons.push(State::AtRisk.because(
                 Kind::SameName,
                 what,
-                "give each a trigger value of its own",
+                "give each host a unique trigger-value",
             ));
         }
     }
@@ -57,7 +57,7 @@ pub(crate) fn why_not_here(view: &GroupView) -> Option<String> {
                 // No advice is needed here: if the group has no leader, another remark explains how
                 // to end this wait.
                 Some(left) if daemon.unlisted_wait_left_ms.is_some() => format!(
-                    "it is no voter of the last leader, and waits, about {} left",
+                    "waiting until the unreachable previous leader must have released the VIP, about {} left",
                     seconds(left)
                 ),
                 Some(left) => format!("{why}, about {} left", seconds(left)),
@@ -65,13 +65,15 @@ pub(crate) fn why_not_here(view: &GroupView) -> Option<String> {
             }
         }
         None if here.role == HostRole::Leader => return None,
-        None if here.role == HostRole::Missing => "no daemon answers here".to_owned(),
+        None if here.role == HostRole::Missing => "no response from the local daemon".to_owned(),
         None if !here.fit => here.health.clone(),
         None => format!("{} leads", view.leader.as_ref()?),
     };
-    Some(format!("{}, this host, does not lead: {why}", here.host))
+    Some(format!(
+        "{} (this host) is not the leader: {why}",
+        here.host
+    ))
 }
 
 /// The most likely explanation for a host that appears in other groups but not in this one.
-pub(crate) const TAKES_NO_PART: &str = "it takes no part, most likely because it has no file for this group, or was not \
-     reloaded since that came; else status on that host says why";
+pub(crate) const TAKES_NO_PART: &str = "not in this group, probably because it lacks the group's config file or needs a reload; run `vip-elector status` on that host";

@@ -189,16 +189,16 @@ fn set_verdict(view: &mut GroupView, verdict: Verdict) {
 fn why_missing(host: &str, facts: &Facts<'_>) -> String {
     if facts.hides_illness {
         return format!(
-            "its check fails, or it is off; {}",
+            "down, or its health check fails; {}",
             facts.how_to_see_illness()
         );
     }
     match facts.may_retire(host) {
         true => format!(
-            "{OFF}; if it is gone for good: vip-elector retire {}",
+            "{OFF}; if it is permanently gone: vip-elector retire {}",
             shell_word(host)
         ),
-        false => format!("{OFF}; if it is gone for good, replace it, as setup.md says"),
+        false => format!("{OFF}; if it is permanently gone, replace it (see setup.md)"),
     }
 }
 
@@ -214,7 +214,7 @@ fn mark_other_addresses(hosts: &mut [HostView], holder: &SessionId, below: &Grou
         {
             host.fit = false;
             host.health = format!(
-                "has other virtual IPs ({}), and leads with them only if all hosts with the leader's are drained or lost",
+                "configured with different VIPs ({}) than the leader; takes over only if all hosts with the leader's VIPs are drained or down",
                 mistakes::list(&vips)
             );
         }
@@ -314,24 +314,18 @@ fn view(
     }
 }
 
-const OFF: &str = "off, or cut off";
+const OFF: &str = "down or unreachable";
 
-const HEALTH_UNKNOWN: &str = "not known: its session is not vip-elector's, or cannot be read";
+const HEALTH_UNKNOWN: &str = "unknown: its session is unreadable, or belongs to another program";
 
 /// Returns the health text for a leader whose session has ended, but which keeps the VIP with the
 /// support of its voters.
 fn without_session(voters: &[String]) -> String {
     let who = match voters {
-        [] => "others vouch".to_owned(),
-        voters => vouching(voters),
+        [] => "other hosts".to_owned(),
+        voters => named(voters),
     };
-    format!("its session has ended; {who} for it")
-}
-
-/// Formats `hosts` with the matching verb form: `web2 vouches` or `web2, web3 vouch`.
-pub(crate) fn vouching(hosts: &[String]) -> String {
-    let verb = if hosts.len() == 1 { "vouches" } else { "vouch" };
-    format!("{} {verb}", named(hosts))
+    format!("its session has ended; keeps the VIP with the support of {who}")
 }
 
 fn health(
@@ -368,7 +362,10 @@ fn health(
         // Report an invisible check only for hosts that cannot lead. On a leader or candidate the
         // check must exist, so it is merely hidden from our token.
         (Some(id), Some(None)) if matches!(role, HostRole::Standby | HostRole::Absent) => {
-            return plain(false, &format!("no check {id} is visible on its node"));
+            return plain(
+                false,
+                &format!("check {id} is missing on its Consul node, or hidden from this token"),
+            );
         }
         (_, _) => {}
     }
@@ -384,14 +381,14 @@ fn health(
         );
     }
     match role {
-        _ if part.alive == Some(false) => plain(false, "its daemon does not answer"),
+        _ if part.alive == Some(false) => plain(false, "no response from its daemon"),
         HostRole::Leader if part.is_off() && daemon.is_none() => plain(true, HEALTH_UNKNOWN),
         _ if part.candidate.is_some_and(is_demoted) => {
             let report = HostReport::stored(&seen.below, value);
             plain(true, &sentence(HostReport::why_failing(report.as_ref())))
         }
         HostRole::Leader | HostRole::Candidate => plain(true, "healthy"),
-        HostRole::Witness => plain(true, "vouches for the leader, and never leads"),
+        HostRole::Witness => plain(true, "supports the leader, and never takes the VIP"),
         HostRole::Standby | HostRole::Absent | HostRole::Missing => {
             (false, why_unfit(part, role, check_id, daemon))
         }
@@ -423,14 +420,15 @@ fn why_unfit(
         (_, HostRole::Standby, _) => {
             // The host may have dropped this group, while its other groups still use the session
             // and service named after it.
-            "no standby yet: it has just started, is not healthy, lacks the right to be one, or no longer \
-                     has this group"
+            "not a standby: it has just started, is unhealthy, lacks permissions in the store, or no longer has this group"
         }
         (_, _, Some(true)) => {
-            "no session: it is being started, its check fails, or it no longer has this group"
+            "no session: it is starting, its health check fails, or it no longer has this group"
         }
-        (_, _, None) if check_id.is_some() => "no session: its check fails, or its daemon has died",
-        (_, _, _) => "not running, or without a session",
+        (_, _, None) if check_id.is_some() => {
+            "no session: its health check fails, or its daemon has died"
+        }
+        (_, _, _) => "its daemon is not running, or has no session",
     };
     why.to_owned().into()
 }
@@ -457,7 +455,7 @@ fn unseen(seen: &GroupData) -> Vec<String> {
     let store = wording::store();
     let hidden = store.read_sessions.filter(|_| hidden).map(|right| {
         format!(
-            "somebody holds the lock by a session that is not shown: the {} needs {right}",
+            "cannot read the session that holds the lock; the {} needs {right}",
             store.account
         )
     });

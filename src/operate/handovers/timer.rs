@@ -60,7 +60,7 @@ impl Handover {
         if self.free.is_zero() {
             format!("after {after}")
         } else {
-            format!("after {after}; nobody led for {}", seconds(self.free))
+            format!("after {after}; no leader for {}", seconds(self.free))
         }
     }
 }
@@ -104,6 +104,6 @@ mod tests {
         assert_eq!(timer.see(ms(100), &LockState::Released { index }), None);
         assert_eq!(timer.see(ms(300), &LockState::Released { index }), None);
         let passed = timer.see(ms(440), &held("b")).unwrap();
-        assert_eq!(passed.words(), "after 0.44 s; nobody led for 0.34 s");
+        assert_eq!(passed.words(), "after 0.44 s; no leader for 0.34 s");
     }
 }

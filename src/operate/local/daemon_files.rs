@@ -46,7 +46,7 @@ pub(crate) fn configuration_in_force(
         let said = match mistakes {
             Some(mistakes) => in_force::words(mistakes, 0),
             None => format!(
-                "{} has been edited; until the daemon is reloaded, what it has read before counts",
+                "{} has been edited; until you reload it, the daemon keeps using what it has read before",
                 one_line(&settings.reading(|| files.edited()).ok()??.to_string_lossy())
             ),
         };

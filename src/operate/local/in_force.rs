@@ -83,14 +83,16 @@ fn running(report: GroupReport, other: &Group, config: &Config) -> Group {
 fn remark(config: &Config, groups: &[Arc<Group>]) -> Option<String> {
     if groups.is_empty() {
         return Some(
-            "there is no group: the folder of --config-dir has no *.yml or *.yaml".to_owned(),
+            "no group is configured: --config-dir contains no *.yml or *.yaml file".to_owned(),
         );
     }
     let others = groups.iter().skip(config.groups.len());
     let others: Vec<&str> = others.map(|group| group.name()).collect();
     (!others.is_empty()).then(|| {
         let (count, names) = (text::groups(others.len()), listed(&others, NAMED));
-        format!("until it is reloaded, the daemon runs {count} without a file: {names}")
+        format!(
+            "the daemon keeps running {count} without a config file until you reload it: {names}"
+        )
     })
 }
 
@@ -98,10 +100,10 @@ fn remark(config: &Config, groups: &[Arc<Group>]) -> Option<String> {
 /// skipped because of them.
 pub(crate) fn words(mistakes: &Problems, missing: usize) -> String {
     let what = match missing {
-        0 => "there are mistakes in files, and the daemon goes on with what it has read before"
+        0 => "the configuration has errors, so the daemon keeps using what it has read before"
             .to_owned(),
         missing => format!(
-            "left out {}, whose files have mistakes; a daemon that runs goes on with what it has read before",
+            "skipped {} because of config errors; a running daemon keeps using what it has read before",
             text::groups(missing)
         ),
     };
@@ -109,7 +111,7 @@ pub(crate) fn words(mistakes: &Problems, missing: usize) -> String {
     let lines: Vec<&str> = all.lines().take(SHOWN_PROBLEMS).collect();
     let more = match mistakes.0.len() - lines.len() {
         0 => String::new(),
-        more => format!("\nand {more} more, which vip-elector check-config lists"),
+        more => format!("\nand {more} more; run `vip-elector check-config` to list all errors"),
     };
     format!("{what}:\n{}{more}", lines.join("\n"))
 }

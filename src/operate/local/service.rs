@@ -72,8 +72,11 @@ pub(crate) fn look_at_machine(config: &Config) -> Option<Look> {
 pub(crate) fn why_none_runs() -> String {
     let reasons: Vec<String> = units().iter().filter_map(why).collect();
     match reasons.as_slice() {
-        [] => "no vip-elector runs on this host".to_owned(),
-        reasons => format!("no vip-elector runs on this host: {}", reasons.join("; ")),
+        [] => "vip-elector is not running on this host".to_owned(),
+        reasons => format!(
+            "vip-elector is not running on this host: {}",
+            reasons.join("; ")
+        ),
     }
 }
 
@@ -113,7 +116,7 @@ fn unit_of(file: &Path) -> Option<String> {
 fn stopped(about: &Unit) -> Option<Reason> {
     let why = why(about).filter(|_| about.is_enabled())?;
     let unit = shell_word(about.get("Id"));
-    let remedy = format!("if this host is not to run it: systemctl disable --now {unit}");
+    let remedy = format!("if the service is no longer needed: systemctl disable --now {unit}");
     Some(State::AtRisk.because(Kind::NoStandby, why, remedy))
 }
 
@@ -161,16 +164,18 @@ fn why(about: &Unit) -> Option<String> {
         Some(failure) => {
             let check = check(about).unwrap_or_else(|| format!("systemctl status {word}"));
             Some(format!(
-                "{failure}; correct that, and it starts by itself; to see all mistakes: {check}"
+                "{failure}; the service starts automatically once that is fixed. To list all errors: {check}"
             ))
         }
         None if about.get("ActiveState") == "activating" => Some(format!(
-            "{unit} is starting; if that does not end, see `systemctl status {word}`"
+            "{unit} is starting; if it hangs, see `systemctl status {word}`"
         )),
         // The package installs this unit on every host, so do not report it as stopped unless its
         // config file exists.
         None if unit == DAEMONS[0] && !Path::new("/etc/vip-manager.yml").exists() => None,
-        None => Some(format!("{unit} is not started: systemctl start {word}")),
+        None => Some(format!(
+            "{unit} is not running; run `systemctl start {word}`"
+        )),
     }
 }
 
@@ -240,7 +245,7 @@ mod tests {
         let said = why(&stopped).unwrap();
         assert_eq!(
             said,
-            "vip-elector@a.service is not started: systemctl start vip-elector@a.service"
+            "vip-elector@a.service is not running; run `systemctl start vip-elector@a.service`"
         );
         assert_eq!(why(&stopped.replace("inactive", "active")), None);
         assert_eq!(why(&FAILED.replace("=loaded", "=not-found")), None);

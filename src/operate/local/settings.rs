@@ -50,7 +50,7 @@ pub(crate) struct Settings {
 #[derive(Debug, Error)]
 pub(crate) enum SettingsError {
     /// Only root can see how the daemon was started.
-    #[error("only root may ask the vip-elector of this host: sudo vip-elector {command}")]
+    #[error("only root can query the local daemon; run: sudo vip-elector {command}")]
     NotRoot {
         /// The command that was typed.
         command: String,
@@ -59,26 +59,25 @@ pub(crate) enum SettingsError {
     #[error("{0}; name a file with --config, or a group with --trigger-key{1}")]
     NoneRuns(String, String),
     /// Several daemons match the command. Contains one line per daemon.
-    #[error("several vip-electors run on this host; choose one by a group that it has:{0}")]
+    #[error("several vip-elector daemons run on this host; select one:{0}")]
     Several(String),
     /// No daemon has the named groups. Contains a line for each daemon.
-    #[error("no vip-elector of this host has the groups that you have named; there are:{0}")]
+    #[error("no daemon on this host has the groups that you named; running daemons:{0}")]
     NoSuchDaemon(String),
     /// `--daemon` was combined with another flag that selects the group.
-    #[error("--daemon is for where neither a file nor a group is named: leave one of them out")]
+    #[error("--daemon cannot be combined with a config file or --trigger-key; omit one of them")]
     NotNeeded,
     /// The running daemon's flags cannot be parsed, probably because a different version has been
     /// installed since it started.
     #[error(
-        "the flags of the running vip-elector (process {pid}) mean nothing to this version: restart it, or name its \
-         file with --config"
+        "this version cannot parse the flags of the running daemon (process {pid}); restart the daemon, or name its config file with --config"
     )]
     Flags {
         /// The process id of the daemon.
         pid: u32,
     },
     /// The daemon's `/proc` entry cannot be read, because it has exited or is hidden.
-    #[error("looking up how vip-elector (process {pid}) was started")]
+    #[error("cannot read the command line and environment of vip-elector (process {pid})")]
     Startup {
         /// The process id of the daemon.
         pid: u32,
@@ -263,7 +262,7 @@ impl Settings {
 
 pub(crate) fn not_root(cli: &Cli) -> SettingsError {
     if geteuid().is_root() {
-        let why = "this root may not see how vip-elector was started, as in a container";
+        let why = "cannot read the daemon's command line and environment, even as root (common in containers)";
         return SettingsError::NoneRuns(why.to_owned(), String::new());
     }
     let command = cli

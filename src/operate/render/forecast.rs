@@ -1,8 +1,7 @@
 //! Pure: says what would happen to a group if its store became unreachable, or its leader died.
 
-use crate::operate::group::survey::vouching;
 use crate::operate::group::view::{GroupView, Lock};
-use crate::operate::text::{seconds, sentence};
+use crate::operate::text::{named, seconds, sentence};
 use crate::status::{GroupReport, Role};
 use crate::wording;
 
@@ -32,14 +31,14 @@ fn of_other_leader(view: &GroupView) -> Vec<String> {
     let Some(leader) = view.leader.as_ref().filter(|_| is_vouched) else {
         return Vec::new();
     };
-    let (store, voters) = (wording::store().name, vouching(&view.voters));
+    let (store, voters) = (wording::store().name, named(&view.voters));
     let mut lines = vec![format!(
-        "if {store} falls silent, {leader} goes on: {voters} for it"
+        "if {store} becomes unreachable, {leader} keeps the VIP with the support of {voters}"
     )];
     if let Some(delay) = view.lock_delay_ms.filter(|_| view.verdict.replaces_leader) {
         let when = match view.is_direct {
             true => "later",
-            false => "after that is noticed",
+            false => "after the failure is detected",
         };
         let delay = lock_delay(delay);
         lines.push(format!(
@@ -52,15 +51,17 @@ fn of_other_leader(view: &GroupView) -> Vec<String> {
 /// Returns a sentence on whether this host would keep the VIP if the store became unreachable.
 fn without_store(daemon: &GroupReport) -> Option<String> {
     let outcome = match daemon.voters.as_deref() {
-        Some([]) => "goes on alone; if it is lost, the others wait for 10 minutes".to_owned(),
-        Some(voters) => format!("goes on: {} for it", vouching(voters)),
+        Some([]) => "keeps the VIP on its own; if this host fails, the others wait 10 minutes before taking over".to_owned(),
+        Some(voters) => format!("keeps the VIP with the support of {}", named(voters)),
         None => format!(
-            "gives the address up: {}",
+            "releases the VIP: {}",
             sentence(daemon.no_voters.as_ref()?)
         ),
     };
     let store = wording::store().name;
-    Some(format!("if {store} falls silent, it {outcome}"))
+    Some(format!(
+        "if {store} becomes unreachable, this host {outcome}"
+    ))
 }
 
 /// Returns sentences on how quickly another host would take over if this one died, and on what
@@ -68,20 +69,19 @@ fn without_store(daemon: &GroupReport) -> Option<String> {
 fn takeover(daemon: &GroupReport) -> Vec<String> {
     let why = daemon.not_quick.as_deref().map(sentence);
     let Some(delay) = daemon.lock_delay_ms.map(lock_delay) else {
-        let slow = "if this host led and died, another one would not take over at once";
+        let slow = "if this host becomes the leader and then dies, the failover will be slower";
         return Vec::from_iter(why.map(|why| format!("{slow}: {why}")));
     };
     let when = why.map_or("later".to_owned(), |why| {
-        format!("after that is noticed: {why}")
+        format!("after the failure is detected: {why}")
     });
     let mut lines = vec![format!(
-        "if this host dies, another one takes over {delay} {when}"
+        "if this host dies, another host takes over {delay} {when}"
     )];
     // Skip this warning for the private etcd, which elects a new Raft leader within the lock-delay.
     if daemon.beside_raft_leader && !wording::store().has_known_timers {
         lines.push(format!(
-            "if {0}'s raft leader dies with it, which runs here, too, {0} first elects another one, \
-             which takes seconds; `vip-elector switchover` moves the address to another host",
+            "{0}'s raft leader also runs on this host; if both die, the failover takes seconds longer while {0} elects a new one. To avoid that, run `vip-elector switchover`",
             wording::store().name
         ));
     }

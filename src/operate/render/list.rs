@@ -10,15 +10,9 @@ use crate::status::verdict::State;
 /// Returns a line for each group.
 pub(crate) fn list(groups: &[GroupView], layout: Layout) -> String {
     if groups.is_empty() {
-        return "no group\n".to_owned();
+        return "no groups\n".to_owned();
     }
-    let headings = [
-        "GROUP",
-        "ADDRESS",
-        "LEADER",
-        layout.age_heading(),
-        "VERDICT",
-    ];
+    let headings = ["GROUP", "VIP", "LEADER", layout.age_heading(), "VERDICT"];
     let rows: Vec<_> = groups.iter().map(|group| row(group, layout)).collect();
     aligned(headings, &rows, layout) + &refused_reloads(groups, layout) + &unseen(groups, layout)
 }

@@ -83,7 +83,7 @@ impl Report {
                     }
                 };
                 (
-                    format!("{}, this host, is {role}", one_line(&daemon.value)),
+                    format!("{} (this host) is {role}", one_line(&daemon.value)),
                     String::new(),
                 )
             }
@@ -172,15 +172,19 @@ fn headline(view: &GroupView, layout: Layout) -> String {
         // Do not claim that there is no leader: the previous one may still be leading without a
         // session, which only its voters know.
         None if view.lock == Lock::Abandoned => {
-            layout.style.paint(Colour::Red, "nobody has the lock")
+            layout.style.paint(Colour::Red, "no host holds the lock")
         }
-        None => layout.style.paint(Colour::Red, "nobody leads"),
+        None => layout.style.paint(Colour::Red, "no leader"),
     };
     // If this host's VIPs differ from the leader's, say whose are shown, so that they are not
     // mistaken for the leader's.
     let mut own = view.daemon.iter();
     let differs = own.any(|daemon| daemon.mismatch.is_some() && daemon.role != Role::Leader);
-    let whose = if differs { " in this host's file" } else { "" };
+    let whose = if differs {
+        " (from this host's config file)"
+    } else {
+        ""
+    };
     format!("{leader}{}{whose}", addresses(view))
 }
 
@@ -190,7 +194,7 @@ fn follower_headline(view: &GroupView) -> String {
         (Some(leader), _) => &format!("follows {}", one_line(leader)),
         (None, Lock::Missing) => "is on no host: Patroni has no leader",
         (None, Lock::Held) => "is not for this host",
-        (None, _) => "follows a leader that is not known",
+        (None, _) => "follows an unknown leader",
     };
     format!("{} {leader}", addresses.join(", "))
 }
@@ -199,8 +203,8 @@ fn follower_headline(view: &GroupView) -> String {
 fn addresses(view: &GroupView) -> String {
     match Vec::from_iter(view.addresses.iter().map(ToString::to_string)).as_slice() {
         [] => String::new(),
-        [one] => format!(", address {one}"),
-        all => format!(", addresses {}", all.join(" ")),
+        [one] => format!(", VIP {one}"),
+        all => format!(", VIPs {}", all.join(" ")),
     }
 }
 
@@ -268,8 +272,8 @@ fn moves(view: &GroupView, layout: Layout) -> String {
         format!("last move {at}, {from}to {to}: {why}")
     });
     let pending = view.switchover.as_deref().map(|to| match to {
-        "" => "a switchover to the best standby is asked for".to_owned(),
-        to => format!("a switchover to {to} is asked for"),
+        "" => "a switchover to the best standby is pending".to_owned(),
+        to => format!("a switchover to {to} is pending"),
     });
     indented(last.into_iter().chain(pending))
 }
@@ -288,7 +292,11 @@ fn transitions(view: &GroupView, layout: Layout) -> String {
         let reason = sentence(&change.reason);
         format!("{at}  {:<9} -> {:<9} {reason}", change.from, change.to)
     };
-    let heading = (!all.is_empty()).then(|| layout.style.paint(Colour::Faint, "this host lately"));
+    let heading = (!all.is_empty()).then(|| {
+        layout
+            .style
+            .paint(Colour::Faint, "recent role changes on this host")
+    });
     let latest = all.iter().skip(all.len().saturating_sub(TRANSITIONS));
     indented(heading.into_iter().chain(latest.map(line)))
 }

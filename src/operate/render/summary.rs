@@ -13,6 +13,7 @@ use crate::operate::group::balance;
 use crate::operate::group::remarks::TAKES_NO_PART;
 use crate::operate::group::survey::drained;
 use crate::operate::group::view::{GroupView, HostRole, HostView, Lock};
+use crate::operate::text::groups as group_count;
 use crate::status::verdict::State;
 
 /// How many groups are shown one by one. If there are more, they are summarized.
@@ -59,12 +60,12 @@ pub(crate) fn summarize(
         .filter(|(host, _)| !hosts.contains_key(host.as_str()))
     {
         let drained = drained(Some(note));
-        text += &format!("  {host} is not there, and {drained}\n");
+        text += &format!("  {host} is absent, and {drained}\n");
     }
     let problems = problems(groups, &hosts);
     if !problems.is_empty() {
         text += &format!(
-            "\n{}\n  one group in full: vip-elector status GROUP\n",
+            "\n{}\n  for details: vip-elector status GROUP\n",
             problems.show()
         );
     }
@@ -89,7 +90,7 @@ fn headline(groups: &[GroupView], layout: Layout) -> String {
     let without = groups.len() - led - unknown;
     let what = match (without, unknown) {
         (0, 0) => layout.style.paint(Colour::Green, "all have a leader"),
-        (0, _) => format!("this host leads {led}; who leads the others is not known"),
+        (0, _) => format!("this host leads {led}; the leaders of the others are unknown"),
         (_, _) => layout
             .style
             .paint(Colour::Red, &format!("{without} without a leader")),
@@ -147,7 +148,7 @@ fn row(
     let not_ready = groups.saturating_sub(host.leads + host.ready + host.vouches);
     let note = match host.why_not.filter(|_| host.is_out()).or(host.failing) {
         Some(why) => layout.with_ages(&shorten_output(why, layout)),
-        None if host.vouches > 0 => format!("vouches in {}, and never leads there", host.vouches),
+        None if host.vouches > 0 => format!("witness in {}", group_count(host.vouches)),
         None => String::new(),
     };
     let colour = match (host.is_out(), host.drained) {
@@ -199,9 +200,9 @@ fn problems<'a>(
             let is_here = hosts.get(host).is_some_and(|host| host.here);
             let why = match is_here && has_daemon {
                 true if is_refused => {
-                    "its daemon does not have this group: its last reload was refused"
+                    "the daemon has not loaded this group, because its last reload failed"
                 }
-                true => "its daemon does not have this group: reload it",
+                true => "the daemon has not loaded this group; run `vip-elector reload`",
                 false => TAKES_NO_PART,
             };
             problems.add(&group.group, Quoted(format!("{host}: {why}")));

@@ -17,7 +17,7 @@ const UNSEEN: usize = 5;
 /// Returns the table of a group's hosts.
 pub(super) fn hosts(view: &GroupView, layout: Layout) -> String {
     if view.hosts.is_empty() {
-        return "  no host takes part\n".to_owned();
+        return "  no host has joined this group\n".to_owned();
     }
     let rows = view.hosts.iter();
     let rows = Vec::from_iter(rows.map(|host| (row(host, layout), colour_of(host))));
@@ -53,7 +53,7 @@ pub(crate) fn refused_reloads(groups: &[GroupView], layout: Layout) -> String {
         refused.map(|one| (one.at.as_str(), one)).collect();
     let line = |refused: &RefusedReload| {
         format!(
-            "\n  {} an earlier configuration is in force{}{}: {}\n",
+            "\n  {} the daemon still uses its previous configuration{}{}: {}\n",
             layout.style.paint(Colour::Red, "not reloaded:"),
             Since::Aside.words(),
             one_line(&refused.at),
@@ -67,7 +67,7 @@ pub(crate) fn refused_reloads(groups: &[GroupView], layout: Layout) -> String {
 pub(crate) fn unseen(groups: &[GroupView], layout: Layout) -> String {
     let reasons: BTreeSet<&String> = groups.iter().flat_map(|group| &group.unseen).collect();
     let line = |why| {
-        let label = layout.style.paint(Colour::Yellow, "not seen:");
+        let label = layout.style.paint(Colour::Yellow, "incomplete report:");
         format!("\n  {label} {why}\n")
     };
     reasons.into_iter().take(UNSEEN).map(line).collect()

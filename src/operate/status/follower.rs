@@ -50,7 +50,7 @@ pub(crate) async fn look(
             .map(str::to_owned);
         view.leader = holder.or(view.leader.filter(|_| seen != Ok(Seen::Other(None))));
         view.remarks.push(
-            "this address is for replicas: it is on the first member by name that matches"
+            "this VIP is for replicas; it goes to the first matching Patroni member, in order of name"
                 .to_owned(),
         );
     }
@@ -101,22 +101,22 @@ fn view(
             Some(name) == view.leader.as_ref(),
         );
         let (fit, health) = match daemon {
-            None if here && geteuid().is_root() => (false, "no follower runs"),
-            None if here => (false, "not known without sudo"),
-            None => (false, "not known"),
+            None if here && geteuid().is_root() => (false, "not running"),
+            None if here => (false, "unknown (run with sudo)"),
+            None => (false, "unknown"),
             Some(report) if here && report.role == Role::Leader => match report.unrouted {
-                Some(_) => (false, "waits for Hetzner"),
-                None => (true, "has the address"),
+                Some(_) => (false, "waiting for Hetzner to route the VIP"),
+                None => (true, "has the VIP"),
             },
             Some(report) if here && (leads || !report.candidate) => {
                 (false, report.why.as_deref().unwrap_or_default())
             }
-            Some(_) if here => (true, "runs"),
+            Some(_) if here => (true, "running"),
             Some(report) if report.silent_hosts.contains(name) => (
                 false,
-                "does not answer: start it, and let UDP of peer-listen through",
+                "no response; start vip-elector there, and open the UDP port of peer-listen",
             ),
-            Some(_) => (true, "answers"),
+            Some(_) => (true, "responding"),
         };
         let role = match leads {
             true => HostRole::Leader,
@@ -129,9 +129,9 @@ fn view(
     });
     let on_word = daemon.is_some_and(|daemon| daemon.on_voters_since.is_some());
     let remarks = [
-        on_word.then(|| "the address stays without the store, because this host's Patroni leads, and the other members agree or have promised to wait".to_owned()),
+        on_word.then(|| "this host keeps the VIP without the store, because its Patroni is the leader and the other members agree or have promised to wait".to_owned()),
         cluster.is_elsewhere().then(|| format!("Patroni has a leader, but its keys are not in the store: {NOT_IN_V3}")),
-        cluster.other_name().map(|name| format!("this host's Patroni is called {name}: write that as trigger-value")),
+        cluster.other_name().map(|name| format!("this host's Patroni member is named {name}; set trigger-value to that name")),
     ];
     GroupView {
         addresses: [group.addresses(), group.unmanaged.clone()].concat(),

@@ -17,16 +17,16 @@ use crate::system::keepalived;
 use crate::vip::by_hand;
 
 const CONDITION: &str = "
-  If the other machines cannot be brought back, this one can serve by hand.
-  First see that every other host is really off: powered off, and unable to
-  start by itself. A broken cable or switch port looks the same from here, and
-  a leader that is only cut off keeps the address for up to 10 minutes. Then:
+  If the other machines cannot be brought back, you can add the VIP here
+  manually. First check that every other host is powered off and cannot start
+  by itself. A broken cable or switch port looks the same from here, and an
+  unreachable leader keeps the VIP for up to 10 minutes. Then run:
 ";
 const WAY_BACK: &str = "
-  The way back: run this BEFORE another host is switched on, or two hosts may
-  have the address. Clients then wait until most machines are on, so switch a
-  witness on first: it never has the address. If the last leader stays off,
-  the hosts may wait 10 minutes for it; status then says how to end that.
+  To undo: run the commands below BEFORE you power on another host, or two
+  hosts may have the VIP. The VIP is then down until most machines are up, so
+  power on a witness first (it never takes the VIP). If the previous leader
+  stays off, the hosts may wait 10 minutes; status shows how to skip that wait.
 ";
 
 /// Adds this machine's local faults and any manually assigned VIPs to the group's verdict in
@@ -45,13 +45,15 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, troubles: &[Tro
         && let Some(first) = view.verdict.reasons.first_mut()
         && first.postponed.is_none()
     {
-        first.remedy +=
-            "; if the others stay off, sudo vip-elector status says how this host can serve";
+        first.remedy += "; if the other machines stay down, `sudo vip-elector status` shows how to add the VIP here manually";
         amended = 1;
     }
     for reason in view.verdict.reasons.iter_mut().skip(amended) {
         if is_store_silent && reason.is(Kind::CutOff) && reason.postponed.is_none() {
-            reason.remedy = format!("unless all other machines there are off, {}", reason.remedy);
+            reason.remedy = format!(
+                "unless all other machines on that network are powered off, {}",
+                reason.remedy
+            );
         }
     }
     view.verdict.explain_by(&troubles, is_store_silent);

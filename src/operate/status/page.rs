@@ -13,7 +13,7 @@ use crate::operate::{Error, write};
 /// Fails if `listen` is not set, or if stdout cannot be written.
 pub(crate) fn open_page(listen: Option<SocketAddr>) -> Result<(), Error> {
     let Some(listen) = listen else {
-        let why = "the daemon has no page: set --listen=127.0.0.1:8548, or listen in its file";
+        let why = "the status page is disabled; set `listen: 127.0.0.1:8548` in the config file, or start the daemon with --listen=127.0.0.1:8548";
         return Err(Error::Refused(why.to_owned()));
     };
     let page = address(listen);
@@ -29,7 +29,7 @@ pub(crate) fn open_page(listen: Option<SocketAddr>) -> Result<(), Error> {
     };
     write(&match opened {
         true => format!("opening {page}\n"),
-        false => format!("there is no browser here; the page is at {page}\n"),
+        false => format!("no browser available; the status page is at {page}\n"),
     })?;
     Ok(())
 }

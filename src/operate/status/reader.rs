@@ -27,10 +27,9 @@ use crate::wording::{self, Wording};
 /// How long `--check` waits for the store. A monitoring system would give up soon afterwards.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(3500);
 
-const HOST_LACKS_CHECK: &str =
-    "this host has no health check, so it leads even if its service stops: see vip-elector doctor";
+const HOST_LACKS_CHECK: &str = "this host has no health check, so it keeps the VIP even if its service stops; run `vip-elector doctor`";
 
-const GROUP_LACKS_CHECK: &str = "no host has a health check, so the leader keeps the VIP even if its service stops: see vip-elector doctor";
+const GROUP_LACKS_CHECK: &str = "no host has a health check, so the leader keeps the VIP even if its service stops; run `vip-elector doctor`";
 
 /// Reads the groups of one daemon, or of a configuration named on the command line.
 pub(crate) struct StatusReader<'a> {
@@ -149,8 +148,10 @@ impl<'a> StatusReader<'a> {
         let groups = reading.groups.into_iter();
         let mut verdicts = Vec::from_iter(groups.map(|view| (view.group, view.verdict)));
         if self.lacks_groups() && self.names.is_empty() {
-            let unread =
-                Verdict::unknown("their files have mistakes", "see vip-elector check-config");
+            let unread = Verdict::unknown(
+                "their config files have errors",
+                "run `vip-elector check-config`",
+            );
             verdicts.push(("other groups".to_owned(), unread));
         }
         Ok(verdicts)
@@ -254,7 +255,7 @@ impl StoreSource {
         let answer = match purpose {
             Purpose::Check => timeout(CHECK_TIMEOUT, asking).await.unwrap_or_else(|_| {
                 let store = wording::store().name;
-                let why = format!("{store} has not answered within {CHECK_TIMEOUT:?}");
+                let why = format!("no response from {store} within {CHECK_TIMEOUT:?}");
                 Err(Failure::new(FailureKind::Unavailable, why))
             }),
             Purpose::Json | Purpose::Text => asking.await,

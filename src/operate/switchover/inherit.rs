@@ -30,7 +30,7 @@ impl<S: Admin> Operator<'_, S> {
             &Vec::from_iter(groups.iter().map(|group| group.name())),
             NAMED,
         );
-        self.say(&format!("{names}: another program has the address on {to}; leave it running for some seconds more"));
+        self.say(&format!("{names}: another program holds the VIP on {to}; leave it running for a few more seconds while {to} prepares to take over"));
         let mut requests = Vec::new();
         let preparing = async {
             for group in &groups {
@@ -48,7 +48,7 @@ impl<S: Admin> Operator<'_, S> {
             return Err(error);
         }
         self.say(&format!(
-            "{names}: {to} is ready. Now stop keepalived, or what else has added the address: on all other hosts first, then on {to}"
+            "{names}: {to} is ready. Now stop keepalived (or whichever program added the VIP) on all other hosts first, then on {to}"
         ));
         Ok(true)
     }
@@ -112,7 +112,7 @@ impl<S: Admin> Operator<'_, S> {
         views.iter().find(waits).map_or(Ok(()), |view| {
             let (group, why) = (&view.group, view.remarks.join("; "));
             Err(Error::Refused(format!(
-                "{to} would not take {group} over at once: {why}"
+                "{to} is not ready to take over {group} immediately: {why}"
             )))
         })
     }

@@ -72,8 +72,8 @@ fn draining_unknown_host_lists_known_hosts() {
     let views = [seen("desk", usual()), seen("desk", usual())];
     refuse::drain(&views, "web1").unwrap();
     let why = refuse::drain(&views, "web9").unwrap_err();
-    let expected = "no host web9 takes part in any of these 2 groups; there are: web1, web2, web3, web4; to drain a \
-                    host that is down or is to come: consul kv put vip-elector/drain/web9";
+    let expected = "no host named web9 in any of these 2 groups; known hosts: web1, web2, web3, web4; to drain a \
+                    host that is down or has not joined yet: consul kv put vip-elector/drain/web9";
     assert_eq!(why, expected);
 }
 

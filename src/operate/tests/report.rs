@@ -68,9 +68,9 @@ fn status_details_are_shown_only_with_verbose() {
     let survey = Survey { groups };
     let (plain, verbose) = (show(&survey, PLAIN), show(&survey, Style::Plain));
     for detail in [
-        "this host lately",
+        "recent role changes on this host",
         "not checked:",
-        "does not lead",
+        "is not the leader",
         "</html>",
     ] {
         assert!(!plain.contains(detail), "{plain}");

@@ -119,7 +119,7 @@ fn summary_without_store_counts_only_locally_led_groups() {
         group.leader = group.leader.take().filter(|leader| leader == "web1");
     }
     let text = shown(&groups);
-    let expected = "this host leads 100; who leads the others is not known";
+    let expected = "this host leads 100; the leaders of the others are unknown";
     assert!(text.contains(expected), "{text}");
 }
 
@@ -143,7 +143,7 @@ fn refused_reload_is_reported_once_for_all_groups() {
 fn rebalance_is_recommended_after_rolling_restart() {
     let mut groups = groups();
     let text = shown(&groups);
-    let advice = "`vip-elector rebalance` moves 66 groups to them";
+    let advice = "`vip-elector rebalance` to move 66 groups";
     assert!(text.contains(advice), "{text}");
     for group in &mut groups {
         group.hosts.pop();
