@@ -95,13 +95,19 @@ fn reload(cli: &Cli, host_name: &str, store: &str) -> anyhow::Result<Config> {
     // Warn only once, because the daemon also calls this function periodically to check its files.
     static WARNING: Once = Once::new();
     let mut config = load(cli, host_name);
-    if !cli.follows() && !config.as_ref().is_ok_and(|it| !it.groups.is_empty()) {
+    if !cli.follows()
+        && !config
+            .as_ref()
+            .is_ok_and(|config| !config.groups.is_empty())
+    {
         // Once the last file in the config directory is deleted, nothing sets `dcs-type` any more,
         // so retry with the current store.
         let mut same_store = cli.clone();
         same_store.flags.set(DCS_TYPE.name, [store]);
         let empty = load(&same_store, host_name).ok();
-        config = empty.filter(|it| it.groups.is_empty()).map_or(config, Ok);
+        config = empty
+            .filter(|config| config.groups.is_empty())
+            .map_or(config, Ok);
     }
     let config = config?;
     let now = typed::host_name()?;

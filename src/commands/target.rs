@@ -74,7 +74,7 @@ pub(super) fn find(
     let mistakes = loaded.as_ref().map_or_else(Some, |(_, some)| some.as_ref());
     // Ignore permission errors, because the daemon may have had more privileges at startup.
     let broken_file = mistakes
-        .filter(|it| !it.lack_permission())
+        .filter(|problems| !problems.lack_permission())
         .and_then(drift::broken_file);
     if purpose != Purpose::Examine {
         let typed = typed::arguments();

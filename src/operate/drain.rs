@@ -239,13 +239,13 @@ impl<S: Admin> Operator<'_, S> {
         }
         // A group without a leader is not an error if all of its other hosts have been drained too.
         unled.retain(|one| {
-            let is_it = |view: &&GroupView| view.group == one.group;
+            let is_same_group = |view: &&GroupView| view.group == one.group;
             let is_drained = |other| {
                 now.iter()
-                    .find(is_it)
+                    .find(is_same_group)
                     .is_some_and(|now| refuse::is_drained(now, other))
             };
-            let mut able = before.iter().filter(is_it).flat_map(refuse::able);
+            let mut able = before.iter().filter(is_same_group).flat_map(refuse::able);
             able.any(|other| other != host && !is_drained(other))
         });
         match Vec::from_iter(unled.iter().map(|one| one.group.as_str())).as_slice() {

@@ -151,7 +151,8 @@ impl<S: Admin> Operator<'_, S> {
             // its groups.
             for batch in requests.chunks_mut(AT_ONCE) {
                 self.ask(batch).await;
-                let open = Vec::from_iter(batch.iter_mut().filter(|it| it.index.is_some()));
+                let open =
+                    Vec::from_iter(batch.iter_mut().filter(|request| request.index.is_some()));
                 if let Some(line) = asked.filter(|_| !open.is_empty()) {
                     self.say(line);
                 }
@@ -160,10 +161,10 @@ impl<S: Admin> Operator<'_, S> {
                     .await?;
                 self.withdraw(batch).await;
             }
-            let handed = requests
-                .iter_mut()
-                .filter(|it| matches!(it.outcome, Ok(_) | Err(NoHandover::OtherLeader { .. })));
-            self.until_succeeded(handed.map(|it| &mut it.succession).collect())
+            let handed = requests.iter_mut().filter(|request| {
+                matches!(request.outcome, Ok(_) | Err(NoHandover::OtherLeader { .. }))
+            });
+            self.until_succeeded(handed.map(|request| &mut request.succession).collect())
                 .await
         };
         if let Err(error) = interruptible(following).await {
@@ -214,7 +215,7 @@ impl<S: Admin> Operator<'_, S> {
     async fn ask(&self, requests: &mut [Request]) {
         let wanted = requests
             .iter()
-            .map(|it| (it.as_ref(), it.succession.to.as_deref()));
+            .map(|request| (request.as_ref(), request.succession.to.as_deref()));
         let written = self
             .store()
             .ask_for_switchovers(&Vec::from_iter(wanted), self.place.who, PATIENCE)

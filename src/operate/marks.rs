@@ -78,8 +78,8 @@ fn knows(group: &Group, read: &GroupRead, address: IpAddr) -> bool {
 /// Returns the candidates that still have the VIP `address` in their configuration.
 fn hosts_with(read: &GroupRead, address: IpAddr) -> Vec<&str> {
     let all = read.candidates.iter();
-    let with = all.filter(|it| read.vips.of(&it.session).contains(&address));
-    with.map(|it| it.value.as_str()).collect()
+    let with = all.filter(|candidate| read.vips.of(&candidate.session).contains(&address));
+    with.map(|candidate| candidate.value.as_str()).collect()
 }
 
 /// Writes or deletes the VIP's tombstone in one group, and returns the message to print.

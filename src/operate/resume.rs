@@ -27,7 +27,9 @@ impl<S: Admin> Operator<'_, S> {
             )));
         }
         let who = only.map_or(host.to_owned(), |view| format!("{}: {host}", view.group));
-        let drained = groups_where(&views, |view| view.host(host).is_some_and(|it| it.drained));
+        let drained = groups_where(&views, |view| {
+            view.host(host).is_some_and(|shown| shown.drained)
+        });
         if host_drains.contains_key(host) {
             self.store().resume_everywhere(host, PATIENCE).await?;
         } else if drained.is_empty() {
@@ -36,8 +38,9 @@ impl<S: Admin> Operator<'_, S> {
             return Ok(());
         }
         self.store().resume_each(&drained, host, PATIENCE).await?;
-        let is_off = |it: &HostView| {
-            it.role == HostRole::Missing || it.role == HostRole::Absent && it.node.is_none()
+        let is_off = |shown: &HostView| {
+            shown.role == HostRole::Missing
+                || shown.role == HostRole::Absent && shown.node.is_none()
         };
         let state = match views.iter().filter_map(|view| view.host(host)).all(is_off) {
             true => Ok(", but its daemon is not running or is unreachable".to_owned()),

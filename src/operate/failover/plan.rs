@@ -125,7 +125,7 @@ pub(super) fn wait(
         }
     };
     if let Some(occupied) = daemon
-        .and_then(|it| it.occupied.as_ref())
+        .and_then(|daemon| daemon.occupied.as_ref())
         .filter(|_| !is_guarded)
     {
         // Probe nothing in this case. The host waits precisely because the VIP answers, and a
@@ -136,7 +136,7 @@ pub(super) fn wait(
             ..Wait::default()
         }));
     }
-    if let Some(holder) = daemon.and_then(|it| it.old_holder.as_ref()) {
+    if let Some(holder) = daemon.and_then(|daemon| daemon.old_holder.as_ref()) {
         return Err(Refusal::StillHeld(sentence(holder)));
     }
     let leader = lost_leader(lock);
@@ -171,11 +171,11 @@ pub(super) fn wait(
 
 /// Returns the local daemon's wait for VIPs that were newly added to the group, if it has one.
 pub(super) fn new_addresses(read: &GroupRead, daemon: &GroupReport) -> Option<Wait> {
-    let mut reasons = daemon.host_report.iter().flat_map(|it| &it.reasons);
-    reasons.find(|it| it.is(Kind::NewAddress))?;
-    let mut vips = Vec::from_iter(daemon.addresses.iter().map(|it| VirtualIp {
-        address: it.address,
-        interface: Some(it.interface.clone()),
+    let mut reasons = daemon.host_report.iter().flat_map(|report| &report.reasons);
+    reasons.find(|reason| reason.is(Kind::NewAddress))?;
+    let mut vips = Vec::from_iter(daemon.addresses.iter().map(|vip| VirtualIp {
+        address: vip.address,
+        interface: Some(vip.interface.clone()),
     }));
     vips.retain(|vip| is_new(read, vip.address));
     (!vips.is_empty()).then_some(Wait {
@@ -190,9 +190,9 @@ impl Wait {
     pub(super) fn promise(&self) -> Promise {
         match &self.occupied {
             Some(occupied) => Promise::Unused(occupied.clone()),
-            None if self.is_for_new => {
-                Promise::GivenUp(list(&Vec::from_iter(self.vips.iter().map(|it| it.address))))
-            }
+            None if self.is_for_new => Promise::GivenUp(list(&Vec::from_iter(
+                self.vips.iter().map(|vip| vip.address),
+            ))),
             None => Promise::LeaderIsOff {
                 leader: self.leader.clone(),
                 can_ask: !self.processes.is_empty(),

@@ -87,7 +87,11 @@ fn failover_applies_only_while_waiting_for_unreachable_leader() {
         ),
     ] {
         let wait = plan::wait(lock, None, daemon.as_ref(), &[VIP], |_| false);
-        assert_eq!(wait.map(|it| it.is_some()), expected, "{lock:?} {daemon:?}");
+        assert_eq!(
+            wait.map(|wait| wait.is_some()),
+            expected,
+            "{lock:?} {daemon:?}"
+        );
     }
 }
 

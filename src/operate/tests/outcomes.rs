@@ -203,7 +203,7 @@ impl Admin for Store {
     ) -> Vec<Result<u64, Failure>> {
         self.requests
             .borrow_mut()
-            .extend(orders.iter().map(|it| it.0.to_owned()));
+            .extend(orders.iter().map(|order| order.0.to_owned()));
         orders
             .iter()
             .map(|_| self.write(false).map(|()| 7))
