@@ -88,7 +88,7 @@ fn carry_out(command: Setup) -> anyhow::Result<()> {
             if import.notes.iter().any(|note| note.difference.is_some()) {
                 let _ = writeln!(
                     io::stderr(),
-                    "vip-elector: not all works as under keepalived; read the first lines of the output"
+                    "vip-elector: some settings behave differently than in keepalived; read the comments at the top of the output"
                 );
             }
             Ok(())
@@ -105,7 +105,7 @@ fn say(line: impl std::fmt::Display) {
 /// Appends advice to fix the error and rerun the command, for a command that failed partway
 /// through.
 fn try_again(error: anyhow::Error) -> anyhow::Error {
-    anyhow::anyhow!("{error:#}\nmend that, and run the same command again")
+    anyhow::anyhow!("{error:#}\nfix the problem, then rerun the same command")
 }
 
 /// Returns an error that lists all `problems` without duplicates, or `Ok` if there are none.
@@ -115,7 +115,7 @@ fn refuse(problems: &[String]) -> anyhow::Result<()> {
     let lines = capped(lines.filter(|line| seen.insert(line.clone())));
     anyhow::ensure!(
         lines.is_empty(),
-        "nothing has changed:\n  - {}",
+        "nothing was changed:\n  - {}",
         lines.join("\n  - ")
     );
     Ok(())

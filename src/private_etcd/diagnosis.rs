@@ -24,14 +24,15 @@ pub(super) const NEARLY_FULL: u128 = 100 * MEGABYTE;
 /// crash loop, systemd shows a unit as running for part of the time.
 const SURVIVED: Duration = Duration::from_secs(15);
 
-const REPAIR: &str = "while the other machines are on, run: sudo vip-elector join --repair";
+const REPAIR: &str = "with the other machines running, run: sudo vip-elector join --repair";
 const RESTART: &str = "sudo systemctl restart vip-elector-etcd";
 const SET_CLOCK: &str =
     "sudo timedatectl set-ntp true, or without a time server: sudo date --set 'YYYY-MM-DD hh:mm'";
-pub(crate) const MAKE_ROOM: &str = "free 300 MB or more on that disk (`sudo du -ah --threshold=50M /var` shows what is large); of etcd's \
-                                    files, delete only set-aside-*";
-pub(crate) const RENEW: &str = "run `vip-elector init --update ca --output renewed` where you keep the folder ca, and then on each \
-                                machine, with its new file: sudo vip-elector join FILE";
+pub(crate) const MAKE_ROOM: &str = "free at least 300 MB on that disk (`sudo du -ah \
+    --threshold=50M /var` lists large files); in etcd's data directory, delete only set-aside-*";
+pub(crate) const RENEW: &str = "run `vip-elector init --update ca --output renewed` where you \
+    keep the ca directory, then run `sudo vip-elector join FILE` on each machine with its new \
+    .join file";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Trouble {
@@ -205,8 +206,8 @@ pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
 
 fn of_source(WrongSource { own, to, used }: WrongSource) -> Trouble {
     Effect::Refused.because(
-        format!("this machine reaches {to} from {used}, and etcd accepts new connections of its member only from {own}"),
-        format!("take {used} off this machine, or give the routes to the other machines `src {own}`; do so in its network configuration, too, and before any machine is restarted"),
+        format!("this machine connects to {to} from {used}, but etcd accepts its new connections only from {own}"),
+        format!("remove {used} from this machine, or add `src {own}` to the routes to the other machines; make the change permanent before you restart any machine"),
     )
 }
 
@@ -217,10 +218,13 @@ fn of_lost_address(address: IpAddr, has_member: bool) -> Trouble {
         Effect::LockedOut
     };
     effect.because(
-        format!("this machine has joined at the IP address {address}, which it no longer has"),
-        "give it that address again; or, to renumber it, run `vip-elector init --update ca --output renumbered --host \
-         NAME=NEW-ADDRESS` (for a witness: --witness) where you keep the folder ca, and then first here and afterwards on each \
-         other machine, with its new file: sudo vip-elector join FILE",
+        format!(
+            "this machine no longer has the IP address {address}, with which it joined the site"
+        ),
+        "restore that IP address. To use a new one instead, run `vip-elector init --update ca \
+         --output renumbered --host NAME=NEW-ADDRESS` (for a witness: --witness) where you keep \
+         the ca directory, then run `sudo vip-elector join FILE` with the new files, first here \
+         and then on each other machine",
     )
 }
 
@@ -233,18 +237,18 @@ fn of_clock(now: SystemTime, Validity { from, until }: Validity) -> Option<Troub
     };
     if now < from {
         return Some(Effect::LockedOut.because(
-            format!("this machine's clock is behind: it says {}, and the certificates are valid only from {}", date(now), date(from)),
+            format!("this machine's clock is behind: it shows {}, but the certificates are valid only from {}", date(now), date(from)),
             format!("set the clock: {SET_CLOCK}"),
         ));
     }
     (until < now).then(|| {
         Effect::LockedOut.because(
             format!(
-                "this machine's clock says {}, and by that the certificates have expired on {}",
+                "this machine's clock shows {}, but the certificates expired on {}",
                 date(now),
                 date(until)
             ),
-            format!("if the clock is wrong: {SET_CLOCK}; if it is right, {RENEW}"),
+            format!("if the clock is wrong, run: {SET_CLOCK}; otherwise {RENEW}"),
         )
     })
 }
@@ -267,7 +271,7 @@ fn of_member(member: &Member) -> Vec<Trouble> {
         let how = if free > 0 && run != Run::Crashing { "nearly full" } else { "full" };
         let effect = if run == Run::Crashing { effect } else { Effect::DiskFills };
         effect.because(
-            format!("this machine's disk is {how}: {free} MB are left for {DATA}, and etcd stops without room"),
+            format!("this machine's disk is {how}: {free} MB free for {DATA}; etcd stops when it runs out of space"),
             format!("{MAKE_ROOM}{then}"),
         )
     });
@@ -276,15 +280,15 @@ fn of_member(member: &Member) -> Vec<Trouble> {
             return of_closed_program(path, effect);
         }
         effect.because(
-            "the program etcd is missing on this machine",
-            format!("install the series that `etcd --version` prints on the other machines (from Debian: sudo apt install --reinstall etcd-server){then}"),
+            "the etcd executable is missing on this machine",
+            format!("install the same minor version that `etcd --version` prints on the other machines (on Debian: sudo apt install --reinstall etcd-server){then}"),
         )
     });
     let data = match member.data {
         Data::Present => None,
-        Data::Missing => Some(effect.because("etcd's data on this machine is gone", REPAIR)),
+        Data::Missing => Some(effect.because("etcd's data on this machine is missing", REPAIR)),
         Data::WithoutSettings => {
-            Some(effect.because("etcd's settings on this machine are gone", RENEW))
+            Some(effect.because("etcd's settings file on this machine is missing", RENEW))
         }
         Data::OfAnotherUser => Some(effect.because(
             "etcd's data on this machine belongs to another user",
@@ -308,47 +312,47 @@ fn of_member(member: &Member) -> Vec<Trouble> {
 pub(super) fn of_closed_program(path: &Path, effect: Effect) -> Trouble {
     let (word, path) = (shell_word(&path.to_string_lossy()), path.display());
     effect.because(
-        format!("the service {ETCD} does not use {path}, because its user may not run that program"),
+        format!("the service {ETCD} does not use {path}, because the service's user may not execute it"),
         // The advice is conditional, because the cluster may since have moved to an etcd version
         // that is incompatible with this binary.
-        format!("if it has the series that this machine is to run, open it with `sudo chmod 755 {word}`, and also the folders in `namei -l {word}`"),
+        format!("if that is the etcd version you want, run `sudo chmod 755 {word}`, and check the directories' permissions with `namei -l {word}`"),
     )
 }
 
 fn of_crash(member: &Member) -> Trouble {
     let down = Effect::MemberDown;
     let see_log = format!(
-        "correct the cause, which `sudo journalctl -eu {ETCD}` shows; if it lies in the data, then {REPAIR}"
+        "find the cause with `sudo journalctl -eu {ETCD}` and fix it; if the data is damaged, then {REPAIR}"
     );
     match &member.last_words {
         Some(LastWords::Damaged | LastWords::Other(_)) | None if member.is_read_only => down.because(
             format!("this machine's disk is read-only at {DATA}, so etcd cannot run"),
-            "see `sudo dmesg` for errors of the disk; repair or replace it, and reboot",
+            "check `sudo dmesg` for disk errors; repair or replace the disk, and reboot",
         ),
         Some(LastWords::Damaged) => down.because("etcd's data on this machine is damaged", REPAIR),
         // Damage can look like a rollback, because etcd mistakes some corruption for a torn write
         // and truncates its WAL there.
         Some(LastWords::RolledBack) => down.because("etcd's data on this machine is damaged, or was rolled back by a snapshot or a backup", REPAIR),
         Some(LastWords::Removed) => down.because(
-            "this machine was removed from etcd, or has its data from before a repair",
-            format!("unless another machine has replaced it, and {REPAIR}"),
+            "this machine was removed from the etcd cluster, or its data predates a repair",
+            format!("if no other machine has replaced this one, then {REPAIR}"),
         ),
         Some(LastWords::TooOld { needed }) => down.because(
-            format!("etcd on this machine is too old: the others accept nothing older than {needed}"),
+            format!("etcd on this machine is too old: the other members require at least {needed}"),
             format!("install etcd {needed} here, as on the other machines, then run: {RESTART}"),
         ),
         Some(LastWords::UnknownEntry) => down.because(
-            "etcd on this machine is too old for what a newer etcd on another machine has written, and panics with \"not implemented\"",
+            "etcd on this machine is too old for data written by a newer member, and panics with \"not implemented\"",
             format!(
-                "keep the data, and on each machine that says this, {}, then run: {RESTART}",
-                member.version.map_or_else(|| "install the next series of etcd".to_owned(), |own| own.series.next().how_to_install())
+                "keep the data; on each machine with this error, {}, then run: {RESTART}",
+                member.version.map_or_else(|| "install the next minor version of etcd".to_owned(), |own| own.series.next().how_to_install())
             ),
         ),
         Some(LastWords::PortTaken(said)) => down.because(
-            format!("another program has a port of etcd on this machine ({said})"),
-            format!("stop that program, which `sudo ss -ltnp` shows, then run: {RESTART}"),
+            format!("another program is using one of etcd's ports on this machine ({said})"),
+            format!("find that program with `sudo ss -ltnp` and stop it, then run: {RESTART}"),
         ),
-        Some(LastWords::Other(said)) => down.because(format!("etcd has crashed on this machine, and its last words were: {said}"), see_log),
+        Some(LastWords::Other(said)) => down.because(format!("etcd has crashed on this machine with the error: {said}"), see_log),
         Some(LastWords::DiskFull) | None => down.because("etcd has crashed on this machine", see_log),
     }
 }

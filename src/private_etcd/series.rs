@@ -60,12 +60,12 @@ pub(crate) fn misfit(own: Result<Version, String>, site: &Site, release: &str) -
         // Recommend the lowest acceptable version, because etcd's data cannot skip a minor version
         // in an upgrade.
         Ok(own) if own.series < lowest => (
-            format!("this machine has etcd {own}, a version that the others would not accept"),
+            format!("this machine has etcd {own}, which is too old for the other members"),
             lowest,
         ),
         Ok(own) if is_too_new(own.series) => (
             format!(
-                "this machine has etcd {own}, which is more than one series ahead of the site's etcd and would crash it"
+                "this machine has etcd {own}, which is more than one minor version ahead of the site's etcd and would crash the older members"
             ),
             usual,
         ),
@@ -76,11 +76,11 @@ pub(crate) fn misfit(own: Result<Version, String>, site: &Site, release: &str) -
         .iter()
         .map(|member| format!("{} runs {}", member.machine, member.version));
     let running = match Vec::from_iter(running).join(", ") {
-        list if list.is_empty() => "all machines need the same series".to_owned(),
+        list if list.is_empty() => "all machines need the same minor version".to_owned(),
         list => list,
     };
     let how = if is_too_new(lowest) {
-        "no series fits all members, so first upgrade the oldest one by one series".to_owned()
+        "no version is compatible with all members; first upgrade the oldest member by one minor version".to_owned()
     } else if let (Err(_), Some(command)) = (&own, package_command(release)) {
         let copy = fitting.how_to_install();
         match site.running.is_empty() {
@@ -160,7 +160,7 @@ mod tests {
         advises("3.3.25", &site(&[], ""), "3.5");
         advises("3.3.25", &site(&["3.4.23"], "3.4.0"), "3.4");
         let said = judge("3.5.16", &site(&["3.4.23", "3.7.0"], "")).unwrap();
-        assert!(said.contains("no series fits"), "{said}");
+        assert!(said.contains("no version is compatible"), "{said}");
     }
 
     #[test]

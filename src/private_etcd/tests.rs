@@ -70,7 +70,7 @@ fn certificate_dates_are_checked_on_host_without_etcd_member() {
     assert!(
         on(0)[0]
             .what
-            .contains("behind: it says 1970-01-01 00:00:00 UTC")
+            .contains("behind: it shows 1970-01-01 00:00:00 UTC")
     );
     assert!(on(21)[0].remedy.contains("init --update"));
 }

@@ -95,7 +95,7 @@ impl KeyPair {
         let key = PKey::private_key_from_pem_passphrase(key.as_bytes(), b"")?;
         ensure!(
             certificate.public_key()?.public_eq(&key),
-            "the key belongs to another certificate"
+            "the private key does not match the certificate"
         );
         check_dates(&certificate)?;
         Ok(Self { certificate, key })
@@ -134,24 +134,24 @@ impl Holder {
 /// Checks that a machine's certificate, its key and the CA belong together, and are valid now.
 pub(super) fn check(join: &JoinFile) -> anyhow::Result<()> {
     let checked = KeyPair::from_pem(&join.certificate, &join.key).and_then(|own| {
-        let ca = X509::from_pem(join.site.ca.as_bytes()).context("its CA")?;
+        let ca = X509::from_pem(join.site.ca.as_bytes()).context("invalid CA certificate")?;
         ensure!(
             own.certificate.verify(&*ca.public_key()?)?,
-            "it is from another CA"
+            "it was signed by a different CA"
         );
-        check_dates(&ca).context("its CA")
+        check_dates(&ca).context("invalid CA certificate")
     });
-    checked.map_err(|why| anyhow!("the certificate of {} cannot be used: {why:#}; set the clock if it is wrong, or join with a new file from `init --update`", join.machine.name))
+    checked.map_err(|why| anyhow!("cannot use the certificate of {}: {why:#}; correct the clock if it is wrong, or join with a new file from `init --update`", join.machine.name))
 }
 
 fn check_dates(certificate: &X509) -> anyhow::Result<()> {
     let (from, until) = (certificate.not_before(), certificate.not_after());
     let now = Asn1Time::days_from_now(0)?;
     // Reject unparsable dates first, because the next error message could not format them.
-    ensure!(from.diff(until).is_ok(), "its dates are damaged");
+    ensure!(from.diff(until).is_ok(), "its validity dates are malformed");
     ensure!(
         from <= now && until > now,
-        "it is valid from {from} to {until}, and this machine's clock says {}",
+        "it is valid from {from} to {until}, but this machine's clock shows {}",
         &*now
     );
     Ok(())
@@ -161,7 +161,7 @@ fn common_name(name: &X509NameRef) -> anyhow::Result<String> {
     let entry = name
         .entries_by_nid(Nid::COMMONNAME)
         .next()
-        .context("the certificate has no name")?;
+        .context("the certificate has no common name")?;
     Ok(String::from_utf8(entry.data().as_slice().to_vec())?)
 }
 

@@ -116,10 +116,10 @@ impl fmt::Display for Change {
         let group = &self.group;
         match &self.kind {
             Kind::RemoveGroup { addresses, .. } => {
-                write!(out, "the address {group} ({}) is removed", list(addresses))
+                write!(out, "the group {group} ({}) is removed", list(addresses))
             }
             Kind::Remove { address } => write!(out, "{address} is removed from {group}"),
-            Kind::Replace { old, new } => write!(out, "{group} has {new} in place of {old}"),
+            Kind::Replace { old, new } => write!(out, "the VIP {old} of {group} changes to {new}"),
         }
     }
 }

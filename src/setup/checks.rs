@@ -26,11 +26,11 @@ pub(super) async fn network(join: &JoinFile, new: &mut [Group]) -> anyhow::Resul
                 .neighbours()
                 .find(|machine| tables.count(machine.address) > 0);
             let advice = instead.map_or_else(
-                || "run it there, or correct the address with `init --update ca --host NAME=ADDRESS`".to_owned(),
+                || "run join on that machine, or correct the IP address with `init --update ca --host NAME=ADDRESS`".to_owned(),
                 |machine| format!("use {}.join here", machine.name),
             );
             return vec![format!(
-                "the file is for {name} at {address}, and this machine does not have that address; {advice}"
+                "this .join file is for {name} at {address}, but this machine does not have that IP address; {advice}"
             )];
         }
         let mut problems = Vec::from_iter(source(join));
@@ -57,7 +57,7 @@ pub(super) async fn interface(old: &Vip, new: &Vip) -> anyhow::Result<()> {
     };
     anyhow::ensure!(
         Netlink::open()?.look(leaves).await? != Some(true),
-        "{} is in no network of {}; if that is no mistake, write the address and its interface into the file yourself, and repeat this command",
+        "{} is not in any subnet of {}; if that is intended, set the VIP and its interface in the file manually, then rerun this command",
         new.address,
         new.interface
     );
@@ -68,7 +68,7 @@ fn source(join: &JoinFile) -> Option<String> {
     let own = join.machine.address;
     join.others().find_map(|other| {
         let source = wrong_source(own, (other.address, join.site.etcd_port).into())?;
-        Some(format!("this machine reaches {} from {source}, and etcd would only accept {own}; name that address to init, or give the route `src {own}`", other.name))
+        Some(format!("this machine connects to {} from {source}, but etcd would accept only {own}; pass {source} to init instead, or add `src {own}` to the route", other.name))
     })
 }
 
@@ -94,7 +94,7 @@ fn choose_interface(
             links => {
                 let count = links.len();
                 return Err(vec![format!(
-                    "{count} interfaces are in the network of {}; name the right one with --interface",
+                    "{count} interfaces are in the subnet of {}; choose an interface with --interface",
                     group.ip
                 )]);
             }
@@ -105,7 +105,7 @@ fn choose_interface(
         .filter(|vip| tables.link(&vip.interface).is_none());
     let problems = Vec::from_iter(missing.map(|vip| {
         format!(
-            "there is no interface {} for {}; name the right one with --interface",
+            "there is no interface {} for {}; choose an interface with --interface",
             vip.interface, vip.address
         )
     }));
@@ -132,14 +132,16 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
         problems.push("join installs services, so run it with sudo".to_owned());
     }
     if !has_systemd() || system::run("systemd-sysusers", &["--version"]).is_err() {
-        problems.push("join needs systemd, with systemd-sysusers; `join --output DIR` writes the files for another init system".to_owned());
+        problems.push("join needs systemd and systemd-sysusers; for another init system, write the files with `join --output DIR`".to_owned());
     } else if system::systemctl(&["cat", files::ETCD, &files::unit("vip")]).is_err() {
-        problems.push("the units of vip-elector are missing; install its package".to_owned());
+        problems.push(
+            "vip-elector's systemd units are missing; install the vip-elector package".to_owned(),
+        );
     }
     let old_address = renumber::old_address(join);
     let mut addresses = join.machine.groups.iter().flat_map(Group::addresses);
     if let Some(old) = addresses.find(|address| Some(*address) == old_address) {
-        problems.push(format!("this machine has joined at {old}, which the file makes a virtual IP; first renumber it with a file that does not"));
+        problems.push(format!("this machine joined with the IP address {old}, which this .join file uses as a VIP; first change the machine's IP address with a .join file that does not have this VIP"));
     }
     let is_others = match system::read(Path::new(files::SETTINGS)) {
         Ok(_) if !join.is_member() => true,
@@ -158,8 +160,9 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
     };
     if is_others {
         problems.push(format!(
-            "this machine has joined with the file of another init, name or address, and join never discards {}; use that \
-             file or `init --update`, or first run `vip-elector leave`",
+            "this machine has already joined with a different site, name or IP address, and join \
+             never deletes {}; use the original .join file or one from `init --update`, or \
+             first run `vip-elector leave`",
             files::DATA
         ));
     }
@@ -183,7 +186,7 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
             files::heartbeats(join, group),
         );
         if system::has_configuration(&group.name) && !installed.contains_key(&group.name) {
-            problems.push(format!("{path} is for another store; stop its service and move it away, or give init another --name"));
+            problems.push(format!("{path} already exists and uses another store; stop its service and move the file away, or rerun init with another --name"));
         }
         problems.extend(missing_units(group));
         // Skip the port check if the group's daemon is running: it still has the port, even if its
@@ -195,7 +198,7 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
     for (protocol, port, error) in ports {
         if error.is_some_and(|error| error.kind() == std::io::ErrorKind::AddrInUse) {
             problems.push(format!(
-                "{protocol} port {port} is in use; `ss -lntup` shows by what"
+                "{protocol} port {port} is in use; find the process with `ss -lntup`"
             ));
         }
     }
@@ -212,8 +215,8 @@ pub(super) fn kernel(join: &JoinFile, new: &[Group]) -> Option<String> {
     });
     let why = needs_fence.then(fence::check)??.err()?;
     Some(format!(
-        "warning: this host has no nftables fence ({why}), so it uses a lock-delay of 3s, and a \
-         failover takes longer. See whether `modprobe nf_tables` works, or use another kernel"
+        "warning: this host has no nftables fence ({why}), so it uses a lock-delay of 3s and \
+         failover takes longer. Try `modprobe nf_tables`, or use another kernel"
     ))
 }
 
@@ -245,7 +248,7 @@ fn missing_units(group: &Group) -> impl Iterator<Item = String> {
         .filter_map(|value| value.as_str())
         .flat_map(|list| list.split(','))
         .map(str::trim);
-    units.filter(|unit| is_missing(unit)).map(|unit| format!("there is no unit {unit} for the health check; install it, or run init again with the right name"))
+    units.filter(|unit| is_missing(unit)).map(|unit| format!("the unit {unit} for the health check does not exist; install it, or rerun init with the correct name"))
 }
 
 /// Returns the groups whose VIPs keepalived currently holds on this host. If keepalived is

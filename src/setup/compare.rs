@@ -37,12 +37,12 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
         let is_installed = installed.contains(&trigger_key(&group));
         let (here, there) = match is_shared {
             true => (
-                "if this machine is to run it, copy its file to /etc/vip-elector, and enable its service",
-                "copy its file there and enable its service, or after an `init --update` join there with the newest file",
+                "to run the group here, copy its config file to /etc/vip-elector and enable its service",
+                "copy its config file there and enable its service; or, after an `init --update`, run join there with the newest .join file",
             ),
             false => (
-                "make a new one with `init --update` from the newest folder ca",
-                "join there with the newest file",
+                "create a new .join file with `init --update` from the newest ca directory",
+                "run join there with the newest .join file",
             ),
         };
         if services.is_left_off(&group) {
@@ -58,12 +58,12 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
             let late = Vec::from_iter(late.filter(|name| hosts.contains(*name))).join(" and ");
             if !late.is_empty() {
                 say(format!(
-                    "{group} still runs on {late}; join there with the newest file."
+                    "{group} still runs on {late}; run join there with the newest .join file."
                 ));
             }
         } else if !is_installed {
             say(format!(
-                "warning: the others also run {group:?}, which this file lacks; {here}"
+                "warning: other machines also run the group {group:?}, which is not in this .join file; {here}"
             ));
         } else if !lacking.is_empty() {
             say(format!("{group} does not run on {lacking} yet; {there}."));
@@ -77,7 +77,7 @@ pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
     let behind = etcd.with_earlier_files().await.join(" and ");
     if !behind.is_empty() {
         say(format!(
-            "Not done yet: join {behind}, too, with the files of the same `init --update`."
+            "Not done yet: also run join on {behind}, with the files from the same `init --update`."
         ));
     }
     // Hosts added with `--add-host` run no etcd member whose certificate could be checked, so
@@ -86,7 +86,7 @@ pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
     let added = Vec::from_iter(added.map(|it| it.name.as_str())).join(" and ");
     if !added.is_empty() {
         say(format!(
-            "Unless you have done so, join {added} with those files, too."
+            "Also run join on {added} with those files, if you have not done so yet."
         ));
     }
 }
@@ -141,7 +141,8 @@ pub(super) async fn addresses(
         // A witness never adds the VIP, so outdated VIPs in its config file do not matter.
         if let Some((host, theirs)) = differing.filter(|_| !join.machine.is_witness) {
             warnings.push(printable(&format!(
-                "warning: {name} has {} here, but {} on {host}; if you are changing the address, that ends some seconds after {host} has joined; otherwise {}",
+                "warning: {name} has {} here, but {} on {host}; if you are changing the VIP, \
+                 this clears a few seconds after {host} has joined; otherwise {}",
                 list(&ours),
                 list(&theirs),
                 correct(&name)

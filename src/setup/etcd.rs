@@ -283,10 +283,10 @@ pub(super) fn cause(error: &anyhow::Error) -> String {
     if why.contains("UnknownIssuer") {
         why.replace(
             "UnknownIssuer",
-            "it has joined with the file of another init",
+            "that machine joined with a file from a different init",
         )
     } else if why.to_lowercase().contains("certificate") {
-        format!("{why}; check the clock here and there with `date`")
+        format!("{why}; check the clocks of both machines with `date`")
     } else {
         why
     }
@@ -296,7 +296,7 @@ async fn send<T: DeserializeOwned>(request: reqwest::RequestBuilder) -> anyhow::
     let (mut answer, mut body) = (request.send().await?, Vec::new());
     while let Some(chunk) = answer.chunk().await? {
         body.extend(chunk);
-        ensure!(body.len() <= MAX_BODY, "the answer is too long");
+        ensure!(body.len() <= MAX_BODY, "the response is too large");
     }
     if !answer.status().is_success() {
         let error: Value = serde_json::from_slice(&body).unwrap_or_default();

@@ -37,9 +37,10 @@ pub(super) async fn run() {
     }
     join_all(system::installed_groups().keys().map(async |name| {
         let warned = timeout(WAIT_LIMIT, warn_leaders(name)).await;
-        if let Err(why) = warned.context("it has not answered").flatten() {
+        if let Err(why) = warned.context("no response from the leader").flatten() {
             say(format!(
-                "cannot tell the leader of {name} that etcd stops here: {why:#}; if another machine is off, switch it on to keep the address"
+                "cannot notify the leader of {name} that etcd is stopping here: {why:#}; if \
+                 another machine is off, power it on to keep the VIP up"
             ));
         }
     }))
@@ -108,10 +109,10 @@ async fn take_step(
     }
     let how = match entries.voters.map(|read| read.voters.hosts.len()) {
         Some(1) => "alone, for up to 10 minutes",
-        Some(_) | None => "only while other hosts vouch for it",
+        Some(_) | None => "only with the support of other hosts",
     };
     say(format!(
-        "etcd has no quorum without this machine: {leader:?} keeps the address of {key} {how}"
+        "etcd has no quorum without this machine; {leader:?} keeps the VIP of {key} {how}"
     ));
     Ok(true)
 }

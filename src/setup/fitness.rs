@@ -20,17 +20,17 @@ pub(super) fn disk() -> Option<String> {
     let disk = Disk::of(DATA)?;
     if disk.is_read_only {
         return Some(format!(
-            "the disk of {DATA} is read-only; check it, and mount it for writing"
+            "the disk of {DATA} is read-only; check the disk, and remount it read-write"
         ));
     }
     let free = disk.free_bytes / 1_000_000;
     (free < NEEDED_MB).then(|| {
         let mut entries = std::fs::read_dir(DATA).into_iter().flatten().flatten();
         let how = match entries.any(|entry| entry.path().to_string_lossy().starts_with(SET_ASIDE)) {
-            true => format!(", or delete what earlier repairs have kept: sudo sh -c 'rm -r {SET_ASIDE}*'"),
+            true => format!(", or delete the data left by earlier repairs: sudo sh -c 'rm -r {SET_ASIDE}*'"),
             false => String::new(),
         };
-        format!("the disk of {DATA} is too full: {free} MB are free, and etcd needs {NEEDED_MB}; make room{how}")
+        format!("the disk of {DATA} is too full: {free} MB are free, but etcd needs {NEEDED_MB} MB; free some space{how}")
     })
 }
 
@@ -51,7 +51,9 @@ pub(super) async fn version(join: &JoinFile, etcd: &Etcd<'_>, is_added: bool) ->
     let release = system::read(Path::new("/etc/os-release")).unwrap_or_default();
     let misfit = series::misfit(installed_version(), &site, &release)?;
     Some(match closed_program() {
-        Some(Trouble { what, remedy, .. }) => format!("{what}; {remedy}; without it, {misfit}"),
+        Some(Trouble { what, remedy, .. }) => {
+            format!("{what}; {remedy}; without that executable, {misfit}")
+        }
         None => misfit,
     })
 }

@@ -16,8 +16,9 @@ pub(super) const PATIENT: [(&str, &str); 3] = [
     ("liveness-ttl", "4s"),
 ];
 
-/// Explains the effect of the 2 s lock-delay to operators.
-pub(super) const PATIENT_MEANS: &str =
+/// Explains the effect of the 2 s lock-delay in generated config files. Do not reword it: `join`
+/// recognises an unedited shared file, also from an older release, by comparing the whole text.
+const PATIENT_MEANS: &str =
     "a pause of up to 1.5 s, as for a snapshot, moves nothing, and a dead host costs 2 s";
 
 /// The UDP heartbeat port of the first group.

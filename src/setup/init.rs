@@ -20,7 +20,7 @@ const SITE: &str = "site.json";
 pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     let (mut site, ca) = match &flags.update {
         Some(folder) => {
-            read_site(folder).context("--update takes the folder ca of the last init")?
+            read_site(folder).context("--update needs the ca directory written by the last init")?
         }
         None => new_site(flags.etcd_port)?,
     };
@@ -73,7 +73,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
         .find(|(path, _)| path.symlink_metadata().is_ok())
     {
         problems.push(format!(
-            "{} exists, and init overwrites nothing; name a new folder with --output",
+            "{} already exists, and init never overwrites files; choose a new directory with --output",
             path.display()
         ));
     }
@@ -81,9 +81,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
         .iter()
         .any(|(_, text)| text.len() > vip_base::file::MAX_SIZE)
     {
-        problems.push(
-            "the files would be too large for join; name fewer addresses or hosts".to_owned(),
-        );
+        problems.push("the files would be too large for join; use fewer VIPs or hosts".to_owned());
     }
     refuse(&problems)?;
     let shared = shared_files(&site, &before, &flags.output, &mut warnings);
@@ -99,7 +97,7 @@ fn new_site(etcd_port: u16) -> anyhow::Result<(Site, KeyPair)> {
     let mut random = [0; 8];
     openssl::rand::rand_bytes(&mut random)?;
     let token = format!("vip-elector-{:016x}", u64::from_be_bytes(random));
-    let ca = KeyPair::new_ca(&token).context("making the CA")?;
+    let ca = KeyPair::new_ca(&token).context("creating the CA")?;
     let site = Site {
         format: FORMAT,
         token,
@@ -127,7 +125,7 @@ fn add_machines(site: &mut Site, flags: &Init) -> Vec<String> {
     for name in &flags.remove_host {
         match site.further_hosts.iter().position(|host| host.name == *name) {
             Some(position) => drop(site.further_hosts.remove(position)),
-            None => problems.push(format!("--remove-host {name}: no such host was added with --add-host; a machine of the first init runs etcd, and can only be replaced")),
+            None => problems.push(format!("--remove-host {name}: no such host was added with --add-host; the machines of the first init run etcd, and can be replaced but not removed")),
         }
     }
     for (flag, all, is_witness) in [
@@ -151,14 +149,14 @@ fn add_machines(site: &mut Site, flags: &Init) -> Vec<String> {
             {
                 known.address = address;
             } else {
-                problems.push(format!("there is no {flag} {name}; a machine takes the name of the one that it replaces, whatever its host name, and a further host needs --add-host"));
+                problems.push(format!("the site has no {flag} {name}; to replace a machine, use the old machine's name, whatever the new hostname is; to add a host, use --add-host"));
             }
         }
     }
     for typed in &flags.add_host {
         if let Some((name, address)) = name_and_address("add-host", typed, &mut problems) {
             if site.all().any(|machine| machine.name == name) {
-                problems.push(format!("--add-host {typed}: {name} belongs to the site already; choose another name, or correct its address with --host"));
+                problems.push(format!("--add-host {typed}: {name} is already in the site; choose another name, or change its IP address with --host"));
                 continue;
             }
             let model = site.machines.iter().rfind(|machine| !machine.is_witness);
@@ -182,7 +180,7 @@ fn name_and_address<'a>(
         .and_then(|(name, address)| Some((name, address.parse().ok()?)));
     if parsed.is_none() {
         problems.push(format!(
-            "--{flag} {typed}: write a name and an IP address, such as lb1=192.0.2.11"
+            "--{flag} {typed}: expected NAME=ADDRESS, such as lb1=192.0.2.11"
         ));
     }
     parsed
@@ -204,7 +202,9 @@ fn shared_files(
             Err(_) => shared.push((path, text)),
             Ok(_) if system::read(&path).is_ok_and(|kept| kept == text) => {}
             Ok(_) => warnings.push(format!(
-                "warning: {} exists and stays as it is, but the .join files have other settings; copy it to the machines if it is the right one, or else copy it from there after their join",
+                "warning: {} already exists and was kept, but differs from the .join files; if \
+                 it is correct, copy it to the machines; otherwise replace it with a machine's \
+                 copy after join",
                 path.display()
             )),
         }
@@ -242,7 +242,7 @@ fn configuration_problems(
                     .flat_map(|group| &group.vips)
                     .map(|vip| vip.address);
                 let twice = addresses.filter(|address| !taken.insert(*address));
-                problems.extend(twice.map(|address| format!("{address} is a machine's own address, or a virtual IP already; choose a free one")));
+                problems.extend(twice.map(|address| format!("{address} is already a machine's own IP address or another VIP; choose a free IP address")));
             }
             Err(more) => problems.extend(more),
         }

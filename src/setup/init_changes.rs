@@ -46,16 +46,16 @@ pub(super) fn make_all(site: &mut Site, flags: &Init) -> Vec<String> {
             .flat_map(Group::addresses),
     );
     if left.is_empty() && !changes.is_empty() {
-        problems.push("the site would have no virtual IP left; use --change-ip, or run `vip-elector leave` on all machines".to_owned());
+        problems.push("the site would have no VIP left; use --change-ip, or run `vip-elector leave` on all machines".to_owned());
     }
     let given_up = Vec::from_iter(changes.iter().flat_map(Change::given_up));
     for (position, address) in given_up.iter().enumerate() {
         if given_up[..position].contains(address) {
             problems.push(format!(
-                "{address} is named twice; remove it, or give it one new value"
+                "{address} is given twice; either remove it or change it, once"
             ));
         } else if left.contains(address) || site.all().any(|machine| machine.address == *address) {
-            problems.push(format!("{address} cannot be given up and used again at once, because two machines could have it; join all machines in between"));
+            problems.push(format!("{address} cannot be removed and reused in one step, because two machines could hold it at once; remove it, run join on all machines, then reuse it"));
         }
     }
     site.changes.extend(changes);
@@ -76,7 +76,7 @@ fn removal(groups: &[Group], typed: &str, all_typed: &[String]) -> Result<(Strin
         }
     } else if ip == group.ip {
         return Err(format!(
-            "the other addresses of {} move with this first one; remove them too, or replace this one with --change-ip",
+            "this is the first VIP of the group {}, which has other VIPs; remove them too, or replace this VIP with --change-ip",
             group.name
         ));
     } else {
@@ -89,10 +89,10 @@ fn replacement(groups: &[Group], typed: &str) -> Result<(String, Kind), String> 
     let (old, new) = typed
         .split_once('=')
         .filter(|(_, new)| is_ip(new))
-        .ok_or("write the old and the new address, such as 192.0.2.10=192.0.2.20/24")?;
+        .ok_or("expected OLD=NEW, such as 192.0.2.10=192.0.2.20/24")?;
     let (group, old, _) = find(groups, old)?;
     if edit::replace(old, old, new) == old {
-        return Err("the site has that address already; name another one".to_owned());
+        return Err("the new VIP is the same as the old one".to_owned());
     }
     let (old, new) = (old.to_owned(), new.to_owned());
     Ok((group.name.clone(), Kind::Replace { old, new }))
@@ -103,8 +103,7 @@ fn replacement(groups: &[Group], typed: &str) -> Result<(String, Kind), String> 
 fn find<'a>(groups: &'a [Group], typed: &str) -> Result<(&'a Group, &'a str, IpAddr), String> {
     if typed.contains(',') || address_of(typed).is_some() && !is_ip(typed) {
         return Err(
-            "name one address, such as 192.0.2.10, and repeat the flag for each further one"
-                .to_owned(),
+            "expected one IP address, such as 192.0.2.10; repeat the flag for each VIP".to_owned(),
         );
     }
     let all = || {
@@ -118,7 +117,8 @@ fn find<'a>(groups: &'a [Group], typed: &str) -> Result<(&'a Group, &'a str, IpA
     });
     found.ok_or_else(|| {
         format!(
-            "this folder ca has only {}; name one of those, or use the newest folder; an address that you wrote into /etc/vip-elector yourself has to be edited there",
+            "this ca directory lists only {}; choose one of those, or use the newest ca \
+             directory. If you added the VIP manually in /etc/vip-elector, edit it there",
             Vec::from_iter(all().map(|(_, ip)| ip)).join(", ")
         )
     })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::group::{Group, Keys, PATIENT, PATIENT_MEANS};
+use super::group::{Group, Keys, PATIENT};
 use super::keepalived::{self, Difference, Import};
 use super::site::Site;
 use crate::cli::setup::Init;
@@ -19,12 +19,12 @@ pub(super) fn add(
     let hosts = site.all().filter(|machine| !machine.is_witness);
     let hosts = Vec::from_iter(hosts.map(|host| host.name.as_str()));
     if are_all_named && ![0, 1, hosts.len()].contains(&flags.from.len()) {
-        problems.push("give --from once, or once for each --host, in their order".to_owned());
+        problems.push("give --from once, or once for each --host in the same order".to_owned());
     }
     if flags.update.is_some() && flags.lock_delay.is_some() {
         problems.push(
-            "--update keeps the site's lock-delay, so leave --lock-delay out; to change it, edit the files in /etc/vip-elector \
-             on all machines, and reload"
+            "--update keeps the site's lock-delay, so omit --lock-delay; to change the \
+             lock-delay, edit the files in /etc/vip-elector on all machines, and reload"
                 .to_owned(),
         );
     }
@@ -40,7 +40,7 @@ pub(super) fn add(
             group.options.push((option.to_owned(), value.into()));
         }
         let unchecked = format!(
-            "note: {} has no health check of its service, so it stays on a host whose service has stopped",
+            "note: {} has no health check, so the VIP stays on a host even if your service stops there",
             group.ip
         );
         if SERVICE_CHECKS.iter().all(|key| group.option(key).is_none())
@@ -60,7 +60,7 @@ pub(super) fn add(
         // All hosts must map each VIP to the same group name, or the VIP would have two elections
         // and two leaders.
         if lists.iter().any(|list| addresses(list) != addresses(first)) {
-            problems.push("the hosts' files differ in the names of their instances or in their addresses; make those the same".to_owned());
+            problems.push("the hosts' keepalived files differ in their instance names or VIPs; make them match".to_owned());
         }
         let mut of_hosts = lists.iter();
         for machine in site.all_mut() {
@@ -97,15 +97,17 @@ pub(super) fn explain_lock_delay(site: &Site, flags: &Init) -> Option<String> {
     let delay = chosen.and_then(|(_, value)| value.as_str());
     Some(match (delay, &flags.update) {
         (_, Some(_)) if flags.ip.is_empty() && flags.from.is_empty() => return None,
-        (None, _) => "A new address gets no lock-delay, as at the first init. If you have set one in /etc/vip-elector, repeat it in the new file.".to_owned(),
+        (None, _) => "The new group has no lock-delay setting, as in the first init. If you have since set one in /etc/vip-elector, set it in the new file too.".to_owned(),
         (Some(delay), Some(_)) => format!(
-            "A new address gets lock-delay: {delay}, as at the first init. If you have changed that in /etc/vip-elector, change the new file too."
+            "The new group gets lock-delay: {delay}, as in the first init. If you have since \
+             changed it in /etc/vip-elector, change it in the new file too."
         ),
         (Some(delay), None) if delay == PATIENT[0].1 => format!(
-            "The site has lock-delay: 2s, so {PATIENT_MEANS}; --lock-delay chooses another."
+            "The site has lock-delay: {delay}, so failover takes 2 s. Pauses under 1.5 s, such \
+             as VM snapshots, do not trigger it. Use --lock-delay to change this."
         ),
         (Some(delay), None) => format!(
-            "The site has lock-delay: {delay}. A dead host costs that long, and about a second more if it is above 2s."
+            "The site has lock-delay: {delay}. Failover takes that long, plus about a second if the lock-delay is above 2s."
         ),
     })
 }
@@ -141,7 +143,7 @@ fn imported(
     if flags.from.len() == 1
         && matches!(&imports[..], [one, other, ..] if one.groups == other.groups)
     {
-        warnings.push("warning: all hosts get the priority, interface and commands of this one file; to keep their own, give --from once for each --host".to_owned());
+        warnings.push("warning: all hosts get the same priority, interface and commands from this file; to keep each host's own, give --from once for each --host".to_owned());
     }
     imports.into_iter().map(with_warnings).collect()
 }
@@ -164,13 +166,13 @@ fn typed(flags: &Init, problems: &mut Vec<String>) -> Option<Group> {
     let describes_a_group =
         flags.name.is_some() || flags.interface.is_some() || flags.health().next().is_some();
     if has_none && flags.update.is_none() {
-        problems.push("name the virtual IP with --ip, or keepalived's file with --from".to_owned());
+        problems.push("specify the VIP with --ip, or a keepalived.conf with --from".to_owned());
     } else if has_none && describes_a_group {
-        problems.push("--name, --interface and --health-* belong to a new --ip; to change an installed one, edit its file in /etc/vip-elector".to_owned());
+        problems.push("--name, --interface and --health-* apply only to a new --ip; to change an installed group, edit its file in /etc/vip-elector".to_owned());
     }
     if let Some(bare) = flags.ip.iter().find(|ip| !ip.contains('/')) {
         problems.push(format!(
-            "--ip {bare}: add the prefix length of its network, as in 192.0.2.10/24"
+            "--ip {bare}: add the subnet's prefix length, as in 192.0.2.10/24"
         ));
     }
     let (ip, more) = flags.ip.split_first()?;

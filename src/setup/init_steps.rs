@@ -21,12 +21,13 @@ pub(super) fn text(before: &Site, site: &Site, flags: &Init) -> String {
     }
     if site.shares_files && site.changes.len() > before.changes.len() {
         text += &format!(
-            "Make the same change in your folder {ADDRESSES}, or the next copy undoes it.\n"
+            "Make the same change in your {ADDRESSES} directory; otherwise copying its files to the machines undoes the change.\n"
         );
     }
     for Machine { name, address, .. } in &moved {
         text += &format!(
-            "With these files, {name} has the address {address}. Stop its daemons (sudo systemctl stop 'vip-elector@*'), and give it that address.\n"
+            "With these files, {name} has the IP address {address}. Stop its daemons (sudo \
+             systemctl stop 'vip-elector@*'), then configure that address on {name}.\n"
         );
     }
     if moved
@@ -35,7 +36,7 @@ pub(super) fn text(before: &Site, site: &Site, flags: &Init) -> String {
         .count()
         > 1
     {
-        text += "warning: a running site can renumber only one machine at a time; run one `init --update` for each\n";
+        text += "warning: a running site can change the IP address of only one machine at a time; run a separate `init --update` for each\n";
     }
     let in_order = moved
         .iter()
@@ -53,8 +54,9 @@ pub(super) fn text(before: &Site, site: &Site, flags: &Init) -> String {
     };
     for group in site.groups_since(before).filter(|_| site.shares_files) {
         text += &format!(
-            "\n\n{}/{ADDRESSES}/{1}.yml is what join installs as /etc/vip-elector/{1}.yml, the same on all machines.\n\
-             Keep it, in git for example. To change the address or its checks, edit it, copy it to each machine, and reload.",
+            "\n\n{}/{ADDRESSES}/{1}.yml is the config file that join installs on every machine \
+             as /etc/vip-elector/{1}.yml.\nKeep it, for example in git. To change the VIP or \
+             its health checks, edit the file, copy it to each machine, and reload.",
             flags.output.components().as_path().display(),
             group.name
         );
@@ -67,9 +69,9 @@ fn steps_for_changes(commands: &str, flags: &Init) -> String {
         "
 Wrote a file for each machine into {folder}/. Next:
 
-1. Copy each file to its machine and join, one machine after the other. Leave none out.
-{}2. Delete the .join files: they hold private keys.
-3. Keep {folder}/ca/ in place of the old folder ca.",
+1. Copy each file to its machine and run join on every machine, one at a time.
+{}2. Delete the .join files: they contain private keys.
+3. Keep {folder}/ca/ instead of the old ca directory.",
         commands,
         folder = flags.output.components().as_path().display(),
     )
@@ -78,20 +80,22 @@ Wrote a file for each machine into {folder}/. Next:
 fn steps_for_same_site(site: &Site, commands: &str, flags: &Init) -> String {
     let own = match site.shares_files {
         true => format!(
-            "copy the files of your folder {ADDRESSES} to /etc/vip-elector there, and join it"
+            "copy the files from your {ADDRESSES} directory to its /etc/vip-elector, and run join"
         ),
-        false => "join it, and repeat there what you have edited in /etc/vip-elector on the others"
-            .to_owned(),
+        false => {
+            "run join, and repeat any edits that you made in /etc/vip-elector on the other machines"
+                .to_owned()
+        }
     };
     format!(
-        "Wrote a file for each machine into {folder}/. The site is the same, so your folder ca stays valid.
+        "Wrote a file for each machine into {folder}/. The site is unchanged, so your ca directory stays valid.
 
-To renew the certificates, copy each file to its machine and join:
+To renew the certificates, copy each file to its machine and run join:
 {commands}
-To replace a machine, only that one needs its file. Install on it the packages that the old one had,
+To replace a machine, you need only that machine's file. Install the same packages on the new machine,
 {own}.
 
-Delete all .join files afterwards: they hold private keys.",
+Delete all .join files afterwards: they contain private keys.",
         folder = flags.output.components().as_path().display(),
     )
 }
@@ -108,11 +112,12 @@ fn udp_ports(site: &Site) -> String {
 fn steps_for_further_hosts(site: &Site, flags: &Init) -> String {
     let folder = flags.output.components().as_path().display();
     let mut text = format!(
-        "Wrote the files into {folder}/. Keep {folder}/ca/ in place of the old one. The other machines need not join again."
+        "Wrote the files into {folder}/. Keep {folder}/ca/ instead of the old ca directory. The other machines need not join again."
     );
     for name in &flags.remove_host {
         text += &format!(
-            "\n\nIf {name} has not left yet:\n     {name}$ sudo vip-elector leave --force\nIf it is gone, on another host: sudo vip-elector retire {name}"
+            "\n\nIf {name} has not left yet:\n     {name}$ sudo vip-elector leave --force\nIf \
+             {name} no longer exists, run on another host: sudo vip-elector retire {name}"
         );
     }
     for (name, _) in flags
@@ -121,8 +126,8 @@ fn steps_for_further_hosts(site: &Site, flags: &Init) -> String {
         .filter_map(|typed| typed.split_once('='))
     {
         text += &format!(
-            "\n\n{name} needs vip-elector, and no etcd. Open TCP {}, {} and UDP {} between it and the others.\n\
-             Copy its file there and join. Delete all .join files afterwards: they hold private keys.\n     \
+            "\n\n{name} needs vip-elector, but not etcd. Open TCP {}, {} and UDP {} between {name} and the other machines.\n\
+             Copy its file there and run join. Delete all .join files afterwards: they contain private keys.\n     \
              {name}$ sudo vip-elector join {name}.join\n\
              {}",
             site.etcd_port,
@@ -130,10 +135,10 @@ fn steps_for_further_hosts(site: &Site, flags: &Init) -> String {
             udp_ports(site),
             match site.shares_files {
                 true => format!(
-                    "Before that, copy the files of your folder {ADDRESSES} to /etc/vip-elector there."
+                    "Before you run join, copy the files from your {ADDRESSES} directory to /etc/vip-elector on that host."
                 ),
                 false =>
-                    "Then repeat there what you have edited in /etc/vip-elector on the other hosts."
+                    "Then repeat any edits that you made in /etc/vip-elector on the other hosts."
                         .to_owned(),
             }
         );
@@ -146,12 +151,12 @@ fn next_steps(site: &Site, commands: &str, flags: &Init) -> String {
     let order = match flags.from.is_empty() {
         true => "   The order does not matter.",
         false => {
-            "   First, where the address is not: sudo systemctl disable --now keepalived\n   \
-             Then the order does not matter. The last join says when to stop keepalived on the host with the address."
+            "   First, on each host that does not hold the VIP: sudo systemctl disable --now keepalived\n   \
+             Then join in any order. The last join prints when to stop keepalived on the host that holds the VIP."
         }
     };
     let alone = match site.machines.len() {
-        1 => "\n\nOne machine is only for a trial: nothing can take over from it.",
+        1 => "\n\nA single machine is only for a trial: no failover is possible.",
         _ => "",
     };
     let delay = init_groups::explain_lock_delay(site, flags);
@@ -159,9 +164,9 @@ fn next_steps(site: &Site, commands: &str, flags: &Init) -> String {
     format!(
         "{delay}Wrote a file for each machine into {folder}/. Next:
 
-1. Each machine needs vip-elector, and etcd of the same series, at least 3.4 (Debian: apt install etcd-server).
+1. Install vip-elector and the same minor version of etcd, at least 3.4, on each machine (Debian: apt install etcd-server).
 2. Open TCP {}, {} and UDP {udp} between the machines.
-3. Copy each file to its machine and join. Delete it afterwards: it holds a private key.
+3. Copy each file to its machine and run join. Delete the file afterwards: it contains a private key.
 {}{order}
 4. Keep {folder}/ca/ in a safe place, away from these machines. You need it for `init --update`.{alone}",
         site.etcd_port,

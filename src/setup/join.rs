@@ -68,19 +68,19 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     member::wait_for_first_start().await;
     let needs_quorum = if !join.is_member() {
         retry_briefly(async || etcd.check_quorum().await).await.map_err(|why| {
-            anyhow!("nothing has changed: the site's etcd does not serve this host ({why}); open TCP port {} to it, and ask `sudo vip-elector status` on the others", join.site.etcd_port)
+            anyhow!("nothing was changed: this host cannot use the site's etcd ({why}); open TCP port {} for this host, and run `sudo vip-elector status` on the other machines", join.site.etcd_port)
         })?;
         true
     } else {
         !system::has_data()
             && member::check_cluster(&join, &etcd, flags.first_time)
                 .await
-                .context("nothing has changed")?
+                .context("nothing was changed")?
     };
     if system::is_new_machine(&installed) && !system::has_data() {
         progress::start_anew(&join, &etcd, needs_quorum)
             .await
-            .context("nothing has changed")?;
+            .context("nothing was changed")?;
     }
 
     new_address::wait_for_standby(&join, &etcd, &pending).await?;
@@ -135,11 +135,13 @@ async fn write_marks(
         let starts = !services.is_left_off(name) && !system::is_active(&files::unit(name));
         ensure!(
             !starts || is_first_time || marks::last_removal(join, name).is_none(),
-            "cannot tell etcd that the name {name} is used again ({why}); `sudo vip-elector status` says what etcd lacks"
+            "cannot record in etcd that the group name {name} is in use again ({why}); run `sudo vip-elector status` to diagnose etcd"
         );
     }
     say(format!(
-        "warning: cannot tell etcd which addresses are removed ({why}); repeat this command when etcd works. Until then, give no address to another server, and an address that was removed earlier stays off"
+        "warning: cannot record the removed VIPs in etcd ({why}); rerun this command when etcd \
+         works. Until then, do not give a removed VIP to another server; a VIP that you have \
+         added back stays down"
     ));
     Ok(())
 }
@@ -206,7 +208,7 @@ fn warn_of(join: &JoinFile, groups: &[Group]) {
         }
         if group.runs_as_root {
             say(format!(
-                "warning: [root] for its commands, {} runs as root and without its sandbox; once it has none, delete {}",
+                "warning: [root] {} runs as root and without a sandbox, because its config has commands; if you remove them all, delete {}",
                 files::unit(&group.name),
                 files::scripts_drop_in(&group.name)
             ));
@@ -248,7 +250,7 @@ fn install(join: &JoinFile, of_groups: &[files::File]) -> anyhow::Result<()> {
         match files::with_endpoints(join, &text) {
             Some(text) => put(&(path, text))?,
             None => say(format!(
-                "warning: dcs-endpoints in {path} was edited; keep it up to date yourself"
+                "warning: dcs-endpoints in {path} was edited manually, so join no longer updates it"
             )),
         }
     }
@@ -287,13 +289,17 @@ async fn report(
             differences.iter().for_each(say);
         } else if is_ahead {
             say(
-                "This machine is set up for the new address, and waits for the others to join with their new files.",
+                "This machine is set up for the new VIP, and waits for the others to join with their new files.",
             );
         } else if services.can_be_ready() {
-            say("this machine is set up, and etcd runs on the others; waiting for the verdict");
+            say(
+                "this machine is set up, and etcd runs on the others; checking that failover is ready",
+            );
             say(verdict(join).await);
         } else {
-            say("all machines have joined; an address is left off here, as the note above says");
+            say(
+                "all machines have joined; a group was not started on this machine (see the note above)",
+            );
         }
         compare::groups(join, etcd, services).await;
         notes.iter().for_each(say);

@@ -86,7 +86,7 @@ fn inspect(line: &Directive, words: &[String]) {
             line.warn(
                 Difference::Script,
                 &format!(
-                    "{stop}; to keep this host from leading again, let the script make a check fail"
+                    "{stop}; to keep this host from becoming the leader again, have the script make a health check fail"
                 ),
             );
         }
@@ -101,7 +101,7 @@ fn inspect(line: &Directive, words: &[String]) {
         .filter(|(at, word)| word.starts_with('/') && (*at == 0 || word.ends_with(".sh")));
     for (_, path) in programs {
         if let Err(error) = script::read(path.as_ref()) {
-            line.warn(Difference::Script, &format!("cannot read {path} to see that it does not just stop keepalived: {error}; run `sudo vip-elector doctor` on each host"));
+            line.warn(Difference::Script, &format!("cannot read {path} to check whether it stops keepalived: {error}; run `sudo vip-elector doctor` on each host"));
         }
     }
 }
@@ -137,16 +137,16 @@ impl Import {
         let (changes, rest) = apart(&self.notes);
         let mut text = String::new();
         if !changes.is_empty() {
-            text += "# READ THIS FIRST. Not as under keepalived:\n";
+            text += "# READ THIS FIRST. Differences from keepalived:\n";
             text.extend(changes.iter().map(|note| format!("# {note}\n")));
             text += "\n";
         }
-        text += "# For etcd, write `dcs-type: etcd` and `dcs-endpoints`. With no store yet, use `vip-elector init --from FILE`.\n\
-                 # All hosts of an address need the same `trigger-key`, and no other address in the store may have it.\n";
-        text += "# keepalived bears a pause of 3 s, and this file one of 0.6 s. For 1.5 s, write `lock-delay: 2s` below `vip-elector:` on all hosts.\n";
+        text += "# For etcd, set `dcs-type: etcd` and `dcs-endpoints`. If you have neither Consul nor etcd, use `vip-elector init --from FILE`.\n\
+                 # All hosts of a group need the same `trigger-key`, and each group in the store needs a different one.\n";
+        text += "# keepalived tolerates a host that pauses for 3 s; this config tolerates 0.6 s. For 1.5 s, set `lock-delay: 2s` under `vip-elector:` on all hosts.\n";
         if names.len() > 1 {
             text += &format!(
-                "# Each group needs a file of its own, which `--name GROUP` prints: {all}\n"
+                "# Each group needs its own file; print it with `--name GROUP`. Groups: {all}\n"
             );
         }
         // The groups are deliberately not separated by `---`, so that saving them as one file fails
@@ -155,7 +155,7 @@ impl Import {
             if only.is_none_or(|name| name == group.name) {
                 text += &format!("\n# /etc/vip-elector/{}.yml\n", group.name);
                 if group.runs_as_root {
-                    text += "# Its commands need the drop-in scripts.conf: see \"Scripts\" in keepalived.md.\n";
+                    text += "# This group's commands need the drop-in scripts.conf: see \"Scripts\" in keepalived.md.\n";
                 }
                 let port =
                     (names.len() > 1).then(|| ("peer-listen", heartbeat_port(position).into()));
@@ -163,9 +163,9 @@ impl Import {
             }
         }
         if !rest.is_empty() {
-            text += "\n# For the record:\n";
+            text += "\n# Other notes:\n";
             text.extend(rest.iter().map(|note| match note.difference {
-                Some(_) => format!("# {}: see the first lines\n", note.place),
+                Some(_) => format!("# {}: see the top of this file\n", note.place),
                 None => format!("# {note}\n"),
             }));
         }
@@ -177,7 +177,7 @@ fn translate(path: &Path, root: &Directive, inspect: Inspect<'_>) -> anyhow::Res
     let groups = translation::groups(root, &objections, inspect);
     let (notes, mut problems) = root.report();
     if problems.is_empty() && groups.is_empty() {
-        problems.push("the file has no `vrrp_instance`, so there is no address to move".to_owned());
+        problems.push("the file has no `vrrp_instance`, so there is no VIP to import".to_owned());
         problems.extend(notes.iter().take(10).map(Note::to_string));
     }
     ensure!(
@@ -205,7 +205,7 @@ impl Files for Disk {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         // Read only regular files, since a pipe or device may never reach end of file.
         if !fs::metadata(path)?.is_file() {
-            return Err(io::Error::other("it is no regular file"));
+            return Err(io::Error::other("not a regular file"));
         }
         vip_base::file::read_start(&File::open(path)?, MOST_BYTES + 1)
     }

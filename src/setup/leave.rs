@@ -51,16 +51,16 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
             .filter(|path| Path::new(path).exists()),
     );
     if paths.is_empty() {
-        say("this machine has not joined");
+        say("this machine has not joined a site");
         return Ok(());
     }
     let price = match further_host {
-        Some(_) => "The other machines go on without this host.",
-        None => "Once half of the machines are gone, no host has the address.",
+        Some(_) => "The other machines continue without this host.",
+        None => "Once half of the machines have left, the VIP goes down.",
     };
     ensure!(
         is_forced && nix::unistd::geteuid().is_root(),
-        "this would stop {}, and delete\n  {}\n{price} To do it: sudo vip-elector leave --force",
+        "this would stop {}, and delete\n  {}\n{price} To proceed, run: sudo vip-elector leave --force",
         units.join(" and "),
         paths.join("\n  ")
     );
@@ -72,26 +72,27 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
         && let Err(why) = retire(&groups).await
     {
         say(format!(
-            "warning: cannot tell the others that this host leaves: {why:#}\nif they miss this host, run there: sudo vip-elector retire {}",
+            "warning: cannot notify the other machines that this host is leaving: {why:#}\nif \
+             they report this host as missing, run on one of them: sudo vip-elector retire {}",
             shell_word(name)
         ));
     }
     system::unmute(|_| true).await?;
     if let Err(why) = delete_fence() {
         say(format!(
-            "warning: the nftables tables vip-elector stay until the next reboot: {why:#}"
+            "warning: cannot delete vip-elector's nftables tables, so they remain until the next reboot: {why:#}"
         ));
     }
     if nix::unistd::User::from_name(ETCD)?.is_some()
         && let Err(why) = system::run("userdel", &[ETCD])
     {
-        say(format!("warning: the user {ETCD} stays: {why:#}"));
+        say(format!("warning: cannot delete the user {ETCD}: {why:#}"));
     }
     // Whether `userdel` also deletes the user's group depends on `login.defs`.
     if nix::unistd::Group::from_name(ETCD)?.is_some()
         && let Err(why) = system::run("groupdel", &[ETCD])
     {
-        say(format!("warning: the group {ETCD} stays: {why:#}"));
+        say(format!("warning: cannot delete the group {ETCD}: {why:#}"));
     }
     paths.iter().try_for_each(|path| system::remove(path))?;
     systemctl(&["daemon-reload"])?;
@@ -104,7 +105,10 @@ fn delete_fence() -> anyhow::Result<()> {
     let units = show(&DAEMONS).map_err(|why| anyhow!(why))?;
     let is_stopped = |unit: &Unit| matches!(unit.get("ActiveState"), "inactive" | "failed");
     if units.iter().all(is_stopped) {
-        ensure!(leftovers::delete_tables()?, "an address is still in them");
+        ensure!(
+            leftovers::delete_tables()?,
+            "the tables still contain a VIP"
+        );
     }
     Ok(())
 }

@@ -31,23 +31,26 @@ pub(super) async fn check_cluster(
     // the cluster keeps its quorum without it.
     ensure!(
         !(join.has_cluster && system::is_active(ETCD)),
-        "etcd still runs here, and its data is gone; first run: sudo vip-elector join --repair"
+        "etcd is still running here, but its data is missing; first run: sudo vip-elector join --repair"
     );
     let mut last = Vec::new();
-    let step = retry(async || match membership::next(join, &etcd.survey().await, is_first_time) {
-        Step::Wait(whom) => {
-            if last.len() != whom.len() {
-                say(format!("waiting for {}", whom.join(", ")));
+    let step = retry(
+        async || match membership::next(join, &etcd.survey().await, is_first_time) {
+            Step::Wait(whom) => {
+                if last.len() != whom.len() {
+                    say(format!("waiting for {}", whom.join(", ")));
+                }
+                last = whom;
+                bail!(
+                    "not creating a new etcd cluster, because one may already exist on {}; start \
+                 {ETCD} there, open etcd's ports, and use files from the same init on all \
+                 machines. If that machine has never joined, rerun with --first-time",
+                    last.join(" or ")
+                )
             }
-            last = whom;
-            bail!(
-                "a cluster may exist on {}, so no new one is begun; start {ETCD} there, open the port, and use the files of one init \
-                 everywhere; if it has never joined, you can go on with --first-time",
-                last.join(" or ")
-            )
-        }
-        step @ (Step::Remove(_) | Step::Add | Step::Start(_)) => Ok(step),
-    })
+            step @ (Step::Remove(_) | Step::Add | Step::Start(_)) => Ok(step),
+        },
+    )
     .await?;
     if let Step::Remove(old) = &step {
         for url in old.peer_urls.iter().filter(|url| **url != join.peer_url()) {
@@ -64,8 +67,9 @@ pub(super) async fn check_cluster(
     }
     if is_added && let Err(why) = etcd.check_quorum().await {
         bail!(
-            "the other machines have no quorum that could admit this one ({why}); bring them back, or if most are lost for good, run \
-             `vip-elector leave` on the rest and begin again with init"
+            "cannot add this machine to etcd, because the other machines have no quorum ({why}); \
+             bring them back up. If most are permanently lost, run `vip-elector leave` on the \
+             rest and start over with init"
         );
     }
     Ok(is_added)
@@ -85,7 +89,7 @@ pub(super) fn stop_for_good() -> anyhow::Result<()> {
     systemctl(&["stop", ETCD])?;
     if let Some(path) = system::set_data_aside()? {
         say(format!(
-            "set the old data aside in {path}; you may delete it once all is well"
+            "moved the old etcd data to {path}; you can delete it once the site is healthy"
         ));
     }
     Ok(())
@@ -108,11 +112,11 @@ pub(super) async fn resume(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<(
             .await
             .or_else(local_trouble);
         bail!(cause.unwrap_or_else(|| format!(
-            "{}\nif its data is damaged or was rolled back, run: sudo vip-elector join --repair",
+            "{}\nif etcd's data is damaged or was rolled back, run: sudo vip-elector join --repair",
             silence(&why)
         )));
     }
-    say(format!("{ETCD} runs"));
+    say(format!("{ETCD} is running"));
     Ok(())
 }
 
@@ -138,14 +142,14 @@ pub(super) async fn start_anew(
         answer.map_err(|why| anyhow!(local_trouble().unwrap_or_else(|| silence(&why))))
     })
     .await?;
-    say(format!("{ETCD} runs"));
+    say(format!("{ETCD} is running"));
     Ok(())
 }
 
 /// Returns the error message for a local etcd member that does not respond.
 fn silence(error: &anyhow::Error) -> String {
     format!(
-        "etcd does not answer on this machine ({}); see `journalctl -u {ETCD}`",
+        "no response from etcd on this machine ({}); see `journalctl -u {ETCD}`",
         error.root_cause()
     )
 }
@@ -160,20 +164,20 @@ async fn become_member(
 ) -> anyhow::Result<String> {
     match membership::next(join, &etcd.survey().await, is_first_time) {
         Step::Start(settings) => return Ok(settings),
-        Step::Wait(whom) => bail!("there is no answer from {}", whom.join(", ")),
+        Step::Wait(whom) => bail!("no response from {}", whom.join(", ")),
         Step::Remove(old) => {
             etcd.remove(&old)
                 .await
                 .context("removing the lost member from etcd")?;
             say(format!(
-                "removed the earlier {} from etcd, because its data is gone",
+                "removed the old member {} from etcd, because its data is gone",
                 join.machine.name
             ));
         }
         Step::Add => etcd
             .add_this_machine()
             .await
-            .context("adding a member to etcd, for which all others have to run")?,
+            .context("cannot add this machine to etcd (all other members must be running)")?,
     }
-    bail!("etcd's list of members still changes")
+    bail!("etcd's member list is still changing")
 }

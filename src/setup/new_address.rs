@@ -41,7 +41,9 @@ pub(super) async fn wait_for_standby(
         let is_free = !ahead.is_empty() && until_free(etcd, group, address, &ahead).await?;
         if !is_free {
             say(format!(
-                "warning: this host leads {group}, and no standby is ready with {address}, so clients get no answer there for about 10 s, while it makes sure that no other machine has it; to avoid that, join a standby first"
+                "warning: this host is the leader of {group}, and no standby is ready for \
+                 {address}. The new VIP will be down for about 10 s while this host checks that \
+                 no other machine uses it; to avoid that, run join on a standby first"
             ));
         }
     }
@@ -57,7 +59,7 @@ async fn until_free(
     standbys: &[&str],
 ) -> anyhow::Result<bool> {
     say(format!(
-        "waiting until {} has found {address} free",
+        "waiting for {} to check that no other machine uses {address}",
         standbys.join(" or ")
     ));
     let mut wait = None;
@@ -73,7 +75,7 @@ async fn until_free(
         Ok(())
     });
     match (found.await, wait) {
-        (Err(_), Some(wait)) => bail!("nothing has changed: {wait}; then repeat this command"),
+        (Err(_), Some(wait)) => bail!("nothing was changed: {wait}; then rerun this command"),
         (found, _) => Ok(found.is_ok()),
     }
 }

@@ -34,7 +34,12 @@ pub(super) async fn find(
             continue;
         };
         for own in &missing {
-            let why = |what| format!("{} has its {what}", files::configuration(name));
+            let why = |what| {
+                format!(
+                    "{} already uses the same {what}",
+                    files::configuration(name)
+                )
+            };
             found.extend(repeated(own, &config).map(|what| (own.name.clone(), why(what))));
         }
     }
@@ -62,7 +67,7 @@ pub(super) async fn find(
             Err(why) => {
                 let why = failure.insert(why);
                 (join.site.shares_files && join.has_cluster)
-                    .then(|| format!("etcd does not say whether it has changed ({why})"))
+                    .then(|| format!("etcd cannot be queried for changes to the group ({why})"))
             }
         };
         found.extend(why.map(|why| (group.name.clone(), why)));
@@ -102,7 +107,7 @@ fn in_store(
         .iter()
         .find(|it| keys.is_removed(**it) && !is_returning(it))
     {
-        return Some(format!("{removed} was removed from it"));
+        return Some(format!("{removed} was removed from the group"));
     }
     let is_under_way = changes.clone().any(|(position, change)| {
         let mut hosts = change.hosts.iter();
@@ -115,6 +120,11 @@ fn in_store(
     let mut theirs = keys.named_addresses(marks::last_removal(join, &group.name).is_none());
     theirs.retain(|it| own.contains(it) || !keys.is_removed(*it));
     let has_changed = !theirs.is_empty() && theirs != own && !is_under_way;
-    (has_changed && (join.site.shares_files || keys.has_records()))
-        .then(|| format!("it has {} by now, and not {}", list(&theirs), list(&own)))
+    (has_changed && (join.site.shares_files || keys.has_records())).then(|| {
+        format!(
+            "the group now has {}, but this .join file has {}",
+            list(&theirs),
+            list(&own)
+        )
+    })
 }

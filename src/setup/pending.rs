@@ -38,8 +38,10 @@ impl<'a> Pending<'a> {
         for (position, change) in done.iter().enumerate() {
             ensure!(
                 join.site.changes.get(position) == Some(change),
-                "nothing has changed: the file lacks a change that this machine has made ({change}); make a new one with \
-                 `init --update` from the folder ca that came with this machine's last file, or see \"Files that do not fit\" in setup.md"
+                "nothing was changed: this .join file lacks a change that this machine has \
+                 already applied ({change}); create a new file with `init --update` from the ca \
+                 directory that came with this machine's last .join file, or see \"Files that \
+                 do not fit\" in setup.md"
             );
         }
         Ok(Self {
@@ -118,7 +120,9 @@ impl<'a> Pending<'a> {
                 let checked = progress.check_hosts(position, etcd).await;
                 problems.extend(
                     checked
-                        .with_context(|| format!("{address} has belonged to {}", change.group))
+                        .with_context(|| {
+                            format!("{address} previously belonged to {}", change.group)
+                        })
                         .err(),
                 );
             }
@@ -136,7 +140,7 @@ impl<'a> Pending<'a> {
             );
             problems.extend(
                 checked
-                    .with_context(|| format!("cannot change {path} so that {change}"))
+                    .with_context(|| format!("cannot update {path} ({change})"))
                     .err(),
             );
             texts.extend(change.edit(&text).map(|text| (change.group.clone(), text)));
@@ -163,7 +167,7 @@ impl<'a> Pending<'a> {
             for address in before.addresses() {
                 ensure!(
                     given_up.contains(&address),
-                    "it has {address}, which would go too; if you want that, delete the file yourself"
+                    "the file also has {address}, which would be removed too; if that is intended, delete the file manually"
                 );
             }
             return Ok(());
@@ -173,7 +177,7 @@ impl<'a> Pending<'a> {
             (&after.trigger_key, &after.trigger_value)
                 == (&before.trigger_key, &before.trigger_value)
                 && !after.vips.iter().any(|vip| given_up.contains(&vip.address)),
-            "join does not understand its layout; make that change yourself"
+            "join cannot edit this file's layout; make the change manually"
         );
         if let Kind::Replace { new, .. } = &change.kind
             && !self.join.machine.is_witness
@@ -182,18 +186,19 @@ impl<'a> Pending<'a> {
                 .vips
                 .iter()
                 .find(|vip| Some(vip.address) == address_of(new));
-            let vip = vip.context("it has neither address; write one of them into it")?;
+            let vip =
+                vip.context("the file has neither the old nor the new VIP; add one of them")?;
             if let Some(prefix) = change.new_prefix() {
                 ensure!(
                     vip.prefix == prefix,
-                    "its prefix length would stay {}; write the address there with /{prefix} yourself",
+                    "the prefix length would remain {}; set the VIP with /{prefix} in the file manually",
                     vip.prefix
                 );
             }
             for (name, text) in others {
                 ensure!(
                     !has(name, text, vip.address),
-                    "{} has the new address, too; first take it out there on all hosts",
+                    "{} also has the new VIP; first remove the VIP from that file on all hosts",
                     files::configuration(name)
                 );
             }
@@ -219,7 +224,7 @@ impl<'a> Pending<'a> {
                     let leader = Leader::read(etcd, &change.group).await.ok();
                     ensure!(
                         may_be_ours && leader.is_none_or(|leader| leader.may_have(vip.address)),
-                        "{} is in use {place}; free it, or make files with another address",
+                        "{} is in use {place}; free that IP address, or create new .join files with another VIP",
                         vip.address
                     );
                 }
@@ -271,7 +276,7 @@ impl<'a> Pending<'a> {
             };
             ensure!(
                 is_safe,
-                "cannot add {name}: {address} is in use {place}; free it, or make files with another address"
+                "cannot add {name}: {address} is in use {place}; free that IP address, or create new .join files with another VIP"
             );
         }
         Ok(())
@@ -300,7 +305,7 @@ impl<'a> Pending<'a> {
     pub(super) async fn apply(&self) -> anyhow::Result<()> {
         ensure!(
             Self::find(self.join)?.done == self.done,
-            "another join has changed this machine meanwhile"
+            "another join has changed this machine in the meantime"
         );
         for (count, change) in (self.done + 1..).zip(self.changes()) {
             let text = self.installed().remove(&change.group);
@@ -347,7 +352,7 @@ async fn remove(change: &Change, text: Option<String>) -> anyhow::Result<()> {
         system::remove(&files::scripts_drop_in(name))?;
         system::remove(&files::configuration(name))?;
         say(format!(
-            "{change} from this machine; {copy} keeps its settings"
+            "{change} from this machine; its config is saved as {copy}"
         ));
     }
     Ok(())

@@ -20,7 +20,7 @@ use super::{files, marks, say, system};
 const FOLDER: &str = "vip-elector-changes";
 
 const ASK_STATUS: &str =
-    "do what `sudo vip-elector status` advises on another machine, and repeat this command";
+    "run `sudo vip-elector status` on another machine, follow its advice, then rerun this command";
 
 pub(super) struct Progress<'a> {
     join: &'a JoinFile,
@@ -37,7 +37,7 @@ impl<'a> Progress<'a> {
             true => BTreeMap::new(),
             false => etcd.values(FOLDER).await.unwrap_or_else(|why| {
                 if !join.site.changes.is_empty() {
-                    say(format!("warning: cannot compare the file with the changes that the other machines have made ({why}); repeat this command when etcd works"));
+                    say(format!("warning: cannot compare this .join file with the changes that the other machines have applied ({why}); rerun this command when etcd works"));
                 }
                 BTreeMap::new()
             }),
@@ -58,8 +58,10 @@ impl<'a> Progress<'a> {
                         .changes
                         .get(position)
                         .map_or(!is_new_machine, |own| own == change),
-                    "the file lacks a change that {machine} has made ({change}); make a new one with `init --update` from the \
-                     folder ca that came with the file of {machine}, or see \"Files that do not fit\" in setup.md"
+                    "this .join file lacks a change that {machine} has already applied \
+                     ({change}); create a new file with `init --update` from the ca directory \
+                     that came with the .join file of {machine}, or see \"Files that do not \
+                     fit\" in setup.md"
                 );
             }
         }
@@ -79,14 +81,16 @@ impl<'a> Progress<'a> {
     /// Checks that all other hosts have applied the change at index `position`.
     pub(super) async fn check_hosts(&self, position: usize, etcd: &Etcd<'_>) -> anyhow::Result<()> {
         let (known, running) = tokio::try_join!(etcd.known(), etcd.running())
-            .context("asking etcd whether all hosts have given it up")?;
+            .context("cannot check in etcd that all hosts have released it")?;
         let Some(host) = self.host_behind(position, &known, &running) else {
             return Ok(());
         };
         let remedy = match self.machine(&host) {
-            Some(_) => "first join all hosts with files that do not have this address".to_owned(),
+            Some(_) => {
+                "first run join on all hosts with files that do not have this VIP".to_owned()
+            }
             None => format!(
-                "run `vip-elector leave --force` there, or if it is gone for good, `vip-elector retire {}` here",
+                "run `vip-elector leave --force` there; if that host is permanently gone, run `vip-elector retire {}` here",
                 shell_word(&host)
             ),
         };
@@ -156,7 +160,7 @@ pub(super) async fn start_anew(
     let made = retry_briefly(async || etcd.values(FOLDER).await)
         .await
         .map_err(|why| {
-            anyhow!("cannot ask etcd which addresses the others have changed ({why}); {ASK_STATUS}")
+            anyhow!("cannot read the other machines' VIP changes from etcd ({why}); {ASK_STATUS}")
         })?;
     let (progress, name) = (Progress { join, made }, &join.machine.name);
     progress.check_file(true)?;
@@ -169,7 +173,7 @@ pub(super) async fn start_anew(
         };
         taking_back.await.map_err(|why| {
             anyhow!(
-                "cannot take the changes of an earlier {name} out of etcd ({why}); {ASK_STATUS}"
+                "cannot remove the VIP changes of the previous {name} from etcd ({why}); {ASK_STATUS}"
             )
         })?;
     }
@@ -194,7 +198,7 @@ pub(super) async fn publish(join: &JoinFile, etcd: &Etcd<'_>, is_left_off: impl 
     let (_, made) = files::changes(changes);
     if let Err(why) = retry_briefly(async || etcd.put(&key(join), &made).await).await {
         say(format!(
-            "warning: cannot tell etcd that this machine has made all changes ({why}); repeat this command when etcd works"
+            "warning: cannot record in etcd that this machine has applied all changes ({why}); rerun this command when etcd works"
         ));
     }
 }

@@ -45,8 +45,9 @@ pub(super) async fn contradiction(join: &JoinFile, etcd: &Etcd<'_>) -> Option<St
             && etcd.members(url).await.is_ok()
         {
             return Some(format!(
-                "the file has {0} at {1}, but {0} runs at {url}; if you are giving it another address, join {0} first; otherwise make a \
-                 new file with `init --update` from the newest folder ca",
+                "this .join file lists {0} at {1}, but {0} runs at {url}; if you are changing \
+                 the IP address of {0}, run join there first; otherwise create a new file with \
+                 `init --update` from the newest ca directory",
                 other.name, other.address
             ));
         }
@@ -64,12 +65,12 @@ pub(super) async fn leave_address(
     if join.is_member() && system::has_data() {
         check(join, etcd, old)
             .await
-            .context("nothing has changed")?;
+            .context("nothing was changed")?;
         repair::set_member_aside(join, etcd).await?;
     }
     rewrite(join, old).map_err(try_again)?;
     say(format!(
-        "{} moves from {old} to {}",
+        "changing the IP address of {} from {old} to {}",
         join.machine.name, join.machine.address
     ));
     Ok(())
@@ -78,18 +79,21 @@ pub(super) async fn leave_address(
 async fn check(join: &JoinFile, etcd: &Etcd<'_>, old: IpAddr) -> anyhow::Result<()> {
     ensure!(
         join.others().next().is_some(),
-        "the only machine of a trial cannot be renumbered; run `vip-elector leave --force`, and begin again with init"
+        "cannot change the IP address of a single-machine site; run `vip-elector leave --force`, and start over with init"
     );
     for other in join.others() {
-        retry_briefly(async || etcd.read(other, "any").await).await.map_err(|why| {
-            anyhow!(
-                "a machine is renumbered only while etcd works on all others, and {} does not answer at {} ({}); start it, open \
-                 the ports to this machine's new address, and give each `init --update` only one new address",
-                other.name,
-                other.address,
-                cause(&why)
-            )
-        })?;
+        retry_briefly(async || etcd.read(other, "any").await)
+            .await
+            .map_err(|why| {
+                anyhow!(
+                    "changing a machine's IP address needs etcd on all other machines, but {} is \
+                 unreachable at {} ({}); start etcd there, open its ports to this machine's new \
+                 IP address, and change only one IP address in each `init --update`",
+                    other.name,
+                    other.address,
+                    cause(&why)
+                )
+            })?;
     }
     let url = edit::replace(
         &join.peer_url(),
@@ -98,7 +102,7 @@ async fn check(join: &JoinFile, etcd: &Etcd<'_>, old: IpAddr) -> anyhow::Result<
     );
     ensure!(
         crate::peers::own::has_address(old) || etcd.members(&url).await.is_err(),
-        "another machine still runs {} at {old}; if this one is its copy, switch that one off first",
+        "another machine still runs {} at {old}; if this machine is a clone, power off the original first",
         join.machine.name
     );
     let problem = fitness::version(join, etcd, true)

@@ -38,10 +38,10 @@ use super::{fitness, member, refuse, say, try_again};
 pub(super) async fn run() -> anyhow::Result<()> {
     ensure!(
         nix::unistd::geteuid().is_root(),
-        "a repair changes services, so run it with sudo"
+        "join --repair changes services, so run it with sudo"
     );
     let _lock = system::lock()?;
-    let (join, members) = installed::read().await.context("nothing has changed")?;
+    let (join, members) = installed::read().await.context("nothing was changed")?;
     let etcd = Etcd::new(&join)?;
     refuse(fitness::version(&join, &etcd, false).await.as_slice())?;
     // Try to start the member first: it may merely be stopped, for example by an interrupted
@@ -63,7 +63,7 @@ pub(super) async fn run() -> anyhow::Result<()> {
             .await
             .is_ok()
     {
-        say("etcd works on this machine, and keeps its data");
+        say("etcd works on this machine; its data was kept");
     } else {
         let problems = [fitness::disk(), fitness::version(&join, &etcd, true).await];
         refuse(&Vec::from_iter(problems.into_iter().flatten()))?;
@@ -74,7 +74,7 @@ pub(super) async fn run() -> anyhow::Result<()> {
         let replaced = replace(&join, &etcd).await;
         turn::give_back(&join, &etcd).await;
         replaced?;
-        say("etcd works on this machine again, with the data of the others");
+        say("etcd works on this machine again, with data copied from the other members");
     }
     say(verdict(&join).await);
     Ok(())
@@ -124,7 +124,7 @@ async fn remove(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
     for (machine, answer) in join.others().zip(etcd.survey().await) {
         let Answer::Members(members) = answer else {
             bail!(
-                "{} does not answer at TCP port {}",
+                "no response from {} on TCP port {}",
                 machine.name,
                 join.site.peer_port()
             );
@@ -134,10 +134,10 @@ async fn remove(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
                 .await
                 .context("removing this machine's member from etcd")?;
             say(format!(
-                "removed the earlier {} from etcd",
+                "removed the old member {} from etcd",
                 join.machine.name
             ));
-            bail!("etcd's list of members still changes");
+            bail!("etcd's member list is still changing");
         }
     }
     Ok(())
@@ -145,8 +145,9 @@ async fn remove(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
 
 fn no_quorum(why: anyhow::Error) -> anyhow::Error {
     anyhow!(
-        "the data stays as it is, because etcd does not work without this machine ({why:#}); do what \
-         `sudo vip-elector status` says, first here and then on the others, and repeat this command. If half of all machines or more have lost their data, run \
-         `sudo vip-elector leave --force` on each, and begin again with init"
+        "etcd's data was kept, because the other members have no quorum without this machine \
+         ({why:#}); follow the advice of `sudo vip-elector status`, first here and then on the \
+         other machines, and rerun this command. If at least half of the machines have lost \
+         their data, run `sudo vip-elector leave --force` on each, and start over with init"
     )
 }

@@ -59,7 +59,9 @@ impl Services {
             let file = files::configuration(name);
             if let Some(why) = outdated.get(name) {
                 let sentence = format!(
-                    "join does not start the address {name} here, because {why}. If that address is still in use, and no other file here is for it, copy your {name}.yml to {file}, and run `sudo systemctl enable --now {unit}`"
+                    "join does not start the group {name} here, because {why}. If the group is \
+                     still in use and has no other config file here, copy your {name}.yml to \
+                     {file}, and run `sudo systemctl enable --now {unit}`"
                 );
                 left_off.insert(name.clone(), sentence);
                 continue;
@@ -75,26 +77,29 @@ impl Services {
             } else if has_file || !was_started {
                 continue;
             } else if is_guess {
-                format!("{file} is missing, and etcd does not say whether this machine ever had it")
+                format!(
+                    "{file} is missing, and etcd cannot be queried for whether this machine ever ran the group"
+                )
             } else {
-                format!("{file} was removed or is for another store")
+                format!("{file} was removed or uses another store")
             };
             let (command, then) = match has_file {
                 true => (Some(format!("sudo systemctl enable --now {unit}")), ""),
                 false => (
                     was_started.then(|| format!("sudo sed -i '/^{name}$/d' {STARTED}")),
-                    ", and repeat this command",
+                    ", and rerun this command",
                 ),
             };
             let commands = Vec::from_iter(unmask.into_iter().chain(command)).join(" && ");
             let still = match system::is_active(&unit) {
                 true => format!(
-                    ". Its daemon still runs, until you run `sudo systemctl disable --now {unit}`"
+                    ". The daemon keeps running until you run `sudo systemctl disable --now {unit}`"
                 ),
                 false => String::new(),
             };
             let sentence = format!(
-                "join does not start the address {name} here, because {why}. To get it back, make sure that no other server has it, then run `{commands}`{then}{still}"
+                "join does not start the group {name} here, because {why}. To start the group, \
+                 check that no other server uses its VIP, then run `{commands}`{then}{still}"
             );
             left_off.insert(name.clone(), sentence);
         }
@@ -159,7 +164,7 @@ impl Services {
                 let _ = systemctl(&["reload", &unit]);
             } else {
                 systemctl(&["reload-or-restart", &unit])?;
-                say(format!("{unit} runs"));
+                say(format!("{unit} is running"));
             }
         }
         Ok(())

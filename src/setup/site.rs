@@ -121,11 +121,11 @@ impl Site {
     pub(super) fn excess(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.machines.len() > MOST_MACHINES {
-            problems.push(format!("each machine runs a member of etcd, so name at most {MOST_MACHINES}; `init --update` adds more with --add-host"));
+            problems.push(format!("at most {MOST_MACHINES} machines are allowed here, because each runs an etcd member; add more hosts later with `init --update` and --add-host"));
         }
         if self.further_hosts.len() > MOST_FURTHER_HOSTS {
             problems.push(format!(
-                "a site takes at most {MOST_FURTHER_HOSTS} further hosts; set up a second one"
+                "a site can have at most {MOST_FURTHER_HOSTS} hosts added with --add-host; set up a second site"
             ));
         }
         if self.all().any(|machine| machine.groups.len() > MOST_GROUPS) {
@@ -139,17 +139,19 @@ impl Site {
         let mut problems = Vec::new();
         if self.machines.iter().all(|machine| machine.is_witness) {
             problems.push(
-                "name each machine that may hold the address: --host NAME=ADDRESS".to_owned(),
+                "specify each machine that may hold the VIP with --host NAME=ADDRESS".to_owned(),
             );
         }
         if self.machines.len() == 2 {
             problems.push(
-                "two machines are not enough: neither could tell the other's death from a broken network, so there would be no \
-                 failover; add any small third one with --witness NAME=ADDRESS".to_owned(),
+                "two machines are not enough for failover, because neither can distinguish a \
+                 dead peer from a broken network; add a third machine, however small, with \
+                 --witness NAME=ADDRESS"
+                    .to_owned(),
             );
         }
         if self.machines.len() == 1 && !self.further_hosts.is_empty() {
-            problems.push("no host could take over from the only machine with etcd; end the trial with `vip-elector leave`, and give a new init three machines".to_owned());
+            problems.push("no failover is possible while only one machine runs etcd; run `vip-elector leave`, then run init again with three machines".to_owned());
         }
         problems
     }
@@ -158,12 +160,15 @@ impl Site {
         let mut problems = Vec::new();
         if !(1..=FORMAT).contains(&self.format) || !is_name(&self.token) {
             problems.push(
-                "this version cannot use the file; install the version that has written it"
+                "this version of vip-elector cannot use the file; install the version that created it"
                     .to_owned(),
             );
         }
         if !self.changes.iter().all(Change::is_valid) {
-            problems.push("the list of changes is not as `vip-elector init` has written it; copy the file again".to_owned());
+            problems.push(
+                "the file's list of changes is damaged or was edited; copy the file again"
+                    .to_owned(),
+            );
         }
         if !(1024..u16::MAX).contains(&self.etcd_port) {
             problems.push("--etcd-port must be from 1024 to 65534".to_owned());
@@ -176,12 +181,12 @@ impl Site {
                     || earlier.address == machine.address
                 {
                     problems.push(format!(
-                        "{both} each need a name and an address of their own"
+                        "{both} need different names and different IP addresses"
                     ));
                 }
                 let kind = |address: IpAddr| (address.is_ipv4(), address.is_loopback());
                 if kind(earlier.address) != kind(machine.address) {
-                    problems.push(format!("{both} cannot reach each other; name addresses of one kind, IPv4 or IPv6, and no loopback"));
+                    problems.push(format!("{both} cannot reach each other; use only IPv4 or only IPv6 addresses, and no loopback address"));
                 }
             }
         }
@@ -197,14 +202,14 @@ impl Machine {
             .map(|group| &group.name)
             .chain([&self.name]);
         let advice = |name| {
-            format!("'{name}' cannot be a name; use up to 63 letters, digits, '-', '_' and '.'")
+            format!("'{name}' is not a valid name; use up to 63 letters, digits, '-', '_' and '.'")
         };
         let mut problems = Vec::from_iter(names.filter(|name| !is_name(name)).map(advice));
         let address = self.address;
         let needs_a_zone = matches!(address, IpAddr::V6(ipv6) if ipv6.is_unicast_link_local());
         if address.is_unspecified() || address.is_multicast() || needs_a_zone {
             problems.push(format!(
-                "{} cannot be reached at {address}; name its own, permanent address",
+                "{} cannot be reached at {address}; use the machine's own permanent IP address",
                 self.name
             ));
         }
@@ -214,7 +219,7 @@ impl Machine {
                 .any(|group| group.name == *name)
             {
                 problems.push(format!(
-                    "an address is called '{name}' already; give the new one another --name"
+                    "a group named '{name}' already exists; choose another name with --name"
                 ));
             }
         }
@@ -235,7 +240,7 @@ impl JoinFile {
             .any(|listed| listed.name == own.name && listed.address == own.address)
         {
             problems.push(
-                "the file's machine is not one of its site; make a new file with `init --update`"
+                "the .join file is for a machine that its site does not list; create a new file with `init --update`"
                     .to_owned(),
             );
         }
@@ -273,5 +278,5 @@ impl JoinFile {
 }
 
 fn too_many_groups() -> String {
-    format!("a site takes at most {MOST_GROUPS} independent addresses; let some move together")
+    format!("a site can have at most {MOST_GROUPS} groups; put several VIPs in one group")
 }

@@ -38,7 +38,7 @@ pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
         .with_context(|| format!("running `{line}`"))?;
     ensure!(
         output.status.success(),
-        "`{line}` has failed: {}",
+        "`{line}` failed: {}",
         String::from_utf8_lossy(&output.stderr).trim()
     );
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
@@ -82,7 +82,7 @@ pub(super) fn set_data_aside() -> anyhow::Result<Option<String>> {
     let mut paths = (1..u32::MAX).map(|number| format!("{}{number}", files::SET_ASIDE));
     let path = paths
         .find(|path| !Path::new(path).exists())
-        .context("no name is free for the old data")?;
+        .context("no unused directory name is left for the old etcd data")?;
     fs::rename(data, &path)
         .and_then(|()| fs::File::open(files::DATA)?.sync_all())
         .with_context(|| format!("moving etcd's data to {path}"))?;
@@ -101,7 +101,7 @@ pub(super) fn lock() -> anyhow::Result<fs::File> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(fs::TryLockError::WouldBlock) => bail!(
-            "nothing has changed: another join or leave runs on this machine; wait for its end"
+            "nothing was changed: another join or leave is running on this machine; wait for it to finish"
         ),
         Err(fs::TryLockError::Error(error)) => Err(error).context(format!("locking {LOCK}")),
     }
@@ -160,7 +160,7 @@ pub(super) fn load_group(name: &str, text: &str) -> anyhow::Result<Arc<config::G
     load(name, text)?
         .groups
         .pop()
-        .context("it describes no address")
+        .context("the file defines no VIP")
 }
 
 pub(super) fn load_installed(name: &str) -> anyhow::Result<Config> {
@@ -235,7 +235,7 @@ pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     // Report only the line number, because the parser's message could quote the private key.
     serde_json::from_str(&read(path)?).map_err(|error| {
         anyhow!(
-            "{} is not as `vip-elector init` has written it (line {}); copy it again",
+            "{} is damaged or was not written by `vip-elector init` (line {}); copy the file again",
             path.display(),
             error.line()
         )
@@ -282,7 +282,7 @@ pub(super) fn remove(path: &str) -> anyhow::Result<()> {
     }
     if path == files::configuration("vip") {
         write(place, include_str!("../../packaging/vip.yml"), 0o644, None)?;
-        say("put the package's example back as vip.yml");
+        say("restored the package's example vip.yml");
     }
     Ok(())
 }

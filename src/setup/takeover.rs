@@ -24,14 +24,15 @@ type Heirs = BTreeMap<String, String>;
 /// join.
 pub(super) fn ask_to_wait() {
     warn_of_stop_scripts();
-    say("Leave keepalived running here; the last `join` says when to stop it.");
+    say("Leave keepalived running here; the last `join` prints when to stop it.");
 }
 
 fn warn_of_stop_scripts() {
     let scripts = checks::stop_scripts().join("\n  ");
     if !scripts.is_empty() {
         say(format!(
-            "FIRST take these lines out, or keepalived's stop runs them and may end your service:\n  {scripts}\nThen: sudo systemctl reload keepalived\n"
+            "FIRST remove these lines, or keepalived will run them when it stops, which may stop \
+             your service:\n  {scripts}\nThen run: sudo systemctl reload keepalived\n"
         ));
     }
 }
@@ -59,7 +60,7 @@ pub(super) async fn prepare(
         let arguments = ["switchover", host, "--daemon", &format!("vip/{group}")];
         let asked = retry(async || system::run(&program.to_string_lossy(), &arguments)).await;
         asked.map_err(|error| {
-            anyhow!("{error:#}\nleave keepalived running, mend that, and run join again")
+            anyhow!("{error:#}\nleave keepalived running, fix the problem, then rerun join")
         })?;
     }
     for host in BTreeSet::from_iter(heirs.values()) {
@@ -68,15 +69,16 @@ pub(super) async fn prepare(
             "here".to_owned()
         } else {
             say(format!(
-                "If `join` on {host} has named lines of keepalived.conf to take out, do that FIRST."
+                "If `join` on {host} listed lines to remove from keepalived.conf, remove them FIRST."
             ));
             format!("on {host}")
         };
         say(format!(
-            "keepalived still has the address. If it is off on all other machines, stop it {place}: sudo systemctl disable --now keepalived"
+            "keepalived still holds the VIP. Once keepalived is stopped on all other machines, \
+             stop it {place}: sudo systemctl disable --now keepalived"
         ));
     }
-    say("Then take the address out of keepalived.conf on all machines, or put that file aside.");
+    say("Then remove the VIP from keepalived.conf on all machines, or move that file away.");
     Ok(true)
 }
 
@@ -84,7 +86,7 @@ pub(super) async fn prepare(
 /// had a leader, a host does not run the group yet or has not published its state.
 async fn heirs(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow::Result<Heirs> {
     let (led, running, fit) = tokio::try_join!(etcd.known(), etcd.running(), etcd.candidates())
-        .context("etcd does not answer")?;
+        .context("no response from etcd")?;
     let mut heirs = Heirs::new();
     for group in system::installed_groups().into_keys() {
         let is_here = held_here.iter().any(|held| held.name == group);

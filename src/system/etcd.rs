@@ -48,14 +48,14 @@ fn may_run(path: &Path) -> bool {
 /// Returns the version of the etcd binary that the systemd unit would start, or why it cannot be
 /// determined.
 pub(crate) fn installed_version() -> Result<Version, String> {
-    let mut command = Command::new(program().ok_or("it is not installed")?);
+    let mut command = Command::new(program().ok_or("not installed")?);
     let output = command.arg("--version").stdin(Stdio::null()).output();
-    let output = output.map_err(|error| format!("running `etcd --version`: {error}"))?;
+    let output = output.map_err(|error| format!("cannot run `etcd --version`: {error}"))?;
     let printed = String::from_utf8_lossy(&output.stdout);
     let read = |line: &str| Version::read(line.strip_prefix("etcd Version: ")?);
     printed.lines().find_map(read).ok_or_else(|| {
         let complaint = String::from_utf8_lossy(&output.stderr);
-        String::from(format!("`etcd --version` prints no version. {complaint}").trim_end())
+        String::from(format!("`etcd --version` printed no version. {complaint}").trim_end())
     })
 }
 
@@ -94,7 +94,7 @@ impl Series {
     /// `/usr/local/bin`, which systemd searches before the distribution's directories.
     pub(crate) fn how_to_install(self) -> String {
         format!(
-            "copy the program etcd from the etcd project's newest release {self}.x to /usr/local/bin with `sudo install`"
+            "copy the etcd executable from the etcd project's newest release {self}.x to /usr/local/bin with `sudo install`"
         )
     }
 }

@@ -24,9 +24,9 @@ pub(crate) fn has_systemd() -> bool {
 /// enabled.
 pub(crate) fn show(names: &[&str]) -> Result<Vec<Unit>, String> {
     let shown = super::output_of(&[&["systemctl", "show", PROPERTIES, "--"], names].concat())
-        .map_err(|error| format!("systemctl cannot be started: {error}"))?;
+        .map_err(|error| format!("cannot run systemctl: {error}"))?;
     match shown.is_empty() {
-        true => Err("systemd does not answer".to_owned()),
+        true => Err("no response from systemd".to_owned()),
         false => Ok(shown.split("\n\n").map(|it| Unit(it.to_owned())).collect()),
     }
 }

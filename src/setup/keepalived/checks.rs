@@ -92,9 +92,9 @@ impl<'a> Scripts<'a> {
         }
         for Check { line, .. } in checks.iter().filter(|check| check.is_weighted) {
             if checks.len() > 1 {
-                line.refuse("it has a weight, and is not the only check. Here all checks pass or fail as one, so a minor one could hide a dead service or stop all hosts. In a copy of the file, write `weight 0` on this line if the service needs this check, or else delete the line");
+                line.refuse("a weighted check cannot be combined with other checks. vip-elector's checks pass or fail together, so a minor check could hide a failed service or disqualify all hosts. In a copy of the file, set `weight 0` on this line if the service needs this check; otherwise delete the line");
             } else {
-                line.warn(Difference::Weight, "its weight became `health-mode: prefer`: a host that fails hands over to one that passes, whatever priorities, `nopreempt` and `preempt_delay` say");
+                line.warn(Difference::Weight, "the weight was converted to `health-mode: prefer`: a host whose check fails hands over to a host whose check passes, regardless of priorities, `nopreempt` and `preempt_delay`");
                 self.set("health-mode", "prefer");
             }
         }
@@ -104,13 +104,13 @@ impl<'a> Scripts<'a> {
         let name = line.value(0)?;
         let mut weight = Weight::default().unless_in(line, 1);
         if own.contains(&name) {
-            line.leave("a host never leads while the interface of an address is down");
+            line.leave("a host never leads while the interface of a VIP is down");
             return None;
         }
         weight.is_set &= !self.syncs_without_weights(part);
         let is_weighted = self.is_weighted(part, line, weight)?;
         if weight.is_reversed {
-            line.refuse("an interface cannot be tracked with `reverse`; track a script that fails while it is up");
+            line.refuse("`reverse` is not supported for an interface; track a script that fails while the interface is up");
         }
         Some(Check {
             line,
@@ -138,7 +138,7 @@ impl<'a> Scripts<'a> {
         let (key, value) = match built_in(script, &words).filter(|_| !weight.is_reversed) {
             Some((key, value)) => {
                 script.note(&format!(
-                    "became `{key}`, which asks the same without a script"
+                    "converted to `{key}`, which runs the same check without a script"
                 ));
                 block
                     .all("user")
@@ -180,7 +180,7 @@ impl<'a> Scripts<'a> {
             rise: tries("fork_delay"),
             ..DEFAULT_TIMING
         });
-        process.note("became a `health-command`; if that is a systemd service, `health-unit` does without root");
+        process.note("converted to a `health-command`; for a systemd service, use `health-unit`, which does not need root");
         self.need_root(process);
         // Unlike a script, a tracked process is never ignored by keepalived because of its weight.
         let is_weighted = weight.is_set && (is_instance(part) || !self.has_owner());
@@ -209,7 +209,7 @@ impl<'a> Scripts<'a> {
                 .split(['-', '_'])
                 .any(|part| part.len() > "vip".len() && command.contains(part))
         {
-            script.warn(Difference::Script, &format!("if it uses `ps` or `pgrep -f`, it finds {name}.yml in the daemon's command line, and never fails; use `pgrep -x`"));
+            script.warn(Difference::Script, &format!("if the script uses `ps` or `pgrep -f`, it matches {name}.yml in vip-elector's command line and never fails; use `pgrep -x`"));
         }
     }
 
@@ -224,11 +224,11 @@ impl<'a> Scripts<'a> {
         let name = line.value(0)?;
         let block = self.defined.get(&(kind, name)).copied();
         if let Some(block) = block.filter(|block| block.block.len() > 100) {
-            block.refuse("it has too many lines; look for a missing `}`");
+            block.refuse("the block has too many lines; look for a missing `}`");
             return None;
         }
         let Some((block, inner)) = block.and_then(|block| Some((block, block.last(what)?))) else {
-            line.lose(&format!("no `{kind} {name}` has a {what}, so this checks nothing; correct the name to have the check"));
+            line.lose(&format!("there is no `{kind} {name}` with a {what}, so this line checks nothing; correct the name to enable the check"));
             return None;
         };
         let default = block
@@ -244,7 +244,7 @@ impl<'a> Scripts<'a> {
             return Some(weight.is_set && !self.has_owner());
         }
         if weight.is_set && (priority(part) == OWNER || self.syncs_without_weights(part)) {
-            line.lose("keepalived, too, ignores a check with a weight at priority 255 and in a sync group; remove the weight to have the check");
+            line.lose("keepalived also ignores a weighted check at priority 255 or in a sync group; remove the weight to enable the check");
             return None;
         }
         Some(weight.is_set)
@@ -285,7 +285,7 @@ fn in_a_row<'a>(checks: impl Iterator<Item = &'a Check<'a>>) -> String {
 fn warn_if_defined_late(line: &Directive, block: &Directive) {
     if block.order > line.order {
         let (kind, name) = (block.word(0), block.word(1));
-        line.warn(Difference::Script, &format!("keepalived ignores `{kind} {name}`, because it is defined after this line. The check is active now, so make sure that it passes on each host"));
+        line.warn(Difference::Script, &format!("keepalived ignores `{kind} {name}`, because it is defined after this line. vip-elector runs the check, so make sure that it passes on each host"));
     }
 }
 
@@ -315,7 +315,7 @@ fn shared_timing(checks: &[Check<'_>]) -> Timing {
         .iter()
         .filter(|check| check.timing.unwrap_or(DEFAULT_TIMING) != shared)
     {
-        check.line.warn(Difference::Timing, &format!("all checks now run every {}, with one timeout, fall {fall} and rise {rise}; see that this suits each", duration(interval)));
+        check.line.warn(Difference::Timing, &format!("all checks now run every {}, with a shared timeout, fall {fall} and rise {rise}; make sure that this suits each check", duration(interval)));
     }
     shared
 }

@@ -16,7 +16,7 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
     let (mut rest, mut words) = (text, Vec::new());
     while !rest.is_empty() {
         let Some(word) = word(&mut rest, false) else {
-            line.refuse("it has an open quote, or a backslash that versions of keepalived read differently; use single quotes inside the double ones, or put the command in a file");
+            line.refuse("the command has an unclosed quote, or a backslash that keepalived versions interpret differently; use single quotes inside the double quotes, or move the command to a script");
             return None;
         };
         words.push(word);
@@ -36,11 +36,11 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
         .first()
         .map_or("", |word| word.trim_start_matches('<'));
     if has_password(text) {
-        line.refuse("it seems to contain a password, which `status` and the log would show; put the command in a file");
+        line.refuse("the command seems to contain a password, which `status` and the log would show; move the command to a script");
     } else if let Some(word) = unfilled.or(is_placeholder(program).then_some(program)) {
         line.refuse_placeholder(word);
     } else if words.is_empty() || text.contains(|letter| letter != '\t' && is_unreadable(letter)) {
-        line.refuse("the command is missing, or is not plain text in UTF-8; type it again");
+        line.refuse("the command is missing, or is not plain UTF-8 text; retype it");
     } else if let Some(path) = text.strip_prefix('<') {
         // A command that starts with `<` is the only kind that keepalived passes to a shell. Use
         // bash, because only bash supports `/dev/tcp`.
@@ -56,7 +56,7 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
                 || word.starts_with("2>")
         };
         if words.iter().any(is_syntax) {
-            line.warn(Difference::Script, "keepalived 2 uses no shell, so `|`, `&&`, `>` and `$` stay plain arguments; remove their quotes if they are meant for one");
+            line.warn(Difference::Script, "keepalived 2 runs commands without a shell, so `|`, `&&`, `>` and `$` were quoted as plain arguments; remove the quotes if they are meant for a shell");
         }
         return Some(words);
     }
@@ -99,11 +99,11 @@ pub(super) fn built_in(line: &Directive, words: &[String]) -> Option<(&'static s
         }
         ["killall" | "pkill", "-0", name] | ["pidof" | "pgrep", name] | ["pgrep", "-x", name] => {
             line.note(&format!(
-                "if that is a systemd service, `health-unit: {name}` does without a script and root"
+                "for a systemd service, use `health-unit: {name}`, which needs neither a script nor root"
             ));
         }
         ["curl" | "wget", ..] => line
-            .note("if a status of 2xx is what counts, `health-url` does without a script and root"),
+            .note("if you only check for a 2xx status, use `health-url`, which needs neither a script nor root"),
         _ => {}
     }
     None

@@ -70,7 +70,7 @@ impl Directive {
     pub(super) fn last(&self, name: &'static str) -> Option<&Self> {
         let mut all = self.all(name);
         let last = all.next_back();
-        all.for_each(|line| line.leave("a later one replaces it"));
+        all.for_each(|line| line.leave("a later line overrides it"));
         last
     }
 
@@ -81,7 +81,7 @@ impl Directive {
             "" => self.refuse("a value is missing"),
             word if is_placeholder(word) => self.refuse_placeholder(word),
             word if word.contains(is_unreadable) => {
-                self.refuse("it is not plain text in UTF-8; type it again")
+                self.refuse("the value is not plain UTF-8 text; retype it")
             }
             word => return Some(word),
         }
@@ -138,12 +138,12 @@ impl Directive {
     /// Drops the directive with a warning, because its effect is lost. `why` explains the reason.
     pub(super) fn lose(&self, why: &str) {
         self.take(usize::MAX)
-            .warn(Difference::Lost, &format!("left out: {why}"));
+            .warn(Difference::Lost, &format!("not imported: {why}"));
     }
 
     /// Drops the directive with a note, because it is not needed. `why` explains the reason.
     pub(super) fn leave(&self, why: &str) {
-        self.take(usize::MAX).note(&format!("left out: {why}"));
+        self.take(usize::MAX).note(&format!("not imported: {why}"));
     }
 
     pub(super) fn refuse(&self, why: &str) {
@@ -201,13 +201,13 @@ impl Directive {
         match self.taken.get() {
             0 if is_placeholder(self.word(0)) => self.refuse_placeholder(self.word(0).split('=').next().unwrap_or_default()),
             0 if HARMLESS.split(' ').any(|start| name.starts_with(start)) => {
-                self.note(&format!("left out: {}", advice.unwrap_or("it is not needed")));
+                self.note(&format!("not imported: {}", advice.unwrap_or("it is not needed")));
             }
             0 => {
-                let advice = advice.unwrap_or("vip-elector has nothing like it here; check that you can do without it");
-                self.warn(Difference::Lost, &format!("every `{name:.40}` is left out: {advice}"));
+                let advice = advice.unwrap_or("vip-elector has no equivalent; check that you do not need it");
+                self.warn(Difference::Lost, &format!("no `{name:.40}` is imported: {advice}"));
             }
-            taken if taken < self.words.len() => self.warn(Difference::Lost, &format!("left out from word {} on: a directive needs a line of its own, and a command needs quotes", taken + 1)),
+            taken if taken < self.words.len() => self.warn(Difference::Lost, &format!("not imported from word {} on: put each directive on its own line, and each command in quotes", taken + 1)),
             _ => {}
         }
     }
@@ -227,11 +227,11 @@ impl Directive {
     fn advice(&self) -> Option<&str> {
         Some(match self.name() {
             "vrrp_script" if self.words.len() == 1 => {
-                "it has no name; give it the one in `track_script`"
+                "the block has no name; give it the name used in `track_script`"
             }
-            "vrrp_script" | "vrrp_track_process" => "no instance puts it to use",
+            "vrrp_script" | "vrrp_track_process" => "no instance uses it",
             "track_file" | "track_bfd" => {
-                "the address stays on a host on which this check fails; write a `health-command`"
+                "the VIP stays on a host even if this check fails; replace the check with a `health-command`"
             }
             name => advice(name)?.once_left_out,
         })

@@ -107,7 +107,7 @@ impl Parser<'_> {
         self.spend(bytes.len(), depth)?;
         let text = decode(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes));
         if text.contains('\0') {
-            return Err("this is no text file".to_owned());
+            return Err("not a text file".to_owned());
         }
         let end = if text.contains('\n') { '\n' } else { '\r' };
         let mut lines = text.split(end).map(without_comment).zip(1..);
@@ -139,11 +139,11 @@ impl Parser<'_> {
             let counts = (named == self.host.name) != name.starts_with('^');
             if !self.host.site.is_empty() && !self.host.site.iter().any(|host| host == named) {
                 let text = format!(
-                    "no --host is called {named}; if that is one of them, give it this name"
+                    "no --host is named {named}; if this line is for one of the hosts, use that name in --host"
                 );
                 self.remark(first)?.warn(Difference::Lost, &text);
             }
-            let what = if counts { "read" } else { "left out" };
+            let what = if counts { "imported" } else { "not imported" };
             let text = format!(
                 "{what}, because this host is {}; import the file on each host",
                 self.host.name
@@ -169,7 +169,7 @@ impl Parser<'_> {
                 self.include(rest.trim().trim_matches('"'), folder, depth)
             }
             _ if line.starts_with('~') => {
-                Err("`~SEQ` and `~LST` are not read; write their lines out".to_owned())
+                Err("`~SEQ` and `~LST` are not supported; expand them manually".to_owned())
             }
             _ => self.directives(line),
         }
@@ -199,16 +199,16 @@ impl Parser<'_> {
     fn include(&mut self, pattern: &str, folder: &Path, depth: usize) -> Result<(), String> {
         if pattern.contains(['{', '$']) {
             return Err(format!(
-                "include: `{pattern}` has a placeholder or braces; write the names out"
+                "include: `{pattern}` contains a placeholder or braces; list the file names explicitly"
             ));
         }
         let paths = self.files()?.find(folder, pattern);
         let paths =
-            paths.map_err(|error| format!("include: cannot look for {pattern}: {error}"))?;
+            paths.map_err(|error| format!("include: cannot search for {pattern}: {error}"))?;
         if self.host.is_elsewhere && (paths.is_empty() || pattern.starts_with('/')) {
-            self.remark("include")?.warn(Difference::Lost, &format!("{pattern} was looked for on this machine; copy each host's files beside its keepalived.conf, and name them by a relative path"));
+            self.remark("include")?.warn(Difference::Lost, &format!("{pattern} was resolved on this machine, not on keepalived's host; copy each host's included files next to its keepalived.conf, and use relative paths"));
         } else if paths.is_empty() {
-            self.remark("include")?.warn(Difference::Lost, &format!("no file matches {pattern}; if keepalived's host has some, import the file there"));
+            self.remark("include")?.warn(Difference::Lost, &format!("no file matches {pattern}; if such files exist on keepalived's host, run the import there"));
         }
         let at = self.at.clone();
         for path in paths {
@@ -222,7 +222,10 @@ impl Parser<'_> {
     }
 
     fn files(&mut self) -> Result<&mut dyn Files, String> {
-        Ok(*self.files.as_mut().ok_or("include: no files are read")?)
+        Ok(*self
+            .files
+            .as_mut()
+            .ok_or("include: not supported for this input")?)
     }
 
     fn directives(&mut self, mut rest: &str) -> Result<(), String> {
@@ -245,7 +248,7 @@ impl Parser<'_> {
                 let (outer, _) = self
                     .outer
                     .pop()
-                    .ok_or("this `}` closes nothing; remove it, or add the `{`")?;
+                    .ok_or("this `}` has no matching `{`; remove it, or add the `{`")?;
                 let inner = mem::replace(&mut self.current, outer);
                 self.current.block.push(inner);
             }
@@ -273,7 +276,7 @@ impl Parser<'_> {
             Err("nested too deeply; look for a missing `}`, or a file or variable that contains itself".to_owned())
         } else if self.bytes > MOST_BYTES || self.directives > MOST_DIRECTIVES {
             Err(format!(
-                "too large: at most 1 MiB and {MOST_DIRECTIVES} directives are read, with includes and variables"
+                "too large: the limit is 1 MiB and {MOST_DIRECTIVES} directives, after expanding includes and variables"
             ))
         } else {
             Ok(())

@@ -7,7 +7,7 @@ use super::directive::Directive;
 /// directive.
 pub(super) fn command(block: &Directive, line: &Directive) -> Option<String> {
     if has_password(&line.words.join(" ")) {
-        line.refuse("it seems to contain a password, which `status` and the log would show; use `param_match` and leave it out");
+        line.refuse("the line seems to contain a password, which `status` and the log would show; use `param_match` and omit the password");
         return None;
     }
     let words: Option<Vec<_>> = (1..line.words.len().max(2))

@@ -11,7 +11,7 @@ use super::notes::Difference;
 /// The priority that VRRP reserves for the "address owner".
 pub(super) const OWNER: i64 = 255;
 
-const AT_STOP: &str = "nothing runs for STOP here, and keepalived's own stop could end the service. On the master, take `notify_stop` and `notify` out of its file and reload it before you stop it";
+const AT_STOP: &str = "vip-elector runs no script for STOP, and stopping keepalived could run a script that stops your service. On the master, remove `notify_stop` and `notify` from keepalived.conf and reload keepalived before you stop it";
 
 /// A callback that examines the script files run by a check or hook, and attaches any findings to
 /// the given directive.
@@ -46,7 +46,7 @@ impl Scripts<'_> {
                 for name in [name, "notify"] {
                     let mut lines = part.all(name);
                     let Some(line) = lines.next() else { continue };
-                    lines.for_each(|line| line.leave("only the first one counts"));
+                    lines.for_each(|line| line.leave("only the first such line applies"));
                     let Some(mut words) = arguments(line) else {
                         continue;
                     };
@@ -68,7 +68,7 @@ impl Scripts<'_> {
                         );
                         line.warn(Difference::Stop, AT_STOP);
                     }
-                    part.warn(Difference::Hooks, "a leader that fails or stops first runs the scripts for BACKUP. Scripts run one at a time, and are killed after 10 s unless you set `hook-timeout`");
+                    part.warn(Difference::Hooks, "a leader that fails or stops runs the BACKUP scripts first. Scripts run one at a time, and are killed after 10 s unless you set `hook-timeout`");
                     commands.push(self.command(
                         line,
                         &words,
@@ -84,7 +84,7 @@ impl Scripts<'_> {
 
     pub(super) fn need_root(&mut self, line: &Directive) {
         if !std::mem::replace(&mut self.group.runs_as_root, true) {
-            line.warn(Difference::Root, "for its commands, the daemon runs as root and without its sandbox, by the drop-in scripts.conf; `health-unit`, `health-port` and `health-url` do without");
+            line.warn(Difference::Root, "to run commands, the daemon runs as root and without a sandbox (drop-in scripts.conf); `health-unit`, `health-port` and `health-url` do not need root");
         }
     }
 
@@ -100,7 +100,7 @@ impl Scripts<'_> {
         self.need_root(line);
         let command = shell_line(words);
         let Some((named, at)) = user.or(self.script_user.map(|line| (line, 1))) else {
-            line.note("runs as root; if the host has the user keepalived_script, keepalived took that: name it in `script_user`");
+            line.note("runs as root; if the user keepalived_script exists, keepalived ran the script as that user, so set it in `script_user`");
             return command;
         };
         let user = quoted(named.value(at).unwrap_or_default());

@@ -37,7 +37,7 @@ pub(super) fn groups(
             lines.map(move |_| part)
         });
     if let Some(part) = items.nth(MOST_ITEMS).or(free.get(MOST_INSTANCES).copied()) {
-        part.refuse(&format!("at most {MOST_INSTANCES} instances are read, with {MOST_ITEMS} lines in their lists; split the file"));
+        part.refuse(&format!("the limit is {MOST_INSTANCES} instances, with {MOST_ITEMS} list entries in total; split the file"));
         return Vec::new();
     }
     let mut sets = Vec::new();
@@ -47,12 +47,14 @@ pub(super) fn groups(
             for name in (0..line.words.len()).filter_map(|at| line.value(at)) {
                 match free.iter().position(|instance| instance.word(1) == name) {
                     Some(at) => parts.push(free.remove(at)),
-                    None => line.leave(&format!("{name} is no instance, or is in a group already")),
+                    None => line.leave(&format!(
+                        "{name} is not an instance, or is already in a sync group"
+                    )),
                 }
             }
         }
         if parts.is_empty() {
-            sync.leave("it has no instance");
+            sync.leave("the sync group has no instance");
         } else {
             sets.push([parts, vec![sync]].concat());
         }
@@ -106,7 +108,7 @@ impl<'a> Translation<'a> {
             .next()
             .is_none()
         {
-            head.refuse("it has no `virtual_ipaddress`; vip-elector needs an address to move");
+            head.refuse("`virtual_ipaddress` is missing; vip-elector needs a VIP");
         }
         let lines = instances
             .iter()
@@ -131,7 +133,7 @@ impl<'a> Translation<'a> {
             .iter()
             .filter(|other| self.election(other) != options)
         {
-            other.warn(Difference::Lost, "its priority, preemption or announcements differ from those of the group's first instance, which count");
+            other.warn(Difference::Lost, "this instance's priority, preemption or gratuitous ARP settings are ignored; those of the sync group's first instance apply");
         }
         group.options.extend(
             options
@@ -157,7 +159,8 @@ impl<'a> Translation<'a> {
             .flat_map(|instance| instance.all("virtual_router_id"))
         {
             let key = group.trigger_key();
-            id.take(2).note(&format!("became `trigger-key: {key}`"));
+            id.take(2)
+                .note(&format!("converted to `trigger-key: {key}`"));
         }
         Some(group)
     }
@@ -205,7 +208,7 @@ impl<'a> Translation<'a> {
                 interfaces.push(interface);
             }
             if let Some(named) = named.filter(|line| !interfaces.contains(&line.word(1))) {
-                named.lose("no address is on it; `peer-listen` puts the heartbeats there, and `health-interface` tracks it");
+                named.lose("no VIP is on this interface; use `peer-listen` to send heartbeats over it, and `health-interface` to track it");
             }
         }
         if !further.is_empty() {
@@ -244,17 +247,17 @@ impl<'a> Translation<'a> {
             line.warn(
                 Difference::Lost,
                 &format!(
-                    "`{}` is left out: a line has one address, with `dev` and `label`",
+                    "`{}` is not imported: a line may have only one VIP, `dev` and `label`",
                     others.join(" ")
                 ),
             );
         }
         if interface.is_none() {
-            line.refuse("the address has no interface; add `dev NAME`");
+            line.refuse("the VIP has no interface; add `dev NAME`");
         }
         let ((ip, prefix), interface) = (address?, interface??);
         if !self.addresses.insert((ip, interface)) {
-            line.refuse(&format!("{ip} stands in the file twice; remove one"));
+            line.refuse(&format!("{ip} appears twice in the file; remove one"));
             return None;
         }
         let ip = format!("{ip}/{prefix}");
@@ -267,7 +270,7 @@ impl<'a> Translation<'a> {
         let (state, priority) = (instance.last("state"), priority(instance));
         let mut options = vec![("priority", priority.into())];
         state.inspect(|line| {
-            line.leave("the first healthy host leads, and `priority` says who is next")
+            line.leave("the first healthy host becomes the leader, and `priority` decides which host is next")
         });
         let is_master = state
             .and_then(|line| line.value(1))
@@ -291,7 +294,7 @@ impl<'a> Translation<'a> {
         // Map preemption to `reclaim-after`, where the returning host decides, as in keepalived.
         // With vip-elector's `preempt`, the current leader would decide.
         if preempts {
-            stays.inspect(|line| line.leave("keepalived ignores it with `state MASTER` or priority 255; remove `reclaim-after` to let the address stay"));
+            stays.inspect(|line| line.leave("keepalived ignores it with `state MASTER` or priority 255; to disable preemption, remove `reclaim-after`"));
             options.push((
                 "reclaim-after",
                 duration(delay.and_then(Directive::time).unwrap_or(0)).into(),

@@ -54,7 +54,8 @@ pub(super) fn is_corrupt_here(
             member.name
         ),
         _ => bail!(
-            "the machines' data differs, and etcd cannot tell whose is right; run `sudo vip-elector leave --force` on each, and begin again with init"
+            "the members' data differs, and etcd cannot determine which copy is correct; run \
+             `sudo vip-elector leave --force` on each machine, and start over with init"
         ),
     }
 }
@@ -67,7 +68,7 @@ pub(super) async fn end_corruption(etcd: &Etcd<'_>, alarms: &[Alarm]) -> anyhow:
             .await
             .iter()
             .all(|answer| matches!(answer, Answer::Members(_))),
-        "etcd has found damaged data here, and needs all other machines to replace it; switch them on, and repeat this command"
+        "etcd has found damaged data here, and replacing it needs all other machines; power them on, then rerun this command"
     );
     // Move the data aside before clearing the alarm, so that the corrupt member never serves
     // clients again, even if this repair is interrupted.
@@ -85,7 +86,7 @@ pub(super) async fn make_room(
     if alarms.is_empty() {
         return Ok(());
     }
-    say("etcd's database is full; dropping its old revisions");
+    say("etcd's database is full; compacting it");
     // Defragment one member at a time, because a member does not respond while it is being
     // defragmented.
     for machine in &join.site.machines {
@@ -100,7 +101,7 @@ pub(super) async fn make_room(
         };
         if let Err(error) = shrunk.await {
             say(format!(
-                "warning: cannot shrink it on {}: {}",
+                "warning: cannot shrink the database on {}: {}",
                 machine.name,
                 cause(&error)
             ));
@@ -111,10 +112,11 @@ pub(super) async fn make_room(
     let _ = Proof::ask(join, etcd).await;
     ensure!(
         list(etcd).await?.is_empty(),
-        "etcd's database is still full, so another program may keep keys in it; on one machine after the other, double \
-         ETCD_QUOTA_BACKEND_BYTES in {SETTINGS} and run `sudo systemctl restart {ETCD}`, then repeat this command"
+        "etcd's database is still full, perhaps because another program stores keys in it; on \
+         one machine at a time, double ETCD_QUOTA_BACKEND_BYTES in {SETTINGS} and run `sudo \
+         systemctl restart {ETCD}`, then rerun this command"
     );
-    say("etcd takes writes again");
+    say("etcd accepts writes again");
     Ok(())
 }
 
@@ -123,7 +125,7 @@ async fn disarm(etcd: &Etcd<'_>, alarms: &[Alarm]) -> anyhow::Result<()> {
         let request = json!({"action": "DEACTIVATE", "memberID": member.as_deref().unwrap_or("0"), "alarm": kind});
         etcd.post("maintenance/alarm", request)
             .await
-            .context("ending etcd's alarm")?;
+            .context("clearing etcd's alarm")?;
     }
     Ok(())
 }

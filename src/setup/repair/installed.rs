@@ -33,7 +33,9 @@ pub(super) async fn read() -> anyhow::Result<(JoinFile, Vec<Member>)> {
         let others = Vec::from_iter(listed.filter(|(address, _)| *address != join.machine.address));
         ensure!(
             others.iter().all(|(_, name)| *name != join.machine.name),
-            "etcd lists this machine at another address; if you are renumbering it, repeat `join` with its new file; if another machine has replaced this one, run `sudo vip-elector leave --force` here"
+            "etcd lists this machine with a different IP address; if you are changing the \
+             address, rerun `join` with the new .join file; if another machine has replaced \
+             this one, run `sudo vip-elector leave --force` here"
         );
         join.site.machines = machines(&join.machine, others.into_iter());
     }
@@ -43,15 +45,19 @@ pub(super) async fn read() -> anyhow::Result<(JoinFile, Vec<Member>)> {
 fn from_files() -> anyhow::Result<JoinFile> {
     ensure!(
         Path::new(SETTINGS).exists(),
-        "this machine runs no private etcd, as it has no {SETTINGS}; repair the machine that `sudo vip-elector status` names, or join this one with its file"
+        "this machine runs no private etcd ({SETTINGS} does not exist); run the repair on the \
+         machine that `sudo vip-elector status` reports, or run join here with this machine's \
+         .join file"
     );
     let read = |path: &str| {
-        system::read(path.as_ref())
-            .context("a file is lost, so join with a new one from `init --update`")
+        system::read(path.as_ref()).context(
+            "a required file is unreadable; run join with a new .join file from `init --update`",
+        )
     };
     let settings = read(SETTINGS)?;
-    let edited =
-        |name: &str| format!("{name} in {SETTINGS} is not as join has written it; put it back");
+    let edited = |name: &str| {
+        format!("{name} in {SETTINGS} is missing or was edited; restore the value that join set")
+    };
     let setting = |name: &str| {
         let value = settings
             .lines()
@@ -73,7 +79,7 @@ fn from_files() -> anyhow::Result<JoinFile> {
     texts.extend(system::read(files::MACHINE.as_ref()));
     ensure!(
         !texts.is_empty(),
-        "no file in /etc/vip-elector names the other machines; join with a new file from `init --update`"
+        "no file in /etc/vip-elector lists the other machines; run join with a new .join file from `init --update`"
     );
     let endpoints = texts
         .iter()

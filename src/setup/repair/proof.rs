@@ -36,7 +36,7 @@ impl<'a> Proof<'a> {
             let entry = &answer["kvs"][0];
             match entry["value"] == value {
                 true => Ok(entry["mod_revision"].to_string()),
-                false => Err("it belongs to another cluster".to_owned()),
+                false => Err("belongs to another etcd cluster".to_owned()),
             }
         };
         let revisions = join_all(join.site.machines.iter().map(read)).await;

@@ -31,12 +31,12 @@ pub(super) async fn take(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()>
     };
     let answer = asked
         .await
-        .context("telling the other machines of the repair")
+        .context("cannot take the repair lock in etcd")
         .map_err(crate::setup::try_again)?;
     let holder = answer["kvs"][0]["value"].as_str().unwrap_or_default();
     ensure!(
         holder == name,
-        "the data stays as it is, because a repair has begun on {:?}; finish that one, or wait {TTL_SECONDS} s, and repeat this command",
+        "etcd's data was kept, because a repair is in progress on {:?}; finish that repair or wait {TTL_SECONDS} s, then rerun this command",
         String::from_utf8_lossy(&BASE64_STANDARD.decode(holder)?)
     );
     Ok(())
