@@ -104,7 +104,10 @@ fn package_command(release: &str) -> Option<&'static str> {
             .trim_matches('"')
     };
     let number = field("VERSION_ID=").split('.').next();
-    match (field("ID="), number.and_then(|it| it.parse::<u32>().ok())) {
+    match (
+        field("ID="),
+        number.and_then(|major| major.parse::<u32>().ok()),
+    ) {
         ("debian", None | Some(12..)) | ("ubuntu", Some(24..)) => Some(
             "run `apt install etcd-server` (that also starts an etcd.service, which you may disable)",
         ),

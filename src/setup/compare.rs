@@ -30,7 +30,7 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
     // Compare trigger keys instead of file names, since a config file may have been renamed.
     let key_of = |(name, text): (&String, &String)| {
         system::load_group(name, text)
-            .map_or_else(|_| trigger_key(name), |it| it.trigger_key.clone())
+            .map_or_else(|_| trigger_key(name), |group| group.trigger_key.clone())
     };
     let installed = BTreeSet::from_iter(texts.iter().map(key_of));
     for (group, hosts) in etcd.running().await.unwrap_or_default() {
@@ -82,8 +82,10 @@ pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
     }
     // Hosts added with `--add-host` run no etcd member whose certificate could be checked, so
     // always remind the operator of them.
-    let added = join.neighbours().filter(|it| !join.site.is_member(it));
-    let added = Vec::from_iter(added.map(|it| it.name.as_str())).join(" and ");
+    let added = join
+        .neighbours()
+        .filter(|machine| !join.site.is_member(machine));
+    let added = Vec::from_iter(added.map(|machine| machine.name.as_str())).join(" and ");
     if !added.is_empty() {
         say(format!(
             "Also run join on {added} with those files, if you have not done so yet."
@@ -169,7 +171,10 @@ async fn left_behind<'a>(
     let host = read.known.iter().map(|host| &host.value).find(|host| {
         change.hosts.contains(host)
             && progress.is_behind(host, position)
-            && !read.candidates.iter().any(|it| it.value == **host)
+            && !read
+                .candidates
+                .iter()
+                .any(|candidate| candidate.value == **host)
     })?;
     Some((host, old.into()))
 }

@@ -230,7 +230,7 @@ fn configuration_problems(
         match files::load(join, group) {
             Ok(config) => {
                 let all = config.warnings.iter();
-                for found in all.filter(|it| it.kind == WarningKind::ProbesVirtualIp) {
+                for found in all.filter(|warning| warning.kind == WarningKind::ProbesVirtualIp) {
                     let warning = format!("warning: {}", found.clone().without_origin());
                     if !warnings.contains(&warning) {
                         warnings.push(warning);

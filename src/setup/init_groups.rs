@@ -53,7 +53,7 @@ pub(super) fn add(
     // a shared config file has one port for all hosts.
     if let (Some((first, others)), true) = (lists.split_first_mut(), site.shares_files) {
         for list in others {
-            list.sort_by_key(|group| first.iter().position(|it| it.name == group.name));
+            list.sort_by_key(|group| first.iter().position(|other| other.name == group.name));
         }
     }
     if let Some(first) = lists.first() {

@@ -173,7 +173,7 @@ async fn prepare(
 /// Returns whether `path` is an existing local override file of one of `groups`. It belongs to the
 /// operator, and must not be overwritten.
 fn is_owners(path: &str, groups: &[Group]) -> bool {
-    groups.iter().any(|it| files::local(&it.name) == path) && Path::new(path).exists()
+    groups.iter().any(|group| files::local(&group.name) == path) && Path::new(path).exists()
 }
 
 /// Returns the files still missing for a group whose shared config file the operator has already
@@ -183,7 +183,7 @@ fn beside_owners_file(join: &JoinFile, flags: &Join, name: &str) -> Vec<files::F
         .machine
         .groups
         .iter()
-        .find(|it| it.name == name)
+        .find(|group| group.name == name)
         .cloned()
     else {
         return Vec::new();

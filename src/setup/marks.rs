@@ -36,7 +36,7 @@ const AT_ONCE: usize = 16;
 /// Returns the index in the site's changes of the last removal of a whole group called `name`.
 pub(super) fn last_removal(join: &JoinFile, name: &str) -> Option<usize> {
     let mut changes = join.site.changes.iter();
-    changes.rposition(|it| it.group == name && it.removed_group().is_some())
+    changes.rposition(|change| change.group == name && change.removed_group().is_some())
 }
 
 /// Updates the tombstones in etcd to match the `.join` file. Call it after this host has applied
@@ -117,8 +117,12 @@ fn lift(name: &str, address: IpAddr) -> Value {
 /// Returns whether a removed VIP was added to the group again, in the `.join` file or manually in
 /// the installed config file. A shared config file is ignored, since it may be an outdated copy.
 fn is_back(join: &JoinFile, name: &str, address: IpAddr) -> bool {
-    let mut listed = join.machine.groups.iter().filter(|it| it.name == name);
-    listed.any(|group| group.addresses().any(|it| it == address))
+    let mut listed = join
+        .machine
+        .groups
+        .iter()
+        .filter(|group| group.name == name);
+    listed.any(|group| group.addresses().any(|vip| vip == address))
         || is_installed(name, address, |text| !files::is_shared(text))
 }
 
@@ -188,9 +192,9 @@ impl GroupKeys {
         let read = |entry: &Value| {
             let name = String::from_utf8(decode(&entry["key"])?).ok()?;
             // etcd omits the `value` field if the value is empty.
-            let content = decode(&entry["value"]).filter(|it| !it.is_empty());
+            let content = decode(&entry["value"]).filter(|bytes| !bytes.is_empty());
             let content =
-                content.map(|it| serde_json::from_slice(&it).unwrap_or(Value::Bool(true)));
+                content.map(|bytes| serde_json::from_slice(&bytes).unwrap_or(Value::Bool(true)));
             Some((
                 name.strip_prefix(&prefix(&key))?.to_owned(),
                 content.unwrap_or_default(),
@@ -224,7 +228,7 @@ impl GroupKeys {
     /// very many VIPs lists none, and is assumed to have it.
     pub(super) fn stands_with(&self, host: &str, address: IpAddr) -> bool {
         let entry = self.0.get(&format!("candidates/{host}"));
-        entry.is_some_and(|it| vips(it).is_none_or(|all| all.contains(&address)))
+        entry.is_some_and(|content| vips(content).is_none_or(|all| all.contains(&address)))
     }
 
     /// Returns the verdict reason of the given `kind` from the report that `host` has published, if
@@ -232,7 +236,7 @@ impl GroupKeys {
     pub(super) fn reason(&self, host: &str, kind: Kind) -> Option<Reason> {
         let report = self.0.get(&format!("reports/{host}"))?;
         let report: HostReport = serde_json::from_value(report.clone()).ok()?;
-        report.reasons.into_iter().find(|it| it.is(kind))
+        report.reasons.into_iter().find(|reason| reason.is(kind))
     }
 
     /// Returns the sorted VIPs that the group's candidates list and, if `with_leader` is set, also

@@ -35,9 +35,9 @@ pub(super) async fn wait_for_standby(
             continue;
         }
         let progress = Progress::read(join, etcd).await;
-        let standbys = join.neighbours().filter(|it| !it.is_witness);
-        let standbys = standbys.map(|it| it.name.as_str());
-        let ahead = Vec::from_iter(standbys.filter(|it| !progress.is_behind(it, position)));
+        let standbys = join.neighbours().filter(|machine| !machine.is_witness);
+        let standbys = standbys.map(|machine| machine.name.as_str());
+        let ahead = Vec::from_iter(standbys.filter(|host| !progress.is_behind(host, position)));
         let is_free = !ahead.is_empty() && until_free(etcd, group, address, &ahead).await?;
         if !is_free {
             say(format!(
@@ -67,7 +67,7 @@ async fn until_free(
         let keys = GroupKeys::read(etcd, group).await?;
         wait = standbys
             .iter()
-            .find_map(|it| keys.reason(it, Kind::NewAddress));
+            .find_map(|host| keys.reason(host, Kind::NewAddress));
         let is_ready = |host: &&str| {
             keys.stands_with(host, address) && keys.reason(host, Kind::NewAddress).is_none()
         };

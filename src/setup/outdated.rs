@@ -54,7 +54,7 @@ pub(super) async fn find(
         progress
             .taken_back()
             .iter()
-            .all(|it| it.group != group.name)
+            .all(|change| change.group != group.name)
     });
     let mut failure = None;
     for group in missing {
@@ -79,7 +79,10 @@ fn repeated(own: &Group, config: &Config) -> Option<&'static str> {
     let theirs = config.groups.first()?;
     if theirs.trigger_key == own.trigger_key() {
         Some("trigger key")
-    } else if own.addresses().any(|it| theirs.addresses().contains(&it)) {
+    } else if own
+        .addresses()
+        .any(|address| theirs.addresses().contains(&address))
+    {
         Some("IP address")
     } else {
         (config.peers?.listen.port() == own.port).then_some("UDP port")
@@ -96,29 +99,30 @@ fn in_store(
     // changes and writes their tombstones elsewhere.
     let changes = (0..)
         .zip(&join.site.changes)
-        .filter(|(_, it)| it.group == group.name);
+        .filter(|(_, change)| change.group == group.name);
     let own = Vec::from_iter(BTreeSet::from_iter(group.addresses()));
     let is_returning = |address| {
         changes
             .clone()
-            .any(|(_, it)| it.given_up().contains(address))
+            .any(|(_, change)| change.given_up().contains(address))
     };
     if let Some(removed) = own
         .iter()
-        .find(|it| keys.is_removed(**it) && !is_returning(it))
+        .find(|address| keys.is_removed(**address) && !is_returning(address))
     {
         return Some(format!("{removed} was removed from the group"));
     }
     let is_under_way = changes.clone().any(|(position, change)| {
         let mut hosts = change.hosts.iter();
         hosts.any(|host| {
-            join.neighbours().any(|it| it.name == *host) && progress.is_behind(host, position)
+            join.neighbours().any(|machine| machine.name == *host)
+                && progress.is_behind(host, position)
         })
     });
     // If the group's name is being reused, ignore the last leader's VIPs, which belonged to the
     // removed group.
     let mut theirs = keys.named_addresses(marks::last_removal(join, &group.name).is_none());
-    theirs.retain(|it| own.contains(it) || !keys.is_removed(*it));
+    theirs.retain(|address| own.contains(address) || !keys.is_removed(*address));
     let has_changed = !theirs.is_empty() && theirs != own && !is_under_way;
     (has_changed && (join.site.shares_files || keys.has_records())).then(|| {
         format!(

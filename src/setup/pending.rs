@@ -73,7 +73,7 @@ impl<'a> Pending<'a> {
                 return None;
             };
             let (group, address) = (change.group.as_str(), address_of(new)?);
-            let text = files.get(group).filter(|it| files::is_shared(it))?;
+            let text = files.get(group).filter(|text| files::is_shared(text))?;
             has(group, text, address).then_some((position, group, address))
         });
         new.collect()
@@ -91,7 +91,9 @@ impl<'a> Pending<'a> {
     pub(super) fn installed_afterwards(&self) -> BTreeMap<String, String> {
         let mut texts = system::installed_groups();
         for change in self.changes().iter().filter(|_| !self.is_new_machine) {
-            let edited = texts.remove(&change.group).and_then(|it| change.edit(&it));
+            let edited = texts
+                .remove(&change.group)
+                .and_then(|text| change.edit(&text));
             texts.extend(edited.map(|text| (change.group.clone(), text)));
         }
         texts
@@ -215,8 +217,8 @@ impl<'a> Pending<'a> {
                 checks::interface(old, vip).await?;
                 // A reply from the new VIP is acceptable if it can come from the group's own
                 // leader, as when a half-applied change is reverted.
-                let given_up_at = earlier.iter().rposition(|it| {
-                    it.group == change.group && it.given_up().contains(&vip.address)
+                let given_up_at = earlier.iter().rposition(|previous| {
+                    previous.group == change.group && previous.given_up().contains(&vip.address)
                 });
                 let may_be_ours =
                     given_up_at >= Some(self.done) || progress.expects(position, given_up_at);
@@ -245,7 +247,10 @@ impl<'a> Pending<'a> {
     ) -> anyhow::Result<()> {
         let name = &group.name;
         let removal = marks::last_removal(self.join, name);
-        let is_taken_back = progress.taken_back().iter().any(|it| it.group == *name);
+        let is_taken_back = progress
+            .taken_back()
+            .iter()
+            .any(|change| change.group == *name);
         let is_unchecked = |address: IpAddr| {
             (0..).zip(&self.join.site.changes).any(|(position, change)| {
                 matches!(&change.kind, Kind::Replace { new, .. } if address_of(new) == Some(address))

@@ -31,7 +31,9 @@ pub(super) fn old_address(join: &JoinFile) -> Option<IpAddr> {
 /// replaces one that had another IP.
 pub(super) async fn is_known_elsewhere(join: &JoinFile, etcd: &Etcd<'_>) -> bool {
     let members = etcd.served().await;
-    let mut own = members.iter().filter(|it| it.name == join.machine.name);
+    let mut own = members
+        .iter()
+        .filter(|member| member.name == join.machine.name);
     own.any(|member| !member.peer_urls.contains(&join.peer_url()))
 }
 

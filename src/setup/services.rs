@@ -69,7 +69,10 @@ impl Services {
             // The first `join` also starts shared config files that the operator has copied here,
             // even if the `.join` file does not list them.
             let is_wanted = listed.contains(name)
-                || started.is_empty() && installed.get(name).is_some_and(|it| files::is_shared(it));
+                || started.is_empty()
+                    && installed
+                        .get(name)
+                        .is_some_and(|text| files::is_shared(text));
             let why = if is_masked {
                 format!("{unit} is masked")
             } else if has_file && (was_started || !is_wanted) && !is_enabled(name) {

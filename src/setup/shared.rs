@@ -13,15 +13,16 @@ fn common(site: &Site, own: &Group) -> Group {
     let all = Vec::from_iter(
         hosts
             .flat_map(|host| &host.groups)
-            .filter(|it| it.name == own.name),
+            .filter(|group| group.name == own.name),
     );
     let mut common = all.first().copied().unwrap_or(own).clone();
-    common
-        .interface
-        .take_if(|first| all.iter().any(|it| it.interface.as_ref() != Some(first)));
-    common
-        .options
-        .retain(|pair| pair.0 == "addresses" || all.iter().all(|it| it.options.contains(pair)));
+    common.interface.take_if(|first| {
+        all.iter()
+            .any(|group| group.interface.as_ref() != Some(first))
+    });
+    common.options.retain(|pair| {
+        pair.0 == "addresses" || all.iter().all(|group| group.options.contains(pair))
+    });
     common
 }
 

@@ -98,7 +98,7 @@ async fn heirs(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow
         let mut reasons = Vec::new();
         for host in join.site.all().filter(|machine| !machine.is_witness) {
             let name = host.name.as_str();
-            let is_in = |all: &Hosts| all.get(&group).is_some_and(|it| it.contains(name));
+            let is_in = |all: &Hosts| all.get(&group).is_some_and(|hosts| hosts.contains(name));
             let why = records.get(name).and_then(statement_in);
             ensure!(
                 is_in(&running) && (is_here || is_in(&fit) || why.is_some()),

@@ -24,7 +24,9 @@ pub(crate) fn closed_program() -> Option<PathBuf> {
 }
 
 fn installed() -> impl Iterator<Item = PathBuf> {
-    let paths = super::PATH.split(':').map(|it| Path::new(it).join("etcd"));
+    let paths = super::PATH
+        .split(':')
+        .map(|directory| Path::new(directory).join("etcd"));
     paths.filter(|path| path.is_file())
 }
 

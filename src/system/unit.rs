@@ -27,7 +27,10 @@ pub(crate) fn show(names: &[&str]) -> Result<Vec<Unit>, String> {
         .map_err(|error| format!("cannot run systemctl: {error}"))?;
     match shown.is_empty() {
         true => Err("no response from systemd".to_owned()),
-        false => Ok(shown.split("\n\n").map(|it| Unit(it.to_owned())).collect()),
+        false => Ok(shown
+            .split("\n\n")
+            .map(|block| Unit(block.to_owned()))
+            .collect()),
     }
 }
 

@@ -113,7 +113,9 @@ async fn join_file_from_0_7_writes_same_tombstones_and_sequence_numbers() {
         let mut join: JoinFile = read(&samples.join("setup/b-later.join")).unwrap();
         // Without the group `api`, this equals the previous `.join` file, which had the same
         // changes.
-        join.machine.groups.retain(|it| is_back || it.name != "api");
+        join.machine
+            .groups
+            .retain(|group| is_back || group.name != "api");
         let server = serve_one_request(&mut join);
         let etcd = Etcd::new(&join).unwrap();
         marks::write(&join, &etcd, 0).await.unwrap();
@@ -124,7 +126,7 @@ async fn join_file_from_0_7_writes_same_tombstones_and_sequence_numbers() {
         let text = |field: &Value| field.as_str().unwrap().to_owned();
         let all = sample
             .iter()
-            .map(|it| (text(&it["key"]), text(&it["value"])));
+            .map(|entry| (text(&entry["key"]), text(&entry["value"])));
         // Ignore the keys in the sample that were written by a leader rather than by `join`.
         let of_leader = ["held", r#"{"value":""}"#];
         let then = all.filter(|(_, value)| !of_leader.contains(&value.as_str()));
@@ -156,7 +158,7 @@ fn serve_one_request(join: &mut JoinFile) -> thread::JoinHandle<Value> {
         let head = Vec::from_iter(head.take_while(|line| !line.is_empty()));
         let length = head
             .iter()
-            .find_map(|it| it.strip_prefix("content-length: "));
+            .find_map(|line| line.strip_prefix("content-length: "));
         let mut body = vec![0; length.unwrap().parse().unwrap()];
         stream.read_exact(&mut body).unwrap();
         let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
