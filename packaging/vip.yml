@@ -1,4 +1,4 @@
-# /etc/vip-elector/vip.yml: one virtual IP, for the service vip-elector@vip. The same on every host.
+# /etc/vip-elector/vip.yml: one virtual IP, for the service vip-elector@vip. Use the same file on every host.
 # For another virtual IP, copy it to NAME.yml, for the service vip-elector@NAME. Give the copy a trigger-key and a
 # peer-listen port (default 8547) of its own.
 #
@@ -6,7 +6,7 @@
 #
 #   systemctl enable --now vip-elector@vip
 
-# The virtual IP with its network's prefix length, and the interface that it goes to.
+# The virtual IP with its network's prefix length, and the interface to add it to.
 #ip: 192.168.227.200/24
 #interface: eth0
 
@@ -19,14 +19,14 @@ dcs-endpoints:
   - http://127.0.0.1:8500
 
 vip-elector:
-  # Hold the address, without vip-manager.
+  # Add and remove the virtual IP directly, without vip-manager.
   manage-vip: true
-  # A host leads only while all of these pass. Without any, it keeps the address even if its service stops.
+  # Health checks; all must pass. Without any, a host keeps the virtual IP even if its service stops.
   #health-unit: haproxy
   #health-port: 443
   #health-url: http://127.0.0.1/
-  # For a proxy, but not for a database: one host keeps the address even if the checks of all hosts fail.
+  # For a proxy, but not for a database: one host keeps the virtual IP even if the checks of all hosts fail.
   #health-mode: prefer
-  # A check in Consul: vip-guard.hcl, among the examples.
+  # A Consul check; see vip-guard.hcl in /usr/share/doc/vip-elector/examples.
   #check-id: vip-http
   log-level: info

@@ -31,7 +31,7 @@ case $store in
     ;;
 esac
 if [[ -e $other_file ]]; then
-  echo "this machine runs on $other: set STORE=$other, or begin anew with vagrant destroy" >&2
+  echo "this machine runs on $other: set STORE=$other, or start again with vagrant destroy" >&2
   exit 1
 fi
 
@@ -66,7 +66,7 @@ install_consul() {
       unzip -q "$zip" consul &&
       install -m 755 consul /usr/local/bin/consul
   ) || {
-    echo "cannot fetch Consul $CONSUL_VERSION from $base: set CONSUL_BIN to the path of one that you have" >&2
+    echo "cannot fetch Consul $CONSUL_VERSION from $base: set CONSUL_BIN to the path of a local Consul executable" >&2
     exit 1
   }
 }
@@ -138,7 +138,7 @@ configure_health() {
   echo ok > /srv/health/healthz
   cat > /etc/systemd/system/vip-health.service << 'UNIT'
 [Unit]
-Description=The health endpoint that leadership hangs on
+Description=Health endpoint that vip-elector checks
 
 [Service]
 DynamicUser=yes

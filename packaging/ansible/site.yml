@@ -1,7 +1,7 @@
 # Installs vip-elector and etcd on Debian or Ubuntu, joins each machine for which `vip-elector init`
 # wrote a .join file, and deploys the VIP config files in addresses/. See "Set up with Ansible" in
 # docs/setup.md for the steps and the variables.
-- name: Set the machines up
+- name: Set up the machines
   hosts: vip_elector
   become: true
   gather_facts: false
@@ -80,11 +80,11 @@
       {% if join_file is file %}
       echo 'join this machine'
       {% else %}
-      has_joined || [ -z "$names" ] || fail 'this machine has not joined, and has no .join file; name its folder with join_folder'
+      has_joined || [ -z "$names" ] || fail 'this machine has not joined, and has no .join file; set join_folder to the directory that has the file'
       {% endif %}
       command -v vip-elector >/dev/null || echo 'install the package'
       for name in $removals; do
-        if is_ours "$name"; then echo "remove $name"; else echo "note: there is no address $name to remove"; fi
+        if is_ours "$name"; then echo "remove $name"; else echo "note: there is no VIP group $name to remove"; fi
         ! leads "$name" || echo "last $name"
       done
       for name in $names; do
@@ -103,7 +103,7 @@
           check "$name" $names || fail "nothing was installed; correct $name.yml"
           # Groups are updated one at a time, so each new file must also be compatible with the old
           # files of the other groups.
-          check "$name" || fail "nothing was installed; take that out of the other file first, in a run of its own"
+          check "$name" || fail "nothing was installed; remove the conflicting setting from the other file first, in a separate run"
           echo "apply $name"
           ! leads "$name" || echo "last $name"
         fi
@@ -111,10 +111,10 @@
       for file in $etc/*.yml; do
         name=$(basename "$file" .yml)
         case " $names $removals " in *" $name "*) continue ;; esac
-        [ -z "$names" ] || ! is_filled "$name" || echo "note: $file is not in your folder, and stays as it is"
+        [ -z "$names" ] || ! is_filled "$name" || echo "note: $file is not in address_folder, and is left unchanged"
       done
       for name in $names; do
-        [ -e "local/$name.yml" ] || [ ! -e "$etc/local/$name.yml" ] || echo "note: $etc/local/$name.yml is not in your folder, and stays as it is"
+        [ -e "local/$name.yml" ] || [ ! -e "$etc/local/$name.yml" ] || echo "note: $etc/local/$name.yml is not in address_folder, and is left unchanged"
       done
       # Find daemons that still run the old binary. An upgrade leaves them running if the new
       # version rejects their configuration.
@@ -127,7 +127,7 @@
       {% endfor %}
 
   tasks:
-    - name: Check the folder of the addresses
+    - name: Check the directory of VIP config files
       ansible.builtin.fail:
         msg: "{{ problems.splitlines() | map('trim') | select }}"
       # Since ansible-core 2.19, a template with empty output evaluates to None.
@@ -138,7 +138,7 @@
             address_folder is set, but {{ folder }} has no file NAME.yml
           {% endif %}
           {% for name in (names + removals) | reject('match', '[A-Za-z0-9][A-Za-z0-9_.-]*$') %}
-            '{{ name }}' cannot be the name of an address
+            '{{ name }}' is not a valid name for a VIP group
           {% endfor %}
           {% for name in removals | intersect(names) %}
             to remove {{ name }}, also delete {{ folder }}/{{ name }}.yml
@@ -149,12 +149,12 @@
               {{ path }} lacks machine-file, so it is for one machine only; see "Convert a site to shared files" in the changelog
             {% endif %}
             {% for address in retirals | intersect(settings | regex_findall('[0-9A-Fa-f.:]+')) %}
-              {{ path }} has {{ address }}; take it out of that file, or out of retire_ips
+              {{ path }} has {{ address }}; remove it from that file or from retire_ips
             {% endfor %}
           {% endfor %}
           {% for path in (folder ~ '/*.yaml') | fileglob + (folder ~ '/local/*.y*ml') | fileglob + (folder ~ '/local/*/*.y*ml') | fileglob %}
             {% if path | dirname | basename not in groups.vip_elector or [folder, path | basename] | path_join not in shared_files %}
-              no machine would get {{ path }}; the files are NAME.yml, and local/HOST/NAME.yml beside it
+              {{ path }} would not be installed on any machine; name the files NAME.yml or local/HOST/NAME.yml
             {% endif %}
           {% endfor %}
 
@@ -204,7 +204,7 @@
         # Report the failure in a separate task, because a failed shell task prints its whole script
         # before the error.
         - &stop
-          name: Stop if that has failed
+          name: Stop if the previous task failed
           ansible.builtin.fail:
             msg: "{{ result.stderr_lines | default([]) or result.msg | default('') }}"
           when: result is not skipped and result.rc | default(1) != 0
@@ -234,20 +234,20 @@
       no_log: true
       throttle: 1
 
-    - name: Refuse a folder whose .join files are for nobody
+    - name: Check that the .join files match the inventory
       ansible.builtin.fail:
         msg: >-
-          {{ joins }} has no file HOST.join for a machine of the group vip_elector. Correct join_folder or the names.
-          If an earlier run has used the files up, leave join_folder out.
+          {{ joins }} has no file HOST.join for a machine of the group vip_elector. Correct join_folder or the host names.
+          If an earlier run has already used and deleted the files, omit join_folder.
       when: (join_folder is defined or joiners | length > 0) and joiners | intersect(groups.vip_elector) | length == 0
 
-    - name: Show what join has printed
+    - name: Show the output of join
       ansible.builtin.debug:
         msg: "{{ joined.stdout_lines + joined.stderr_lines }}"
       when: joined is not skipped
       failed_when: joined.rc != 0
 
-    - name: Delete the file from the workstation
+    - name: Delete the .join file from the workstation
       ansible.builtin.file:
         path: "{{ join_file }}"
         state: absent
@@ -255,7 +255,7 @@
       delegate_to: localhost
       become: false
 
-    - name: Check the files, and compare the machine with them
+    - name: Validate the config files and plan the changes
       ansible.builtin.shell:
         cmd: "{{ survey }}"
       register: result
@@ -265,17 +265,17 @@
 
     - *stop
 
-    - name: Keep the plan
+    - name: Save the plan
       ansible.builtin.set_fact:
         plan: "{{ result }}"
 
-    - name: Show what is to do
+    - name: Show the plan
       ansible.builtin.debug:
         var: plan.stdout_lines
       when: plan.stdout | length > 0
 
 # This play and the next run on one machine at a time, and stop at the first failure.
-- name: Change the addresses that a machine does not lead
+- name: Update the VIP groups on their standbys
   hosts: vip_elector
   become: true
   gather_facts: false
@@ -302,7 +302,7 @@
           {{ tools }}
           # In a single-host trial setup, there is no standby to wait for.
           can_hand_over() { roles "$1" | grep -qx 'other candidate' || ! roles "$1" | grep -vx '.* \(leader\|witness\)' >/dev/null; }
-          apply() { ! leads "$1" || await can_hand_over "$1" "$1 stays as it is on its leader, because no other host could take over"; }
+          apply() { ! leads "$1" || await can_hand_over "$1" "$1 was not updated on its leader, because no other host could take over"; }
           remove() { :; }
           {{ steps }}
 
@@ -316,7 +316,7 @@
       loop: "{{ local_files + shared_files }}"
       when: "'apply ' ~ (item | basename | splitext | first) in steps.splitlines()"
 
-    - name: Put the changes into force
+    - name: Apply the changes
       when: steps | trim | length > 0
       register: result
       changed_when: true
@@ -344,7 +344,7 @@
             # Fail early on this warning, because the role of the host changes only after several
             # attempts.
             case $said in *'cannot lead until'*) fail "$1: $said" ;; esac
-            await takes_part "$1" "with the new $1.yml, this host cannot lead"
+            await takes_part "$1" "with the new $1.yml, this host cannot become the leader"
           }
 
           remove() {
@@ -360,7 +360,7 @@
 
     - *stop
 
-- name: Change the addresses that a machine leads
+- name: Update the VIP groups on their leaders
   hosts: vip_elector
   become: true
   gather_facts: false
@@ -389,7 +389,7 @@
       changed_when: true
       throttle: 1
 
-    - name: Mark the IPs of retire_ips as removed
+    - name: Retire the VIPs in retire_ips
       ansible.builtin.command: vip-elector retire --ip {{ item | quote }}
       loop: "{{ retirals }}"
       register: retired
@@ -398,7 +398,7 @@
       failed_when: retired.rc != 0 and 'no group here has had' not in retired.stderr
       run_once: true
 
-    - name: Show what that has printed
+    - name: Show the output of retire
       ansible.builtin.debug:
         msg: "{{ retired.results | map(attribute='stdout_lines') | flatten + retired.results | map(attribute='stderr_lines') | flatten }}"
       when: retirals | length > 0 and not ansible_check_mode
@@ -406,7 +406,7 @@
 
     # Skip the status check if --check found pending changes, since it may fail until they are
     # applied.
-    - name: Ask for the verdict
+    - name: Check failover readiness
       when: ansible_play_hosts | map('extract', hostvars, 'plan') | select('changed') | length == 0
       block:
         - name: Wait until a failover would work

@@ -18,12 +18,12 @@ URL: @homepage@
 Packager: @maintainer@
 
 %description
-A daemon, one on each host. The daemons compete for a lock in the store that
-hangs on health, and the winner has the address: vip-manager moves it, or
-vip-elector itself does.
+A daemon that runs on each host. The healthy hosts compete for a lock in
+Consul or etcd, and the winner gets the virtual IP, which either vip-elector
+or vip-manager adds to the interface.
 
-At most one host carries the address, also when the daemon is killed or
-frozen, when a host is cut off, or when the store does not answer.
+At most one host has the virtual IP, even if the daemon is killed or frozen,
+a host is cut off, or the store is unreachable.
 
 %install
 mkdir -p %{buildroot}

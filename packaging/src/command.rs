@@ -115,11 +115,11 @@ fn packages(arguments: &Arguments, release: &Release, formats: &[Format]) -> any
     let daemon = match (&arguments.daemon, arguments.portable) {
         (Some(path), _) => path.clone(),
         (None, true) => {
-            say("building the program for all distributions; the first time takes minutes");
+            say("building a portable executable; the first build takes several minutes");
             program::portable(arguments.arch.map_or(ARCH, Architecture::name))?
         }
         (None, false) => {
-            say("building the program; the first time takes minutes");
+            say("building the executable; the first build takes several minutes");
             match arguments.arch.filter(|chosen| chosen.name() != ARCH) {
                 Some(other) => program::cross_compiled(other)?,
                 None => program::for_this_machine()?,
@@ -129,7 +129,7 @@ fn packages(arguments: &Arguments, release: &Release, formats: &[Format]) -> any
     let out = &arguments.out;
     fs::create_dir_all(out).with_context(|| format!("cannot make {}", out.display()))?;
     for format in formats {
-        say(&format!("packing it for {}", format.of));
+        say(&format!("building the package for {}", format.of));
         let work = Work::begin(arguments.compression)?;
         tree::lay_out(release, &daemon, &work.tree())?;
         let package = (format.build)(release, &work, out)?;

@@ -19,7 +19,7 @@ pub fn script(shell: Shell) -> anyhow::Result<String> {
     let mut command = offered();
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut command, "vip-elector", &mut script);
-    let script = String::from_utf8(script).context("the completions are no text")?;
+    let script = String::from_utf8(script).context("the completions are not UTF-8")?;
     if shell == Shell::Bash {
         // Work around clap_complete encoding the dash in the program's name in two different ways,
         // which breaks the completion of subcommand flags.

@@ -33,7 +33,7 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
     let tree = &work.tree();
     let version = format!("{}-1", release.version);
     let architecture = Architecture::of(&tree.join("usr/bin/vip-elector"))?
-        .context("cannot pack the daemon for Debian: it is no program for amd64 or arm64")?
+        .context("cannot pack the daemon for Debian: it is not an executable for amd64 or arm64")?
         .debian_name();
     put(
         tree,

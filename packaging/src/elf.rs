@@ -20,8 +20,9 @@ fn packages(headers: &str, symbols: &str) -> anyhow::Result<String> {
     for library in needed(headers) {
         let package = match library {
             "libc.so.6" => {
-                let (major, minor) = newest_glibc(symbols)
-                    .context("the daemon needs the C library, and no version of it")?;
+                let (major, minor) = newest_glibc(symbols).context(
+                    "the daemon links to the C library, but requires no particular version",
+                )?;
                 format!("libc6 (>= {major}.{minor})")
             }
             "libgcc_s.so.1" => "libgcc-s1 (>= 4.2)".to_owned(),
@@ -34,13 +35,13 @@ fn packages(headers: &str, symbols: &str) -> anyhow::Result<String> {
                 continue;
             }
             loader if loader.starts_with("ld-linux") => continue,
-            other => bail!("the daemon needs {other}, and it is not known which package has it"),
+            other => bail!("the daemon needs {other}, but no known package provides it"),
         };
         packages.push(package);
     }
     ensure!(
         !packages.is_empty(),
-        "the daemon needs no library: that is not what is shipped"
+        "the daemon is statically linked, but the packages need a dynamically linked executable"
     );
     packages.sort();
     packages.dedup();

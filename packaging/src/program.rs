@@ -18,7 +18,7 @@ pub fn for_this_machine() -> anyhow::Result<PathBuf> {
     tool::watch(cargo().arg("build").args(arguments()), "a Rust toolchain")?;
     // This tool is a Cargo example built with the same profile, so the daemon is in the parent of
     // its `examples/` directory.
-    let own = std::env::current_exe().context("cannot find this command's own program")?;
+    let own = std::env::current_exe().context("cannot find this command's own executable")?;
     let built = own.ancestors().nth(2).unwrap_or(&own).join("vip-elector");
     Ok(built)
 }

@@ -34,14 +34,14 @@ impl Release {
                 ]),
                 "git",
             )
-            .context("cannot ask for the time of the last commit; set SOURCE_DATE_EPOCH")?,
+            .context("cannot read the time of the last commit; set SOURCE_DATE_EPOCH")?,
         };
         let epoch = epoch.trim();
         Ok(Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            epoch: epoch
-                .parse()
-                .with_context(|| format!("SOURCE_DATE_EPOCH is {epoch:?}, and must be seconds"))?,
+            epoch: epoch.parse().with_context(|| {
+                format!("SOURCE_DATE_EPOCH is {epoch:?}, but must be a number of seconds")
+            })?,
             maintainer: env!("CARGO_PKG_AUTHORS"),
             homepage: env!("CARGO_PKG_REPOSITORY"),
         })

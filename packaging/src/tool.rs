@@ -12,14 +12,17 @@ pub fn run(command: &mut Command, comes_with: &str) -> anyhow::Result<String> {
     let output = output(command, &name, comes_with)?;
     let said = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{name} failed: {}", said.trim());
-    String::from_utf8(output.stdout).with_context(|| format!("{name} printed no text"))
+    String::from_utf8(output.stdout).with_context(|| format!("the output of {name} is not UTF-8"))
 }
 
 /// Runs `command` to its end like [`run`], and shows what it writes to standard error meanwhile.
 pub fn watch(command: &mut Command, comes_with: &str) -> anyhow::Result<()> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = output(command.stderr(Stdio::inherit()), &name, comes_with)?;
-    ensure!(output.status.success(), "{name} failed, and said why above");
+    ensure!(
+        output.status.success(),
+        "{name} failed; see its output above"
+    );
     Ok(())
 }
 

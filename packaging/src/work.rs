@@ -18,7 +18,7 @@ impl Work {
     pub fn begin(compression: u8) -> anyhow::Result<Self> {
         let made = tempfile::Builder::new().prefix("vip-pack-").tempdir();
         let directory =
-            made.context("cannot make a directory to work in; name another place in TMPDIR")?;
+            made.context("cannot create a temporary directory; set TMPDIR to another directory")?;
         Ok(Self {
             directory,
             compression,

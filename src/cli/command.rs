@@ -114,32 +114,48 @@ const TEMPLATE: &str = "\
 
 {before-help}{all-args}{after-help}
 
-The daemon's flags are accepted too, such as those for the store: vip-elector help options";
+Daemon flags, such as the store's address, are also accepted; see vip-elector help options";
 
 fn status(command: clap::Command) -> clap::Command {
     command
-        .about("Show which host leads, and whether a failover would work")
+        .about("Show which host has the VIP, and whether a failover would work")
         .before_help(
-            "Run it with sudo on a host of the group. Elsewhere, name the file or the trigger key.\n\
+            "Run it with sudo on a host of the group. Elsewhere, use --config or --trigger-key.\n\
              Exits with 1 if a group has no leader, or its verdict is down.",
         )
-        .arg(groups("Show only these groups: by name, by VIP, or by the host that leads them"))
-        .arg(switch("check", "Print one line, and exit with 0 ready, 1 at risk, 2 down, 3 unknown")
-            .conflicts_with_all(["json", "watch", "list", "open"]))
-        .arg(switch("list", "Print one line for each group, with its VIPs and leader"))
-        .arg(switch("watch", "Print the status again whenever it changes"))
+        .arg(groups(
+            "Show only these groups: by name, VIP or current leader",
+        ))
+        .arg(
+            switch(
+                "check",
+                "Print one line, and exit with 0 ready, 1 at risk, 2 down, 3 unknown",
+            )
+            .conflicts_with_all(["json", "watch", "list", "open"]),
+        )
+        .arg(switch(
+            "list",
+            "Print one line for each group, with its VIPs and leader",
+        ))
+        .arg(switch(
+            "watch",
+            "Print the status again whenever it changes",
+        ))
         .arg(switch("open", "Open the daemon's status page in a browser"))
-        .arg(verbose().help("Also show what was not checked, and this host's last changes of role"))
+        .arg(verbose().help("Also show what was not checked, and this host's recent role changes"))
         .args([wide(), json()])
         .args(target())
-        .after_help(examples(&["sudo vip-elector status", "vip-elector status --trigger-key=service/web/leader"]))
+        .after_help(examples(&[
+            "sudo vip-elector status",
+            "vip-elector status --trigger-key=service/web/leader",
+        ]))
 }
 
 fn history(command: clap::Command) -> clap::Command {
     command
-        .about("Show the last moves of the VIP, and their causes")
+        .about("Show recent moves of the VIP, and their causes")
         .before_help(
-            "The store keeps the last 50 moves. A follower shows those since its own start.",
+            "The store keeps the last 50 moves. In Patroni mode, only moves since the daemon started are shown.",
         )
         .args([groups("Show only these groups"), wide(), json()])
         .args(target())
@@ -150,12 +166,12 @@ fn switchover(command: clap::Command) -> clap::Command {
     command
         .about("Move the VIP to another host")
         .before_help(
-            "The leader removes the VIP and hands over. The command waits for that, up to 15 s.\n\
+            "The leader removes the VIP and hands over. The command waits up to 15 s for the handover.\n\
              If keepalived has the VIP on HOST and is stopped elsewhere, this prepares HOST to take over.",
         )
-        .arg(host("The host that is to lead [default: the best standby]"))
+        .arg(host("The host to move the VIP to [default: the best standby]"))
         .arg(groups("Move only these groups [default: all]"))
-        .arg(with_value("to", "HOST", "The same as the argument HOST").conflicts_with("host"))
+        .arg(with_value("to", "HOST", "Alternative to the HOST argument").conflicts_with("host"))
         .arg(switch("force", "Do not ask for confirmation"))
         .args(target())
         .after_help(examples(&["sudo vip-elector switchover", "sudo vip-elector switchover web2 mail"]))
@@ -163,13 +179,13 @@ fn switchover(command: clap::Command) -> clap::Command {
 
 fn failover(command: clap::Command) -> clap::Command {
     command
-        .about("End the wait for a lost leader that you know to be powered off")
+        .about("Take over now from an unreachable leader that you know is powered off")
         .before_help(
-            "If a leader is lost together with all hosts that vouched for it, the others wait for 10 minutes.\n\
-             Make sure that the leader is off: if it is only cut off, two hosts have the VIP afterwards.\n\
-             With GROUP, this also ends the wait for a new VIP that its old server has given up permanently.",
+            "If the leader and all its voters fail together, the remaining hosts wait for 10 minutes.\n\
+             This command skips the wait. If the leader is in fact still running, two hosts will have the VIP.\n\
+             With GROUP, it also skips the wait for a new VIP that its old server has permanently released.",
         )
-        .arg(groups("End the wait only in these groups"))
+        .arg(groups("Skip the wait only in these groups"))
         .arg(switch("force", "Confirm that the previous leader is powered off"))
         .args(target())
         .after_help(examples(&["sudo vip-elector failover --force"]))
@@ -177,11 +193,11 @@ fn failover(command: clap::Command) -> clap::Command {
 
 fn drain(command: clap::Command) -> clap::Command {
     command
-        .about("Keep a host from leading until resume, also across restarts")
+        .about("Keep the VIP off a host until you run resume, even across reboots")
         .before_help(
             "A leader hands over first. If no other host can lead, no host has the VIP afterwards.\n\
-             In that case, or if every other host fails its health check, the command asks first on a\n\
-             terminal. In a script it warns and goes on, unless you add --unless-last.",
+             In that case, or if every other host fails its health check, the command asks for confirmation.\n\
+             In a script it warns and continues, unless you add --unless-last.",
         )
         .arg(host("The host to drain [default: this host]"))
         .arg(switch("force", "Do not ask for confirmation"))
@@ -193,10 +209,10 @@ fn drain(command: clap::Command) -> clap::Command {
 
 fn resume(command: clap::Command) -> clap::Command {
     command
-        .about("Allow a drained host to lead again")
+        .about("Allow a drained host to hold the VIP again")
         .before_help("The host becomes a standby. The VIP does not return to it automatically.")
         .arg(host("The host to resume [default: this host]"))
-        .arg(argument(&IP).help("Instead of a host: allow this retired VIP again"))
+        .arg(argument(&IP).help("Allow this retired VIP again, instead of resuming a host"))
         .args(target())
         .after_help(examples(&[
             "sudo vip-elector resume web1",
@@ -206,13 +222,13 @@ fn resume(command: clap::Command) -> clap::Command {
 
 fn retire(command: clap::Command) -> clap::Command {
     command
-        .about("Forget a host or a VIP that is permanently gone")
+        .about("Permanently remove a host or a VIP from its group")
         .before_help(
-            "A retired host is no longer reported as missing. Stop and disable vip-elector there first:\n\
-             if it runs again, the host is back.",
+            "A retired host is no longer reported as missing. Stop and disable vip-elector on it first,\n\
+             or the host rejoins the group.",
         )
-        .arg(host("The host to forget"))
-        .arg(argument(&IP).help("Instead of a host: keep every host from adding this VIP, even one whose file still has it"))
+        .arg(host("The host to remove"))
+        .arg(argument(&IP).help("Retire this VIP instead of a host; no host adds it again, even with an outdated config file"))
         .args(target())
         .after_help(examples(&["sudo vip-elector retire web3", "sudo vip-elector retire --ip 192.0.2.10"]))
 }
@@ -233,7 +249,7 @@ fn doctor(command: clap::Command) -> clap::Command {
         "Exit with 65 if the unit must not be restarted",
     );
     command
-        .about("Check this host and the store, and say what to fix")
+        .about("Check this host and the store, and report what to fix")
         .before_help(
             "Changes nothing, and exits with 1 if there is a problem. With sudo, it uses the settings of the\n\
              running daemon, and runs the health command as that daemon's user and in its sandbox.",
@@ -247,7 +263,7 @@ fn doctor(command: clap::Command) -> clap::Command {
 fn check_config(command: clap::Command) -> clap::Command {
     command
         .about("Check the configuration, and print each value with its source")
-        .before_help("Does not contact the store. Prints all mistakes at once, and then exits with 64. With sudo and\n\
+        .before_help("Does not contact the store. Prints all errors at once, and then exits with 64. With sudo and\n\
              without --config, it uses the flags of the running daemon or of its unit.")
         .args([argument(&CONFIG), argument(&CONFIG_DIR), follower()])
         .after_help(examples(&["sudo vip-elector check-config", "vip-elector check-config --config=vip.yml"]))
@@ -271,12 +287,12 @@ fn acl_policy(command: clap::Command) -> clap::Command {
 fn reload(command: clap::Command) -> clap::Command {
     let process = Arg::new("process").value_name("PID");
     command
-        .about("Make the running daemon read its files again")
+        .about("Make the running daemon reload its configuration")
         .before_help(
-            "The daemon applies all changes or none. If it refuses them, the command says why and exits with 1.\n\
+            "The daemon applies all changes or none. If it refuses them, the command prints the reason and exits with 1.\n\
              systemctl reload does the same.",
         )
-        .arg(process.help("If several daemons run on this host: the one with this process id"))
+        .arg(process.help("Process ID of the daemon, if several run on this host"))
         .args([switch("force", "Apply a new health check even if it fails"), daemon()])
         .after_help(examples(&["sudo vip-elector reload"]))
 }
@@ -284,11 +300,11 @@ fn reload(command: clap::Command) -> clap::Command {
 fn follow(command: clap::Command) -> clap::Command {
     command
         .about("Keep the VIP on Patroni's leader, in place of vip-manager")
-        .before_help("The file is vip-manager's: YAML, JSON, TOML, or lines of VIP_*=. Each of its keys is also a flag.")
+        .before_help("Reads a vip-manager config file: YAML, JSON, TOML or VIP_*= lines. Each key is also a flag.")
         .arg(argument(&CONFIG).help("Configuration file"))
         .args([argument(&IP), argument(&INTERFACE)])
         .arg(argument(&TRIGGER_KEY).help("Patroni's leader key; with --dcs-type=patroni, a path of its API"))
-        .arg(argument(&DCS_TYPE).help("Where to learn who leads: etcd, consul or patroni [default: etcd]"))
+        .arg(argument(&DCS_TYPE).help("Where to look up Patroni's leader: etcd, consul or patroni [default: etcd]"))
         .args(options::follower_flags().map(argument))
         .arg(verbose())
         .after_help(examples(&["vip-elector follow --config=/etc/default/vip-manager.yml"]))
@@ -298,7 +314,8 @@ fn follow(command: clap::Command) -> clap::Command {
 fn target() -> [Arg; 3] {
     [
         argument(&CONFIG).help("Use this file instead of the running daemon's settings"),
-        argument(&TRIGGER_KEY).help("Name the group by its key, without a file or a daemon"),
+        argument(&TRIGGER_KEY)
+            .help("Select the group by its trigger key; needs no config file or daemon"),
         daemon(),
     ]
 }
@@ -307,19 +324,19 @@ fn daemon() -> Arg {
     with_value(
         "daemon",
         "GROUP",
-        "If several daemons run on this host: the one that has this group",
+        "Select the daemon by its group, if several run on this host",
     )
 }
 
 pub(super) fn follower() -> Arg {
     switch(
         "follow",
-        "The file or the flags are those of `vip-elector follow`",
+        "Read the config file and flags as `vip-elector follow` does",
     )
 }
 
 pub(super) fn verbose() -> Arg {
-    switch("verbose", "Log at the level debug")
+    switch("verbose", "Log at debug level")
 }
 
 fn json() -> Arg {
@@ -327,7 +344,7 @@ fn json() -> Arg {
 }
 
 fn wide() -> Arg {
-    switch("wide", "Show times instead of ages")
+    switch("wide", "Show timestamps instead of relative times")
 }
 
 fn host(help: &'static str) -> Arg {

@@ -4,17 +4,20 @@ use super::{Cli, Command};
 use crate::config::options::{INTERFACE, IP, TRIGGER_KEY, follower_flags};
 
 const RELOAD: &str =
-    "reload is for a daemon that runs; to choose one, name either its process id or --daemon=GROUP";
+    "reload acts on a running daemon; select it with either its process ID or --daemon=GROUP";
 
 /// Returns the error message for the first invalid combination of arguments in `cli`, if there is
 /// one.
 pub(super) fn find(cli: &Cli) -> Option<String> {
     if cli.marked().is_some() && (cli.marked_address().is_none() || !cli.names.is_empty()) {
-        return Some("--ip takes one address here, such as 192.0.2.10, and no host".to_owned());
+        return Some(
+            "--ip needs a single VIP, such as 192.0.2.10, and cannot be combined with a host name"
+                .to_owned(),
+        );
     }
     let has_ip = cli.flags.get(IP.name).is_some();
     if cli.command == Some(Command::Retire) && cli.names.is_empty() && !has_ip {
-        return Some("name the host that is gone: vip-elector retire HOST".to_owned());
+        return Some("specify the host to remove: vip-elector retire HOST".to_owned());
     }
     match cli.follows() {
         true => of_follower(cli).map(str::to_owned),
@@ -25,24 +28,28 @@ pub(super) fn find(cli: &Cli) -> Option<String> {
 fn of_follower(cli: &Cli) -> Option<&'static str> {
     let flags = &cli.flags;
     if cli.command.is_none() {
-        return Some("to follow Patroni, write `vip-elector follow --config FILE`");
+        return Some("to follow Patroni, run `vip-elector follow --config FILE`");
     }
     if cli.command == Some(Command::Reload) {
         return Some(RELOAD);
     }
     let has_other_files = !flags.vip_manager_config.is_empty() || flags.config_dir.is_some();
-    (has_other_files || flags.config.len() > 1)
-        .then_some("a follower has one file: name it with --config, and run a process for each")
+    (has_other_files || flags.config.len() > 1).then_some(
+        "`vip-elector follow` takes a single --config file; run one daemon for each file",
+    )
 }
 
 fn of_elector(cli: &Cli) -> Option<String> {
     let flags = &cli.flags;
     let has = |name| flags.get(name).is_some();
     if flags.verbose && !matches!(cli.command, Some(Command::Doctor | Command::Status)) {
-        return Some("--verbose belongs to status, doctor and follow".to_owned());
+        return Some("--verbose applies only to status, doctor and follow".to_owned());
     }
     if let Some(flag) = follower_flags().find(|flag| has(flag.name)) {
-        return Some(format!("{} belongs to `vip-elector follow`", flag.flag));
+        return Some(format!(
+            "{} applies only to `vip-elector follow`",
+            flag.flag
+        ));
     }
     let has_files = !flags.vip_manager_config.is_empty() || flags.config_dir.is_some();
     if cli.command == Some(Command::Reload) {
@@ -59,17 +66,18 @@ fn of_elector(cli: &Cli) -> Option<String> {
     let given = Vec::from_iter(of_group.iter().filter(|(_, is_given)| *is_given));
     if has_files && let Some((flag, _)) = given.first() {
         return Some(format!(
-            "{flag} is for where there is no configuration file"
+            "{flag} cannot be combined with a configuration file"
         ));
     }
     let key_suffices =
         has(TRIGGER_KEY.name) && cli.command.is_some_and(Command::works_with_key_alone);
     if (1..of_group.len()).contains(&given.len()) && !key_suffices {
-        let why = "to hold an address without a configuration file, name --ip, --interface and --trigger-key";
+        let why =
+            "without a configuration file, --ip, --interface and --trigger-key are all required";
         return Some(why.to_owned());
     }
     // Allow both flags if `--ip` is set too: `--trigger-key` may then come from the daemon's own
     // flags, which are prepended to the command's.
     (cli.daemon.is_some() && has(TRIGGER_KEY.name) && !has(IP.name))
-        .then(|| "--daemon and --trigger-key exclude each other".to_owned())
+        .then(|| "--daemon and --trigger-key cannot be used together".to_owned())
 }

@@ -34,7 +34,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
         "Set up:",
         &["init", "join", "leave", "import", "acl-policy"],
     ),
-    ("Run beside Patroni:", &["follow"]),
+    ("Run with Patroni:", &["follow"]),
 ];
 
 /// The most common daemon flags, which are the only ones that `--help` lists.
@@ -93,7 +93,9 @@ pub fn command() -> clap::Command {
 fn options_topic() -> clap::Command {
     clap::Command::new(OPTIONS)
         .hide(true)
-        .about("All flags of the daemon. Most can also be set below `vip-elector:` in the file")
+        .about(
+            "All flags of the daemon. Most can also be set under `vip-elector:` in the config file",
+        )
         .override_usage("vip-elector [OPTIONS]")
         .after_help(OPTIONS_END)
         .disable_help_flag(true)

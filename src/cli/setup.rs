@@ -13,32 +13,32 @@ pub(crate) enum Setup {
     /// Create the configuration and certificates for a new cluster with its own etcd
     #[command(after_help = examples(&INIT_EXAMPLES))]
     Init(Box<Init>),
-    /// Set this machine up from its file of init: etcd, configuration and services
+    /// Set up etcd, configuration and services from this machine's .join file
     #[command(after_help = examples(&["sudo vip-elector join lb1.join", "sudo vip-elector join --repair"]))]
     Join(Join),
-    /// Remove all that join has set up on this machine, including its etcd data
+    /// Undo join on this machine, and delete its etcd data
     #[command(after_help = examples(&["sudo vip-elector leave", "sudo vip-elector leave --force"]))]
     Leave {
-        /// Do it; without this, only list what would be removed
+        /// Really remove everything; without this flag, only list what would be removed
         #[arg(long)]
         force: bool,
     },
     /// Convert a keepalived.conf, and list what could not be converted
     #[command(after_help = examples(&["vip-elector import /etc/keepalived/keepalived.conf"]))]
     Import {
-        /// keepalived's file
+        /// The keepalived.conf to convert
         file: PathBuf,
-        /// Print only this one of several groups
+        /// Print only the group with this name
         #[arg(long)]
         name: Option<String>,
     },
-    /// For vip-elector-etcd.service: warn the leaders if its stop takes the quorum away
+    /// Used by vip-elector-etcd.service: warn the leaders if stopping this member loses the quorum
     #[command(hide = true)]
     BeforeEtcdStops,
-    /// Tell the neighbours of addresses that were added by hand, as `status` advises on the last machine
+    /// Send gratuitous ARP or neighbour advertisements for VIPs that you added manually
     #[command(hide = true)]
     Announce {
-        /// Addresses that this host has
+        /// The VIPs to announce; they must be on this host
         #[arg(required = true)]
         addresses: Vec<std::net::IpAddr>,
     },
@@ -52,49 +52,51 @@ const INIT_EXAMPLES: [&str; 3] = [
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Init {
-    /// The virtual IP, such as 192.0.2.10/24; several move together
+    /// The virtual IP, such as 192.0.2.10/24; repeat the flag for VIPs that move together
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) ip: Vec<String>,
-    /// Take addresses and checks from a keepalived.conf: one for all hosts, or one for each --host
+    /// Import VIPs and health checks from a keepalived.conf: one for all hosts, or one for each --host
     #[arg(long, value_name = "FILE", conflicts_with = "ip")]
     pub(crate) from: Vec<PathBuf>,
     /// A machine that may hold the virtual IP, and its own address
     #[arg(long, value_name = "NAME=ADDRESS")]
     pub(crate) host: Vec<String>,
-    /// A machine that only counts for the quorum
+    /// A machine that is part of the etcd quorum, but never holds the virtual IP
     #[arg(long, value_name = "NAME=ADDRESS")]
     pub(crate) witness: Vec<String>,
-    /// With --update: a further host for a running site; it needs no etcd
+    /// With --update: add a host to a running cluster; the host runs no etcd
     #[arg(long, value_name = "NAME=ADDRESS", requires = "update")]
     pub(crate) add_host: Vec<String>,
-    /// With --update: forget a host of --add-host that has left
+    /// With --update: remove a host that was added with --add-host and has left
     #[arg(long, value_name = "NAME", requires = "update")]
     pub(crate) remove_host: Vec<String>,
-    /// With --update: give a virtual IP up
+    /// With --update: remove a virtual IP
     #[arg(long, value_name = "ADDRESS", requires = "update")]
     pub(crate) remove_ip: Vec<String>,
     /// With --update: replace a virtual IP, as in 192.0.2.10=192.0.2.20/24
     #[arg(long, value_name = "OLD=NEW", requires = "update")]
     pub(crate) change_ip: Vec<String>,
-    /// The interface for the virtual IP [default: each host's in that network]
+    /// The interface for the virtual IP [default: on each host, the one in the VIP's network]
     #[arg(long, value_name = "NAME")]
     pub(crate) interface: Option<String>,
     /// The name of the virtual IP's file and service [default: vip]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// How long a silent leader keeps the lead; above 2s, a takeover is no longer fast [default: 2s; --update keeps the site's]
+    /// How long to wait for an unresponsive leader; above 2s, the fast takeover is unavailable
+    /// [default: 2s; with --update, the current value]
     #[arg(long, value_name = "TIME", value_parser = NonEmptyStringValueParser::new().map(|time| duration::tidy(&time)))]
     pub(crate) lock_delay: Option<String>,
-    /// The folder ca of an earlier init: renew its certificates, change its virtual IPs, or renumber a --host or --witness
+    /// The ca directory from an earlier init; use it to renew certificates, change virtual IPs, or
+    /// change the address of a --host or --witness
     #[arg(long, value_name = "DIR")]
     pub(crate) update: Option<PathBuf>,
     /// Where to write the files
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub(crate) output: PathBuf,
-    /// How long the machines' certificates last
+    /// Validity of the machines' certificates, in days
     #[arg(long, default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=7300))]
     pub(crate) days: u32,
-    /// etcd takes this TCP port and the next
+    /// TCP port for etcd, which also uses the next port
     #[arg(
         long,
         value_name = "PORT",
@@ -103,22 +105,22 @@ pub(crate) struct Init {
     )]
     pub(crate) etcd_port: u16,
 
-    /// Only lead while this systemd unit runs
+    /// Health check: this systemd unit must be active
     #[arg(long, value_name = "UNIT", help_heading = "Health")]
     health_unit: Vec<String>,
-    /// Only lead while this TCP port accepts
+    /// Health check: this TCP port must accept connections
     #[arg(long, value_name = "PORT", help_heading = "Health")]
     health_port: Vec<String>,
-    /// Only lead while this interface is up
+    /// Health check: this interface must be up
     #[arg(long, value_name = "NAME", help_heading = "Health")]
     health_interface: Vec<String>,
-    /// Only lead while this URL answers with 2xx
+    /// Health check: this URL must return a 2xx status
     #[arg(long, value_name = "URL", help_heading = "Health")]
     health_url: Option<String>,
-    /// Only lead while this command exits with 0
+    /// Health check: this command must exit with 0
     #[arg(long, value_name = "COMMAND", help_heading = "Health")]
     health_command: Option<String>,
-    /// prefer: one host keeps the address even if the checks of all fail [default: require]
+    /// prefer: one host keeps the VIP even if all hosts are unhealthy [default: require]
     #[arg(long, value_name = "MODE", help_heading = "Health", value_parser = StringValueParser::new().map(|mode| mode.to_ascii_lowercase()))]
     health_mode: Option<String>,
 }
@@ -141,19 +143,20 @@ impl Init {
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Join {
-    /// What init has written for this machine
+    /// The .join file that init created for this machine
     #[arg(required_unless_present = "repair")]
     pub(crate) file: Option<PathBuf>,
-    /// Mend this machine's etcd from the others, if its data is damaged, lost or full; needs no file
+    /// Rebuild this machine's etcd member from the others, if its data is damaged, lost or full;
+    /// needs no .join file
     #[arg(long, exclusive = true)]
     repair: bool,
-    /// The interface for the virtual IP, if it is not the one in the file or in that network
+    /// The interface for the virtual IP [default: from the file, else the one in the VIP's network]
     #[arg(long, value_name = "NAME")]
     pub(crate) interface: Option<String>,
-    /// Do not wait for machines that are off: you know that they have never joined
+    /// Do not wait for unreachable machines; use only if you know that they have never joined
     #[arg(long)]
     pub(crate) first_time: bool,
-    /// Only write the files of a first set-up below this folder; needs no root
+    /// Only write the files for a first setup into this directory; does not need root
     #[arg(long, value_name = "DIR")]
     pub(crate) output: Option<PathBuf>,
 }

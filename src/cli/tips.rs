@@ -42,9 +42,9 @@ fn tip(name: &str) -> Option<String> {
     let owners = Vec::from_iter(Command::ALL.into_iter().filter(has_flag).map(Command::name));
     match owners.is_empty() {
         true => Some(format!(
-            "that is a directive of keepalived's; {}",
+            "this is a keepalived directive; {}",
             instead_of(name)?
         )),
-        false => Some(format!("--{name} belongs to {}", owners.join(", "))),
+        false => Some(format!("--{name} applies only to {}", owners.join(", "))),
     }
 }

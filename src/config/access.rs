@@ -57,7 +57,7 @@ fn consul(reader: &mut Reader<'_>) -> Option<Access> {
     });
     if !endpoints.iter().any(Endpoint::speaks_tls) {
         let options = [CA_FILE, CA_PATH, CLIENT_CERT, TLS_SERVER_NAME].map(|option| option.name);
-        warn_without_tls(reader, &options, "https:// in front of Consul's address");
+        warn_without_tls(reader, &options, "https:// in Consul's address");
     } else if let Some(written) = &unverified {
         let (store, flag) = ("Consul", CA_FILE.flag);
         let caution = WarningKind::Unverified { store, flag };

@@ -105,8 +105,8 @@ fn find_interface(
     let mut found = network::interfaces(address.value, &reader.sources).into_iter();
     let range = match (found.next(), found.next()) {
         (Some(only), None) => return Some(address.with_value(only)),
-        (None, _) => "an address in a network that this host is in, or name its `interface`",
-        (Some(_), _) => "an address in the network of only one interface, or name its `interface`",
+        (None, _) => "a VIP in one of this host's networks, or set `interface`",
+        (Some(_), _) => "a VIP that matches the network of only one interface, or set `interface`",
     };
     reader
         .findings

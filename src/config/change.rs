@@ -36,7 +36,7 @@ impl Config {
             .as_ref()
             .filter(|_| self.has_copied_password);
         let user = copied_login.map(|login| {
-            let why = "systemd has copied the password at the start";
+            let why = "systemd copies the password only at startup";
             Fixed::new(
                 options::ETCD_USER.name,
                 why,

@@ -12,7 +12,7 @@ use thiserror::Error;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ParseError {
     /// A number without a unit.
-    #[error("has no unit; write {number}s or {milliseconds}ms")]
+    #[error("has no unit; use {number}s or {milliseconds}ms")]
     NoUnit {
         /// The number as written.
         number: String,
@@ -20,13 +20,13 @@ pub enum ParseError {
         milliseconds: u128,
     },
     /// A part without a number, or a unit that Go does not know.
-    #[error("is no duration; write it like 10s, 1m30s, 1.5s or 250ms")]
+    #[error("is not a duration; use a value like 10s, 1m30s, 1.5s or 250ms")]
     Malformed,
     /// A negative duration.
-    #[error("is negative; leave the minus sign out")]
+    #[error("is negative; remove the minus sign")]
     Negative,
     /// Longer than the 64-bit nanoseconds of a Go duration allow (292 years).
-    #[error("is longer than any duration can be; write it like 10s or 1m30s")]
+    #[error("is too large; use a value like 10s or 1m30s")]
     TooLong,
 }
 

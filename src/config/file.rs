@@ -524,7 +524,7 @@ fn meant(key: &str) -> Option<String> {
     let setting = similar(key, settings.chain([OWN])).map(str::to_owned);
     setting.or_else(|| {
         let option = similar(key, OWN_OPTIONS.iter().copied())?;
-        Some(format!("{option}, indented below `{OWN}:`"))
+        Some(format!("{option}, indented under `{OWN}:`"))
     })
 }
 

@@ -14,7 +14,7 @@ use super::report::{Fault, WarningKind};
 /// variables or flags.
 const ENVIRONMENT: &str = "VIP_*";
 const FLAGS: &str = "the flags";
-const NO_FILE: &str = "the flags and variables, as there is no --config";
+const NO_FILE: &str = "flags and environment, without --config";
 
 /// Reads the files named by flags, in the order of the flags, then those in the directory, sorted
 /// by name.

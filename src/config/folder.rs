@@ -37,11 +37,11 @@ impl fmt::Display for Stray {
         match self {
             Self::Copy(what) => write!(
                 f,
-                "{what}, or give a mere copy a name that does not end in .yml: with a service for both files, neither starts"
+                "{what}, or, if one file is only a backup, rename it so that it does not end in .yml; if both files get a service, neither starts"
             ),
             Self::Unread(path) => write!(
                 f,
-                "nothing reads {}, because no shared file has that name",
+                "{} is ignored, because no shared config file has the same name",
                 plain(&path.display().to_string())
             ),
         }

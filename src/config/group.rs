@@ -230,7 +230,7 @@ fn check_conversions(reader: &mut Reader<'_>, file: &File) {
     for conversion in file.conversions() {
         let (setting, written) = (conversion.setting, &conversion.written);
         if setting == "consul-token" {
-            let read = "another one".to_owned();
+            let read = "a different token".to_owned();
             findings.problem_at(setting, &written.origin, Fault::Unquoted { read });
         } else {
             let read = conversion.read.clone();

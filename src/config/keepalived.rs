@@ -17,7 +17,7 @@ pub(crate) struct Advice {
 macro_rules! needless {
     ($why:literal) => {
         Advice {
-            instead: concat!("leave it out: ", $why),
+            instead: concat!("remove it: ", $why),
             once_left_out: $why,
         }
     };
@@ -29,12 +29,16 @@ pub(crate) fn advice(word: &str) -> Option<Advice> {
         once_left_out: instead,
     };
     Some(match word.to_lowercase().replace('-', "_").as_str() {
-        "nopreempt" | "no_preempt" => needless!("by default, the address stays where it is"),
-        "state" => needless!("the first healthy host leads, and `priority` says who is next"),
+        "nopreempt" | "no_preempt" => {
+            needless!("by default, the VIP does not move back to a recovered host")
+        }
+        "state" => needless!(
+            "the first healthy host becomes the leader, and `priority` decides which is next"
+        ),
         "weight" => replace("use `health-mode: prefer`"),
-        "advert_int" => needless!("`lock-delay` says how soon a dead host is replaced"),
+        "advert_int" => needless!("`lock-delay` sets how soon a dead host is replaced"),
         "vrrp_instance" => replace("write a file for each instance"),
-        "vrrp_sync_group" => replace("list what moves together in `addresses`"),
+        "vrrp_sync_group" => replace("list the VIPs that move together in `addresses`"),
         "virtual_router_id" => replace("name the group with `trigger-key`"),
         "virtual_ipaddress" | "virtual_ipaddress_excluded" => {
             replace("use `ip`, and `addresses` for more than one")
@@ -42,7 +46,7 @@ pub(crate) fn advice(word: &str) -> Option<Advice> {
         "dev" => replace("use `interface`"),
         "virtual_routes" => replace("use `routes`"),
         "virtual_rules" | "static_rules" | "static_routes" | "static_ipaddress" => {
-            replace("leave that to the network's configuration")
+            replace("set this in the host's network configuration")
         }
         "track_script" | "vrrp_script" | "script" | "track_file" | "vrrp_track_file" => {
             replace("use `health-command`")
@@ -69,29 +73,27 @@ pub(crate) fn advice(word: &str) -> Option<Advice> {
             needless!("the hosts find each other in the store")
         }
         "authentication" | "auth_type" | "auth_pass" => {
-            needless!("datagrams are signed with secrets from the store")
+            needless!("heartbeats are signed with secrets from the store")
         }
         "use_vmac" => needless!(
-            "the address has the interface's own MAC, so change rules and scripts that name `vrrp.N`"
+            "the VIP uses the interface's own MAC address, so update rules and scripts that refer to `vrrp.N`"
         ),
         "virtual_server" | "real_server" => {
             needless!("vip-elector does not balance load; keep keepalived for that, or use HAProxy")
         }
         "enable_script_security" => {
-            needless!("see for yourself that only root can change the scripts")
+            needless!("check manually that only root can change the scripts")
         }
         "net_namespace" => replace("set `NetworkNamespacePath=` in the service"),
         "no_accept" | "vrrp_strict" | "vrrp_iptables" => {
-            needless!(
-                "the leader accepts what is sent to the address, unless your firewall drops it"
-            )
+            needless!("the leader accepts traffic to the VIP, unless your firewall drops it")
         }
         "global_defs"
         | "router_id"
         | "script_user"
         | "vrrp_version"
         | "vrrp_skip_check_adv_addr" => Advice {
-            instead: "leave it out",
+            instead: "remove it",
             once_left_out: "it is not needed",
         },
         _ => return None,

@@ -52,7 +52,7 @@ pub(super) fn complete(mut file: File, reader: &mut Reader<'_>) -> Option<File> 
     for (name, entry, other) in file.shared_with(&machine) {
         let keep = match name == PEER_LISTEN.name {
             true => "its port",
-            false => "the machine's",
+            false => "the setting in the machine file",
         };
         let other = other.origin.clone();
         findings.problem_at(name, &entry.origin, Fault::SpellingsDiffer { other, keep });
@@ -68,7 +68,7 @@ pub(super) fn complete(mut file: File, reader: &mut Reader<'_>) -> Option<File> 
     let keys = file.shared_with(&local);
     for (name, other, entry) in keys.filter(|it| ["trigger-key", MACHINE_FILE.name].contains(&it.0))
     {
-        let (other, keep) = (other.origin.clone(), "that one");
+        let (other, keep) = (other.origin.clone(), "the setting in the shared file");
         findings.problem_at(name, &entry.origin, Fault::SpellingsDiffer { other, keep });
     }
     file.overlay(machine);

@@ -36,17 +36,17 @@ use super::text::keyword;
 use super::{CheckMode, KernelLease, LogFormat, MetricsDetail, parse};
 
 // Message fragments that explain why a reload cannot change an option.
-pub(super) const LOCATION: &str = "the sessions and the keys are there";
-const SESSION: &str = "the session was made with it";
+pub(super) const LOCATION: &str = "the daemon's sessions and keys are stored there";
+const SESSION: &str = "the setting is fixed when the session is created";
 pub(super) const ADDRESS: &str = "the VIP must be removed and added again";
-const OTHERS: &str = "the other hosts were told of it";
-const PRIVILEGES: &str = "privileges are given up at the start";
-pub(super) const ELECTION: &str = "the election was begun with it";
+const OTHERS: &str = "the other hosts already use the old value";
+const PRIVILEGES: &str = "privileges are dropped at startup";
+pub(super) const ELECTION: &str = "the setting is fixed when the election starts";
 
 // Advice for operators who set a Consul-only option although the store is etcd.
-const PROBE: &str = "etcd runs no checks, so use --health-url or --health-command; the drop-in etcd.conf takes \
-                     --check-id out of vip-elector.service";
-const PREFIX: &str = "begin the trigger key with a prefix of your own instead";
+const PROBE: &str = "etcd runs no checks, so use --health-url or --health-command; the drop-in etcd.conf removes \
+                     --check-id from vip-elector.service";
+const PREFIX: &str = "add a prefix to the trigger key instead";
 const USER: &str = "use --etcd-user with --etcd-password-file, or a client certificate";
 
 const ANY_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
@@ -57,10 +57,10 @@ const DAY: Duration = secs(24 * 60 * 60);
 // Messages list the options in this order. The limits of `ttl`, `lock-delay` and `liveness-ttl`
 // depend on other settings, so `relations.rs` checks them.
 option_table! {
-    /// Address of Consul, or several with commas [default: the file's, else 127.0.0.1:8500]
+    /// Consul addresses, comma-separated [default: from the config file, else 127.0.0.1:8500]
     ADDR = "addr" in Consul("URL"), Applies, BOTH.on_consul("use --etcd-endpoints or dcs-endpoints");
-    /// How long the kernel keeps the muted VIP of a dead daemon, in whole seconds up to 15s; the
-    /// daemon refreshes it after half that time [default: as short as possible]
+    /// Lifetime of the VIP on the interface, in whole seconds up to 15s; the daemon refreshes it at
+    /// half-time, and the kernel removes the VIP if the daemon dies [default: as short as possible]
     ADDRESS_LIFETIME: Option<Duration> = "address-lifetime" in Vip("DURATION"), NeedsRestart(ADDRESS), BOTH, custom(
         None,
         |text| parse::seconds_within(secs(1)..=secs(MAX_KERNEL_LIFETIME), text).map(Some),
@@ -81,7 +81,7 @@ option_table! {
     /// How long the interface may lack a carrier before another host takes over, up to 60s
     CARRIER_DELAY: Duration = "carrier-delay" in Vip("DURATION"), NeedsRestart(ADDRESS), BOTH,
         duration!(millis(300), ZERO..=secs(60));
-    /// Consul check that must pass for this host to lead
+    /// Consul check that must pass for this host to be the leader
     CHECK_ID = "check-id" in Health("ID"), RestartsGroup(SESSION),
         ELECTOR.on_consul(PROBE).per_group(|group| shown(group.session.check_id.as_deref().unwrap_or("none")));
     /// session: a failing Consul check ends the session; watch: the daemon watches the check, and
@@ -92,37 +92,38 @@ option_table! {
     CLIENT_CERT = "client-cert" in Consul("FILE"), Applies, BOTH.on_consul("use --etcd-cert-file");
     /// Private key of --client-cert, PEM
     CLIENT_KEY = "client-key" in Consul("FILE"), Applies, BOTH.on_consul("use --etcd-key-file");
-    /// CA that issued etcd's certificate, PEM [default: the file's, else the system's CAs]
+    /// CA that issued etcd's certificate, PEM [default: from the config file, else the system's CAs]
     ETCD_CA_FILE = "etcd-ca-file" in Etcd("FILE"), Applies, BOTH.on_etcd(CA_FILE.flag);
     /// Client certificate for etcd, PEM; needs --etcd-key-file
     ETCD_CERT_FILE = "etcd-cert-file" in Etcd("FILE"), Applies, BOTH.on_etcd(CLIENT_CERT.flag);
-    /// Addresses of etcd, with commas; TLS unless they begin with http://
-    /// [default: the file's, else http://127.0.0.1:2379]
+    /// etcd addresses, comma-separated; TLS is used unless they start with http://
+    /// [default: from the config file, else http://127.0.0.1:2379]
     ETCD_ENDPOINTS = "etcd-endpoints" in Etcd("URL"), Applies, BOTH.on_etcd(ADDR.flag);
     /// Private key of --etcd-cert-file, PEM
     ETCD_KEY_FILE = "etcd-key-file" in Etcd("FILE"), Applies, BOTH.on_etcd(CLIENT_KEY.flag);
     /// File with the password of --etcd-user
     ETCD_PASSWORD_FILE = "etcd-password-file" in Etcd("FILE"), Applies, BOTH.on_etcd(TOKEN_FILE.flag);
-    /// User in etcd, or user:password
+    /// etcd user name, or user:password
     ETCD_USER = "etcd-user" in Etcd("NAME"), Applies, BOTH.on_etcd(TOKEN_FILE.flag);
-    /// Hand over, once, if no other host can reach the VIP
+    /// Hand the VIP over (once only) if no other host can reach it
     GIVE_UP_WHEN_UNREACHABLE: bool = "give-up-when-unreachable" in Vip("BOOL"), NeedsRestart(ELECTION), ELECTOR,
         switch(false);
     /// CA that issued the certificate of --health-url, PEM [default: the system's CAs]
     HEALTH_CA_FILE = "health-ca-file" in Health("FILE"), Applies, BOTH;
-    /// Only lead while this shell command exits with 0
+    /// Health check: this shell command must exit with 0
     HEALTH_COMMAND = "health-command" in Health("COMMAND"), Applies, BOTH;
     /// Failures in a row that make this host unhealthy, 1 to 100
     HEALTH_FALL: u32 = "health-fall" in Health("NUMBER"), Applies, BOTH, number!(3, 1..=100);
-    /// Only lead while this interface is up and has a carrier; several with commas
+    /// Health check: these interfaces (comma-separated) must be up and have a carrier
     HEALTH_INTERFACE = "health-interface" in Health("NAME"), Applies, BOTH;
     /// Time between health checks, 50ms to 1h
     HEALTH_INTERVAL: Duration = "health-interval" in Health("DURATION"), Applies, BOTH,
         duration!(secs(1), millis(50)..=HOUR);
-    /// require: an unhealthy host never leads; prefer: it leads while no host is healthy
+    /// require: an unhealthy host never gets the VIP; prefer: it may, if no host is healthy
     HEALTH_MODE: bool = "health-mode" in Health("MODE"), Applies, ELECTOR,
         choice!(false; "require" => false, "prefer" => true);
-    /// Only lead while this TCP port accepts: PORT on 127.0.0.1, or ADDR:PORT; several with commas
+    /// Health check: these TCP ports (comma-separated) must accept connections; each is PORT on
+    /// 127.0.0.1, or ADDR:PORT
     HEALTH_PORT = "health-port" in Health("PORT"), Applies, BOTH;
     /// Successes in a row that make this host healthy again, 1 to 100
     HEALTH_RISE: u32 = "health-rise" in Health("NUMBER"), Applies, BOTH, number!(2, 1..=100);
@@ -131,9 +132,9 @@ option_table! {
     /// Timeout of a health check; a command that takes longer is killed
     HEALTH_TIMEOUT: Duration = "health-timeout" in Health("DURATION"), Applies, BOTH,
         duration!(secs(1), millis(1)..=HOUR);
-    /// Only lead while this systemd unit runs; several with commas
+    /// Health check: these systemd units (comma-separated) must be active
     HEALTH_UNIT = "health-unit" in Health("UNIT"), Applies, BOTH;
-    /// Only lead while this HTTP or HTTPS URL answers with 2xx
+    /// Health check: this HTTP or HTTPS URL must return a 2xx status
     HEALTH_URL = "health-url" in Health("URL"), Applies, BOTH;
     /// Timeout of each hook, after which it is killed
     HOOK_TIMEOUT: Duration = "hook-timeout" in Hooks("DURATION"), Applies, BOTH,
@@ -143,7 +144,7 @@ option_table! {
     /// Duplicate address detection before an IPv6 VIP is used: on or off
     IPV6_DAD: bool = "ipv6-dad" in Vip("MODE"), NeedsRestart(ADDRESS), BOTH,
         choice!(false; "on" => true, "off" => false);
-    /// Drop no privileges, so that hooks and the health command have all those of this process
+    /// Do not drop privileges, so that hooks and the health command inherit them
     KEEP_PRIVILEGES: Option<bool> = "keep-privileges" in Hooks("BOOL"), NeedsRestart(PRIVILEGES), BOTH, OPTIONAL_SWITCH;
     /// auto: the kernel removes the VIP if the daemon is killed or frozen; off: it does not
     KERNEL_LEASE: KernelLease = "kernel-lease" in Vip("MODE"), NeedsRestart(ADDRESS), ELECTOR,
@@ -155,12 +156,12 @@ option_table! {
         parse::listen_address,
         |listen| Some(listen.map_or("off".to_owned(), |address| address.to_string())),
     );
-    /// Time until the store detects a killed or frozen daemon; 0s: only after --ttl
+    /// Time until the store detects a killed or frozen daemon; 0s: wait for --ttl instead
     LIVENESS_TTL: Duration = "liveness-ttl" in Detection("DURATION"), RestartsGroup(SESSION),
         ELECTOR.per_group(|group| shown(Go(group.liveness_ttl.unwrap_or_default()))),
         duration!(secs(3), ZERO..=Duration::MAX);
-    /// How long a leader may be silent before another host takes over, up to 60s [default: 850ms
-    /// with --manage-vip, or 3s while no other host vouches for the leader; without --manage-vip,
+    /// How long to wait for an unresponsive leader before taking over, up to 60s [default: 850ms
+    /// with --manage-vip, or 3s if the fast takeover is unavailable; without --manage-vip,
     /// vip-manager's interval plus 1s]
     LOCK_DELAY: Duration = "lock-delay" in Election("DURATION"), RestartsGroup(SESSION),
         BOTH.per_group(|group| shown(Go(group.session.shown_lock_delay()))),
@@ -192,13 +193,14 @@ option_table! {
         choice!(MetricsDetail::Groups; "groups" => MetricsDetail::Groups, "summary" => MetricsDetail::Summary);
     /// Namespace in Consul Enterprise
     NAMESPACE = "namespace" in Consul("NAME"), NeedsRestart(LOCATION), BOTH.on_consul(PREFIX);
-    /// Shell command to run each time the VIP is added, also after something has removed it
+    /// Shell command to run each time the VIP is added, including when it is restored after removal
     ON_ADDRESS = "on-address" in Hooks("COMMAND"), Applies, BOTH;
-    /// Shell command to run when this host cannot lead: unhealthy, no store, or VIP blocked
+    /// Shell command to run when this host cannot be the leader: it is unhealthy, cannot reach the
+    /// store, or cannot add the VIP
     ON_FAULT = "on-fault" in Hooks("COMMAND"), Applies, BOTH;
-    /// Shell command to run when this host leads and has the VIP
+    /// Shell command to run when this host has become the leader and has the VIP
     ON_LEADER = "on-leader" in Hooks("COMMAND"), Applies, BOTH;
-    /// Shell command to run when this host no longer leads, or another host leads
+    /// Shell command to run when this host stops being the leader, or another host is the leader
     ON_STANDBY = "on-standby" in Hooks("COMMAND"), Applies, BOTH;
     /// Admin partition in Consul Enterprise
     PARTITION = "partition" in Consul("NAME"), NeedsRestart(LOCATION), BOTH.on_consul(PREFIX);
@@ -225,7 +227,7 @@ option_table! {
     /// How long a host must have been a standby before --preempt hands over to it
     PREEMPT_DELAY: Duration = "preempt-delay" in Election("DURATION"), RestartsGroup(ELECTION),
         ELECTOR.per_group(|group| shown(Go(group.preempt_after?))), duration!(secs(60), ZERO..=DAY);
-    /// The standby with the highest priority leads next; -1000 to 1000
+    /// The standby with the highest priority becomes the next leader; -1000 to 1000
     PRIORITY: i32 = "priority" in Election("NUMBER"), RestartsGroup(OTHERS),
         ELECTOR.per_group(|group| shown(group.priority)), number!(0, -1000..=1000);
     /// Probe the network before adding the VIP. auto: wait while another host of the group has it;
@@ -245,12 +247,13 @@ option_table! {
     RESET_CLIENTS: bool = "reset-clients" in Vip("MODE"), NeedsRestart(ADDRESS), BOTH,
         choice!(true; "on" => true, "off" => false);
     ROUTES = "routes", RestartsGroup(ADDRESS), BOTH;
-    /// TCP port of the service behind the VIP, to which the other hosts connect to check it; 0: they
-    /// only probe the VIP
+    /// TCP port of the service behind the VIP, which the other hosts check by connecting; 0: only
+    /// check that the VIP responds to ARP or ping
     SERVICE_PORT: u16 = "service-port" in Vip("PORT"), Applies,
         ELECTOR.per_group(|group| shown(group.service_port.unwrap_or(0)).filter(|_| !group.vips.is_empty())),
         number!(0, 0..=u16::MAX);
-    /// After 10 minutes, hand groups over to hosts of equal priority that lead fewer
+    /// Balance groups automatically: after 10 minutes, move them to hosts of equal priority that
+    /// lead fewer groups
     SPREAD: bool = "spread" in Election("BOOL"), Applies, ELECTOR, switch(false);
     /// Whether to verify the store's certificate; false is only for tests [default: true]
     SSL_VERIFY: Option<bool> = "ssl-verify" in Tls("BOOL"), Applies, BOTH, OPTIONAL_SWITCH;
@@ -264,10 +267,10 @@ option_table! {
     /// Whether this host may use an IPv6 VIP for its own connections: avoid or allow
     VIP_SOURCE: bool = "vip-source" in Vip("MODE"), NeedsRestart(ADDRESS), BOTH,
         choice!(false; "avoid" => false, "allow" => true);
-    /// Hosts vouch for the leader, so that it keeps the VIP while the store is unreachable: auto or off
+    /// Let the leader keep the VIP during a store outage, with the other hosts' support: auto or off
     VOUCH: bool = "vouch" in Election("MODE"), NeedsRestart(ADDRESS), ELECTOR,
         choice!(true; "auto" => true, "off" => false);
-    /// Only vouch for leaders, and never lead: for a third machine beside two hosts
+    /// Run as a witness: a third machine that supports the leader, but never holds the VIP
     WITNESS: bool = "witness" in Election("BOOL"), NeedsRestart(ADDRESS), ELECTOR, switch(false);
 }
 
@@ -275,7 +278,7 @@ option_table! {
 flag_table! {
     /// Configuration file; repeat the flag for several groups
     CONFIG = "config" in Files("FILE");
-    /// The same as --config, by the Go vip-elector's name
+    /// Alias of --config, for compatibility with the Go vip-elector
     VIP_MANAGER_CONFIG = "vip-manager-config" in Files("FILE");
     /// Directory of configuration files (*.yml, *.yaml), one for each group
     CONFIG_DIR = "config-dir" in Files("DIR");
@@ -283,18 +286,18 @@ flag_table! {
     IP = "ip" in NoFile("ADDRESS");
     /// The network interface for the VIP
     INTERFACE = "interface" in NoFile("NAME");
-    /// The key in the store that the leader holds; it names the group
+    /// Key in the store that the hosts compete for; also the name of the group
     TRIGGER_KEY = "trigger-key" in NoFile("KEY");
-    /// The store: consul or etcd [default: the file's, else consul]
+    /// The store: consul or etcd [default: from the config file, else consul]
     DCS_TYPE = "dcs-type" in NoFile("STORE");
-    /// Value written into the trigger key [default: trigger-value, else the host name]
+    /// This host's name in the group [default: trigger-value, else the host name]
     HOSTNAME = "hostname" in Election("NAME");
     /// ACL token; every local user can read a command line, so prefer --token-file
     TOKEN = "token" in Consul("TOKEN");
     /// Password of --etcd-user; every local user can read a command line, so prefer
     /// --etcd-password-file
     ETCD_PASSWORD = "etcd-password" in Etcd("PASSWORD");
-    /// Addresses of the store, with commas, or the address of Patroni's API
+    /// Addresses of the store, comma-separated, or the address of Patroni's API
     DCS_ENDPOINTS = "dcs-endpoints" in Follower("URL");
     /// This host's name in Patroni; with --dcs-type=patroni, an HTTP status
     /// [default: the host name, or 200]
@@ -305,7 +308,7 @@ flag_table! {
     CONSUL_TOKEN = "consul-token" in Follower("TOKEN");
     /// basic: add the VIP to the interface; hetzner: have a failover IP routed here [default: basic]
     MANAGER_TYPE = "manager-type" in Follower("TYPE");
-    /// Longest time between two reads; it can only make them more frequent
+    /// Maximum time between two checks of Patroni's leader; can only shorten the built-in interval
     INTERVAL = "interval" in Follower("MS");
     /// Ignored, as in vip-manager
     RETRY_NUM = "retry-num" in Follower("NUMBER");

@@ -55,7 +55,7 @@ impl fmt::Display for Origin {
             Self::Credential(name) => write!(f, "systemd credential {name}"),
             Self::HostName => f.write_str("this host's name"),
             Self::Default => f.write_str("default"),
-            Self::Scale => f.write_str("longer for this many addresses"),
+            Self::Scale => f.write_str("default, raised for this many VIPs"),
         }
     }
 }

@@ -132,7 +132,7 @@ fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
             "to" | "unicast" => {}
             "blackhole" | "unreachable" | "prohibit" | "throw" | "local" => {
                 return Err(format!(
-                    "is of the type `{word}`, which needs no address: leave it to the network's configuration"
+                    "is a `{word}` route, which does not depend on the VIP and belongs in the host's network configuration"
                 ));
             }
             _ if to.is_none() => to = Some(word),
@@ -141,7 +141,7 @@ fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
                     "has a second destination, `{word}`: a gateway needs `via`, and several routes need a list, or a line each below `routes: |`"
                 ));
             }
-            _ => return Err(format!("has the word `{word}`, which is not known")),
+            _ => return Err(format!("has the unknown keyword `{word}`")),
         }
     }
     let first = addresses.first().map(|(vip, _)| vip.address());
@@ -164,7 +164,7 @@ fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
     let (owner, on) = addresses
         .iter()
         .min_by_key(rank)
-        .ok_or("has no address to go with")?;
+        .ok_or("has no VIP to belong to")?;
     // `dev` defaults to the VIP's interface, unless the gateway is in another subnet; the kernel
     // then finds the interface by itself.
     if interface.is_none()
@@ -198,7 +198,7 @@ fn check_options(route: &Route) -> Result<(), String> {
     ] {
         if let Some(value) = value.filter(|it| !(least..=most).contains(it)) {
             return Err(format!(
-                "has `{word} {value}`, which is not from {least} to {most}"
+                "has `{word} {value}`, which is outside the range {least} to {most}"
             ));
         }
     }
@@ -231,7 +231,7 @@ fn set<T: FromStr>(place: &mut Option<T>, word: &str, value: Option<&str>) -> Re
     let value = value.ok_or_else(|| format!("has nothing after `{word}`"))?;
     let parsed = value
         .parse()
-        .map_err(|_| format!("has `{value}` after `{word}`, which does not fit there"))?;
+        .map_err(|_| format!("has the invalid value `{value}` after `{word}`"))?;
     match place.replace(parsed) {
         None => Ok(()),
         Some(_) => Err(format!("has `{word}` twice")),
@@ -251,7 +251,7 @@ fn destination(text: &str, like: Option<IpAddr>) -> Result<Vip, String> {
             both.and_then(|(address, prefix)| Vip::new(address, prefix))
         }
     };
-    network.ok_or_else(|| format!("leads to `{text}`, which is no network"))
+    network.ok_or_else(|| format!("has the invalid destination `{text}`"))
 }
 
 const fn is_link_local(address: IpAddr) -> bool {
@@ -311,14 +311,14 @@ mod tests {
             ("default via", "has nothing after `via`"),
             (
                 "default via router",
-                "has `router` after `via`, which does not fit there",
+                "has the invalid value `router` after `via`",
             ),
             ("default dev wan dev lan", "has `dev` twice"),
-            ("default tos 16", "has the word `tos`, which is not known"),
-            ("10.0.0.0/33", "leads to `10.0.0.0/33`, which is no network"),
+            ("default tos 16", "has the unknown keyword `tos`"),
+            ("10.0.0.0/33", "has the invalid destination `10.0.0.0/33`"),
             (
                 "blackhole 10.0.0.0/8",
-                "is of the type `blackhole`, which needs no address: leave it to the network's configuration",
+                "is a `blackhole` route, which does not depend on the VIP and belongs in the host's network configuration",
             ),
             ("10.0.0.0/8 via fe80::1", "mixes IPv4 and IPv6"),
         ] {

@@ -43,7 +43,7 @@ pub(super) fn of_etcd(reader: &mut Reader<'_>) -> Vec<Sourced<Endpoint>> {
     let (entry, _) = written(reader, &ETCD_ENDPOINTS, "ETCDCTL_ENDPOINTS", LOCAL_ETCD);
     let (name, texts, findings) = (ETCD_ENDPOINTS.name, split(&entry), &mut reader.findings);
     if texts.is_empty() {
-        let what = "names no endpoint";
+        let what = "has no endpoint";
         findings.problem_at(name, &entry.origin, Fault::EtcdEndpoint { what });
     }
     let accept = |text: &Written| {
@@ -65,15 +65,15 @@ pub(super) fn of_etcd(reader: &mut Reader<'_>) -> Vec<Sourced<Endpoint>> {
 /// Parses an etcd endpoint; the scheme defaults to `https` and the port to 2379. The error is a
 /// message fragment that describes the mistake.
 fn etcd_endpoint(text: &str) -> Result<Endpoint, &'static str> {
-    const NO_ADDRESS: &str = "is no host with an optional port";
+    const NO_ADDRESS: &str = "is not a valid host or host:port";
     let (scheme, rest) = text.split_once("://").unwrap_or(("https", text));
     let scheme = scheme.to_ascii_lowercase();
     if scheme != "http" && scheme != "https" {
-        return Err("has another scheme than http:// and https://");
+        return Err("has a scheme other than http:// or https://");
     }
     let authority = rest.trim_end_matches('/');
     if authority.contains('/') {
-        return Err("has a path, which etcd does not take");
+        return Err("has a path, which etcd does not support");
     }
     let mut url = http(&scheme, authority).map_err(|fault| {
         match matches!(fault, Fault::Ipv6WithoutBrackets) {

@@ -27,7 +27,7 @@ pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Access> {
     }
     if !endpoints.iter().any(|endpoint| endpoint.speaks_tls()) {
         let settings = [ETCD_CA_FILE.name, ETCD_CERT_FILE.name, TLS_SERVER_NAME.name];
-        warn_without_tls(reader, &settings, "https:// in front of etcd's address");
+        warn_without_tls(reader, &settings, "https:// in etcd's address");
     } else if let Some(written) = &unverified {
         let (store, flag) = ("etcd", ETCD_CA_FILE.flag);
         let caution = WarningKind::Unverified { store, flag };
@@ -75,8 +75,8 @@ fn login(reader: &mut Reader<'_>) -> Option<SecretString> {
         }
         Some(Source::File(file)) => secret_file(reader, ETCD_PASSWORD_FILE.name, &file, parse)?,
         None => {
-            let missing = "a password: --etcd-password-file (ETCDCTL_PASSWORD), or the credential of the service, which a \
-                           command finds with CREDENTIALS_DIRECTORY=/etc/vip-elector".to_owned();
+            let missing = "a password (--etcd-password-file, ETCDCTL_PASSWORD, or the service's credential via \
+                           CREDENTIALS_DIRECTORY=/etc/vip-elector)".to_owned();
             findings.problem_at(ETCD_USER.name, &user.origin, Fault::Partner { missing });
             return None;
         }
@@ -124,9 +124,9 @@ pub(super) fn parse(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
 /// same kind (login or certificate).
 fn warn_of_vip_managers(reader: &mut Reader<'_>) {
     const LOGIN: &str =
-        "a user that may write, as etcd-user and etcd-password-file below `vip-elector:`";
+        "a user with write access, as etcd-user and etcd-password-file under `vip-elector:`";
     const PAIR: &str =
-        "a certificate that may write, as etcd-cert-file and etcd-key-file below `vip-elector:`";
+        "a certificate with write access, as etcd-cert-file and etcd-key-file under `vip-elector:`";
     for (setting, ours, instead) in [
         ("etcd-user", ETCD_USER.name, LOGIN),
         ("etcd-password", ETCD_USER.name, LOGIN),

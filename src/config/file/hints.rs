@@ -50,7 +50,7 @@ fn hint(line: &str) -> Option<String> {
     match first.strip_suffix(':').filter(|key| is_command(key)) {
         Some(key) => Some(format!("{key} {}", Fault::CommandAsList)),
         None => value.contains("]:").then(|| {
-            "YAML takes the `[` of an IPv6 address for a list; put the address in quotes, like '[::1]:443'".to_owned()
+            "YAML reads the `[` of an IPv6 address as a list; quote the address, like '[::1]:443'".to_owned()
         }),
     }
 }

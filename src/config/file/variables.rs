@@ -13,8 +13,8 @@ use super::super::text::is_toml;
 /// A map from environment variable names to their values.
 pub(in crate::config) type Variables = BTreeMap<String, String>;
 
-pub(super) const NOT_FOR_ELECTIONS: &str = "it has lines like VIP_IP=..., which only a follower reads from a file; for a follower, add \
-     --follow; for an election, leave this flag out, and load the file with EnvironmentFile= in the unit";
+pub(super) const NOT_FOR_ELECTIONS: &str = "it has lines like VIP_IP=..., which only `vip-elector follow` reads from a file; for Patroni mode, add \
+     --follow; otherwise omit this flag, and load the file with EnvironmentFile= in the unit";
 
 /// Parses an environment file. Returns `None` if the file is in another format, that is, if it is a
 /// TOML file or its first non-comment line is not `NAME=VALUE`.

@@ -68,7 +68,7 @@ pub(super) fn parse(text: &str) -> Result<Content, Fault> {
             {
                 reason = format!("{reason}; {hint}");
             } else if reason.contains("did not find expected") {
-                reason += "; see how that line and those above it are indented";
+                reason += "; check the indentation of that line and the lines above it";
             }
             Fault::NotYaml { reason }
         })?;
@@ -168,7 +168,7 @@ fn spelling(text: &str, at: Location) -> Result<String, String> {
         });
     range
         .map(str::to_owned)
-        .ok_or_else(|| format!("put the value at line {} into quotes", at.line()))
+        .ok_or_else(|| format!("quote the value in line {}", at.line()))
 }
 
 impl<'de> Deserialize<'de> for Tree {

@@ -10,49 +10,52 @@ use super::super::origin::Origin;
 /// What is suspicious about a value, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum WarningKind {
-    #[error("is an older name, which only vip-manager up to 4.2 reads; write {new}")]
+    #[error("is an old name that only vip-manager 4.2 and earlier read; rename it to {new}")]
     OlderName { new: String },
-    #[error("is no name that vip-manager reads, though its sample file has it; write {new}")]
+    #[error("is not read by vip-manager, although its sample file has it; rename it to {new}")]
     NeverRead { new: String },
-    #[error("has an older name, and {other} counts, as in vip-manager 5; leave the older one out")]
+    #[error(
+        "uses an old name and is overridden by {other}, as in vip-manager 5; remove the old \
+         name"
+    )]
     OlderNameIgnored { other: Origin },
-    #[error("is not known, and ignored; correct its name, or leave it out")]
+    #[error("is unknown and ignored; correct the name or remove it")]
     UnknownKey,
-    #[error("is not known, and ignored; did you mean {meant}?")]
+    #[error("is unknown and ignored; did you mean {meant}?")]
     MisspeltKey { meant: String },
     #[error(
-        "holds a `/`, so that the other hosts do not count this one as a standby; write a name without it"
+        "contains `/`, so the other hosts do not see this host as a standby; use a name without \
+         `/`"
     )]
     NoCandidate,
-    #[error(
-        "is written as this host's value, but vip-manager compares with {other}; write the same in both"
-    )]
+    #[error("differs from the name that vip-manager expects, {other}; use the same name in both")]
     NotTheTriggerValue { other: String },
     #[error(
-        "leaves vip-manager no time to notice that this host leads no longer (its interval is {interval}), so that two hosts \
-         may hold the address; write {least} or more"
+        "is too short for vip-manager's interval of {interval}, so two hosts may hold the VIP \
+         after a failover; use {least} or more"
     )]
     LockDelayBelowInterval { interval: Go, least: Go },
     #[error(
-        "leaves the address up when the daemon is killed or frozen, while another host takes it; write \
-         auto unless another program of this host cannot bear the refresh events"
+        "lets a killed or frozen daemon keep the VIP while another host takes over; use auto \
+         unless the VIP's refresh events disturb another program"
     )]
     NoKernelLease,
     #[error(
-        "is more than this host: whoever reaches it can read, unencrypted, who leads and what goes wrong; \
-         write 127.0.0.1 unless the network keeps strangers out"
+        "opens the status port to the network, without authentication or encryption; use \
+         127.0.0.1 unless the network is trusted"
     )]
     ListensBeyond,
     #[error(
-        "leaves {store}'s certificate unverified, so anybody in between can pose as {store}; name its CA with {flag} instead"
+        "disables verification of {store}'s certificate, so an attacker could impersonate \
+         {store}; set the CA with {flag} instead"
     )]
     Unverified {
         store: &'static str,
         flag: &'static str,
     },
     #[error(
-        "is on the command line, where every user of this host can read it; write it into a file, and \
-         name that with {flag}"
+        "is on the command line, where every local user can read it; put it in a file and use \
+         {flag}"
     )]
     InProcessList { flag: &'static str },
     #[error(
@@ -61,22 +64,23 @@ pub enum WarningKind {
     )]
     TokenFileDiffers,
     #[error(
-        "is no interface of this host, so that this group waits for it; `ip link` lists those that are there"
+        "does not exist on this host, so the group waits for it to appear; check the name with \
+         `ip link`"
     )]
     NoInterfaceYet,
     #[error(
-        "differs from {other}: each ends the sessions of its own groups, but the maintenance of the services that \
-         own them is not noticed, only that of the node; run a process for each check where that matters"
+        "differs from {other}, so only node maintenance is detected, not service maintenance; \
+         if you need that, run one daemon for each check"
     )]
     SeveralChecks { other: Origin },
     #[error(
-        "lies in {folders} folders, and each is watched by itself; groups whose keys share one, like \
-         service/vips/web and service/vips/db, share the watching"
+        "values use {folders} different key prefixes, and each prefix needs a separate watch; \
+         use a common prefix, as in service/vips/web and service/vips/db"
     )]
     ManyFolders { folders: usize },
     #[error(
-        "is set for {groups} groups; with more than {most}, hosts do not vouch for a leader while {store} is silent, and a \
-         lock-delay that is not set is {lock_delay}"
+        "is set for {groups} groups; with more than {most}, leaders lose their VIPs while \
+         {store} is unreachable, and the default lock-delay is {lock_delay}"
     )]
     ManyGroups {
         groups: usize,
@@ -85,8 +89,8 @@ pub enum WarningKind {
         lock_delay: Go,
     },
     #[error(
-        "is an IPv6 address {addresses} times; with more than {most}, Linux needs so long to prolong them that a \
-         lock-delay that is not set is {lock_delay}; one host has held 2000"
+        "is set to {addresses} IPv6 VIPs; Linux is slow to refresh more than {most}, so the \
+         default lock-delay is {lock_delay} (tested with up to 2000 on one host)"
     )]
     ManyIpv6Addresses {
         addresses: usize,
@@ -94,88 +98,90 @@ pub enum WarningKind {
         lock_delay: Go,
     },
     #[error(
-        "has a path, which is left out, as vip-manager does; where a proxy in front of Consul needs it, write the \
-         address as `addr` below `vip-elector:`"
+        "has a path, which is ignored, as in vip-manager; if a proxy in front of Consul needs \
+         the path, set the URL as `addr` under `vip-elector:`"
     )]
     PathLeftOut,
-    #[error(
-        "has no scheme, without which vip-manager takes no address; write http:// or https:// in front"
-    )]
+    #[error("has no scheme, which vip-manager requires; add http:// or https://")]
     SchemeMissing,
     #[error(
-        "asks the virtual IP, which is on no host once the probe has failed everywhere, so that no host gets well \
-         again; name 127.0.0.1, or an address that the host keeps"
+        "checks the VIP itself, so no host can become healthy while no host has the VIP; check \
+         127.0.0.1 or the host's own address"
     )]
     ProbesVirtualIp,
-    #[error(
-        "is skipped, because only *.yml and *.yaml are read; rename it if it describes a group"
-    )]
+    #[error("is skipped, because only *.yml and *.yaml are read; rename it if it defines a group")]
     SkippedFile,
-    #[error("means nothing without {without}; add that, or leave this out")]
+    #[error("has no effect without {without}; add that, or remove this setting")]
     Idle { without: &'static str },
     #[error(
-        "is at least half the ttl of the session, so a daemon that is killed or frozen is hardly missed \
-         sooner for it; write less than {half}"
+        "is at least half the session ttl, so it barely speeds up the detection of a killed or \
+         frozen daemon; use less than {half}"
     )]
     LivenessTooLong { half: Go },
-    #[error("is missing, which means etcd, as it does to vip-manager; write `dcs-type: etcd`")]
+    #[error("is missing, so etcd is assumed, as in vip-manager; set `dcs-type: etcd`")]
     EtcdAssumed,
     #[error(
-        "is vip-manager's, which only reads, and is not used; if etcd asks for it, give vip-elector {instead}"
+        "is ignored, because it is meant for vip-manager's read-only access; if etcd requires \
+         authentication, give vip-elector {instead}"
     )]
     VipManagers { instead: &'static str },
-    #[error("has no effect, as in vip-manager; for a failover IP, write `manager-type: hetzner`")]
+    #[error("has no effect, as in vip-manager; for a failover IP, set `manager-type: hetzner`")]
     HostingType,
-    #[error("is not known, and means basic, as in vip-manager; write basic or hetzner")]
+    #[error("is unknown and treated as basic, as in vip-manager; use basic or hetzner")]
     ManagerType,
     #[error(
-        "means /{prefix}, the mask of the address's class, as in vip-manager; write the prefix length"
+        "is treated as /{prefix}, the default mask of the address class, as in vip-manager; set \
+         the prefix length"
     )]
     ClassMask { prefix: u8 },
     #[error(
-        "is ignored, because only this host's own Patroni can say whether it leads; leave it out"
+        "has an extra endpoint, which is ignored because only the local Patroni is queried; \
+         remove it"
     )]
     OtherPatroni,
-    #[error("can match on several hosts: the first of them by name gets the address")]
+    #[error("can match several hosts; the first in alphabetical order gets the VIP")]
     SeveralMatch,
     #[error(
-        "is raised to {least}; leave it out, because liveness-ttl says how soon etcd notices a dead daemon"
+        "is raised to the minimum of {least}; remove it, and use liveness-ttl to set how soon \
+         etcd detects a dead daemon"
     )]
     TtlRaised { least: Go },
     #[error(
-        "has a word that begins with `!`, which to YAML is a tag and no part of the value; leave it out, or put the whole \
-         value in quotes, as in `health-command: '! test -e FILE'`"
+        "has a word starting with `!`, which YAML treats as a tag and drops; remove it, or \
+         quote the whole value, as in `health-command: '! test -e FILE'`"
     )]
     Tag,
-    #[error("has an empty value, which is ignored; write `{spelling}`, or leave it out")]
+    #[error("has an empty value, which is ignored; use `{spelling}`, or remove it")]
     EmptyCheck { spelling: String },
-    #[error("is given more than once, and only the last one counts; {advice}")]
+    #[error("is given more than once, and only the last value is used; {advice}")]
     RepeatedCheck { advice: &'static str },
-    #[error("is ignored, because {other} replaces it; write it in one place only")]
+    #[error("is overridden by {other}; set it in one place only")]
     Replaced { other: Origin },
     #[error(
-        "is not read from the environment; write --{name}=VALUE, or `{name}: VALUE` below `vip-elector:`"
+        "is not read from the environment; use --{name}=VALUE, or `{name}: VALUE` under \
+         `vip-elector:`"
     )]
     NoVariable { name: &'static str },
-    #[error("is a directive of keepalived's, and ignored; {instead}")]
+    #[error("is a keepalived directive and is ignored; {instead}")]
     Keepalived { instead: &'static str },
     #[error(
-        "is keepalived's, and ignored: a host whose check fails does not lead, unless `health-mode: prefer` is set; leave it out"
+        "is keepalived syntax and is ignored; remove it (a host whose check fails cannot be the \
+         leader, unless `health-mode: prefer` is set)"
     )]
     Weight,
     #[error(
-        "is keepalived's, and is taken for names to check, so that this host never leads; to turn a check round, write \
-         `health-command: '! COMMAND'`"
+        "is keepalived syntax and is read as names to check, so this host can never be the \
+         leader; to invert a check, use `health-command: '! COMMAND'`"
     )]
     ReverseWeight,
     #[error(
-        "is for IPv6 and has both `proto` and `metric`, so an equal route of the host's own would be removed in its \
-         place; leave one of them out"
+        "is an IPv6 route with both `proto` and `metric`, so vip-elector could remove an \
+         identical route that it did not add; omit one of the two"
     )]
     UnmarkedRoute,
     #[error(
-        "has no prefix length, so it leads to the one address {address}/{prefix}; write {}",
-        if .address.is_unspecified() { "`default` for the default route" } else { "the prefix length" }
+        "has no prefix length, so it covers only {address}/{prefix}; use {}",
+        if .address.is_unspecified() { "`default` for the default route" } else { "a prefix length" }
     )]
     HostRoute { address: IpAddr, prefix: u8 },
 }

@@ -15,13 +15,13 @@ use crate::config::similar::similar;
 pub enum Fault {
     // Files.
     #[error(
-        "is not given; name a file with --config=/etc/vip-elector/vip.yml, or a directory of files with --config-dir; or \
-         hold an address without a file: --ip=192.0.2.10/24 --interface=eth0 --trigger-key=KEY"
+        "is required; use --config=/etc/vip-elector/vip.yml, or --config-dir for a directory of \
+         files, or run without a file: --ip=192.0.2.10/24 --interface=eth0 --trigger-key=KEY"
     )]
     NoFile,
     #[error(
-        "has {groups} groups, and a process runs {most} at most; let addresses that move together share a group \
-         (`addresses:`), or move groups to other hosts"
+        "has {groups} groups, but the limit is {most}; combine VIPs that move together into one \
+         group (`addresses:`), or move groups to other hosts"
     )]
     TooManyGroups { groups: usize, most: usize },
     #[error("cannot be read{}", vip_base::file::advice(.0))]
@@ -30,25 +30,24 @@ pub enum Fault {
     UnreadableDirectory(#[source] io::Error),
     #[error("is not UTF-8 text")]
     NotText,
-    #[error("is not UTF-8 text from line {line} on; save it as UTF-8")]
+    #[error("has invalid UTF-8 in line {line}; save it as UTF-8")]
     NotUtf8 { line: usize },
     #[error(
-        "is not YAML: line {line} holds a space that only looks like one, as text copied from a web page does; type it anew"
+        "is not valid YAML: line {line} contains a non-ASCII space, perhaps pasted from a web \
+         page; retype the line"
     )]
     WideSpace { line: usize },
-    #[error("is a template, or a variable, that was never filled in; write the value")]
+    #[error("is an unexpanded template or variable; replace it with the value")]
     Template,
-    #[error("is a template that was never filled in: see line {line}")]
+    #[error("has an unexpanded template in line {line}; replace it with the value")]
     TemplateFile { line: usize },
-    #[error("is not YAML: {reason}")]
+    #[error("is not valid YAML: {reason}")]
     NotYaml { reason: String },
-    #[error("has a `!` that YAML drops, so it would mean the opposite; write `{spelling}`")]
+    #[error("has a `!` that YAML drops, which would invert the meaning; use `{spelling}`")]
     Negation { spelling: String },
-    #[error(
-        "holds more than {most} values, which no file of vip-manager's needs; see whether an alias repeats itself"
-    )]
+    #[error("contains more than {most} values; check for a recursive YAML alias")]
     TooManyValues { most: usize },
-    #[error("is empty; write at least dcs-type, dcs-endpoints and trigger-key")]
+    #[error("is empty; set at least dcs-type, dcs-endpoints and trigger-key")]
     EmptyFile,
     #[error("is {found}, not a mapping; write it like `{example}`")]
     NotAMapping {
@@ -61,331 +60,336 @@ pub enum Fault {
         example: &'static str,
     },
     #[error(
-        "holds {found}; write each as `- 2001:db8::10`, or as `- {{ip: 2001:db8::10, netmask: 64}}`"
+        "contains {found}; write each VIP as `- 2001:db8::10` or `- {{ip: 2001:db8::10, \
+         netmask: 64}}`"
     )]
     NotAnAddress { found: &'static str },
     #[error(
-        "begins or ends with a space, which vip-manager takes for a part of it; write it without"
+        "begins or ends with a space, which vip-manager treats as part of the value; remove the \
+         space"
     )]
     EdgeSpace,
-    #[error(
-        "is spelled with `-`: write `vip-elector:`, or all that stands in it counts for nothing"
-    )]
+    #[error("is misspelt, so the whole section would be ignored; rename it to `vip-elector:`")]
     NotOwn,
-    #[error("holds a NUL (\\0); write it without")]
+    #[error("contains a NUL character (\\0); remove it")]
     Nul,
-    #[error("is {found}; write one value")]
+    #[error("is {found}; use a single value")]
     NotOneValue { found: &'static str },
-    #[error(
-        "is an option of vip-elector's, and counts for nothing outside of its mapping; write it indented below \
-         `vip-elector:`"
-    )]
+    #[error("has no effect at the top level; indent it under `vip-elector:`")]
     OutsideOwn,
     #[error(
-        "is without quotes, and vip-manager takes it for {read}; put it into quotes, or write it in its simplest form"
+        "is unquoted, so vip-manager reads it as {read}; quote it, or write it in its simplest \
+         form"
     )]
     Unquoted { read: String },
-    #[error("is not known; correct its name, or leave it out")]
+    #[error("is unknown; correct the name or remove it")]
     UnknownKey,
-    #[error("is not one of our options; they are {known}")]
+    #[error("is not a known option; the options are {known}")]
     UnknownOption { known: String },
-    #[error("is not known; did you mean {meant}?")]
+    #[error("is unknown; did you mean {meant}?")]
     Misspelt { meant: String },
-    #[error("contradicts {other}, which means the same setting; keep {keep} alone")]
+    #[error("conflicts with {other}, which is the same setting; keep only {keep}")]
     SpellingsDiffer { other: Origin, keep: &'static str },
-    #[error("differs from {other}, but one process has one value; write the same in both")]
+    #[error("differs from {other}, but applies to the whole daemon; use the same value in both")]
     FilesDiffer { other: Origin },
     #[error(
-        "belongs to one group, but there are {files} files; unset it, and {}", instead(.key)
+        "applies to a single group, but there are {files} files; unset it, and {}", instead(.key)
     )]
     SeveralGroups { files: usize, key: &'static str },
     #[error(
-        "belongs to one group, but --config-dir is for many; unset it, and {}", instead(.key)
+        "applies to a single group, but --config-dir is for several; unset it, and {}", instead(.key)
     )]
     GroupsOfADirectory { key: &'static str },
 
     // Groups.
-    #[error("is missing; write for example `{example}`")]
+    #[error("is missing; add it, for example `{example}`")]
     Missing { example: &'static str },
     #[error(
-        "is not supported: hosts are elected through Consul or etcd, and a vip-manager that follows something else would \
-         not hear of it; write consul or etcd, or follow Patroni's leader with `vip-elector follow --config FILE`"
+        "is not supported; use consul or etcd, or follow Patroni's leader with `vip-elector \
+         follow --config FILE`"
     )]
     DcsType,
     #[error(
-        "is missing, which means etcd to vip-manager; write `dcs-type: consul` or `dcs-type: etcd`"
+        "is missing, and vip-manager would assume etcd; set `dcs-type: consul` or `dcs-type: \
+         etcd`"
     )]
     NoDcsType,
-    #[error("names no key; write for example `{example}`")]
+    #[error("is not a key; use for example `{example}`")]
     NoKey { example: &'static str },
     #[error(
-        "holds {found:?}, which cannot be seen there; use printable characters, and no space at either end"
+        "contains the invalid character {found:?}; use printable characters, with no space at \
+         either end"
     )]
     KeyCharacter { found: char },
-    #[error("holds `..`, which Consul does not take; write the key without it")]
+    #[error("contains `..`, which Consul does not allow; remove it")]
     KeyDots,
-    #[error("is not how Consul writes this key; write {right}")]
+    #[error("has extra slashes or dots, which Consul would remove; use {right}")]
     KeySlashes { right: String },
-    #[error("lies in `vip-elector/`, where vip-elector keeps keys of its own; choose another one")]
+    #[error("is under the reserved prefix `vip-elector/`; choose another key")]
     ReservedKey,
-    #[error("is a part of the lock of {other}; give each group a key that is not below another")]
+    #[error("collides with the lock keys of {other}; do not put one group's key under another's")]
     KeyOfALock { other: Origin },
-    #[error("is the key of {other} too; give each group a key of its own")]
+    #[error("is the key of {other} too; give each group its own key")]
     SameKey { other: Origin },
-    #[error("is the address of {other} too; give each group an address of its own")]
+    #[error("is the address of {other} too; give each group its own address")]
     SameAddress { other: Origin },
-    #[error("is no IP address; write one like 192.168.0.10 or 2001:db8::10")]
+    #[error("is not an IP address; use one like 192.168.0.10 or 2001:db8::10")]
     NoAddress,
     #[error(
-        "has another prefix length than netmask; remove netmask, or write `ip: {address}` and `netmask: {prefix}`"
+        "has a prefix length that differs from netmask; remove netmask, or set `ip: {address}` \
+         and `netmask: {prefix}`"
     )]
     AddressWithPrefix { address: String, prefix: String },
-    #[error("is no address that a host can hold; write the virtual IP")]
+    #[error("is not a unicast address; set it to the VIP")]
     NoHostAddress,
-    #[error("is no prefix length; write a number from 1 to {most}")]
+    #[error("is not a prefix length; use a number from 1 to {most}")]
     Netmask { most: u8 },
-    #[error("is a dotted mask; write the prefix length: `netmask: {prefix}`")]
+    #[error("is a dotted mask; use the prefix length: `netmask: {prefix}`")]
     DottedNetmask { prefix: u32 },
-    #[error("is no interface of this host; `ip link` lists them")]
+    #[error("does not exist on this host; check the name with `ip link`")]
     NoInterface,
     #[error(
-        "is a label and no interface; write `interface: {interface}` and, below `vip-elector:`, `label: {label}`"
+        "is a label, not an interface; set `interface: {interface}` and, under `vip-elector:`, \
+         `label: {label}`"
     )]
     InterfaceAlias { interface: String, label: String },
-    #[error("is the IPv6 form of an IPv4 address, which no neighbour asks for; write {address}")]
+    #[error("is an IPv4-mapped IPv6 address, which cannot be a VIP; use {address}")]
     MappedAddress { address: std::net::Ipv4Addr },
-    #[error("is the address of the network {network} itself; write one of its hosts")]
+    #[error("is the network address of {network}; use a host address")]
     NetworkAddress { network: String },
-    #[error("is the broadcast address of {network}; write one of its hosts")]
+    #[error("is the broadcast address of {network}; use a host address")]
     BroadcastAddress { network: String },
     #[error(
-        "is no label for an address on {interface}; write {interface}, or a name that begins with it, like \
-         {interface}:vip, of at most {most} letters"
+        "is not a valid label on {interface}; use at most {most} characters that start with \
+         {interface}, like {interface}:vip"
     )]
     Label { most: usize, interface: String },
-    #[error("is for an IPv6 address, and the kernel has labels for IPv4 alone; leave it out")]
+    #[error("is set for an IPv6 VIP, but Linux supports labels only for IPv4; remove it")]
     LabelOfIpv6,
     #[error(
-        "means an address that moves through Hetzner's API, which --manage-vip does not call; leave \
-         --manage-vip out and let vip-manager move it"
+        "needs Hetzner's API, which --manage-vip does not call; omit --manage-vip and let \
+         vip-manager move the VIP"
     )]
     Hetzner,
-    #[error("is not known; write {known}")]
+    #[error("is invalid; use {known}")]
     NotOneOf { known: &'static str },
     #[error("is empty; give this host a name, or set --hostname")]
     NoHostName,
     #[error(
-        "is no name of a host: write at most {most} bytes, on one line, and the same for vip-manager"
+        "is not a valid host name; use at most {most} bytes on one line, and the same name for \
+         vip-manager"
     )]
     TriggerValue { most: usize },
 
     // Session.
     #[error(transparent)]
     Duration(duration::ParseError),
-    #[error("is outside of what Consul takes; write 10s to 24h")]
+    #[error("is outside Consul's limits; use 10s to 24h")]
     Ttl,
-    #[error("is more than Consul takes; write 60s or less")]
+    #[error("exceeds Consul's limit; use 60s or less")]
     LockDelay,
-    #[error("is out of range; write {range}")]
+    #[error("is out of range; use {range}")]
     OutOfRange { range: &'static str },
     #[error(
-        "is no number of milliseconds; write for example `interval: 1000`, as vip-manager needs it"
+        "is not a number of milliseconds, which vip-manager requires; use for example \
+         `interval: 1000`"
     )]
     Interval,
     #[error(
-        "is too short with --manage-vip: a leader may keep the address without an answer \
-         for as long as the lock-delay, never longer, so it could not be held; write 250ms or more, \
-         and 1s or more with --kernel-lease=off"
+        "is too short with --manage-vip, because the leader could not renew its lease in time; \
+         use 250ms or more, or 1s or more with --kernel-lease=off"
     )]
     LockDelayBelowLease,
-    #[error("is given without check-id, the check to watch; name it, or leave check-mode out")]
+    #[error("needs a check to watch; set check-id, or remove check-mode")]
     NothingToWatch,
     #[error(
-        "differs from {other}, but with --check-mode=watch a process follows one check; write the same in \
-         both, leave check-mode out, or run a process for each"
+        "differs from {other}, but --check-mode=watch supports only one check; use the same \
+         check in both, remove check-mode, or run one daemon for each check"
     )]
     ChecksToWatch { other: Origin },
 
     // Health, liveness, peers.
-    #[error("has an empty value; write `{spelling}`, or remove the key")]
+    #[error("has an empty value; use `{spelling}`, or remove the key")]
     EmptyCheck { spelling: String },
     #[error("is given more than once, so an earlier value would be lost; {advice}")]
     RepeatedCheck { advice: &'static str },
-    #[error("is no name of a service; write one like haproxy, or postgresql@16-main")]
+    #[error("is not a service name; use one like haproxy or postgresql@16-main")]
     HealthUnit,
-    #[error(
-        "is no port; write one like 443 or localhost:443, or an IP address with its port, like 192.0.2.11:443"
-    )]
+    #[error("is not a valid port; use a value like 443, localhost:443 or 192.0.2.11:443")]
     HealthPort,
-    #[error("is no name of an interface; write one that `ip link` lists")]
+    #[error("is not a valid interface name; check the name with `ip link`")]
     InterfaceName,
     #[error(
         "{why}; write a route like `default via 192.0.2.1`, with `dev`, `src`, `metric`, `table`, `scope`, `proto`, \
          `mtu`, `advmss` or `onlink` if needed"
     )]
     Route { why: String },
-    #[error("is no URL; write one like http://127.0.0.1:80/health")]
+    #[error("is not a valid URL; use one like http://127.0.0.1:80/health")]
     HealthUrl(#[source] url::ParseError),
-    #[error("has a scheme that is not spoken here; write http:// or https://")]
+    #[error("has an unsupported scheme; use http:// or https://")]
     HealthScheme,
     #[error(
         "contains a user name or password, which is not supported; remove them, or send the \
          request with --health-command"
     )]
     HealthCredentials,
-    #[error("is out of range; write {least} to {most}")]
+    #[error("is out of range; use {least} to {most}")]
     TimeRange { least: Go, most: Go },
-    #[error("is not usable; write a whole number from {least} to {most}")]
+    #[error("is invalid; use a whole number from {least} to {most}")]
     NumberRange { least: String, most: String },
-    #[error("is too short to be kept alive; write 1s or more, or 0s for none (3s is the default)")]
+    #[error("is too short; use 1s or more, or 0s to disable the liveness check (default: 3s)")]
     LivenessTtl,
-    #[error("is out of range; write 1s to 24h, or 0s for none (1m is the default)")]
+    #[error("is out of range; use 1s to 24h, or 0s to disable it (default: 1m)")]
     AnnounceRefresh,
     #[error(
-        "is too short for this lock-delay: if the daemon and what it serves are killed together, the \
-         kernel takes the address away too late; write {least} or more"
+        "is too short for this lock-delay: the kernel would remove the VIP too late if the \
+         daemon and the service were killed together; use {least} or more"
     )]
     LivenessBelowKernel { least: Go },
     #[error(
-        "is no address to listen on; write one of this host's with a port, like 0.0.0.0:8547 or \
+        "is not a valid listen address; use a local address and port, like 0.0.0.0:8547 or \
          [::]:8547"
     )]
     PeerListen,
 
     #[error(
-        "is no address to listen on; write one of this host's with a port, like 127.0.0.1:8548 or \
+        "is not a valid listen address; use a local address and port, like 127.0.0.1:8548 or \
          [::1]:8548, or off"
     )]
     Listen,
 
     // Consul.
-    #[error("names no endpoint; write for example http://127.0.0.1:8500")]
+    #[error("has no endpoint; use for example http://127.0.0.1:8500")]
     NoEndpoint,
-    #[error("is no URL; write host:port, http://host:port, https://host:port or unix:///path")]
+    #[error(
+        "is not a valid URL; use host:port, http://host:port, https://host:port or unix:///path"
+    )]
     Url(#[source] url::ParseError),
-    #[error("is no address of Consul's; write {right}")]
+    #[error("is not a valid Consul address; use {right}")]
     Endpoint { right: String },
     #[error(
-        "has an IPv4 address that not every program reads alike; write its four numbers in decimal, without \
-         leading zeros, like 10.20.30.40"
+        "has an ambiguous IPv4 address; use four decimal numbers without leading zeros, like \
+         10.20.30.40"
     )]
     Ipv4Spelling,
-    #[error(
-        "has an IPv6 address whose end cannot be told from a port; write it in brackets, like \
-         http://[2001:db8::1]:8500"
-    )]
+    #[error("has an IPv6 address without brackets; write it like http://[2001:db8::1]:8500")]
     Ipv6WithoutBrackets,
-    #[error("has a scheme that is not spoken here; write http://, https:// or unix://")]
+    #[error("has an unsupported scheme; use http://, https:// or unix://")]
     Scheme,
-    #[error("has no absolute path; write unix:///path/to/socket")]
+    #[error("has no absolute path; use unix:///path/to/socket")]
     SocketPath,
     #[error(
-        "holds a user or a password; write user:password into CONSUL_HTTP_AUTH, or into the file of \
-         --http-auth-file"
+        "contains a user name or password; put user:password in CONSUL_HTTP_AUTH, or in a file \
+         given with --http-auth-file"
     )]
     Credentials,
-    #[error("goes on with ? or # after the path; leave that out")]
+    #[error("has a query (?) or fragment (#); remove it")]
     UrlTail,
     #[error(transparent)]
     Secret(TokenFileError),
-    #[error("is no PEM file of {kind}: it has no block {wanted:?}; {hint}")]
+    #[error("does not contain {kind} in PEM format (no {wanted:?} line); {hint}")]
     NotPem {
         kind: &'static str,
         wanted: &'static str,
         hint: &'static str,
     },
     #[error(
-        "would not be read whole: line {line} holds more than `-----BEGIN {kind}-----`; give that a line of its \
-         own, with no space in front"
+        "has extra text around `-----BEGIN {kind}-----` in line {line}; put that marker on its \
+         own line, without indentation"
     )]
     PemLine { line: usize, kind: &'static str },
     #[error(
-        "would not be read whole: line {line} begins a certificate in a form of OpenSSL's own; write that one anew, \
-         with openssl x509 -in OLD -out NEW"
+        "has a certificate in an OpenSSL-specific format at line {line}; convert it with \
+         openssl x509 -in OLD -out NEW"
     )]
     OpensslCertificate { line: usize },
-    #[error("holds a certificate that cannot be read; copy the file anew")]
+    #[error("contains a corrupt certificate; copy the file again")]
     BrokenCertificate,
-    #[error("holds a private key that cannot be read; copy the file anew")]
+    #[error("contains a corrupt private key; copy the file again")]
     BrokenKey,
     #[error(
-        "holds an encrypted private key, and nobody is there to type its password; write it \
-         unencrypted, with openssl pkey -in OLD -out NEW"
+        "contains an encrypted private key, which is not supported; decrypt it with openssl \
+         pkey -in OLD -out NEW"
     )]
     EncryptedKey,
     #[error(
-        "holds a private key that is broken, or of a kind that is not spoken here; make one of RSA \
-         from 2048 bits on, ECDSA P-256, P-384 or P-521, or Ed25519"
+        "contains a corrupt or unsupported private key; use RSA (2048 bits or more), ECDSA \
+         P-256, P-384 or P-521, or Ed25519"
     )]
     KeyKind,
-    #[error("belongs to another key than that of {key}; name the two that belong together")]
+    #[error("does not match the private key in {key}; use a matching certificate and key")]
     NotAPair { key: String },
     #[error("is given without {missing}; set both or neither")]
     Partner { missing: String },
-    #[error("holds no certificate; put the CA's there, in PEM")]
+    #[error("contains no certificate; add the CA certificate in PEM format")]
     NoCertificates,
     #[error(
-        "is no host name; write the one that Consul's certificate carries, like server.dc1.consul"
+        "is not a valid host name; use the name in Consul's certificate, like server.dc1.consul"
     )]
     ServerName,
 
     // etcd.
-    #[error("does not exist on etcd; {instead}")]
+    #[error("is not supported with etcd; {instead}")]
     NotOnEtcd { instead: &'static str },
     #[error(
-        "is for etcd, and the store is Consul; write `dcs-type: etcd` or --dcs-type=etcd, or use {instead}"
+        "is an etcd option, but the store is Consul; set `dcs-type: etcd` or --dcs-type=etcd, \
+         or use {instead}"
     )]
     NotOnConsul { instead: &'static str },
-    #[error("{what}; write for example https://etcd1.example.net:2379 or http://[::1]:2379")]
+    #[error("{what}; use for example https://etcd1.example.net:2379 or http://[::1]:2379")]
     EtcdEndpoint { what: &'static str },
-    #[error("holds a user or a password; give them with --etcd-user and --etcd-password-file")]
+    #[error("contains a user name or password; use --etcd-user and --etcd-password-file instead")]
     EtcdCredentials,
-    #[error("is no name of a user; write one line of text, as `etcdctl user list` shows it")]
+    #[error("is not a valid user name; use a name that `etcdctl user list` shows")]
     EtcdUser,
-    #[error("is no host name; write one that etcd's certificate carries, like etcd.example.net")]
+    #[error("is not a valid host name; use a name in etcd's certificate, like etcd.example.net")]
     EtcdServerName,
 
     // Patroni mode.
-    #[error("is not TOML: {reason}")]
+    #[error("is not valid TOML: {reason}")]
     NotToml { reason: String },
-    #[error("has a line {line} that is not NAME=VALUE, with any quotes closed; correct it")]
+    #[error("has a syntax error in line {line}; use NAME=VALUE, and close any quotes")]
     NotAVariable { line: usize },
     #[error(
-        "is not supported: write etcd or consul, or else `dcs-type: patroni`, which works whatever store Patroni uses"
+        "is not supported; use etcd or consul, or `dcs-type: patroni`, which works with any \
+         store that Patroni uses"
     )]
     FollowedType,
     #[error("must be an HTTP status, such as 200, because dcs-type is patroni")]
     HttpStatus,
     #[error(
-        "is no address of Patroni's API; write one like http://127.0.0.1:8008, without a user or a query"
+        "is not a valid URL for Patroni's API; use one like http://127.0.0.1:8008, without a \
+         user name or query"
     )]
     PatroniUrl,
     #[error(
-        "belongs to an election, and Patroni chooses the leader: leave it out, and use patronictl"
+        "does not apply to `vip-elector follow`, because Patroni chooses the leader; remove it, \
+         and use patronictl"
     )]
     OfElection,
-    #[error("belongs to `vip-elector follow`; leave it out")]
+    #[error("applies only to `vip-elector follow`; remove it")]
     OfFollower,
     #[error(
-        "is shorter than {least} bytes; fill it with `head -c 32 /dev/urandom | base64`, the same on all hosts"
+        "is shorter than {least} bytes; generate a secret with `head -c 32 /dev/urandom | \
+         base64`, and copy it to all hosts"
     )]
     ShortSecret { least: usize },
 
     // Syntax that belongs to another program, such as keepalived or ip(8).
-    #[error("is a directive of keepalived's; {instead}")]
+    #[error("is a keepalived directive; {instead}")]
     Keepalived { instead: &'static str },
-    #[error("is a file of keepalived's; `vip-elector import FILE` prints the same for vip-elector")]
+    #[error("is a keepalived configuration; convert it with `vip-elector import FILE`")]
     KeepalivedFile,
     #[error(
-        "is a list to YAML, as is all that begins with `[`; write the whole command in quotes, like '[ -f FILE ]'"
+        "starts with `[`, so YAML reads it as a list; quote the whole command, like '[ -f FILE \
+         ]'"
     )]
     CommandAsList,
-    #[error(
-        "goes on after the address, as for ip(8) or keepalived; write `ip: {address}` alone{keys}"
-    )]
+    #[error("has extra words after the IP address; use only `ip: {address}`{keys}")]
     AfterAddress { address: String, keys: String },
     #[error(
-        "holds several addresses; write one as `ip`, and the others like `addresses: [192.0.2.11, 192.0.2.12]`"
+        "contains several addresses; put one in `ip`, and the others in a list like `addresses: \
+         [192.0.2.11, 192.0.2.12]`"
     )]
     SeveralAddresses,
 }
@@ -427,6 +431,6 @@ fn words(listed: &'static str) -> impl Iterator<Item = &'static str> {
 fn instead(key: &str) -> String {
     match key {
         "trigger-value" => "start vip-elector with --hostname".to_owned(),
-        key => format!("write {key} into each file"),
+        key => format!("set {key} in each file"),
     }
 }

@@ -42,11 +42,11 @@ pub(super) fn certificates(pem: Vec<u8>) -> Result<Vec<u8>, Fault> {
     let openssls = find_line(&pem, |line| OPENSSLS.contains(&line.trim_end()));
     if chain.is_empty() {
         let hint = if has(&pem, ANY_PRIVATE_KEY) {
-            "this is a private key; name the certificate's file"
+            "this is a private key, so use the certificate file instead"
         } else if openssls.is_some() {
-            "what it has is a form of OpenSSL's own; write each anew: openssl x509 -in OLD -out NEW"
+            "convert each certificate from OpenSSL's own format: openssl x509 -in OLD -out NEW"
         } else {
-            "if it is DER, write it anew: openssl x509 -inform DER -in OLD -out NEW"
+            "if it is DER, convert it: openssl x509 -inform DER -in OLD -out NEW"
         };
         return Err(Fault::NotPem {
             kind: "certificates",
@@ -76,8 +76,8 @@ pub(super) fn private_key(pem: Vec<u8>) -> Result<SecretString, Fault> {
     }
     if !has(pem, ANY_PRIVATE_KEY) {
         let hint = match has(pem, CERTIFICATE) {
-            true => "this is a certificate; name the key's file",
-            false => "if it is DER, write it anew: openssl pkey -inform DER -in OLD -out NEW",
+            true => "this is a certificate, so use the key file instead",
+            false => "if it is DER, convert it: openssl pkey -inform DER -in OLD -out NEW",
         };
         return Err(Fault::NotPem {
             kind: "a private key",
