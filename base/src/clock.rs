@@ -55,7 +55,7 @@ pub async fn tick(period: Duration) {
     static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
     let (first, now) = (*FIRST, Instant::now());
     let passed = (now - first).as_nanos().checked_rem(period.as_nanos());
-    let passed = passed.and_then(|it| u64::try_from(it).ok());
+    let passed = passed.and_then(|nanos| u64::try_from(nanos).ok());
     sleep_until(now + period - Duration::from_nanos(passed.unwrap_or_default())).await;
 }
 

@@ -32,7 +32,7 @@
       # Prints a line for each host, such as "here leader" or "other candidate".
       roles() {
         ask "$1" 2>/dev/null | of_group "
-      for it in group['hosts']: print('here' if it['here'] else 'other', 'drained' if it['drained'] else it['role'])" 2>/dev/null
+      for host in group['hosts']: print('here' if host['here'] else 'other', 'drained' if host['drained'] else host['role'])" 2>/dev/null
       }
       leads() { roles "$1" | grep -qx 'here leader'; }
       # Waits up to 40 s for the command $1 $2 to succeed, or fails with message $3. Callers poll
@@ -70,11 +70,11 @@
       check() (
         cd "$(mktemp -d -p "$stage")"; mkdir local; ln -s $etc/etcd .
         cp $etc/*.yml . 2>/dev/null || true; cp $etc/local/*.yml local 2>/dev/null || true
-        for it; do cp "../new/$it.yml" .; [ ! -e "../new/local/$it.yml" ] || cp "../new/local/$it.yml" local; done
+        for group; do cp "../new/$group.yml" .; [ ! -e "../new/local/$group.yml" ] || cp "../new/local/$group.yml" local; done
         said=$(vip-elector check-config --config "$1.yml") || exit
         # check-config only warns about a conflict with a file that has no service yet. Fail on that
         # too.
-        for it; do ! echo "$said" | grep "^warning: .* of ./$it.yml too" >&2 || exit; done
+        for group; do ! echo "$said" | grep "^warning: .* of ./$group.yml too" >&2 || exit; done
       )
 
       {% if join_file is file %}

@@ -211,7 +211,9 @@ mod tests {
                     "VIP_ELECTOR_",
                     "WATCHDOG_",
                 ];
-                let is_name = word.chars().all(|it| it.is_ascii_uppercase() || it == '_');
+                let is_name = word
+                    .chars()
+                    .all(|letter| letter.is_ascii_uppercase() || letter == '_');
                 if is_name && known.iter().any(|known| word.starts_with(known)) {
                     found.insert(word.to_owned());
                 }

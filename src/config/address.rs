@@ -221,10 +221,10 @@ fn more_than_an_address(text: &str) -> Option<Fault> {
     let is_address = |word: &str| {
         word.split('/')
             .next()
-            .is_some_and(|it| it.parse::<IpAddr>().is_ok())
+            .is_some_and(|address| address.parse::<IpAddr>().is_ok())
     };
-    let words = Vec::from_iter(text.split(separates_words).filter(|it| !it.is_empty()));
-    let address = words.first().filter(|it| is_address(it))?;
+    let words = Vec::from_iter(text.split(separates_words).filter(|word| !word.is_empty()));
+    let address = words.first().filter(|word| is_address(word))?;
     let next = words.get(1)?;
     // A dotted netmask such as `255.255.255.0` also parses as an IP, but is not a second VIP.
     if is_address(next) && !next.starts_with("255.") {

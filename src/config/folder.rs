@@ -65,12 +65,15 @@ pub(super) fn compare(file: &File, reader: &mut Reader<'_>) -> Vec<Stray> {
         let other = is_other.then(|| (sources.read)(&path).ok()).flatten();
         let other =
             other.and_then(|bytes| File::parse(&path, &bytes, false, &mut ignored.findings).ok());
-        if other.as_ref().is_none_or(|it| it.machine_file().is_some()) {
+        if other
+            .as_ref()
+            .is_none_or(|other| other.machine_file().is_some())
+        {
             shared.push(path.clone());
         }
-        let other = other.filter(|it| it.machine_file().is_some());
-        let other = other.and_then(|it| complete(it, ignored));
-        let repeated = other.map_or_else(Vec::new, |it| repetitions(file, &it));
+        let other = other.filter(|other| other.machine_file().is_some());
+        let other = other.and_then(|other| complete(other, ignored));
+        let repeated = other.map_or_else(Vec::new, |other| repetitions(file, &other));
         match repeated.first() {
             Some(first) if !has_service(&path, sources.list) => {
                 strays.push(Stray::Copy(first.to_string()));
@@ -79,14 +82,18 @@ pub(super) fn compare(file: &File, reader: &mut Reader<'_>) -> Vec<Stray> {
         }
     }
     let mut locals = files_beside(&local_file(&file.path), sources);
-    locals.retain(|local| shared.iter().all(|it| it.file_name() != local.file_name()));
+    locals.retain(|local| {
+        shared
+            .iter()
+            .all(|path| path.file_name() != local.file_name())
+    });
     strays.extend(locals.into_iter().map(Stray::Unread));
     strays
 }
 
 /// Returns whether `vip-elector@NAME.service` is enabled or running for the config file `NAME.yml`.
 pub(crate) fn has_service(file: &Path, list: &dyn Fn(&Path) -> io::Result<Vec<PathBuf>>) -> bool {
-    let Some(name) = file.file_stem().and_then(|it| it.to_str()) else {
+    let Some(name) = file.file_stem().and_then(|stem| stem.to_str()) else {
         return false;
     };
     let lists = |folder: &str, name: String| {
@@ -94,7 +101,7 @@ pub(crate) fn has_service(file: &Path, list: &dyn Fn(&Path) -> io::Result<Vec<Pa
         all.contains(&Path::new(folder).join(name))
     };
     let unit = format!("vip-elector@{name}.service");
-    file.extension().is_some_and(|it| it == "yml")
+    file.extension().is_some_and(|extension| extension == "yml")
         && (lists(RUNNING, format!("invocation:{unit}")) || lists(ENABLED, unit))
 }
 
@@ -134,7 +141,7 @@ fn addresses(file: &File) -> impl Iterator<Item = (Written, IpAddr)> {
     let more = file
         .addresses()
         .iter()
-        .filter_map(|it| it.setting("ip").cloned());
+        .filter_map(|entry| entry.setting("ip").cloned());
     first.into_iter().chain(more).filter_map(|written| {
         let address = written.value.split('/').next()?.parse().ok()?;
         Some((written, address))

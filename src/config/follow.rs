@@ -167,13 +167,14 @@ fn is_for_replicas(reader: &mut Reader<'_>) -> bool {
         let path = path.value.split('?').next().unwrap_or_default();
         OF_THE_LEADER
             .iter()
-            .any(|it| it.trim_matches('/') == path.trim_matches('/'))
+            .any(|known| known.trim_matches('/') == path.trim_matches('/'))
     };
     let path = path
-        .filter(|it| !is_leaders(it))
-        .map(|it| ("trigger-key", it));
-    let status = status.filter(|it| it.value.parse().is_ok_and(|status: u16| status != 200));
-    let Some((name, written)) = path.or(status.map(|it| ("trigger-value", it))) else {
+        .filter(|path| !is_leaders(path))
+        .map(|path| ("trigger-key", path));
+    let status =
+        status.filter(|written| written.value.parse().is_ok_and(|status: u16| status != 200));
+    let Some((name, written)) = path.or(status.map(|status| ("trigger-value", status))) else {
         return false;
     };
     reader

@@ -66,7 +66,8 @@ pub(super) fn complete(mut file: File, reader: &mut Reader<'_>) -> Option<File> 
     // The local override must not change `trigger-key` or `machine-file`. With a different key,
     // this host would hold a separate election for the same VIP.
     let keys = file.shared_with(&local);
-    for (name, other, entry) in keys.filter(|it| ["trigger-key", MACHINE_FILE.name].contains(&it.0))
+    for (name, other, entry) in
+        keys.filter(|shared| ["trigger-key", MACHINE_FILE.name].contains(&shared.0))
     {
         let (other, keep) = (other.origin.clone(), "the setting in the shared file");
         findings.problem_at(name, &entry.origin, Fault::SpellingsDiffer { other, keep });

@@ -11,7 +11,7 @@ pub(super) fn refuse(reader: &mut Reader<'_>, fault: impl Fn(&OwnOption) -> Opti
     // `--etcd-password` and `--token` are not in the option table, so they are checked together
     // with their `-file` counterparts.
     let secrets = [(ETCD_PASSWORD_FILE, ETCD_PASSWORD), (TOKEN_FILE, TOKEN)];
-    for option in ROWS.iter().filter(|it| fault(it).is_some()) {
+    for option in ROWS.iter().filter(|option| fault(option).is_some()) {
         let secret = secrets.iter().find(|(file, _)| file.name == option.name);
         let secret = secret.and_then(|(_, flag)| Some((flag.name, reader.other_flag(flag)?)));
         let in_file = |file: &File| file.own_value(option.name);

@@ -31,7 +31,9 @@ pub(super) fn interfaces(address: IpAddr, sources: &Sources<'_>) -> BTreeSet<Str
     let ipv4 = sources.networks.iter();
     let ipv4 = ipv4.map(|(name, own, prefix)| (name.as_str(), IpAddr::V4(*own), *prefix));
     ipv4.chain(ipv6)
-        .filter(|(_, own, prefix)| Vip::new(*own, *prefix).is_some_and(|it| covers(it, address)))
+        .filter(|(_, own, prefix)| {
+            Vip::new(*own, *prefix).is_some_and(|network| covers(network, address))
+        })
         // A labelled address is listed under its label, such as `eth0:1`, so strip the suffix.
         .filter_map(|(name, ..)| Some(name.split(':').next()?.to_owned()))
         .collect()

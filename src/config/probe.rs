@@ -97,7 +97,9 @@ impl ProbeTarget {
     }
 
     pub(crate) fn has_command(&self) -> bool {
-        self.parts().iter().any(|it| matches!(it, Self::Command(_)))
+        self.parts()
+            .iter()
+            .any(|part| matches!(part, Self::Command(_)))
     }
 
     /// Returns the option that sets this kind of probe.

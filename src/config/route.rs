@@ -46,9 +46,9 @@ pub(super) fn resolve(
     addresses: &[Draft],
     findings: &mut Findings,
 ) -> Vec<Sourced<Owned>> {
-    let known = addresses.iter().map(|it| {
-        let network = Vip::new(it.address.as_ref()?.value, it.prefix.as_ref()?.value)?;
-        Some((network, it.interface.as_ref()?.value.as_str()))
+    let known = addresses.iter().map(|draft| {
+        let network = Vip::new(draft.address.as_ref()?.value, draft.prefix.as_ref()?.value)?;
+        Some((network, draft.interface.as_ref()?.value.as_str()))
     });
     // Skip the routes if a VIP is incomplete; that problem was already reported.
     let Some(known) = known.collect::<Option<Vec<_>>>() else {
@@ -90,7 +90,10 @@ pub(super) fn resolve(
 fn is_unmarked(route: &Route) -> bool {
     route.to.address().is_ipv6()
         && route.metric.is_some()
-        && route.options.protocol.is_some_and(|it| it != PROTOCOL_MARK)
+        && route
+            .options
+            .protocol
+            .is_some_and(|protocol| protocol != PROTOCOL_MARK)
 }
 
 /// Returns whether a destination ends in zero, so that it is probably a network with the prefix
@@ -146,7 +149,7 @@ fn parse(text: &str, addresses: &[(Vip, &str)]) -> Result<Owned, String> {
     }
     let first = addresses.first().map(|(vip, _)| vip.address());
     let to = destination(to.ok_or("has no destination")?, via.or(source).or(first))?;
-    let is_other = |it: &IpAddr| it.is_ipv6() != to.address().is_ipv6();
+    let is_other = |address: &IpAddr| address.is_ipv6() != to.address().is_ipv6();
     if via.iter().chain(&source).any(is_other) {
         return Err("mixes IPv4 and IPv6".to_owned());
     }
@@ -196,7 +199,7 @@ fn check_options(route: &Route) -> Result<(), String> {
         ("proto", options.protocol.map(u32::from), 1, 255),
         ("scope", options.scope.map(u32::from), 0, HOST.into()),
     ] {
-        if let Some(value) = value.filter(|it| !(least..=most).contains(it)) {
+        if let Some(value) = value.filter(|value| !(least..=most).contains(value)) {
             return Err(format!(
                 "has `{word} {value}`, which is outside the range {least} to {most}"
             ));
@@ -218,7 +221,7 @@ fn set_named<T: FromStr + ToString>(
     if let Some((_, number)) = names.iter().find(|(name, _)| Some(*name) == value) {
         return set(place, word, Some(&number.to_string()));
     }
-    if let Some(name) = value.filter(|it| it.starts_with(char::is_alphabetic)) {
+    if let Some(name) = value.filter(|name| name.starts_with(char::is_alphabetic)) {
         let names = Vec::from_iter(names.iter().map(|(name, _)| *name)).join(", ");
         return Err(format!(
             "has `{name}` after `{word}`, which takes {names} or a number (names in /etc/iproute2 are not read)"
@@ -241,7 +244,7 @@ fn set<T: FromStr>(place: &mut Option<T>, word: &str, value: Option<&str>) -> Re
 /// Parses a route's destination. `default` gets the same IP version as the address `like`.
 fn destination(text: &str, like: Option<IpAddr>) -> Result<Vip, String> {
     let network = match (text, text.split_once('/')) {
-        ("default", _) if like.is_some_and(|it| it.is_ipv6()) => {
+        ("default", _) if like.is_some_and(|address| address.is_ipv6()) => {
             Vip::new(Ipv6Addr::UNSPECIFIED.into(), 0)
         }
         ("default", _) => Vip::new(Ipv4Addr::UNSPECIFIED.into(), 0),

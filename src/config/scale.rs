@@ -137,10 +137,10 @@ mod tests {
         let first = |applies: fn(Pacing) -> bool| {
             (0..=MOST_GROUPS).find(|groups| applies(pacing(*groups, true)))
         };
-        assert_eq!(first(|it| it.shares_heartbeats), Some(0));
-        assert_eq!(first(|it| !it.allows_short_lease), Some(101));
-        assert_eq!(first(|it| it.confirm_slots == 2), Some(257));
-        assert_eq!(first(|it| !it.vouches), Some(2001));
+        assert_eq!(first(|pacing| pacing.shares_heartbeats), Some(0));
+        assert_eq!(first(|pacing| !pacing.allows_short_lease), Some(101));
+        assert_eq!(first(|pacing| pacing.confirm_slots == 2), Some(257));
+        assert_eq!(first(|pacing| !pacing.vouches), Some(2001));
         assert!(!pacing(1, false).shares_heartbeats);
     }
 }

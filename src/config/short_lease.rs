@@ -27,7 +27,7 @@ impl ShortLeaseObstacle {
             Some(Self::LongLockDelay)
         } else if config
             .peers
-            .is_some_and(|it| it.interval * LEAST_BEATS > group.session.direct_lock_delay)
+            .is_some_and(|peers| peers.interval * LEAST_BEATS > group.session.direct_lock_delay)
         {
             Some(Self::RareHeartbeats)
         } else {

@@ -74,7 +74,10 @@ fn of_files(reader: &mut Reader<'_>) -> Option<Sourced<StoreKind>> {
     let mut first: Option<Sourced<StoreKind>> = None;
     let mut silent = Vec::new();
     for file in reader.files {
-        let Some(written) = file.setting(DCS_TYPE.name).and_then(|it| it.single_value()) else {
+        let Some(written) = file
+            .setting(DCS_TYPE.name)
+            .and_then(|entry| entry.single_value())
+        else {
             silent.push(file);
             continue;
         };
@@ -111,9 +114,10 @@ fn of_files(reader: &mut Reader<'_>) -> Option<Sourced<StoreKind>> {
 /// it has no endpoint, or one on a Consul port, the setting was probably forgotten, and an error is
 /// more helpful than a daemon that never connects.
 fn may_mean_etcd(reader: &mut Reader<'_>, file: &File) -> bool {
-    let is_consuls = |it: &Written| it.value.contains(":8500") || it.value.contains(":8501");
+    let is_consuls =
+        |endpoint: &Written| endpoint.value.contains(":8500") || endpoint.value.contains(":8501");
     let variable = reader.vip_environment("dcs-endpoints");
     let in_file = || Some(file.setting("dcs-endpoints")?.items.clone());
-    let endpoints = variable.map(|it| vec![it]).or_else(in_file);
+    let endpoints = variable.map(|written| vec![written]).or_else(in_file);
     endpoints.is_some_and(|endpoints| !endpoints.iter().any(is_consuls))
 }

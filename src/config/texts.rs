@@ -31,8 +31,8 @@ impl Texts {
     /// Returns the path of a file whose settings differ in the snapshot `later`, or that is in only
     /// one of the two snapshots.
     pub(crate) fn edited<'a>(&'a self, later: &'a Self) -> Option<&'a Path> {
-        let [old, new] =
-            [self, later].map(|it| BTreeMap::from_iter(Self::parse(&it.0).unwrap_or_default()));
+        let [old, new] = [self, later]
+            .map(|texts| BTreeMap::from_iter(Self::parse(&texts.0).unwrap_or_default()));
         let differs = |path: &&Path| match (old.get(path), new.get(path)) {
             (Some(old), Some(new)) => old != new && !have_same_settings(path, [old, new]),
             (_, _) => true,

@@ -135,7 +135,7 @@ fn warn_of_vip_managers(reader: &mut Reader<'_>) {
     ] {
         let variable = reader.vip_environment(setting);
         let in_file = || reader.files.iter().find_map(|file| file.unchecked(setting));
-        let origin = variable.map(|it| it.origin);
+        let origin = variable.map(|written| written.origin);
         let origin = origin.or_else(|| Some(in_file()?.origin.clone()));
         if let Some(origin) = origin.filter(|_| reader.lines.origin(ours).is_none()) {
             let caution = WarningKind::VipManagers { instead };

@@ -27,8 +27,8 @@ pub(in crate::config) fn resolve(reader: &mut Reader<'_>, probe: Option<&Probe>)
         health.tls.roots = tls::roots(reader, &(HEALTH_CA_FILE.name, file));
     }
     health.tls.verify = reader.get(&HEALTH_SSL_VERIFY).unwrap_or(true);
-    let mut parts = probe.iter().flat_map(|it| it.what.parts());
-    if !parts.any(|it| matches!(it, ProbeTarget::Url(url) if url.scheme() == "https")) {
+    let mut parts = probe.iter().flat_map(|probe| probe.what.parts());
+    if !parts.any(|part| matches!(part, ProbeTarget::Url(url) if url.scheme() == "https")) {
         let settings = [HEALTH_CA_FILE.name, HEALTH_SSL_VERIFY.name];
         warn_without_tls(reader, &settings, "a health-url with https://");
     }

@@ -41,7 +41,7 @@ impl Config {
         ];
         let (lines, access) = (&self.lines, &self.access);
         self.renewal = Renewal {
-            tls: Some(disk.tls(&access.tls, lines, of_patroni.map(|it| &it[1..]))),
+            tls: Some(disk.tls(&access.tls, lines, of_patroni.map(|options| &options[1..]))),
             login: access
                 .http_auth
                 .as_ref()
@@ -60,7 +60,7 @@ impl Disk {
     /// Returns a callback that re-reads the TLS files. `options` lists the options that can name
     /// the CA, the certificate and the key, in that order.
     fn tls(self, first: &Tls, lines: &Lines, options: [&[OwnOption]; 3]) -> Reread<Tls> {
-        let [ca, certificate, key] = options.map(|it| lines.file(it));
+        let [ca, certificate, key] = options.map(|candidates| lines.file(candidates));
         let (verify, pair) = (first.verify, certificate.zip(key).map(<[_; 2]>::from));
         self.reread(move |reader| {
             let roots = ca

@@ -29,8 +29,8 @@ pub(super) fn is_of_keepalived(bytes: &[u8]) -> bool {
         "vrrp_script",
         "vrrp_sync_group",
     ];
-    let mut lines =
-        block_lines(text.trim_start_matches('\u{feff}')).filter(|it| !it.starts_with(['$', '@']));
+    let mut lines = block_lines(text.trim_start_matches('\u{feff}'))
+        .filter(|line| !line.starts_with(['$', '@']));
     // Whichever comes first decides: a YAML key or a keepalived block. After a key, a keepalived
     // keyword may just be part of a shell command.
     let first = lines.find_map(|line| {

@@ -42,7 +42,7 @@ fn content(text: &str, value: &Spanned<DeValue<'_>>) -> Content {
             let items = items.iter();
             Content::List(
                 items
-                    .map(|it| (line_at(text, it.span().start), content(text, it)))
+                    .map(|item| (line_at(text, item.span().start), content(text, item)))
                     .collect(),
             )
         }

@@ -71,7 +71,7 @@ fn variable(name: &str) -> String {
     let name = name.replace('-', "_").to_uppercase();
     let is_whole = ["VIP_", "ETCDCTL_", "CONSUL_"]
         .iter()
-        .any(|it| name.starts_with(it));
+        .any(|prefix| name.starts_with(prefix));
     match is_whole && name != "CONSUL_TOKEN" {
         true => name,
         false => format!("VIP_{name}"),
