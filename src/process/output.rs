@@ -46,7 +46,7 @@ impl From<Failed> for Explanation {
     fn from(Failed { why, said, .. }: Failed) -> Self {
         match said.as_str() {
             "" => why.into(),
-            said => Self::quoting_output(format!("{why}, and printed \"{said}\""), why),
+            said => Self::quoting_output(format!("{why}, and said \"{said}\""), why),
         }
     }
 }
