@@ -19,30 +19,32 @@ pub enum Error {
         capability: &'static str,
     },
     /// The interface does not exist, or no longer exists.
-    #[error("{0}: the interface does not exist any more; bring it back, or configure another")]
+    #[error("{0}: the interface no longer exists; restore it, or configure another interface")]
     NoInterface(Operation),
     /// The interface already has the address, whoever added it.
-    #[error("{0}: the address is there already; remove it, or stop what adds it")]
+    #[error(
+        "{0}: the VIP is already on the interface; remove it, or stop the program that adds it"
+    )]
     AlreadyThere(Operation),
     /// The address to refresh, or to add a route for, has expired or has been removed.
-    #[error("{0}: the address is not there any more")]
+    #[error("{0}: the VIP is no longer on the interface")]
     NotThere(Operation),
     /// The interface accepts no IPv6 addresses.
     #[error(
-        "{0}: IPv6 is disabled there; set net.ipv6.conf.<interface>.disable_ipv6 to 0, \
-         or take the IPv6 address out of the configuration"
+        "{0}: IPv6 is disabled on the interface; set net.ipv6.conf.<interface>.disable_ipv6 to 0, \
+         or remove the IPv6 VIP from the configuration"
     )]
     Ipv6Disabled(Operation),
     /// The interface is down, so nothing can be sent.
-    #[error("{0}: the interface is down; set it up")]
+    #[error("{0}: the interface is down; bring it up")]
     InterfaceDown(Operation),
     /// The interface has no Ethernet address, or does not use ARP.
     #[error("{0}: the interface does not use ARP or has no Ethernet address")]
     NotEthernet(Operation),
     /// The kernel lacks an nftables feature that the fence needs to mute an expired VIP.
     #[error(
-        "{operation}: the kernel has no {missing}; without it, an address may answer for up to 1.3 s \
-         after its lifetime"
+        "{operation}: the kernel lacks {missing}, so a VIP may respond for up to 1.3 s after its \
+         lifetime ends"
     )]
     Unsupported {
         /// The operation that failed.
@@ -51,7 +53,7 @@ pub enum Error {
         missing: KernelFeature,
     },
     /// Another program has removed or changed the nftables table of [`crate::Fence`].
-    #[error("{0}: somebody has removed or changed the nftables table vip-elector")]
+    #[error("{0}: another program removed or changed the nftables table vip-elector")]
     NoFence(Operation),
     /// The kernel refused for another reason.
     #[error("{operation}")]
@@ -64,11 +66,12 @@ pub enum Error {
     },
     /// The kernel sent no readable response. The operation may still have taken effect.
     #[error(
-        "{0}: no answer from the kernel; see whether this machine is overloaded or out of memory, or is loading a large firewall"
+        "{0}: no response from the kernel; check whether this machine is overloaded, out of \
+         memory, or loading a large firewall ruleset"
     )]
     NoAnswer(Operation),
     /// The netlink socket is permanently closed. The operation may still have taken effect.
-    #[error("{0}: the netlink connection is closed; open a new one")]
+    #[error("{0}: the netlink connection is closed")]
     Disconnected(Operation),
 }
 
@@ -111,7 +114,7 @@ pub enum KernelFeature {
     #[error("nf_tables for IPv4, IPv6 or ARP (CONFIG_NF_TABLES_IPV4, _IPV6, _ARP)")]
     Families,
     /// Set elements whose timeout a rule can renew.
-    #[error("sets of nf_tables whose timeouts a rule can renew (Linux 4.18, CONFIG_NF_TABLES_SET)")]
+    #[error("nf_tables sets whose timeouts a rule can renew (Linux 4.18, CONFIG_NF_TABLES_SET)")]
     SetTimeouts,
 }
 
@@ -149,43 +152,43 @@ pub enum Operation {
     #[error("announcing {0} on {1}")]
     Announce(IpAddr, String),
     /// Probing on an interface whether another machine has an address.
-    #[error("asking on {1} whether somebody has {0}")]
+    #[error("probing for {0} on {1}")]
     Probe(IpAddr, String),
     /// Opening or reading the socket of [`crate::Listener`].
-    #[error("hearing what others say of their addresses")]
+    #[error("listening for other machines' ARP and NDP packets")]
     OpenListener,
     /// Opening the socket of [`crate::Connections`], and listing the connections.
     #[error("listing the TCP connections of this host")]
     Connections,
     /// Ending the connection to this remote address.
-    #[error("ending the connection of {0}")]
+    #[error("closing the connection of {0}")]
     EndConnection(SocketAddr),
     /// Opening the socket of [`crate::Resets`].
     #[error("opening a raw socket to reset clients")]
     OpenResets,
     /// Resetting the TCP connection between a server (first field) and a client (second field).
-    #[error("having {1} give up its connection to {0}")]
+    #[error("resetting the connection from {1} to {0}")]
     Reset(SocketAddr, SocketAddr),
     /// Opening [`crate::Fence`].
-    #[error("making the nftables table vip-elector")]
+    #[error("creating the nftables table vip-elector")]
     OpenFence,
     /// Opening the sockets through which the fence renews leases.
-    #[error("opening a packet socket that renews leases")]
+    #[error("opening a packet socket for lease renewals")]
     OpenRenewals,
     /// Adding a VIP to the fence's nftables sets, before it is added to the named interface.
-    #[error("fencing {0} on {1}")]
+    #[error("adding {0} on {1} to the nftables fence")]
     Fence(IpAddr, String),
     /// Renewing the lease of a fenced address.
     #[error("renewing the lease of {0} through lo")]
     Renew(IpAddr),
     /// Removing a VIP from the fence's nftables sets.
-    #[error("taking {0} out of the fence")]
+    #[error("removing {0} from the nftables fence")]
     Unfence(IpAddr),
     /// Checking that the fence's nftables tables are unmodified.
-    #[error("checking the nftables table vip-elector, and renewals through lo")]
+    #[error("checking the nftables table vip-elector and lease renewals through lo")]
     CheckFence,
     /// Restoring the fence's nftables tables.
-    #[error("putting the nftables table vip-elector back")]
+    #[error("restoring the nftables table vip-elector")]
     RestoreFence,
 }
 
@@ -262,30 +265,32 @@ mod tests {
             (
                 Operation::Add(v6, eth0()),
                 libc::EACCES,
-                "adding 2001:db8::9/128 to eth0: IPv6 is disabled there; set \
-                 net.ipv6.conf.<interface>.disable_ipv6 to 0, or take the IPv6 address out of the \
+                "adding 2001:db8::9/128 to eth0: IPv6 is disabled on the interface; set \
+                 net.ipv6.conf.<interface>.disable_ipv6 to 0, or remove the IPv6 VIP from the \
                  configuration",
             ),
             (
                 Operation::Add(v4, eth0()),
                 libc::EEXIST,
-                "adding 192.0.2.9/32 to eth0: the address is there already; remove it, or stop what adds it",
+                "adding 192.0.2.9/32 to eth0: the VIP is already on the interface; remove it, or \
+                 stop the program that adds it",
             ),
             (
                 Operation::Refresh(v4, eth0()),
                 libc::ENODEV,
-                "refreshing 192.0.2.9/32 on eth0: the interface does not exist any more; bring it back, or \
-                 configure another",
+                "refreshing 192.0.2.9/32 on eth0: the interface no longer exists; restore it, or \
+                 configure another interface",
             ),
             (
                 Operation::Announce(v4.address(), eth0()),
                 libc::ENETDOWN,
-                "announcing 192.0.2.9 on eth0: the interface is down; set it up",
+                "announcing 192.0.2.9 on eth0: the interface is down; bring it up",
             ),
             (
                 Operation::OpenFence,
                 libc::EPERM,
-                "making the nftables table vip-elector: CAP_NET_ADMIN is missing; run as root or grant it",
+                "creating the nftables table vip-elector: CAP_NET_ADMIN is missing; run as root \
+                 or grant it",
             ),
             // This `EPERM` comes from a seccomp filter, not from a missing capability.
             (Operation::Open, libc::EPERM, "opening a netlink socket"),

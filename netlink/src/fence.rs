@@ -153,7 +153,8 @@ impl Fence {
             )?;
             if is_lost {
                 return Err(refused(io::Error::other(
-                    "a chain with a priority below -500 drops IP protocol 254 on lo; let 253 and 254 pass",
+                    "a firewall chain with a priority below -500 drops IP protocol 254 on lo; \
+                     allow protocols 253 and 254 on lo",
                 )));
             }
         }

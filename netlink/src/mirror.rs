@@ -211,7 +211,8 @@ impl Mirror {
             }
         }
         tracing::error!(
-            "watching links and addresses failed: what others do to them is noticed late; restart this service"
+            "cannot watch interfaces and addresses, so changes by other programs will be noticed \
+             late; restart this service"
         );
         let mut state = self.lock();
         state.closed = true;

@@ -26,7 +26,7 @@ use crate::entries::{
 use crate::explanation::unavailable;
 use crate::servers::{Servers, StoreHealth};
 
-const SWITCHOVER: &str = "ask for a switchover";
+const SWITCHOVER: &str = "request a switchover";
 
 /// The consistency level of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -277,7 +277,7 @@ pub trait Admin {
     async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
         let enrol = |&group| Edit::put(group, known_key(group, host), describe_known());
         let edits = Vec::from_iter(groups.iter().map(enrol));
-        let doing = format!("write that {host} belongs to the group");
+        let doing = format!("record that {host} belongs to the group");
         edit_all(self, &doing, &edits, timeout).await
     }
 

@@ -6,16 +6,16 @@ use crate::etcd;
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     /// There is no endpoint.
-    #[error("no consul endpoint is configured")]
+    #[error("no Consul endpoint is configured")]
     NoEndpoint,
     /// The token cannot be sent as a header.
-    #[error("the consul token contains characters that no HTTP header can carry")]
+    #[error("the Consul token contains characters that are not allowed in an HTTP header")]
     Token(#[source] reqwest::header::InvalidHeaderValue),
     /// The URL has no host to connect to.
-    #[error("consul endpoint {0} names no host")]
+    #[error("Consul endpoint {0} has no host name")]
     NoHost(String),
     /// The name to verify cannot replace the host in the URL.
-    #[error("'{0}' is no host name that TLS can verify (CONSUL_TLS_SERVER_NAME)")]
+    #[error("'{0}' is not a valid TLS server name (CONSUL_TLS_SERVER_NAME)")]
     ServerName(String),
     /// The HTTP client could not be created, most often because there is no usable certificate.
     #[error("cannot prepare connections to {endpoint}")]

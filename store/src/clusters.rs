@@ -100,7 +100,7 @@ impl Clusters {
         match votes.conflict() {
             same if same == before => {}
             Some(conflict) => warn!("{conflict}"),
-            None => info!("the endpoints belong to one cluster again"),
+            None => info!("all endpoints belong to the same cluster again"),
         }
     }
 

@@ -310,7 +310,7 @@ fn add(
 fn check_capacity<T>(entries: &[T], capacity: usize) -> Result<(), String> {
     match entries.len() < capacity {
         true => Ok(()),
-        false => Err(format!("there are {capacity} others")),
+        false => Err(format!("the limit of {capacity} entries is reached")),
     }
 }
 
@@ -365,7 +365,7 @@ fn candidate(value: &str, session: SessionId, entry: &Entry) -> Result<Candidate
         (None, None) => None,
         (Some(address), Some(secret)) => Some(contact(address, &secret)?),
         (Some(_), None) | (None, Some(_)) => {
-            return Err("peer and secret go together".to_owned());
+            return Err("peer and secret must be set together".to_owned());
         }
     };
     let version = wire.version.as_str();

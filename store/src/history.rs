@@ -25,7 +25,7 @@ const SHARED_BYTES: usize = 64 * 1024;
 /// The longest name or cause, in characters.
 const MAX_TEXT: usize = 400;
 
-const NO_REASON: &str = "not known: the last leader has left no reason";
+const NO_REASON: &str = "unknown (the previous leader recorded no reason)";
 
 /// One entry of the history: a host has become the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -239,7 +239,7 @@ impl History {
                     let note = requesters.switchover.iter();
                     let note = note.filter(|(index, _)| Some(*index) == *request);
                     let by = String::from_iter(note.map(|(_, by)| format!(" by {by}")));
-                    self.end_as_planned(host, &format!("a switchover was asked for{by}"));
+                    self.end_as_planned(host, &format!("a switchover was requested{by}"));
                 }
                 Event::Deposed {
                     leader,

@@ -198,7 +198,7 @@ impl<B: Backend> Hub<B> {
             let results = match work {
                 Some(work) => work.carry_out(&self.0.backend, batch.timeout).await,
                 None => {
-                    let gone = unanswered::<B>("asking", "the group has ended");
+                    let gone = unanswered::<B>("sending a request", "the group has stopped");
                     vec![Err(gone); count]
                 }
             };
@@ -265,7 +265,7 @@ impl<B: Backend> GroupClient<B> {
             hub: &self.hub,
             ticket,
         };
-        let lost = |_| Err(unanswered::<B>(&what, "the request was given up"));
+        let lost = |_| Err(unanswered::<B>(&what, "the request was cancelled"));
         answered.await.unwrap_or_else(lost)
     }
 }
@@ -301,6 +301,6 @@ impl<B: Backend> Drop for ForgetOnDrop<'_, B> {
 fn unanswered<B: Backend>(what: &str, why: &str) -> Failure {
     Failure::new(
         FailureKind::Unavailable,
-        format!("{what}: no answer from {}: {why}", B::NAME),
+        format!("{what}: no response from {}: {why}", B::NAME),
     )
 }

@@ -112,12 +112,13 @@ impl NamedHost {
     pub(crate) fn trouble(&self) -> Option<String> {
         let known = self.0.known.borrow();
         let trouble = match &known.trouble {
-            _ if known.under_way => "no name server has answered yet",
+            _ if known.under_way => "no name server has responded yet",
             Some(trouble) => trouble,
             None => return None,
         };
         Some(format!(
-            "DNS does not say where {} is: {trouble}; check the name, and the name servers in /etc/resolv.conf",
+            "cannot resolve {}: {trouble}; check the name, and the name servers in \
+             /etc/resolv.conf",
             self.0.name
         ))
     }
@@ -196,13 +197,13 @@ impl NamedHost {
                 });
                 return;
             }
-            Ok(_) => "it has no address".to_owned(),
+            Ok(_) => "the name has no IP address".to_owned(),
             Err(error) => error.to_string(),
         };
         let last = self.0.known.borrow().addresses.first().map(SocketAddr::ip);
         if let Some(address) = last {
             let name = &self.0.name;
-            warn!(name, %address, error = trouble, "DNS does not say where the host is, going on with what it said before");
+            warn!(name, %address, error = trouble, "cannot resolve the host name; using its last known address");
         }
         self.0
             .known
@@ -263,7 +264,11 @@ mod tests {
         host.learn(Err(io::Error::other("no answer")));
         host.learn(Ok(Vec::new()));
         assert_eq!(host.0.known.borrow().addresses, addresses([5, 6, 7]));
-        assert!(host.trouble().unwrap().contains("it has no address"));
+        assert!(
+            host.trouble()
+                .unwrap()
+                .contains("the name has no IP address")
+        );
     }
 
     #[test]

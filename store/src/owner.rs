@@ -25,24 +25,26 @@ impl Owner {
         match self {
             Self::Patroni => (
                 format!(
-                    "'{key}' seems to be Patroni's leader key, because `initialize` and `config` are beside it"
+                    "'{key}' seems to be Patroni's leader key, because the keys `initialize` and \
+                     `config` are next to it"
                 ),
-                "to keep the address on Patroni's leader, run `vip-elector follow --config FILE` instead; to elect, use a \
-                 trigger-key of its own",
+                "to keep the VIP on Patroni's leader, run `vip-elector follow --config FILE` \
+                 instead; for a separate election, choose a different trigger-key",
             ),
             Self::Session(name) => (
                 format!(
-                    "'{key}' seems to belong to another program that elects by it, as Patroni does: session '{name}' holds \
-                     it without the lock flag"
+                    "'{key}' seems to be the leader key of another program, such as Patroni: \
+                     session '{name}' holds it without the lock flag"
                 ),
-                "if that is Patroni, run `vip-elector follow --config FILE` instead; to elect, use a trigger-key of its own",
+                "if that program is Patroni, run `vip-elector follow --config FILE` instead; for \
+                 a separate election, choose a different trigger-key",
             ),
         }
     }
 
     fn message(&self, key: &str) -> String {
         let (whose, instead) = self.words(key);
-        format!("leaving the trigger key alone: {whose}; {instead}")
+        format!("refusing to use the trigger key: {whose}; {instead}")
     }
 
     /// Describes the foreign key as `NotALock`, so that neither the election nor commands write to

@@ -122,13 +122,14 @@ impl Api {
         parse: impl FnOnce(u16, &[u8]) -> Option<T>,
     ) -> Result<T, Failure> {
         let url = format!("{}{path}", base.as_str().trim_end_matches('/'));
-        let late = |_| format!("no answer within {} ms", timeout.as_millis()).into();
+        let late = |_| format!("no response within {} ms", timeout.as_millis()).into();
         let answer = tokio::time::timeout(timeout, self.fetch(base, &url)).await;
         let answer = answer.map_err(late).flatten().and_then(|(status, body)| {
-            parse(status, &body)
-                .ok_or_else(|| format!("the answer (HTTP {status}) is not Patroni's").into())
+            parse(status, &body).ok_or_else(|| {
+                format!("the response (HTTP {status}) is not from Patroni's API").into()
+            })
         });
-        answer.map_err(|why| explanation::unavailable(&format!("ask Patroni at {url}"), why))
+        answer.map_err(|why| explanation::unavailable(&format!("query Patroni at {url}"), why))
     }
 
     async fn fetch(&self, base: &Url, url: &str) -> Result<(u16, Vec<u8>), Explanation> {
@@ -143,7 +144,7 @@ impl Api {
         while let Ok(Some(chunk)) = response.chunk().await {
             body.extend_from_slice(&chunk);
             if body.len() > MAX_ANSWER {
-                return Err("the answer is too long".into());
+                return Err("the response is too long".into());
             }
         }
         Ok((response.status().as_u16(), body))

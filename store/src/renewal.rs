@@ -109,7 +109,7 @@ impl<T: Send + Sync + 'static> Renewable<T> {
                 info!("using the renewed {name}");
             }
             Err(why) if last.as_ref() != Some(&why) => {
-                warn!("going on with the {name} as read before: {why}");
+                warn!("keeping the previous {name}: {why}");
             }
             Ok(None) | Err(_) => {}
         }

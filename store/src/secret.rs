@@ -24,7 +24,7 @@ pub enum TokenFileError {
         wanted: &'static str,
     },
     /// The file contains more than the secret.
-    #[error("holds {what}; write the value alone into it")]
+    #[error("contains {what}; write only the value into the file")]
     NotAlone {
         /// The format that the file seems to have.
         what: &'static str,
@@ -75,7 +75,7 @@ fn is_alone(text: &str) -> Result<(), TokenFileError> {
     {
         "JSON, or a value in quotes"
     } else if text.lines().any(assigns) {
-        "NAME=value, as a file of variables does"
+        "a NAME=value assignment"
     } else {
         return Ok(());
     };

@@ -24,7 +24,7 @@ pub(crate) fn session(text: &str) -> Result<SessionId, String> {
         Ok(SessionId::new(text))
     } else {
         Err(format!(
-            "the answer has a session that no id names: '{}'",
+            "the response has an invalid session ID: '{}'",
             shorten(text.as_bytes())
         ))
     }
@@ -39,7 +39,7 @@ pub(crate) fn node(text: String) -> Result<String, String> {
         Ok(text)
     } else {
         Err(format!(
-            "the answer has a node that no name names: '{}'",
+            "the response has an invalid node name: '{}'",
             shorten(text.as_bytes())
         ))
     }

@@ -127,7 +127,7 @@ impl Texts {
                 if let Some(voters) = voters {
                     content = entries::describe_voters(voters, writer.vips, writer.leads_since);
                 }
-                locking("change the voters beside the lock", session)
+                locking("update the voter list for the lock", session)
             }
             Change::Free { .. } => format!("free the lock of key '{key}'"),
             Change::Restore(session) => locking("restore the value", session),
@@ -154,12 +154,12 @@ impl Texts {
                 format!("register as a standby with session {session}")
             }
             Change::UnregisterCandidate(session) => {
-                format!("leave the standbys with session {session}")
+                format!("deregister as a standby with session {session}")
             }
             Change::RegisterMember => {
                 let doing = "register as a member";
                 other_key = entries::member_key(key, writer.value);
-                let lost = || unavailable(doing, "this host has lost its address");
+                let lost = || unavailable(doing, "this host has no IP address for heartbeats");
                 content =
                     entries::describe_member(writer.contact.ok_or_else(lost)?, writer.machine);
                 doing.to_owned()
@@ -170,7 +170,7 @@ impl Texts {
             }
             Change::DropSwitchover { .. } => "delete the switchover request".to_owned(),
             Change::DetachSession { session, .. } => {
-                format!("leave session {session} without key '{key}'")
+                format!("detach key '{key}' from session {session}")
             }
         };
         Ok(Self {

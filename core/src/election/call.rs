@@ -244,17 +244,17 @@ impl fmt::Display for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::CreateSession { .. } => "creating the session",
-            Self::FindSession { .. } => "looking for the session",
+            Self::FindSession { .. } => "looking up the session",
             Self::RenewSession(_) => "renewing the session",
             Self::DestroySession(_) => "destroying the session",
-            Self::Depose(_) => "ending the silent leader's session",
-            Self::SessionLockDelay(_) => "asking for the holder's lock-delay",
+            Self::Depose(_) => "ending the unreachable leader's session",
+            Self::SessionLockDelay(_) => "reading the leader's lock-delay",
             Self::Read => "reading the trigger key",
             Self::Watch { .. } => "watching the trigger key",
             Self::WatchThroughLeader { .. } => "watching the trigger key through the raft leader",
             Self::WatchGroup { .. } => "watching the other hosts",
             Self::RegisterLivenessCheck { .. } => "registering the liveness check",
-            Self::PassLivenessCheck => "passing the liveness check",
+            Self::PassLivenessCheck => "refreshing the liveness check",
             Self::DeregisterLivenessCheck => "deregistering the liveness check",
             Self::Change(change) => return change.fmt(f),
         })
@@ -266,19 +266,19 @@ impl fmt::Display for Change {
         f.write_str(match self {
             Self::MarkAbandoned { .. } => "marking the trigger key as vacant",
             Self::Acquire { .. } => "acquiring the lock",
-            Self::TakeOver { .. } => "taking the lock from the silent leader",
+            Self::TakeOver { .. } => "taking the lock from the unreachable leader",
             Self::Restore(_) => "restoring the trigger key",
-            Self::Vacate(_) => "taking our name out of the trigger key",
+            Self::Vacate(_) => "marking this host as leaving in the trigger key",
             Self::Release { .. } => "releasing the lock",
             Self::HandOver { .. } => "handing the lock over",
             Self::RegisterCandidate(_) | Self::RegisterDemoted(_) => "registering as a standby",
-            Self::UnregisterCandidate(_) => "leaving the standbys",
+            Self::UnregisterCandidate(_) => "deregistering as a standby",
             Self::RegisterMember => "registering as a member",
-            Self::UnregisterMember { .. } => "deleting the entry of a member",
+            Self::UnregisterMember { .. } => "deleting a member's entry",
             Self::DropSwitchover { .. } => "deleting the switchover request",
-            Self::DetachSession { .. } => "leaving the session to others",
-            Self::SetVoters { .. } => "writing the list of voters",
-            Self::Free { .. } => "freeing the lock for others",
+            Self::DetachSession { .. } => "detaching the group from the shared session",
+            Self::SetVoters { .. } => "writing the voter list",
+            Self::Free { .. } => "freeing the lock for other hosts",
         })
     }
 }

@@ -197,20 +197,23 @@ impl Sentence for NoVotersReason {
         let account = words.account;
         match self {
             Self::Off => f.write_str(
-                "it is off here (--vouch, --peer-watch, no machine id, or more than 2,000 groups)",
+                "vouching is disabled on this host (by --vouch or --peer-watch, a missing machine \
+                 ID, or more than 2,000 groups)",
             ),
             Self::NotAllowed => {
                 write!(
                     f,
-                    "the {account} may not write below the trigger key; `vip-elector acl-policy` has the rules"
+                    "the {account} may not write below the trigger key; grant the permissions \
+                     that `vip-elector acl-policy` prints"
                 )
             }
             Self::CannotVouch(host) => write!(
                 f,
-                "{host} cannot vouch: it has --vouch=off, or is not reached by heartbeats"
+                "{host} cannot vouch for the leader: it has --vouch=off, or receives no \
+                 heartbeats"
             ),
             Self::NobodyAnswers => f.write_str("no other host answers"),
-            Self::NotYet => f.write_str("this host has just begun to lead"),
+            Self::NotYet => f.write_str("this host has just become the leader"),
         }
     }
 }
@@ -329,28 +332,31 @@ impl Sentence for Ending {
     fn write(&self, f: &mut dyn fmt::Write, words: &StoreWords) -> fmt::Result {
         let store = words.store;
         match self {
-            Self::LeaseExpired => write!(f, "the lease ran out without an answer from {store}"),
+            Self::LeaseExpired => write!(
+                f,
+                "the leader's lease expired without a response from {store}"
+            ),
             Self::SessionGone => write!(f, "{store} ended the session: {}", words.session_ends),
             Self::KeyDeleted => write!(
                 f,
-                "the trigger key is gone: {store} ended the session and deleted it, or somebody did"
+                "the trigger key was deleted, either manually or when {store} ended the session"
             ),
             Self::Unlocked => write!(
                 f,
-                "the trigger key is no longer locked: {store} ended the session, or somebody unlocked it"
+                "the trigger key was unlocked, either manually or when {store} ended the session"
             ),
             Self::TakenBy(holder) => write!(f, "{} holds the lock", holder.value),
             Self::Blocked(blocker) => {
-                f.write_str("the address cannot be held here: ")?;
+                f.write_str("this host cannot hold the VIP: ")?;
                 blocker.write(f, words)
             }
             Self::Unhealthy(reason) => write!(f, "this host is not healthy: {reason}"),
             Self::Drained => f.write_str("drained"),
-            Self::Switchover(to) => write!(f, "switchover to {to} was asked for"),
+            Self::Switchover(to) => write!(f, "a switchover to {to} was requested"),
             Self::Preempted(by) => write!(f, "{by} has a higher priority"),
             Self::Unanswered(to) => write!(
                 f,
-                "no standby got an answer from the address here, so {to} has its turn"
+                "no standby could reach the VIP on this host, so {to} takes over"
             ),
             Self::Stopping => f.write_str("stopping"),
         }

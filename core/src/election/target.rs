@@ -92,11 +92,13 @@ impl Sentence for Blocker {
             ),
             Self::Refused(message) => f.write_str(message),
             Self::Ipv6Disabled => f.write_str(
-                "IPv6 is disabled on the interface (disable_ipv6=1); `vip-elector doctor` has the command that enables it",
+                "IPv6 is disabled on the interface (disable_ipv6=1); run `vip-elector doctor` for \
+                 the command to enable it",
             ),
             Self::SlowConsul => write!(
                 f,
-                "{store}'s answers come too late for this lock-delay; find out why {store} is slow, or raise --lock-delay"
+                "{store} responds too slowly for this lock-delay; find out why {store} is slow, \
+                 or raise --lock-delay"
             ),
         }
     }

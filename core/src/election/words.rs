@@ -16,9 +16,9 @@ pub struct StoreWords {
 impl StoreWords {
     /// Consul's wording, which is the default and is used by `Display`.
     pub const CONSUL: Self = Self {
-        store: "consul",
+        store: "Consul",
         account: "token",
-        session_ends: "its ttl ran out, a check went critical, or it was destroyed",
+        session_ends: "its TTL expired, a check became critical, or it was destroyed",
     };
 }
 

@@ -223,7 +223,7 @@ impl SessionPool {
         if shared.gone {
             return Some(Err(Failure::new(
                 FailureKind::SessionGone,
-                format!("cannot renew session {session}: it has ended"),
+                format!("cannot renew session {session}: the session has ended"),
             )));
         }
         let within =

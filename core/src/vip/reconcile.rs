@@ -68,8 +68,8 @@ const ASKED_LASTS: Duration = Duration::from_secs(1);
 
 /// The blocker's message after IPv6 duplicate address detection has found another machine with the
 /// VIP.
-const DUPLICATE: &str = "another machine has the address (IPv6 duplicate address detection found it); find it with \
-    `ip -6 neighbour` or `ndisc6` on another host, and take the address off there";
+const DUPLICATE: &str = "another machine has the VIP (found by IPv6 duplicate address detection); find that machine \
+     with `ip -6 neighbour` or `ndisc6` on another host, and remove the VIP there";
 
 /// The rate limit for adding the VIP again after another program has removed or displaced it. That
 /// program may keep doing so forever.

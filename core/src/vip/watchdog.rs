@@ -18,8 +18,8 @@ use alloc::borrow::ToOwned;
 use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 
-const NOT_ADDED: &str = "the kernel has not added the address within a lock-delay, because something holds its lock for \
-    network configuration or for nftables; look for a hung driver, ethtool or nft in `dmesg` and `ps`";
+const NOT_ADDED: &str = "the kernel did not add the VIP within one lock-delay, because its network configuration \
+     (rtnl) or nftables is locked; look for a hung driver, ethtool or nft in `dmesg` and `ps`";
 
 /// Returns when the fence must mute the VIPs under this desired state. `None` means that the
 /// deadline set by the previous process stays.

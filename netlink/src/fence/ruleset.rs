@@ -119,7 +119,9 @@ impl Ruleset {
             }
             self.commit(&messages, &operation)?;
         }
-        let source = io::Error::other("the kernel takes the change, and does not show it");
+        let source = io::Error::other(
+            "the kernel accepted the change, but the nftables table does not show it",
+        );
         Err(Error::refused(operation(), source))
     }
 
@@ -322,8 +324,8 @@ mod tests {
         let text = no_socket(io::Error::from_raw_os_error(libc::EPROTONOSUPPORT)).to_string();
         assert_eq!(
             text,
-            "making the nftables table vip-elector: the kernel has no nf_tables (CONFIG_NF_TABLES); \
-             without it, an address may answer for up to 1.3 s after its lifetime"
+            "creating the nftables table vip-elector: the kernel lacks nf_tables \
+             (CONFIG_NF_TABLES), so a VIP may respond for up to 1.3 s after its lifetime ends"
         );
     }
 }

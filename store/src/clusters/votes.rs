@@ -176,13 +176,13 @@ impl Votes {
             .iter()
             .map(|(cluster, labels)| format!("{cluster} answers at {}", labels.join(" and ")));
         let clusters = Vec::from_iter(clusters).join(", ");
-        let used = self.chosen().map_or("none of them".to_owned(), |cluster| {
+        let used = self.chosen().map_or("no endpoint".to_owned(), |cluster| {
             format!("only {cluster}")
         });
         format!(
             "an endpoint belongs to another cluster: {clusters}; {used} is used; correct the \
-             endpoints, or if the store was restored or replaced, \
-             stop the daemons on all hosts before you start any (stores.md#restore-the-store)"
+             endpoints. If the store was restored or replaced, stop the daemons on all hosts \
+             before you start any (stores.md#restore-the-store)"
         )
     }
 

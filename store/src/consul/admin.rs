@@ -23,7 +23,7 @@ use crate::explanation::unavailable;
 use crate::owner::patroni_siblings;
 use crate::servers::{Servers, StoreHealth};
 
-const UNSHOWN: &str = "consul's answer does not show the request";
+const UNSHOWN: &str = "Consul's response does not include the request";
 
 impl Admin for Client {
     async fn read_lock(
@@ -193,7 +193,7 @@ impl Admin for Client {
     }
 
     async fn store_health(&self, _: Duration, timeout: Duration) -> Result<StoreHealth, Failure> {
-        let unchecked = Some("it does not show them".to_owned());
+        let unchecked = Some("Consul does not report their state".to_owned());
         Ok(StoreHealth {
             disks_unchecked: unchecked.clone(),
             links_unchecked: unchecked,

@@ -39,7 +39,7 @@ impl Client {
     /// # Errors
     /// See [`Failure`]; `Denied` unless the token may read the agent.
     pub async fn agent_node(&self, timeout: Duration) -> Result<String, Failure> {
-        let doing = "ask the agent its name".to_owned();
+        let doing = "read the agent's name".to_owned();
         let request = Request::get(Operation::ReadAgent, "agent/self", doing);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let wire: WireAgent = reply.json()?;
@@ -55,7 +55,7 @@ impl Client {
         let request = Request::get(
             Operation::ReadChecks,
             "agent/checks",
-            "ask the agent for its node".to_owned(),
+            "read the agent's node".to_owned(),
         );
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let checks: BTreeMap<String, WireCheck> = reply.json()?;
@@ -71,7 +71,7 @@ impl Client {
         &self,
         timeout: Duration,
     ) -> Result<(Vec<Check>, Scripts), Failure> {
-        let doing = "ask the agent for its checks".to_owned();
+        let doing = "list the agent's checks".to_owned();
         let mut request = Request::get(Operation::ReadChecks, "agent/checks", doing);
         request.extra_bytes = ROOM_FOR_CHECKS;
         // Treat this like a blocking query, so that a slow response does not make other requests

@@ -123,7 +123,7 @@ impl ConsulGroup {
                 let mut results = change::carry_out(&self.client, &changes, timeout).await;
                 let lost = || {
                     let what = change.to_string();
-                    Err(unavailable(&what, "it was never settled"))
+                    Err(unavailable(&what, "the request ended without a result"))
                 };
                 results.pop().unwrap_or_else(lost)
             }
@@ -163,7 +163,7 @@ impl ConsulGroup {
         self.liveness.as_ref().ok_or_else(|| {
             Failure::new(
                 FailureKind::Refused,
-                "there is no liveness check: it has no ttl",
+                "the liveness check is disabled (no liveness-ttl)",
             )
         })
     }
@@ -173,7 +173,10 @@ impl ConsulGroup {
         let key = &self.settings.key;
         let (group, ignored) = read.group(key);
         for entry in ignored {
-            debug!(key, entry, "ignored below the trigger key");
+            debug!(
+                key,
+                entry, "ignoring an invalid entry below the trigger key"
+            );
         }
         group
     }

@@ -43,7 +43,8 @@ impl Reply {
             .and_then(|value| value.to_str().ok()?.parse().ok())
             .ok_or_else(|| {
                 self.invalid_answer(
-                    "the answer has no X-Consul-Index; check that a consul agent listens there",
+                    "the response has no X-Consul-Index header; check that the endpoint is a \
+                     Consul agent",
                 )
             })?;
         Ok(next_index(previous, answered))

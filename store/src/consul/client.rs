@@ -206,7 +206,7 @@ impl Client {
         one.spawn_on(send, thread.runtime());
         match one.join_next().await {
             Some(Ok(answer)) => answer,
-            _ => Err(unavailable(&request.doing, "the daemon is about to end")),
+            _ => Err(unavailable(&request.doing, "the daemon is shutting down")),
         }
     }
 
@@ -264,7 +264,7 @@ impl Client {
     ) -> Result<Reply, Failure> {
         let endpoints = way.endpoints();
         let Some((first, count)) = self.span(way) else {
-            let why = "the agent that was asked before is not configured any more";
+            let why = "the previously used agent is no longer configured";
             return Err(unavailable(&request.doing, why));
         };
         let mut unreached = Vec::new();
@@ -306,7 +306,7 @@ impl Client {
             }
         }
         let why =
-            explanation::join(unreached).map(|why| format!("no connection to consul ({why})"));
+            explanation::join(unreached).map(|why| format!("no connection to Consul ({why})"));
         Err(unavailable(&request.doing, why))
     }
 

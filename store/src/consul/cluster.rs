@@ -20,14 +20,14 @@ pub(super) async fn refusal(way: &Transport, at: usize, deadline: Deadline) -> O
     clusters.ask(|at| ask_for_servers(way.clone(), at).map(drop).boxed());
     match timeout_at(deadline.at, clusters.first_answers(at)).await {
         Ok(()) => clusters.refusal(at),
-        Err(_) => Some("the endpoints have not named their cluster yet".into()),
+        Err(_) => Some("the endpoints have not yet reported which cluster they belong to".into()),
     }
 }
 
 /// Fetches and records the raft peers of the endpoint with index `at`. The request needs neither an
 /// ACL permission nor a raft leader.
 async fn ask_for_servers(way: Transport, at: usize) -> Option<()> {
-    let doing = "ask for the servers".to_owned();
+    let doing = "list Consul's servers".to_owned();
     let request = Request::get(Operation::ReadChecks, "status/peers", doing).query("stale", "");
     let reply = send_to_endpoint(
         &way,

@@ -57,7 +57,7 @@ pub(super) enum NotOpened {
     #[error("no connection within {} ms", .0.as_millis())]
     TooSlow(Duration),
     /// The host's name has another address now.
-    #[error("no connection before DNS named another address")]
+    #[error("the host's DNS address changed while connecting")]
     Moved,
 }
 

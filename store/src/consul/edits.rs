@@ -61,7 +61,7 @@ pub(super) fn forced_failover<'a>(key: &'a str, index: Option<u64>, list: &'a st
     Part {
         operation: Operation::TransactGroup,
         key,
-        doing: "end the wait for the last leader",
+        doing: "end the wait for the previous leader",
         operations,
     }
 }

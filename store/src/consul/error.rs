@@ -62,7 +62,7 @@ fn refusal(
     why.text = match hint {
         _ if words.contains("Client sent an HTTP request to an HTTPS server") => {
             why.causes.push(Cause::TlsSuspected);
-            format!("{said}; this port speaks TLS: write https:// in front of it")
+            format!("{said}; this port uses TLS, so start the endpoint with https://")
         }
         Some(hint) => format!("{said}; {hint}"),
         None => said.to_owned(),
@@ -177,25 +177,25 @@ fn hint(
         FailureKind::Denied if status == StatusCode::UNAUTHORIZED => {
             // Consul itself answers 403, so this comes from a proxy.
             Some(
-                "what stands before consul wants a user and a password that it knows: \
-                 CONSUL_HTTP_AUTH, --http-auth-file"
+                "a proxy in front of Consul requires a valid user and password: set \
+                 CONSUL_HTTP_AUTH or --http-auth-file"
                     .to_owned(),
             )
         }
         FailureKind::Denied if causes.contains(&Cause::UnknownToken) => {
-            Some("consul does not know this token: check where it comes from".to_owned())
+            Some("Consul does not know this token: check which token is configured".to_owned())
         }
         FailureKind::Denied => Some(format!("the token needs {}", request.right())),
         FailureKind::CheckMissing if lacks_node => {
-            Some("consul does not know the agent's node yet".to_owned())
+            Some("the agent's node is not registered in Consul yet".to_owned())
         }
         FailureKind::CheckMissing if request.operation == Operation::PassCheck => None,
         FailureKind::CheckMissing => Some("register the check with this host's agent".to_owned()),
         FailureKind::Refused if status == StatusCode::NOT_FOUND => {
-            Some("check that a consul agent listens there".to_owned())
+            Some("check that the endpoint is a Consul agent".to_owned())
         }
         FailureKind::Unavailable if status.is_redirection() => {
-            Some("check that a consul agent listens there".to_owned())
+            Some("check that the endpoint is a Consul agent".to_owned())
         }
         FailureKind::SessionGone
         | FailureKind::CheckCritical
@@ -227,7 +227,7 @@ pub(super) fn sort_rollback(request: &Request, reasons: &[String]) -> Failure {
     .find(|kind| kinds.contains(kind))
     .unwrap_or(FailureKind::Unavailable);
     let words = shorten(reasons.join("; ").as_bytes());
-    let said = format!("consul rolled it back: {words}");
+    let said = format!("Consul rolled back the transaction: {words}");
     refusal(request, StatusCode::CONFLICT, kind, &words, &said)
 }
 
@@ -283,7 +283,7 @@ pub(super) fn explain(error: &(dyn Error + 'static)) -> String {
 /// since connections to an IP address fail with others.
 fn about_socket(error: &io::Error) -> Option<&'static str> {
     if error.kind() == io::ErrorKind::NotFound {
-        Some("no socket is there: start consul, or write the path of its unix socket")
+        Some("the socket does not exist: start Consul, or correct the path of its Unix socket")
     } else if error.raw_os_error() == Some(nix::libc::EACCES) {
         Some("this user may not write to the socket: set unix_sockets in the agent's configuration")
     } else {

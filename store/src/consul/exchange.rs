@@ -42,7 +42,7 @@ impl Reply {
     pub(super) fn json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Failure> {
         serde_json::from_slice(&self.body).map_err(|error| {
             let body = shorten(&self.body);
-            let why = format!("consul's answer cannot be read ({error}): {body}");
+            let why = format!("Consul's response cannot be read ({error}): {body}");
             unavailable(&self.doing, why)
         })
     }
@@ -54,7 +54,7 @@ impl Reply {
         if filtered.is_some_and(|value| value == "true") {
             return Err(error::denied(
                 request,
-                "consul hides the answer from this token",
+                "Consul's ACLs hide the result from this token",
             ));
         }
         Ok(())
@@ -153,7 +153,7 @@ async fn attempt(
         Err(_) => Err(AttemptError::Failed(unavailable(
             &request.doing,
             format!(
-                "no answer from {endpoint} within {} ms",
+                "no response from {endpoint} within {} ms",
                 deadline.given.as_millis()
             ),
         ))),
@@ -200,13 +200,13 @@ async fn exchange(
         let chunk = response.chunk().await.map_err(|error| {
             let why = endpoint
                 .failed(&error)
-                .map(|why| format!("{endpoint} broke off its answer: {why}"));
+                .map(|why| format!("{endpoint} sent an incomplete response: {why}"));
             AttemptError::of_connection(&error, request, why)
         })?;
         let Some(chunk) = chunk else { break };
         let room = MAX_BODY + request.extra_bytes;
         if body.len() + chunk.len() > room {
-            let why = format!("the answer of {endpoint} is longer than {room} bytes");
+            let why = format!("the response from {endpoint} is longer than {room} bytes");
             return Err(AttemptError::Failed(unavailable(&request.doing, why)));
         }
         body.extend_from_slice(&chunk);

@@ -332,7 +332,9 @@ impl WireEntry<'_> {
             .as_ref()
             .map(|Text(value)| BASE64_STANDARD.decode(value.as_bytes()))
             .transpose()
-            .map_err(|error| format!("consul's answer has a value that is no base64 ({error})"))?;
+            .map_err(|error| {
+                format!("Consul's response has a value that is not valid base64 ({error})")
+            })?;
         let session = self.session.as_ref().map(|Text(id)| id);
         let session = session.filter(|id| !id.is_empty());
         // The decoder allocates more than it needs, and the value is kept for a long time.

@@ -92,9 +92,9 @@ fn not_a_lock(key: &str, flags: u64) -> NotALock {
         delete: delete.clone(),
         message: format!(
             "trigger-key pre-flight check failed: existing key at '{key}' is a regular KV entry \
-             (Flags={flags}), not a lock key (expected Flags={LOCK_FLAG}). If another program elects by it, as Patroni does, \
-             write a trigger-key of its own; else delete it with `{delete}`, then restart; never pre-create the \
-             key with `consul kv put`"
+             (Flags={flags}), not a lock key (expected Flags={LOCK_FLAG}). If another program, \
+             such as Patroni, uses this key, choose a different trigger-key. Otherwise delete it \
+             with `{delete}`, then restart; never pre-create the key with `consul kv put`"
         ),
     }
 }

@@ -106,7 +106,7 @@ impl OwnAgent {
         let (shown, scripts) = match result {
             Ok((shown, scripts)) => (Some(shown), scripts),
             Err(Failure { kind, message, .. }) => {
-                debug!(error = message, "cannot ask the agent for its checks");
+                debug!(error = message, "cannot list the agent's checks");
                 if kind == FailureKind::Unavailable {
                     return None;
                 }

@@ -88,7 +88,7 @@ impl Client {
     /// See [`Failure`].
     pub async fn raft_leader(&self, timeout: Duration) -> Result<Option<String>, Failure> {
         let leader: String = self
-            .status("status/leader", "ask for the raft leader", timeout)
+            .status("status/leader", "look up the raft leader", timeout)
             .await?;
         Ok(Some(leader).filter(|leader| !leader.is_empty()))
     }
@@ -99,7 +99,7 @@ impl Client {
     /// See [`Failure`].
     pub async fn raft_peers(&self, timeout: Duration) -> Result<usize, Failure> {
         let peers: Vec<String> = self
-            .status("status/peers", "ask for the servers", timeout)
+            .status("status/peers", "list Consul's servers", timeout)
             .await?;
         Ok(peers.len())
     }
@@ -111,7 +111,7 @@ impl Client {
     /// See [`Failure`].
     pub async fn own_token(&self, timeout: Duration) -> Result<Option<Token>, Failure> {
         match self
-            .status("acl/token/self", "look at the token", timeout)
+            .status("acl/token/self", "look up the token", timeout)
             .await
         {
             Err(failure) if failure.has(&Cause::AclDisabled) => Ok(None),
@@ -126,7 +126,7 @@ impl Client {
         };
         let mut operations = vec![Op::CheckNotExists(first), Op::CheckIndex(first, 1)];
         operations.extend(keys.iter().map(|key| Op::DeleteCas(key, 1)));
-        let doing = "ask whether keys may be written";
+        let doing = "check the permission to write keys";
         let answer = self.transact(&operations, doing, timeout).await;
         verdict(answer.map(drop), &[FailureKind::Changed])
     }
@@ -195,7 +195,7 @@ impl Client {
             Operation::WriteService,
             "txn",
             Some(operation.to_string().into_bytes()),
-            "ask whether a service may be registered".to_owned(),
+            "check the permission to register a service".to_owned(),
         );
         match self.send(&request, Deadline::within(timeout)).await {
             Ok(_) => Verdict::Allowed,
@@ -236,7 +236,7 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn agent_settings(&self, timeout: Duration) -> Result<AgentSettings, Failure> {
-        let doing = "ask the agent for its settings".to_owned();
+        let doing = "read the agent's settings".to_owned();
         let request = Request::get(Operation::ReadAgent, "agent/self", doing);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let told: Value = reply.json()?;

@@ -33,7 +33,7 @@ pub(super) async fn of(client: &Client, timeout: Duration) -> Result<Servers, Fa
         Request::get(
             Operation::ReadChecks,
             path,
-            "ask for the servers".to_owned(),
+            "list Consul's servers".to_owned(),
         )
     };
     let peers: Vec<SocketAddr> = read(client, request("status/peers"), deadline).await?;

@@ -127,7 +127,7 @@ impl Client {
             Operation::PassCheck,
             "agent/check/pass",
             None,
-            format!("pass check '{id}'"),
+            format!("refresh check '{id}'"),
         )
         .segment(id);
         self.send(&request, Deadline::within(timeout))

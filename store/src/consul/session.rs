@@ -93,7 +93,7 @@ impl Client {
         if sessions.iter().any(|session| session.id == id.as_str()) {
             Ok(())
         } else {
-            Err(reply.invalid_answer("consul's answer does not name the session"))
+            Err(reply.invalid_answer("Consul's response does not include the session"))
         }
     }
 
@@ -117,7 +117,7 @@ impl Client {
         id: &SessionId,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let doing = format!("end the silent leader's session {id}");
+        let doing = format!("end the unreachable leader's session {id}");
         self.end_session(Operation::DeposeSession, id, doing, timeout)
             .await
     }
@@ -132,7 +132,7 @@ impl Client {
         let request = Request::put(operation, "session/destroy", None, doing).segment(id.as_str());
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         if reply.status.is_success() && !reply.json::<bool>()? {
-            return Err(reply.invalid_answer("consul answered false"));
+            return Err(reply.invalid_answer("Consul returned false"));
         }
         Ok(())
     }

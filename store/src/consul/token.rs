@@ -76,13 +76,13 @@ impl TokenFileState {
                     .token()
                     .is_some_and(|old| is_cut_off(&token, old.len())) =>
             {
-                self.complain("holds only the beginning of a token");
+                self.complain("contains an incomplete token");
             }
             Ok(Some((stamp, token))) => {
                 (self.stamp, self.trouble) = (Some(stamp), None);
                 match client.replace_token(&self.file, &token) {
                     Ok(true) => {
-                        info!(file = %self.file.display(), "another consul token is in use")
+                        info!(file = %self.file.display(), "using the new Consul token")
                     }
                     Ok(false) => {}
                     Err(error) => self.complain(&Chain(&error).to_string()),
@@ -103,7 +103,7 @@ impl TokenFileState {
         self.trouble = Some((error.to_owned(), times));
         if times == LOOKS_BEFORE_A_WARNING {
             let file = self.file.display();
-            warn!(%file, "going on with the consul token that was read before: the file {error}");
+            warn!(%file, "keeping the previous Consul token: the file {error}");
         }
     }
 }

@@ -131,7 +131,7 @@ impl Client {
             operations: operations.to_vec(),
         };
         let keys = self.transact_together(&[part], timeout).await.pop();
-        let keys = keys.unwrap_or_else(|| Err(unavailable(doing, "there is nothing to do")))?;
+        let keys = keys.unwrap_or_else(|| Err(unavailable(doing, "the transaction is empty")))?;
         Ok(keys.into_iter().map(|(_, entry)| entry).collect())
     }
 
@@ -166,7 +166,12 @@ impl Client {
                 }
             }
         }
-        let unsettled = |part: &Part<'_>| Err(unavailable(part.doing, "it was never settled"));
+        let unsettled = |part: &Part<'_>| {
+            Err(unavailable(
+                part.doing,
+                "the request ended without a result",
+            ))
+        };
         let settled = |(result, part): (Option<_>, _)| result.unwrap_or_else(|| unsettled(part));
         results.into_iter().zip(parts).map(settled).collect()
     }

@@ -131,8 +131,11 @@ fn malformed_candidate_entry_is_skipped_with_reason() {
             r#"{"priority":2147483648,"lock_delay_ms":1}"#.to_owned(),
             "invalid value",
         ),
-        (with(r#""peer":"10.0.0.1:8547""#), "go together"),
-        (with(&format!(r#""secret":"{secret}""#)), "go together"),
+        (with(r#""peer":"10.0.0.1:8547""#), "must be set together"),
+        (
+            with(&format!(r#""secret":"{secret}""#)),
+            "must be set together",
+        ),
         (
             with(&format!(r#""peer":"db.example:8547","secret":"{secret}""#)),
             "invalid socket address",
@@ -182,7 +185,10 @@ fn candidate_count_and_lock_delay_are_capped() {
     });
     let (group, ignored) = read(KEY, 9, many);
     assert_eq!(group.candidates.len(), MAX_CANDIDATES);
-    assert_eq!(ignored, ["'a/k/candidates/host256': there are 256 others"]);
+    assert_eq!(
+        ignored,
+        ["'a/k/candidates/host256': the limit of 256 entries is reached"]
+    );
     assert_eq!(group.candidates[0].lock_delay, MAX_LOCK_DELAY);
 }
 

@@ -39,8 +39,8 @@ impl Admin for Client {
                 .map(|entry| String::from_utf8_lossy(&entry.value).into_owned())
                 .unwrap_or_default(),
             regular: matches!(lock, LockState::NotALock { .. }).then(|| RegularKey {
-                mark: "without a lease".to_owned(),
-                lock_mark: "with one".to_owned(),
+                mark: "without an etcd lease".to_owned(),
+                lock_mark: "with an etcd lease".to_owned(),
                 delete: delete_command(group),
             }),
             lock,
@@ -191,7 +191,7 @@ impl Admin for Client {
         });
         let done = self
             .order_each(
-                "end the wait for the last leader",
+                "end the wait for the previous leader",
                 forced.collect(),
                 timeout,
             )
@@ -223,7 +223,7 @@ fn index(doing: &str, revision: Result<Option<u64>, Failure>) -> Result<u64, Fai
         failure(
             FailureKind::Changed,
             doing,
-            "a key has changed since it was seen",
+            "a key changed after it was read",
         )
     };
     revision?.map(index_at).ok_or_else(changed)

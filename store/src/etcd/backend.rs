@@ -96,7 +96,10 @@ async fn watch(client: &Client, group: &EtcdGroup, call: Call, timeout: Duration
         let found = client.watch(&entries, index, WATCH_WAIT, timeout).await?;
         let (read, ignored) = entries::read(key, found.index, found.into_entries());
         for entry in ignored {
-            debug!(key, entry, "ignored below the trigger key");
+            debug!(
+                key,
+                entry, "ignoring an invalid entry below the trigger key"
+            );
         }
         return Ok(Answer::Group(read));
     }

@@ -34,7 +34,7 @@ impl<'a> Transaction<'a> {
     pub fn new(writer: Writer<'_>, change: &'a Change, now: SystemTime) -> Result<Self, Failure> {
         let texts = Texts::new(&writer, change, now)?;
         let Some(txn) = txn(&writer, &texts, change) else {
-            let why = "the session is no lease of etcd";
+            let why = "the session ID is not an etcd lease";
             return Err(failure(FailureKind::SessionGone, &texts.doing, why));
         };
         let doing = texts.doing;
@@ -49,12 +49,12 @@ impl<'a> Transaction<'a> {
         let (kind, why) = match (self.change, succeeded?) {
             (_, true) => return Ok(Answer::Done),
             (Change::Acquire { index, .. }, false) if is_held_at(*index) => {
-                (FailureKind::Held, "another session holds it")
+                (FailureKind::Held, "another session holds the lock")
             }
             (Change::RegisterCandidate(_) | Change::RegisterDemoted(_), false) => {
                 (FailureKind::Held, "another session holds the entry")
             }
-            (_, false) => (FailureKind::Changed, "a key has changed since it was seen"),
+            (_, false) => (FailureKind::Changed, "a key changed after it was read"),
         };
         Err(failure(kind, &self.doing, why))
     }

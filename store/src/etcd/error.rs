@@ -8,10 +8,10 @@ use crate::text::{innermost, shorten};
 use crate::tls::Certificates;
 
 /// The error message for a request whose task was cancelled, which happens only at shutdown.
-pub(super) const ENDING: &str = "the daemon is about to end";
+pub(super) const ENDING: &str = "the daemon is shutting down";
 
 const GIVE_USER: &str =
-    "give a user with --etcd-user and --etcd-password-file (ETCDCTL_USER, ETCDCTL_PASSWORD)";
+    "set a user with --etcd-user and --etcd-password-file (ETCDCTL_USER, ETCDCTL_PASSWORD)";
 
 /// The failure of a request to one etcd member.
 #[derive(Clone, Debug)]
@@ -70,14 +70,15 @@ impl Error {
                 why.causes.push(Cause::NoPermission);
                 (
                     ErrorKind::Denied,
-                    "the user, or else the common name of the client certificate, needs the role that vip-elector acl-policy \
-                 prints",
+                    "grant the role that `vip-elector acl-policy` prints to the etcd user \
+                     (without a user, to the client certificate's common name)",
                 )
             }
             _ if has("lease not found") => (ErrorKind::LeaseGone, ""),
             _ if has("database space exceeded") => (
                 ErrorKind::Full,
-                "make room as vip-elector status says; until then, no other host can take over",
+                "no other host can take over until etcd has free space: run `vip-elector status` \
+                 for the steps",
             ),
             b"3" | b"12" => (ErrorKind::Refused, ""),
             _ => (ErrorKind::Unanswered, ""),
@@ -100,7 +101,7 @@ impl Error {
             None if is_away || error.is_connect() => said,
             None => advised(
                 said,
-                "if this port speaks TLS, write https:// in front of it",
+                "if this port uses TLS, start the endpoint with https://",
             )
             .with(Cause::TlsSuspected),
         };

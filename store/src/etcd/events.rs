@@ -109,7 +109,7 @@ async fn use_one_stream(transport: &Transport, member: &Member, sets: &Sets) {
         debug!(
             member = member.label,
             error = error.why.text,
-            "cannot watch at this member of etcd"
+            "cannot watch keys on this etcd member"
         );
     }
     sleep_until(next).await;

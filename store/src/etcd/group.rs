@@ -40,8 +40,14 @@ impl EtcdGroup {
     pub(super) async fn call(&self, client: &Client, call: Call, timeout: Duration) -> Outcome {
         let refused = |kind, why| failure(kind, "use the session or its liveness check", why);
         let liveness = self.liveness.as_ref();
-        let check =
-            || liveness.ok_or_else(|| refused(FailureKind::Refused, "the check has no ttl"));
+        let check = || {
+            liveness.ok_or_else(|| {
+                refused(
+                    FailureKind::Refused,
+                    "the liveness check is disabled (no liveness-ttl)",
+                )
+            })
+        };
         let keep = |lease: LeaseId| {
             liveness.inspect(|liveness| liveness.keep(lease));
             session_of(lease)
@@ -69,8 +75,12 @@ impl EtcdGroup {
             // etcd enforces no lock-delay after a lease expires.
             Call::SessionLockDelay(_) => return Ok(Answer::LockDelay(Some(Duration::ZERO))),
             Call::RenewSession(id) => {
-                let lease = lease_of(&id)
-                    .ok_or_else(|| refused(FailureKind::SessionGone, "it is no lease of etcd"))?;
+                let lease = lease_of(&id).ok_or_else(|| {
+                    refused(
+                        FailureKind::SessionGone,
+                        "the session ID is not an etcd lease",
+                    )
+                })?;
                 client.keep_alive(lease, timeout).await?;
                 keep(lease);
             }
@@ -90,7 +100,10 @@ impl EtcdGroup {
             | Call::WatchThroughLeader { .. }
             | Call::WatchGroup { .. }
             | Call::Change(_) => {
-                return Err(refused(FailureKind::Refused, "the call is about keys"));
+                return Err(refused(
+                    FailureKind::Refused,
+                    "internal error: unexpected request for keys",
+                ));
             }
         }
         Ok(Answer::Done)

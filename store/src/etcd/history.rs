@@ -45,7 +45,7 @@ impl Client {
             failure(
                 FailureKind::Changed,
                 doing,
-                "another host has written it meanwhile",
+                "another host changed the history at the same time",
             )
         };
         let done = self.transact_each(&parts, timeout).await;

@@ -14,7 +14,7 @@ use super::wire;
 use crate::deadline::Deadline;
 use crate::explanation::unavailable;
 
-const INCOMPLETE: &str = "etcd's answer is incomplete";
+const INCOMPLETE: &str = "etcd's response is incomplete";
 
 /// The consistency mechanism of an etcd read.
 #[derive(Clone, Copy)]

@@ -19,7 +19,7 @@ impl Client {
         ttl: Duration,
         timeout: Duration,
     ) -> Result<LeaseId, Failure> {
-        let no_id = |_| unavailable("create a lease", "the kernel gives no random numbers");
+        let no_id = |_| unavailable("create a lease", "the kernel provided no random numbers");
         let bytes = generate(&SystemRandom::new()).map_err(no_id)?.expose();
         // etcd forgets a lease with a negative id when it restarts.
         let id = (LeaseId::from_be_bytes(bytes) & LeaseId::MAX).max(1);
@@ -74,13 +74,13 @@ impl Client {
             false => Err(failure(
                 FailureKind::SessionGone,
                 &doing,
-                "etcd does not have its lease",
+                "the session's etcd lease no longer exists",
             )),
         }
     }
 
     pub(super) async fn has_lease(&self, id: LeaseId, timeout: Duration) -> Result<bool, Failure> {
-        let doing = format!("look for session {}", session_of(id));
+        let doing = format!("look up session {}", session_of(id));
         let request = wire::Lease { id };
         let answer: wire::LeaseAnswer = self
             .ask(&doing, wire::TIME_TO_LIVE, &request, timeout)

@@ -326,9 +326,10 @@ fn not_a_lock(key: &str) -> NotALock {
     NotALock {
         mark: "no lease".to_owned(),
         message: format!(
-            "trigger-key pre-flight check failed: existing key at '{key}' has no lease, so it is not a lock key. If another \
-             program uses it, write a trigger-key of its own; else delete it with `{delete}`, then restart; never pre-create \
-             the key with `etcdctl put`"
+            "trigger-key pre-flight check failed: existing key at '{key}' has no lease, so it is \
+             not a lock key. If another program uses this key, choose a different trigger-key. \
+             Otherwise delete it with `{delete}`, then restart; never pre-create the key with \
+             `etcdctl put`"
         ),
         delete,
     }

@@ -151,7 +151,12 @@ impl Login {
 }
 
 fn token_of(reply: Result<Reply, Error>) -> Result<Token, Error> {
-    let unusable = |_| Error::new(ErrorKind::Denied, "etcd's token is no text");
+    let unusable = |_| {
+        Error::new(
+            ErrorKind::Denied,
+            "etcd returned an auth token that is not valid text",
+        )
+    };
     match reply.and_then(|reply| decode(&reply.first)) {
         Ok(wire::Token { token }) => {
             let mut token = HeaderValue::try_from(token).map_err(unusable)?;

@@ -39,11 +39,11 @@ const MAX_ANSWER: usize = 16 << 20;
 pub enum BuildError {
     #[error("no etcd endpoint is configured")]
     NoEndpoint,
-    #[error("an endpoint of etcd is http:// or https://, and a host")]
+    #[error("an etcd endpoint must be http:// or https:// followed by a host")]
     NoHost,
     #[error("{0} (--etcd-ca-file, --etcd-cert-file, --etcd-key-file)")]
     Certificates(String),
-    #[error("'{0}' is no host name that TLS can verify (--tls-server-name)")]
+    #[error("'{0}' is not a valid TLS server name (--tls-server-name)")]
     ServerName(String),
     #[error("cannot prepare connections to {endpoint}")]
     Http {
@@ -172,7 +172,7 @@ impl Member {
         if !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
             let status = answer.status();
             let why = format!(
-                "the answer is HTTP {status}, and no gRPC; write a client URL of etcd 3.4 or later"
+                "the response is HTTP {status}, not gRPC; use a client URL of etcd 3.4 or later"
             );
             return Err(Error::new(ErrorKind::Unanswered, why));
         }
@@ -240,7 +240,7 @@ impl Reply {
                 .body
                 .frame()
                 .await
-                .ok_or_else(|| unusable("it ends too early"))?;
+                .ok_or_else(|| unusable("it is incomplete"))?;
             let frame =
                 frame.map_err(|error| Error::of_connection(&error, self.certificates.as_ref()))?;
             frame.trailers_ref().map_or(Ok(()), status)?;
@@ -257,7 +257,7 @@ pub(super) fn decode<M: Message + Default>(message: &[u8]) -> Result<M, Error> {
 fn unusable(why: &str) -> Error {
     Error::new(
         ErrorKind::Unanswered,
-        format!("the answer cannot be read: {why}"),
+        format!("the response cannot be read: {why}"),
     )
 }
 

@@ -46,7 +46,7 @@ impl Client {
             let silent = |_| {
                 Err(Error::new(
                     ErrorKind::Unanswered,
-                    format!("no answer within {} ms", within.as_millis()),
+                    format!("no response within {} ms", within.as_millis()),
                 ))
             };
             let status = timeout(within, call).await.unwrap_or_else(silent);
@@ -61,7 +61,7 @@ impl Client {
                 label: member.label.clone(),
                 took,
                 status: status.map_err(|error| {
-                    error.failure(&format!("ask {} for its status", member.label))
+                    error.failure(&format!("read the status of {}", member.label))
                 }),
             }
         });

@@ -20,7 +20,7 @@ use super::wire;
 use crate::access::Endpoint;
 use crate::deadline::Deadline;
 
-const DOING: &str = "ask for etcd's leader";
+const DOING: &str = "look up etcd's raft leader";
 
 /// The placeholder address for a raft leader that is not among the configured endpoints. It matches
 /// no host.

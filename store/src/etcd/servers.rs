@@ -86,7 +86,7 @@ pub(super) async fn health(
     };
     let unseen = |what: &str, is_seen: &dyn Fn(u64) -> bool| {
         let unseen = names(&|id| up.contains(&id) && !is_seen(id)).join(", ");
-        (!unseen.is_empty()).then(|| format!("no endpoint shows the {what} of {unseen}"))
+        (!unseen.is_empty()).then(|| format!("no endpoint reports the {what} of {unseen}"))
     };
     let leaderless = names(&|id| pages.contains_key(&id) && !up.contains(&id));
     pages.retain(|id, _| up.contains(id));
@@ -112,11 +112,13 @@ pub(super) async fn health(
         leaderless,
         slow: names(&|id| was_timed(id, true)),
         deaf: names(&|id| pages.get(&id).is_some_and(has_lost_a_peer)),
-        disks_unchecked: unseen("commits", &|id| was_timed(id, true) || was_timed(id, false)),
+        disks_unchecked: unseen("commit latency", &|id| {
+            was_timed(id, true) || was_timed(id, false)
+        }),
         // The metrics cannot prove that links work: since etcd 3.5, an unresponsive peer is shown
         // as connected until TCP times out, which takes minutes.
         links_unchecked: (members.len() > 2)
-            .then(|| "no vip-elector on their machines has tried them".to_owned()),
+            .then(|| "no vip-elector daemon on those machines has tested the links".to_owned()),
         peer_ports: members.iter().filter_map(peer_port).collect(),
         failed_endpoints: failed.map(|(endpoint, _)| endpoint.number).collect(),
     })

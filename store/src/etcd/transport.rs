@@ -415,7 +415,7 @@ impl Authenticate for Transport {
 }
 
 fn silence(deadline: Deadline) -> String {
-    format!("no answer within {} ms", deadline.given.as_millis())
+    format!("no response within {} ms", deadline.given.as_millis())
 }
 
 #[cfg(test)]

@@ -261,7 +261,7 @@ pub(super) fn frames<'a, M: Message + 'a>(messages: impl IntoIterator<Item = &'a
 pub(super) fn take_frame(arrived: &mut Vec<u8>) -> Option<Result<Vec<u8>, &'static str>> {
     let ([compressed, length @ ..], rest) = arrived.split_first_chunk::<PREFIX>()?;
     if *compressed != 0 {
-        return Some(Err("it is compressed, or no gRPC"));
+        return Some(Err("it is compressed, or is not gRPC"));
     }
     let message = rest
         .get(..usize::try_from(u32::from_be_bytes(*length)).ok()?)?

@@ -78,7 +78,7 @@ fn late_cause_from_witness_is_not_added_to_next_move() {
 #[test]
 fn planned_move_does_not_inherit_silence_that_leader_survived() {
     for (event, cause) in [
-        (Event::Switchover(None), "a>b a switchover was asked for"),
+        (Event::Switchover(None), "a>b a switchover was requested"),
         (Event::Drained, "a>b a was drained"),
     ] {
         let writes: [(_, &[_]); 3] = [
@@ -211,9 +211,9 @@ fn switchover_names_only_the_author_of_its_own_request() {
         switchover: Some((7, "ada@a".to_owned())),
     };
     for (request, cause) in [
-        (Some(7), "a switchover was asked for by ada@a"),
-        (Some(9), "a switchover was asked for"),
-        (None, "a switchover was asked for"),
+        (Some(7), "a switchover was requested by ada@a"),
+        (Some(9), "a switchover was requested"),
+        (None, "a switchover was requested"),
     ] {
         let mut history = History::default();
         history.add("a", &[Event::Switchover(request)], &requesters);

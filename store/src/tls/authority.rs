@@ -19,7 +19,7 @@ pub(super) fn flaw(ca: &X509, now: SystemTime) -> Option<String> {
     let may_sign =
         |usage: X509KeyUsage| usage.is_empty() || usage.contains(X509KeyUsage::KEY_CERT_SIGN);
     let why = match (time(ca.not_before()), time(ca.not_after())) {
-        (_, Some(until)) if until < now => format!("has expired on {}", day(until)),
+        (_, Some(until)) if until < now => format!("expired on {}", day(until)),
         (Some(from), _) if now < from => format!("is not valid before {}", day(from)),
         _ if !is_ca(ca) => "lacks CA:TRUE".to_owned(),
         _ if !ca.key_usage().is_none_or(may_sign) => "lacks keyCertSign".to_owned(),

@@ -30,27 +30,28 @@ impl Server {
     const fn words(self) -> Words {
         match self {
             Self::Consul => Words {
-                name: "consul",
+                name: "Consul",
                 ca: "--ca-file (CONSUL_CACERT)",
-                other_name: "give that one with --tls-server-name (CONSUL_TLS_SERVER_NAME)",
+                other_name: "set --tls-server-name (CONSUL_TLS_SERVER_NAME) to that name",
                 certificate: "--client-cert (CONSUL_CLIENT_CERT) and --client-key (CONSUL_CLIENT_KEY)",
             },
             Self::Etcd => Words {
                 name: "etcd",
                 ca: "--etcd-ca-file (ETCDCTL_CACERT)",
-                other_name: "write that one in dcs-endpoints, or give it with --tls-server-name",
+                other_name: "use that name in dcs-endpoints, or set it with --tls-server-name",
                 certificate: "--etcd-cert-file (ETCDCTL_CERT) and --etcd-key-file (ETCDCTL_KEY)",
             },
             Self::Patroni => Words {
                 name: "Patroni",
                 ca: "patroni-ca-file",
-                other_name: "write that one in patroni-url or dcs-endpoints, and in Patroni's restapi.connect_address",
+                other_name: "use that name in patroni-url or dcs-endpoints, and in Patroni's \
+                     restapi.connect_address",
                 certificate: "patroni-cert-file and patroni-key-file",
             },
             Self::HealthUrl => Words {
                 name: "the service",
                 ca: "--health-ca-file, or set --health-ssl-verify=false",
-                other_name: "write that one in --health-url, or set --health-ssl-verify=false",
+                other_name: "use that name in --health-url, or set --health-ssl-verify=false",
                 certificate: "curl in --health-command",
             },
         }
@@ -76,18 +77,20 @@ impl Server {
         let is_alert = has(&["fatal alert"]);
         let refuses_us = match has_certificate {
             true => format!(
-                "{name} does not take this host's client certificate: it must be of a CA that {name} trusts, allow clientAuth, and not have \
-                 expired; see {certificate}"
+                "{name} rejects this host's client certificate: it must be signed by a CA that \
+                 {name} trusts, allow clientAuth, and not have expired; check {certificate}"
             ),
-            false => format!("{name} wants a client certificate: give one with {certificate}"),
+            false => format!("{name} requires a client certificate: provide it with {certificate}"),
         };
         let remedy = if has(&[UNFIT]) {
             format!(
-                "if this host's clock is right, issue that CA's certificate anew with CA:TRUE and keyCertSign, and name it with {ca}"
+                "if this host's clock is correct, reissue the CA certificate with CA:TRUE and \
+                 keyCertSign, and pass it with {ca}"
             )
         } else if is_alert && has(&["CertificateExpired"]) {
             format!(
-                "this host's client certificate has expired: renew it, or set the clock of {name}'s host right"
+                "this host's client certificate has expired: renew it, or correct the clock on \
+                 {name}'s host"
             )
         } else if is_alert
             && has(&[
@@ -100,30 +103,35 @@ impl Server {
             refuses_us
         } else if has(&["not valid for any names"]) {
             format!(
-                "{name}'s certificate has no subjectAltName: issue it anew with the name or address there"
+                "{name}'s certificate has no subjectAltName: reissue it with the server's name or \
+                 IP address as subjectAltName"
             )
         } else if has(&["not valid for name", "NotValidForName"]) {
             format!("{name}'s certificate is for another name: {other_name}")
         } else if has(&["UnknownIssuer", "BadSignature"]) {
             // `BadSignature` occurs if a CA was recreated under its old name.
-            format!("the CA that signed {name}'s certificate is not trusted: name it with {ca}")
+            format!(
+                "the CA that signed {name}'s certificate is not trusted: pass the CA file with \
+                 {ca}"
+            )
         } else if has(&["Expired"]) {
-            format!("{name}'s certificate has expired: renew it, or set this host's clock right")
+            format!("{name}'s certificate has expired: renew it, or correct this host's clock")
         } else if has(&["NotValidYet"]) {
-            format!("{name}'s certificate is not valid yet: set this host's clock right")
+            format!("{name}'s certificate is not valid yet: correct this host's clock")
         } else if has(&["peer certificate"]) {
             format!(
-                "{name}'s certificate cannot be used: issue it anew with a subjectAltName, extendedKeyUsage=serverAuth and SHA-256"
+                "{name}'s certificate cannot be used: reissue it with a subjectAltName, \
+                 extendedKeyUsage=serverAuth and SHA-256"
             )
         } else if has(&["InvalidContentType"]) {
             let variable = if self == Self::Consul {
-                ", and leave CONSUL_HTTP_SSL out"
+                ", and unset CONSUL_HTTP_SSL"
             } else {
                 ""
             };
-            format!("this port does not speak TLS: write http:// in front of it{variable}")
+            format!("this port does not use TLS: start the URL with http://{variable}")
         } else if has(&["handshake eof"]) {
-            "if this port does not speak TLS, write http:// in front of it".to_owned()
+            "if this port does not use TLS, start the URL with http://".to_owned()
         } else if is_alert
             || has(&[
                 "peer is",
@@ -137,14 +145,15 @@ impl Server {
             ])
         {
             format!(
-                "see {name}'s log, and that it offers TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20"
+                "read {name}'s log, and check that {name} offers TLS 1.3, or TLS 1.2 with ECDHE \
+                 and AES-GCM or ChaCha20"
             )
         } else if (has_ended || has(&["reset", "Broken pipe"]))
             && !has(&["timed out", "unreachable", "No route"])
         {
             // With TLS 1.3, a server refuses a client only after the handshake. Often the client just sees the connection end.
             let said = said.split(": https://").next().unwrap_or(said);
-            let text = format!("{said}; if this lasts, {refuses_us}");
+            let text = format!("{said}; if this persists, {refuses_us}");
             return Some(Explanation::from(text).with(Cause::TlsSuspected));
         } else {
             return None;
@@ -172,28 +181,28 @@ mod tests {
     fn every_tls_error_is_explained_with_advice() {
         let other = Bad::Other(OtherError(Arc::new(std::fmt::Error)));
         for (error, remedy) in [
-            (Bad::UnknownIssuer.into(), "name it with --ca-file"),
-            (Bad::BadSignature.into(), "name it with --ca-file"),
-            (Bad::Expired.into(), "consul's certificate has expired"),
-            (Bad::NotValidYet.into(), "set this host's clock"),
+            (Bad::UnknownIssuer.into(), "pass the CA file with --ca-file"),
+            (Bad::BadSignature.into(), "pass the CA file with --ca-file"),
+            (Bad::Expired.into(), "Consul's certificate has expired"),
+            (Bad::NotValidYet.into(), "correct this host's clock"),
             (Bad::NotValidForName.into(), "--tls-server-name"),
-            (Bad::Revoked.into(), "issue it anew"),
-            (other.into(), "issue it anew"),
-            (InvalidMessage::InvalidContentType.into(), "write http://"),
-            (InvalidMessage::MessageTooLarge.into(), "see consul's log"),
-            (PeerIncompatible::Tls12NotOffered.into(), "offers TLS 1.3"),
-            (PeerMisbehaved::MissingKeyShare.into(), "see consul's log"),
-            (DecryptError, "see consul's log"),
-            (NoCertificatesPresented, "see consul's log"),
+            (Bad::Revoked.into(), "reissue it"),
+            (other.into(), "reissue it"),
             (
-                AlertReceived(Alert::BadCertificate),
-                "does not take this host's",
+                InvalidMessage::InvalidContentType.into(),
+                "start the URL with http://",
             ),
+            (InvalidMessage::MessageTooLarge.into(), "read Consul's log"),
+            (PeerIncompatible::Tls12NotOffered.into(), "offers TLS 1.3"),
+            (PeerMisbehaved::MissingKeyShare.into(), "read Consul's log"),
+            (DecryptError, "read Consul's log"),
+            (NoCertificatesPresented, "read Consul's log"),
+            (AlertReceived(Alert::BadCertificate), "rejects this host's"),
             (
                 AlertReceived(Alert::CertificateExpired),
                 "client certificate has expired",
             ),
-            (AlertReceived(Alert::InternalError), "see consul's log"),
+            (AlertReceived(Alert::InternalError), "read Consul's log"),
         ] {
             let Explanation {
                 text: said, causes, ..
@@ -221,7 +230,7 @@ mod tests {
         assert!(
             ended
                 .text
-                .contains("if this lasts, etcd wants a client certificate")
+                .contains("if this persists, etcd requires a client certificate")
         );
         assert_eq!(ended.causes, [Cause::TlsSuspected]);
     }

@@ -21,7 +21,7 @@ pub enum Unusable {
     Certificate,
     #[error("cannot read the client certificate's key as PEM")]
     Key,
-    #[error("the client certificate belongs to another key")]
+    #[error("the client certificate does not match the private key")]
     NotAPair,
 }
 

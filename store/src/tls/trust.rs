@@ -100,7 +100,7 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         let parsed = ParsedCertificate::try_from(leaf).map_err(|_| {
-            invalid("it is of version 1, has an unknown critical extension, or is broken")
+            invalid("it is X.509 version 1, has an unknown critical extension, or is malformed")
         })?;
         let chain = Vec::from_iter(
             [leaf]

@@ -13,8 +13,8 @@ use super::{BLIND_LOOKS, REFUSED_PAUSE, RETRY_PAUSE};
 use crate::election::time::Timestamp;
 
 /// The blocker's message while this host waits for its own address to return.
-pub(super) const EMPTIED: &str = "the interface has just lost this host's own address, as when its connection is taken \
-    down; bring the connection up again";
+pub(super) const EMPTIED: &str = "the interface has just lost this host's own IP address; if its network connection was taken \
+     down, bring it up again";
 
 /// Whether the host's own (non-VIP) address is on the interface, and how long its absence is
 /// tolerated.

@@ -403,7 +403,7 @@ fn detected_duplicate_address_blocks_host_temporarily() {
         let Some(Blocker::Refused(why)) = world.report().blocker else {
             panic!("{:?}", world.report())
         };
-        assert!(why.contains("another machine has the address"), "{why}");
+        assert!(why.contains("another machine has the VIP"), "{why}");
         assert!(!world.report().held);
         world.let_go();
         world.pass(ms(5000));

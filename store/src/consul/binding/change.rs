@@ -35,7 +35,10 @@ pub(in crate::consul) async fn carry_out(
             Ok(change) => {
                 let lost = || {
                     let doing = change.part().doing;
-                    Err(unavailable(doing, "consul did not answer to it"))
+                    Err(unavailable(
+                        doing,
+                        "Consul returned no result for this change",
+                    ))
                 };
                 change.outcome(answers.next().unwrap_or_else(lost))
             }

@@ -179,7 +179,7 @@ impl Liveness {
         }
         Err(first_failure.unwrap_or_else(|| {
             let doing = format!("register service '{}'", self.service);
-            unavailable(&doing, "there is no agent to ask")
+            unavailable(&doing, "no Consul agent is available")
         }))
     }
 
@@ -346,7 +346,9 @@ impl Liveness {
             self.remove_from(agent, deadline).await?;
             return Err(unavailable(
                 &format!("register service '{}'", self.service),
-                format!("this is the agent of node '{node}', and the session is of node '{home}'"),
+                format!(
+                    "this agent runs on node '{node}', but the session belongs to node '{home}'"
+                ),
             ));
         }
         self.remember(Some(agent.clone()));

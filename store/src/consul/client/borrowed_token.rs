@@ -29,8 +29,9 @@ pub(in crate::consul) const KEYS: usize = OPERATIONS - 2;
 
 /// The warning and the advice that the log and `doctor` print when vip-manager's token is not used.
 pub const GOES_WITHOUT_TOKEN: (&str, &str) = (
-    "consul refuses vip-manager's consul-token a session or the trigger key, so vip-elector goes on without a token",
-    "to give it one of its own, use --token-file",
+    "vip-manager's consul-token may not create a session or use the trigger key, so vip-elector \
+     continues without a token",
+    "to give vip-elector its own token, use --token-file",
 );
 
 /// The state of the permission tests that choose between vip-manager's token and no token.

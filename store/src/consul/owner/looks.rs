@@ -43,8 +43,8 @@ impl SharedLooks {
             waiting.push((key.to_owned(), answer));
         }
         answered.await.unwrap_or_else(|_| {
-            let doing = format!("look beside key '{key}'");
-            Err(unavailable(&doing, "the daemon is about to end"))
+            let doing = format!("read the keys next to '{key}'");
+            Err(unavailable(&doing, "the daemon is shutting down"))
         })
     }
 

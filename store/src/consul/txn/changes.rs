@@ -276,7 +276,7 @@ impl<'a> Transaction<'a> {
             if holder == Some(session) {
                 Ok(())
             } else {
-                let why = "consul's answer does not show the lock as ours";
+                let why = "Consul's response does not show this host as the lock holder";
                 Err(unavailable(&self.texts.doing, why))
             }
         };

@@ -136,7 +136,8 @@ impl Client {
     ) -> Result<Found<'a>, Failure> {
         let deadline = Deadline::within(timeout);
         let mut missing: BTreeSet<&str> = BTreeSet::new();
-        let doing = format!("read {count} trigger keys");
+        let plural = if count == 1 { "" } else { "s" };
+        let doing = format!("read {count} trigger key{plural}");
         // Reading a missing key fails the whole transaction, so retry once without the missing
         // keys.
         for _ in 0..2 {
@@ -172,7 +173,10 @@ impl Client {
             }
             missing.extend(named);
         }
-        Err(unavailable(&doing, "keys come and go meanwhile"))
+        Err(unavailable(
+            &doing,
+            "keys were created or deleted during the read",
+        ))
     }
 }
 

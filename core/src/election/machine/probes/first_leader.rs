@@ -192,7 +192,8 @@ impl FirstLeader {
 /// Returns the step-down reason of a first leader that has found the VIP on the machine `rival`.
 pub(crate) fn ending_beside(rival: Occupant) -> Ending {
     Ending::Blocked(Blocker::Refused(format!(
-        "{rival} right after this host took it over; stop keepalived there, or what else adds the address"
+        "{rival} right after this host added the VIP; on that machine, stop keepalived or \
+         whatever else adds the VIP"
     )))
 }
 

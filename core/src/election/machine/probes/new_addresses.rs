@@ -230,11 +230,12 @@ impl NewAddressWait {
             let all = Vec::from_iter(awaited.iter().map(ToString::to_string)).join(", ");
             Blocker::Refused(match self.new.occupant {
                 Some(occupant) => format!(
-                    "{all} is new to the group, and {occupant}; free the address, or correct the file"
+                    "{all} is new to the group, but {occupant}; remove the VIP from that machine, \
+                     or correct the configuration"
                 ),
-                None => format!(
-                    "{all} is new to the group, so this host first makes sure that no other machine has it"
-                ),
+                None => {
+                    format!("{all} is new to the group; checking that no other machine uses it")
+                }
             })
         });
     }

@@ -148,7 +148,8 @@ impl Candidacy {
             true => Err(Failure::new(
                 FailureKind::Refused,
                 format!(
-                    "{most} other hosts take part in this group, and no more can; take hosts out of it"
+                    "the group already has the maximum of {most} hosts; remove some hosts from \
+                     the group"
                 ),
             )),
         }

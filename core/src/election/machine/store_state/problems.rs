@@ -27,8 +27,8 @@ impl StoreProblems {
     /// Records that the store's response came too late for a leader to hold the VIP.
     pub(crate) fn record_slow_answer(&mut self, store: &str, took: Duration, limit: Duration) {
         let message = format!(
-            "{store} answers after {} ms, and with this lock-delay the address can be held on answers that take {} ms at \
-             most; find out why {store} is slow, or raise --lock-delay",
+            "{store} takes {} ms to respond, but this lock-delay needs responses within {} ms to \
+             keep the VIP; find out why {store} is slow, or raise --lock-delay",
             took.as_millis(),
             limit.as_millis()
         );

@@ -52,7 +52,7 @@ impl Tombstones {
         let blocker = (!own.is_empty() && addresses == own).then(|| {
             let all = Vec::from_iter(own.iter().map(ToString::to_string)).join(", ");
             Blocker::Refused(format!(
-                "the file is out of date, because the group has given up {all}"
+                "the configuration file is out of date: the group no longer uses {all}"
             ))
         });
         Self {

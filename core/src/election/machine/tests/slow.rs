@@ -175,7 +175,7 @@ fn host_with_only_late_confirmations_hands_over_if_standby_exists() {
         } else {
             assert_eq!(status.phase, Phase::Standby, "nobody else would have it");
             let trouble = status.trouble.unwrap().message;
-            assert!(trouble.starts_with("etcd answers after"), "{trouble}");
+            assert!(trouble.starts_with("etcd takes "), "{trouble}");
             assert!(
                 trouble.ends_with("why etcd is slow, or raise --lock-delay"),
                 "{trouble}"

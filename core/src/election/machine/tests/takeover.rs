@@ -138,7 +138,7 @@ fn host_reports_full_group_and_registers_when_slot_frees() {
         .map(|trouble| trouble.message)
         .unwrap_or_default();
     assert!(
-        !status.candidate && why.contains("256 other hosts"),
+        !status.candidate && why.contains("maximum of 256 hosts"),
         "{why}"
     );
 
@@ -267,7 +267,7 @@ fn leader_follows_only_valid_switchover_from_its_own_tenure() {
     bench.answer_group(34, others(), request(33, Some("web9")));
     assert!(bench.leads());
     let refused = bench.machine.status().refused_request;
-    assert_eq!(refused.as_deref(), Some("web9 is no standby"));
+    assert_eq!(refused.as_deref(), Some("web9 is not a standby"));
     bench.answer(Kind::DropSwitchover, Ok(Answer::Done));
     bench.answer_group(36, others(), request(35, Some("web2")));
     bench.off();
@@ -607,7 +607,7 @@ fn host_with_different_vips_gets_no_handover() {
     let refused = bench.machine.status().refused_request;
     assert_eq!(
         refused.as_deref(),
-        Some("web2 has other virtual IPs for this key")
+        Some("web2 has different VIPs configured for this group")
     );
     bench.step(Event::Stop);
     bench.off();

@@ -91,7 +91,7 @@ impl Leading {
             && !self.is_proof_old(now)
             && core.eligible(own, None).next().is_some()
         {
-            let reason = "its check has not been seen passing for too long".into();
+            let reason = "the health check has had no passing result for too long".into();
             return to_any_host(Ending::Unhealthy(reason));
         }
         if let Some(request) = self.new_request(core)

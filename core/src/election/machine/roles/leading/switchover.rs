@@ -61,16 +61,16 @@ impl Leading {
             return;
         };
         let why = match &request.to {
-            _ if old => "it was made before this host led".to_owned(),
-            Some(to) if *to == core.params.value => format!("{to} leads already"),
+            _ if old => "the request was made before this host became the leader".to_owned(),
+            Some(to) if *to == core.params.value => format!("{to} is already the leader"),
             Some(to) if core.group.is_drained(to) => format!("{to} is drained"),
             Some(to) if core.group.knows_other_addresses_of(to, &core.params) => {
-                format!("{to} has other virtual IPs for this key")
+                format!("{to} has different VIPs configured for this group")
             }
             to if core.successor(own, to.as_deref()).is_some() => {
-                "the health check of the next leader fails".to_owned()
+                "the target host's health check is failing".to_owned()
             }
-            Some(to) => format!("{to} is no standby"),
+            Some(to) => format!("{to} is not a standby"),
             None => "there is no standby".to_owned(),
         };
         self.dropping = Some((request.index, Some(Attempt::Due(now))));
