@@ -113,7 +113,9 @@ pub struct RouteOptions {
 
 impl RouteOptions {
     fn metrics(self) -> Option<RouteAttribute> {
-        let is_unmarked = self.protocol.is_some_and(|it| it != PROTOCOL_MARK);
+        let is_unmarked = self
+            .protocol
+            .is_some_and(|protocol| protocol != PROTOCOL_MARK);
         let mark = if is_unmarked { LOCK_MARK } else { 0 };
         let locks = mark | if self.locks_mtu { LOCK_MTU } else { 0 };
         let metrics = [
@@ -177,15 +179,18 @@ impl fmt::Display for Route {
         let options = self.options;
         let mtu = if options.locks_mtu { "mtu lock" } else { "mtu" };
         let parts = [
-            ("via", self.via.map(|it| it.to_string())),
+            ("via", self.via.map(|via| via.to_string())),
             ("dev", self.interface.clone()),
-            ("src", self.source.map(|it| it.to_string())),
-            ("metric", self.metric.map(|it| it.to_string())),
-            ("table", self.table.map(|it| it.to_string())),
-            ("scope", options.scope.map(|it| it.to_string())),
-            ("proto", options.protocol.map(|it| it.to_string())),
-            (mtu, options.mtu.map(|it| it.to_string())),
-            ("advmss", options.advmss.map(|it| it.to_string())),
+            ("src", self.source.map(|source| source.to_string())),
+            ("metric", self.metric.map(|metric| metric.to_string())),
+            ("table", self.table.map(|table| table.to_string())),
+            ("scope", options.scope.map(|scope| scope.to_string())),
+            (
+                "proto",
+                options.protocol.map(|protocol| protocol.to_string()),
+            ),
+            (mtu, options.mtu.map(|bytes| bytes.to_string())),
+            ("advmss", options.advmss.map(|bytes| bytes.to_string())),
         ];
         for (word, value) in parts {
             value.map_or(Ok(()), |value| write!(f, " {word} {value}"))?;

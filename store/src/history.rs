@@ -142,9 +142,9 @@ pub fn key(trigger_key: &str) -> String {
 impl History {
     /// Parses the content of a history key; `None` if it is malformed or too long.
     pub(crate) fn parse(content: &[u8]) -> Option<Self> {
-        let content = Some(content).filter(|it| it.len() <= MAX_BYTES)?;
+        let content = Some(content).filter(|bytes| bytes.len() <= MAX_BYTES)?;
         let wire: Wire = serde_json::from_slice(content).ok()?;
-        let text = |place: usize| wire.texts.get(place).map(|it| line(it));
+        let text = |place: usize| wire.texts.get(place).map(|text| line(text));
         let newest = wire
             .moves
             .iter()
@@ -179,7 +179,7 @@ impl History {
             let mut place = |text: &String| {
                 wire.texts
                     .iter()
-                    .position(|it| it == text)
+                    .position(|known| known == text)
                     .unwrap_or_else(|| {
                         wire.texts.push(text.clone());
                         wire.texts.len() - 1
@@ -205,7 +205,9 @@ impl History {
             return None;
         };
         let at = rfc3339(*at);
-        self.moves.iter().find(|it| it.to == host && it.at == at)
+        self.moves
+            .iter()
+            .find(|moved| moved.to == host && moved.at == at)
     }
 
     /// Adds the events of a host, oldest first.
@@ -214,10 +216,10 @@ impl History {
         // its response was lost.
         let written = events
             .iter()
-            .rposition(|it| self.move_of(host, it).is_some());
+            .rposition(|event| self.move_of(host, event).is_some());
         let mut events = events
             .iter()
-            .skip(written.map_or(0, |it| it + 1))
+            .skip(written.map_or(0, |position| position + 1))
             .peekable();
         while let Some(event) = events.next() {
             match event {
@@ -253,7 +255,7 @@ impl History {
     /// by another host after `at`. `None` if there is no such move.
     fn successor(&self, host: &str, at: &str) -> Option<usize> {
         let moves = self.moves.iter().enumerate().rev();
-        let later = moves.take_while(|(_, it)| it.to != host && *it.at > *at);
+        let later = moves.take_while(|(_, moved)| moved.to != host && *moved.at > *at);
         later.last().map(|(place, _)| place)
     }
 
@@ -266,16 +268,16 @@ impl History {
         sign: Sign,
     ) {
         let last = self.moves[..place].last();
-        if sign == Sign::Adopted && last.is_none_or(|it| it.to == host) {
+        if sign == Sign::Adopted && last.is_none_or(|moved| moved.to == host) {
             return;
         }
         // The Go implementation records no moves, and a partitioned host has missed some. So take
         // the previous leader from the history or from this host's observation, whichever is newer.
-        let seen = after.filter(|(_, since)| last.is_none_or(|it| it.at <= rfc3339(*since)));
+        let seen = after.filter(|(_, since)| last.is_none_or(|moved| moved.at <= rfc3339(*since)));
         let from = seen
             .map(|(name, _)| name)
-            .or(last.map(|it| &it.to))
-            .map(|it| line(it));
+            .or(last.map(|moved| &moved.to))
+            .map(|name| line(name));
         let mut cause = sign.cause(from.as_deref());
         if let Some((leader, Some(why))) = self.ended.take_if(|_| place == self.moves.len())
             && Some(&leader) == from.as_ref()
@@ -312,8 +314,15 @@ impl History {
     }
 
     fn end(&mut self, host: &str, why: &str) {
-        let since = self.moves.iter_mut().rev().take_while(|it| it.to != host);
-        let cause = match since.filter(|it| it.from.as_deref() == Some(host)).last() {
+        let since = self
+            .moves
+            .iter_mut()
+            .rev()
+            .take_while(|moved| moved.to != host);
+        let cause = match since
+            .filter(|moved| moved.from.as_deref() == Some(host))
+            .last()
+        {
             Some(next) => &mut next.cause,
             None => {
                 self.ended.take_if(|(leader, _)| leader != host);

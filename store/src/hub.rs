@@ -99,7 +99,7 @@ impl<B: Backend> Hub<B> {
         if let Some(first) = state
             .classes
             .get(class)
-            .filter(|it| !Arc::ptr_eq(it, &group))
+            .filter(|other| !Arc::ptr_eq(other, &group))
         {
             first.add_to_class(&group);
         }
@@ -188,7 +188,10 @@ impl<B: Backend> Hub<B> {
             }
             BatchKind::One(id, call) => {
                 let group = group(&id).map(|own| {
-                    let first = state.classes.iter().find(|it| it.can_share_session(&own));
+                    let first = state
+                        .classes
+                        .iter()
+                        .find(|class| class.can_share_session(&own));
                     first.cloned().unwrap_or(own)
                 });
                 (1, group.map(|group| Work::One(group, call)))

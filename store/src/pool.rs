@@ -120,7 +120,10 @@ impl Connections {
     /// Records that a tracked request has succeeded, even if its caller has stopped waiting.
     pub fn served(&self) {
         let mut record = lock(&self.record);
-        record.recovery.take().inspect(|it| it.notify_waiters());
+        record
+            .recovery
+            .take()
+            .inspect(|recovery| recovery.notify_waiters());
         *record = Record {
             served_at: Some(Instant::now()),
             ..Record::default()

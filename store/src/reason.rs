@@ -13,7 +13,7 @@ pub(crate) fn is_due(
     age: Duration,
     present: Option<&NotLeadingReason>,
 ) -> bool {
-    written.map(|it| &it.since) != present.map(|it| &it.since)
+    written.map(|reason| &reason.since) != present.map(|reason| &reason.since)
         || written != present && age >= REWORDED_AFTER
 }
 

@@ -344,7 +344,8 @@ mod tests {
 
     fn pool_of(sessions: usize) -> (SessionPool, Vec<SessionId>) {
         let mut pool = SessionPool::default();
-        let sessions = Vec::from_iter((0..sessions).map(|it| SessionId::new(it.to_string())));
+        let sessions =
+            Vec::from_iter((0..sessions).map(|number| SessionId::new(number.to_string())));
         for session in &sessions {
             pool.join(session, SessionClass(1), None, [LocalGroupId(1)]);
         }

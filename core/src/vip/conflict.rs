@@ -94,7 +94,7 @@ impl AddressDefence {
             return false;
         };
         if heard < asked_at {
-            self.missed = self.missed.map(|it| it.saturating_add(1));
+            self.missed = self.missed.map(|missed| missed.saturating_add(1));
         }
         let announces = (self.owes_defence || heard < asked_at) && self.defend(now);
         if announces && now.since(heard) >= AFTERMATH {

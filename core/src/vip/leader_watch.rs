@@ -128,7 +128,7 @@ impl LeaderWatch {
         if report.macs != self.reported.macs {
             self.records
                 .iter_mut()
-                .for_each(|it| it.best = Answerer::Nobody);
+                .for_each(|probe| probe.best = Answerer::Nobody);
         }
         self.reported = report;
     }
@@ -342,8 +342,8 @@ mod tests {
                 counts_until: at(second + 6),
                 machines: Some(
                     machines
-                        .filter(|it| it.0 == answer)
-                        .map(|it| it.1)
+                        .filter(|entry| entry.0 == answer)
+                        .map(|entry| entry.1)
                         .collect(),
                 ),
                 service: None,

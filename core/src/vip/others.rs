@@ -112,7 +112,8 @@ impl OtherMachines {
     pub fn note_reports(&mut self, reports: &[Option<VipReport>]) {
         let all = self.addresses.iter().zip(reports);
         self.up.clear();
-        self.up.extend(all.filter(|it| is_up(it.1)).map(|it| *it.0));
+        self.up
+            .extend(all.filter(|entry| is_up(entry.1)).map(|entry| *entry.0));
     }
 
     /// Returns whether the leader withholds this VIP, because it is in use elsewhere, removed, or
@@ -126,7 +127,7 @@ impl OtherMachines {
     /// uses a removed or new VIP is not returned, because it may keep that VIP.
     pub fn rival_for(&self, address: IpAddr) -> Option<Occupant> {
         let found = self.duplicates.withholds(address);
-        found.filter(|it| self.is_wanted(address) && self.is_wanted(it.address))
+        found.filter(|occupant| self.is_wanted(address) && self.is_wanted(occupant.address))
     }
 
     /// Returns the record of which VIPs other machines have.
@@ -227,7 +228,10 @@ impl OtherMachines {
         reports: &[Option<VipReport>],
     ) -> Vec<(IpAddr, Occupant)> {
         let all = self.addresses.iter().zip(reports);
-        let lacking = Vec::from_iter(all.filter(|(_, report)| !is_up(report)).map(|it| *it.0));
+        let lacking = Vec::from_iter(
+            all.filter(|(_, report)| !is_up(report))
+                .map(|entry| *entry.0),
+        );
         self.duplicates.while_leading(replies, &lacking);
         let withheld = |address: &IpAddr| Some((*address, self.rival_for(*address)?));
         self.new.iter().filter_map(withheld).collect()

@@ -189,7 +189,7 @@ impl Survey {
         let has_only_strangers =
             holders(&found, true).next().is_some() && holders(&found, false).next().is_none();
         let silent = found.iter().filter(|(_, reply)| *reply == Reply::Silence);
-        (has_only_strangers && !are_all_held(&found)).then(|| silent.map(|it| it.0).collect())
+        (has_only_strangers && !are_all_held(&found)).then(|| silent.map(|entry| entry.0).collect())
     }
 }
 
@@ -226,7 +226,7 @@ mod tests {
             }
         }
         (
-            survey.replies().into_iter().map(|it| it.1).collect(),
+            survey.replies().into_iter().map(|reply| reply.1).collect(),
             rounds,
         )
     }

@@ -20,7 +20,13 @@ const HEAD: u8 = 4;
 /// Returns a filter attribute that accepts sockets on these local addresses. It matches each
 /// family's common prefix, so its cost does not grow with the number of addresses.
 pub(super) fn of(addresses: &[IpAddr]) -> Vec<u8> {
-    let of_family = |is_ipv6| condition(addresses.iter().filter(move |it| it.is_ipv6() == is_ipv6));
+    let of_family = |is_ipv6| {
+        condition(
+            addresses
+                .iter()
+                .filter(move |address| address.is_ipv6() == is_ipv6),
+        )
+    };
     let program = match (of_family(false), of_family(true)) {
         (Some(ipv4), Some(ipv6)) => {
             let to_end = instruction(JUMP, HEAD, u16::from(HEAD) + length(&ipv6));
@@ -38,10 +44,11 @@ pub(super) fn of(addresses: &[IpAddr]) -> Vec<u8> {
 fn condition<'a>(mut addresses: impl Iterator<Item = &'a IpAddr>) -> Option<Vec<u8>> {
     let first = addresses.next()?;
     let (family, bytes, size) = match first {
-        IpAddr::V4(it) => (libc::AF_INET, it.octets().to_vec(), 16),
-        IpAddr::V6(it) => (libc::AF_INET6, it.octets().to_vec(), 28),
+        IpAddr::V4(v4) => (libc::AF_INET, v4.octets().to_vec(), 16),
+        IpAddr::V6(v6) => (libc::AF_INET6, v6.octets().to_vec(), 28),
     };
-    let common = addresses.map(|it| (leading_bits(it) ^ leading_bits(first)).leading_zeros());
+    let common =
+        addresses.map(|address| (leading_bits(address) ^ leading_bits(first)).leading_zeros());
     let prefix = common.fold(u32::try_from(bytes.len() * 8).ok()?, u32::min);
     let head = [u8::try_from(family).ok()?, u8::try_from(prefix).ok()?, 0, 0];
     let any_port = (-1_i32).to_ne_bytes();
@@ -51,8 +58,8 @@ fn condition<'a>(mut addresses: impl Iterator<Item = &'a IpAddr>) -> Option<Vec<
 
 fn leading_bits(address: &IpAddr) -> u128 {
     match address {
-        IpAddr::V4(it) => u128::from(it.to_bits()) << 96,
-        IpAddr::V6(it) => it.to_bits(),
+        IpAddr::V4(v4) => u128::from(v4.to_bits()) << 96,
+        IpAddr::V6(v6) => v6.to_bits(),
     }
 }
 

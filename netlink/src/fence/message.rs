@@ -83,15 +83,24 @@ impl Attribute {
 /// Returns whether the kernel's attributes in `shown` match `attributes`. Attributes of other types
 /// are ignored, but extra attributes of an expected type are a mismatch.
 pub(super) fn are_shown(attributes: &[Attribute], shown: &[u8]) -> bool {
-    let is_first = |place: usize, kind| !attributes.iter().take(place).any(|it| it.kind == kind);
+    let is_first = |place: usize, kind| {
+        !attributes
+            .iter()
+            .take(place)
+            .any(|earlier| earlier.kind == kind)
+    };
     let mut kinds = (0..)
         .zip(attributes)
         .filter(|&(place, attribute)| is_first(place, attribute.kind))
         .map(|(_, attribute)| attribute.kind);
     kinds.all(|kind| {
         let mut found = values(shown, kind);
-        let mut expected = attributes.iter().filter(|it| it.kind == kind);
-        let same = expected.all(|it| found.next().is_some_and(|found| it.is_shown_as(found)));
+        let mut expected = attributes.iter().filter(|attribute| attribute.kind == kind);
+        let same = expected.all(|attribute| {
+            found
+                .next()
+                .is_some_and(|found| attribute.is_shown_as(found))
+        });
         same && found.next().is_none()
     })
 }
@@ -315,7 +324,7 @@ mod tests {
             ]
             .concat()
         };
-        let error = |datagram: &[u8]| answers(datagram).next().and_then(|it| it.error());
+        let error = |datagram: &[u8]| answers(datagram).next().and_then(|answer| answer.error());
         assert_eq!(error(&datagram(2, -libc::ENOENT)), Some(libc::ENOENT));
         assert_eq!(error(&datagram(2, 0)), Some(0));
         assert_eq!(error(&datagram(3, 0)), Some(0));
@@ -330,11 +339,13 @@ mod tests {
     fn attribute_comparison_ignores_extra_types_but_not_different_values() {
         let one = |attributes: &[Attribute]| {
             let mut bytes = Vec::new();
-            attributes.iter().for_each(|it| it.encode(&mut bytes));
+            attributes
+                .iter()
+                .for_each(|attribute| attribute.encode(&mut bytes));
             bytes
         };
         let list = |numbers: &[u32]| {
-            let entries = numbers.iter().map(|it| Attribute::number(1, *it));
+            let entries = numbers.iter().map(|number| Attribute::number(1, *number));
             Attribute::nested(4, entries.collect())
         };
         let ours = [Attribute::text(1, "ab"), list(&[5, 6])];

@@ -56,8 +56,11 @@ impl Watch {
                 match recv(self.0.get_ref().as_raw_fd(), &mut bytes, MsgFlags::empty()) {
                     Ok(length) => {
                         let datagram = bytes.get(..length).unwrap_or_default();
-                        change =
-                            change.max(answers(datagram).filter_map(|it| read(&it, port)).max());
+                        change = change.max(
+                            answers(datagram)
+                                .filter_map(|message| read(&message, port))
+                                .max(),
+                        );
                     }
                     // Notifications were lost.
                     Err(Errno::ENOBUFS) => change = Some(Change::Removed),

@@ -237,7 +237,9 @@ fn keeps_marks() -> Result<bool, crate::world::Anything> {
 
 fn is_linux_at_least(version: [u32; 2]) -> Result<bool, crate::world::Anything> {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease")?;
-    let numbers = release.split('.').map_while(|it| it.parse::<u32>().ok());
+    let numbers = release
+        .split('.')
+        .map_while(|part| part.parse::<u32>().ok());
     Ok(numbers.ge(version))
 }
 
@@ -254,8 +256,8 @@ pub(crate) async fn known_again(_world: World) -> Outcome {
             let listed = Netlink::open()?.addresses(&eth0).await?;
             let stamp = listed
                 .iter()
-                .find(|it| it.is(vip))
-                .and_then(|it| it.created);
+                .find(|address| address.is(vip))
+                .and_then(|address| address.created);
             stamps.push((vip, stamp.ok_or("no time of creation")?));
             // Address timestamps have a resolution of 10 ms.
             std::thread::sleep(Duration::from_millis(20));
@@ -270,7 +272,10 @@ pub(crate) async fn known_again(_world: World) -> Outcome {
     assert_eq!(own.len(), if is_marked { 2 } else { 0 }, "{listed:?}");
     // Without protocol IDs, the daemon recognises its addresses by their creation time.
     for (vip, stamp) in stamps {
-        let found = listed.iter().find(|it| it.is(vip)).ok_or("not there")?;
+        let found = listed
+            .iter()
+            .find(|address| address.is(vip))
+            .ok_or("not there")?;
         assert_eq!((found.is_ours(), found.created), (is_marked, Some(stamp)));
     }
     assert!(

@@ -40,7 +40,7 @@ pub(crate) async fn filtered(world: World) -> Outcome {
     }
     let mut connections = Connections::open()?;
     for wanted in [&[1][..], &[0, 1], &[3], &[3, 4], &[2, 4], &[0, 1, 3]] {
-        let wanted = Vec::from_iter(wanted.iter().map(|it| all[*it]));
+        let wanted = Vec::from_iter(wanted.iter().map(|index| all[*index]));
         let mut found = Vec::new();
         connections.list(&wanted, |one| found.push(one.local))?;
         found.sort();

@@ -109,7 +109,7 @@ impl GroupEntries {
             since,
             led_since: list.into_values().next(),
             notes: each(&keys, &entries::drain_key(group, ""), Note::parse),
-            last_move: history.and_then(|mut it| it.moves.pop()),
+            last_move: history.and_then(|mut history| history.moves.pop()),
             read: entries::read(group, index, keys).0,
         }
     }

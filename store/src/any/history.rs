@@ -20,8 +20,13 @@ impl AnyAdmin {
     pub async fn read_histories(&self, groups: &[&str]) -> Result<Vec<Option<History>>, Failure> {
         let mut all = Vec::new();
         for some in groups.chunks(OPERATIONS) {
-            for found in self.look_up(some.iter().map(|it| key(it)).collect()).await {
-                all.push(found?.map_or(Some(History::default()), |it| History::parse(&it.value)));
+            for found in self
+                .look_up(some.iter().map(|group| key(group)).collect())
+                .await
+            {
+                all.push(found?.map_or(Some(History::default()), |entry| {
+                    History::parse(&entry.value)
+                }));
             }
         }
         Ok(all)
@@ -51,12 +56,15 @@ impl AnyAdmin {
             results.push(found.map(|found| {
                 let before = found
                     .as_ref()
-                    .and_then(|it| History::parse(&it.value))
+                    .and_then(|entry| History::parse(&entry.value))
                     .unwrap_or_default();
                 let mut history = before.clone();
                 history.add(host, events, &requesters);
                 if history != before {
-                    let (value, index) = (history.to_bytes(groups), found.map_or(0, |it| it.index));
+                    let (value, index) = (
+                        history.to_bytes(groups),
+                        found.map_or(0, |entry| entry.index),
+                    );
                     places.push(place);
                     writes.push((
                         group,
@@ -71,8 +79,8 @@ impl AnyAdmin {
             }));
         }
         let written = match self {
-            Self::Consul(it) => it.replace_histories(&writes, TIMEOUT).await,
-            Self::Etcd(it) => it.replace_histories(&writes, TIMEOUT).await,
+            Self::Consul(client) => client.replace_histories(&writes, TIMEOUT).await,
+            Self::Etcd(client) => client.replace_histories(&writes, TIMEOUT).await,
         };
         for (place, written) in places.into_iter().zip(written) {
             if let Err(failure) = written {
@@ -133,8 +141,8 @@ impl AnyAdmin {
 
     async fn look_up(&self, keys: Vec<String>) -> Vec<Result<Option<Key>, Failure>> {
         match self {
-            Self::Consul(it) => it.read_keys(&keys, TIMEOUT).await,
-            Self::Etcd(it) => it.read_keys(&keys, TIMEOUT).await,
+            Self::Consul(client) => client.read_keys(&keys, TIMEOUT).await,
+            Self::Etcd(client) => client.read_keys(&keys, TIMEOUT).await,
         }
     }
 }

@@ -113,7 +113,9 @@ impl Admin for Client {
         for sibling in &siblings {
             let read = self.read(sibling, Consistency::Default, timeout).await;
             if read.is_err_and(|failure| failure.kind == FailureKind::Denied) {
-                let rights = siblings.iter().map(|it| Rule::read("key", it).to_string());
+                let rights = siblings
+                    .iter()
+                    .map(|sibling| Rule::read("key", sibling).to_string());
                 let rights = rights.collect();
                 return Ok(Ownership::Hidden { rights });
             }

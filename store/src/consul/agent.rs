@@ -79,7 +79,9 @@ impl Client {
         request.waits = true;
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let checks: BTreeMap<String, WireCheck> = reply.json()?;
-        let scripts = checks.values().filter(|it| SCRIPTS.contains(&&*it.kind));
+        let scripts = checks
+            .values()
+            .filter(|check| SCRIPTS.contains(&&*check.kind));
         let scripts = scripts
             .map(|check| (check.check_id.clone(), check.interval.clone()))
             .collect();

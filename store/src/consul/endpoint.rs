@@ -102,7 +102,10 @@ impl Endpoint {
     /// Explains a connection error for the operator. A TLS error also starts a reload of the
     /// certificates.
     pub(super) fn failed(&self, error: &reqwest::Error) -> Explanation {
-        let of_tls = self.certificates.as_ref().and_then(|it| it.failed(error));
+        let of_tls = self
+            .certificates
+            .as_ref()
+            .and_then(|certificates| certificates.failed(error));
         of_tls.unwrap_or_else(|| Explanation::foreign(error::explain(error)))
     }
 }

@@ -112,8 +112,8 @@ impl Client {
         }
         // The session may have ended meanwhile, or restored the flag.
         let entry = self.read(key, fresh, deadline.left()).await?.entry;
-        let holds =
-            entry.is_some_and(|it| it.session.as_ref() == Some(holder) && !is_lock(it.flags));
+        let holds = entry
+            .is_some_and(|entry| entry.session.as_ref() == Some(holder) && !is_lock(entry.flags));
         let name = if name.is_empty() {
             holder.as_str()
         } else {

@@ -181,7 +181,7 @@ impl Request {
         let is_local = self
             .segments
             .first()
-            .is_some_and(|it| it == "agent" || it == "status");
+            .is_some_and(|segment| segment == "agent" || segment == "status");
         !self.waits && !is_local && self.query.iter().all(|(name, _)| *name != "stale")
     }
 

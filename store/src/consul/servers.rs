@@ -49,14 +49,17 @@ pub(super) async fn of(client: &Client, timeout: Duration) -> Result<Servers, Fa
         let port = peer.port().to_string();
         let there = members
             .iter()
-            .filter(|it| it.addr == peer.ip() && it.tags.get("port") == Some(&port));
+            .filter(|member| member.addr == peer.ip() && member.tags.get("port") == Some(&port));
         // Prefer a live member, because a replaced server at the same address stays listed for
         // days.
-        let member = there.max_by_key(|it| it.status == ALIVE);
+        let member = there.max_by_key(|member| member.status == ALIVE);
         Server {
-            name: member.map_or_else(|| peer.to_string(), |it| shorten(it.name.as_bytes())),
+            name: member.map_or_else(
+                || peer.to_string(),
+                |member| shorten(member.name.as_bytes()),
+            ),
             addresses: vec![peer.ip()],
-            is_up: member.map(|it| it.status == ALIVE),
+            is_up: member.map(|member| member.status == ALIVE),
         }
     });
     Ok(Servers {

@@ -110,9 +110,9 @@ impl Client {
             .query("filter", format!("Service == \"{}\"", new.name));
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let mut all: BTreeMap<String, WireServiceRead> = reply.json()?;
-        Ok(all.remove(new.id).is_some_and(|it| {
-            let meta = serde_json::to_value(it.meta).ok();
-            it.tags.iter().flatten().eq([new.tag])
+        Ok(all.remove(new.id).is_some_and(|existing| {
+            let meta = serde_json::to_value(existing.meta).ok();
+            existing.tags.iter().flatten().eq([new.tag])
                 && meta == serde_json::to_value(meta_of(new)).ok()
         }))
     }

@@ -115,7 +115,7 @@ fn is_cut_off(token: &SecretString, old_length: usize) -> bool {
     const UUID: &str = "00000000-0000-0000-0000-000000000000";
     let shape = token
         .expose_secret()
-        .replace(|it: char| it.is_ascii_hexdigit(), "0");
+        .replace(|letter: char| letter.is_ascii_hexdigit(), "0");
     old_length == UUID.len() && shape != UUID && UUID.starts_with(&shape)
 }
 

@@ -105,7 +105,7 @@ impl Transport {
             login: access
                 .http_auth
                 .as_ref()
-                .map(|it| Renewable::login(it, renewal)),
+                .map(|login| Renewable::login(login, renewal)),
             tenancy: Arc::new(tenancy),
         })
     }

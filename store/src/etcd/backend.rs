@@ -46,7 +46,9 @@ impl Backend for Client {
     }
 
     async fn read(&self, groups: &[Arc<EtcdGroup>], timeout: Duration) -> Vec<Outcome> {
-        let locks = groups.iter().map(|it| Keys::Lock(it.key().to_owned()));
+        let locks = groups
+            .iter()
+            .map(|group| Keys::Lock(group.key().to_owned()));
         let found = self
             .read_each(&Vec::from_iter(locks), Read::Proof, timeout)
             .await;
@@ -65,7 +67,12 @@ impl Backend for Client {
         let changes = Vec::from_iter(
             changes.map(|(group, change)| Transaction::new(group.writer(change), change, now)),
         );
-        let parts = Vec::from_iter(changes.iter().flatten().map(|it| (&*it.doing, &it.txn)));
+        let parts = Vec::from_iter(
+            changes
+                .iter()
+                .flatten()
+                .map(|change| (&*change.doing, &change.txn)),
+        );
         let mut answers = self.transact_each(&parts, timeout).await.into_iter();
         let outcomes = changes.iter().filter_map(|change| match change {
             Ok(change) => Some(change.outcome(answers.next()?.map(|revision| revision.is_some()))),

@@ -140,7 +140,7 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
                 true => lock.held_by(lease),
                 false => holds(&lock.trigger, lease),
             });
-            operations.extend(lock.hold(ours, voters.as_ref().map(|it| it.number), lease));
+            operations.extend(lock.hold(ours, voters.as_ref().map(|list| list.number), lease));
             operations.push(match voters {
                 Some(_) => Op::put(list, content(), NO_LEASE),
                 None => Op::Delete(list.clone()),

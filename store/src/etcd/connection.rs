@@ -73,7 +73,7 @@ impl Connection for EtcdConnection {
         let hosts = found
             .keys
             .iter()
-            .filter_map(|it| it.key.strip_prefix(HOST_DRAINS));
+            .filter_map(|entry| entry.key.strip_prefix(HOST_DRAINS));
         Ok(HostDrains {
             hosts: hosts.map(str::to_owned).collect(),
             index: found.index,

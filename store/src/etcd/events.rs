@@ -137,7 +137,7 @@ async fn stream(transport: &Transport, member: &Member, sets: &Sets) -> Result<I
             }
         } else {
             let changed = answer.events.iter().filter_map(|event| event.key.as_ref());
-            let changed = Vec::from_iter(changed.map(|it| String::from_utf8_lossy(&it.key)));
+            let changed = Vec::from_iter(changed.map(|entry| String::from_utf8_lossy(&entry.key)));
             // Every member reports the same change, so ignore revisions that were already seen.
             announce(sets, revision, &|set, last| {
                 revision > last && changed.iter().any(|key| set.has(key))

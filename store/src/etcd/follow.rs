@@ -16,7 +16,11 @@ impl Reader for Client {
         let found = self
             .read_together(&[Keys::One(key.to_owned())], Read::Proof, timeout)
             .await?;
-        Ok(found.into_iter().flat_map(|it| it.keys).next().map(named))
+        Ok(found
+            .into_iter()
+            .flat_map(|range| range.keys)
+            .next()
+            .map(named))
     }
 
     async fn watch_key(&self, key: &str, index: u64, timeout: Duration) -> Result<u64, Failure> {

@@ -58,7 +58,7 @@ impl EtcdGroup {
             } => {
                 let ttl = liveness
                     .filter(|_| is_bound)
-                    .map_or(Duration::MAX, |it| it.ttl);
+                    .map_or(Duration::MAX, |liveness| liveness.ttl);
                 let lease = client
                     .grant_new(ttl.min(self.settings.ttl), timeout)
                     .await?;

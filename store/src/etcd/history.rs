@@ -22,7 +22,7 @@ impl Client {
         let found = self.read_each(&keys, Read::Linearizable, timeout).await;
         found
             .into_iter()
-            .map(|it| Ok(it?.keys.pop().map(named)))
+            .map(|range| Ok(range?.keys.pop().map(named)))
             .collect()
     }
 
@@ -50,7 +50,7 @@ impl Client {
         };
         let done = self.transact_each(&parts, timeout).await;
         done.into_iter()
-            .map(|it| it?.map(drop).ok_or_else(changed))
+            .map(|result| result?.map(drop).ok_or_else(changed))
             .collect()
     }
 }

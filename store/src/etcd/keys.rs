@@ -49,7 +49,7 @@ impl Client {
         timeout: Duration,
     ) -> Result<Vec<Found>, Failure> {
         let doing = match sets {
-            [keys, others @ ..] if others.iter().all(|it| it == keys) => {
+            [keys, others @ ..] if others.iter().all(|other| other == keys) => {
                 format!("read {}", keys.name())
             }
             _ => "read several keys".to_owned(),
@@ -75,7 +75,7 @@ impl Client {
         let answers: Vec<_> = answer
             .answers
             .into_iter()
-            .filter_map(|it| it.range)
+            .filter_map(|answer| answer.range)
             .collect();
         let header = answer
             .header
@@ -84,8 +84,8 @@ impl Client {
         let (mut answers, mut seen) = (answers.into_iter(), lock(self.seen()));
         let found = sets.iter().zip(&ranges).map(|(set, ranges)| {
             let answers = answers.by_ref().take(ranges.len());
-            let keys = answers.flat_map(|it| it.keys).map(KeyValue::from);
-            let keys = Vec::from_iter(keys.filter(|it| set.has(&it.key)));
+            let keys = answers.flat_map(|range| range.keys).map(KeyValue::from);
+            let keys = Vec::from_iter(keys.filter(|entry| set.has(&entry.key)));
             let index = seen
                 .entry(set.clone())
                 .or_default()
@@ -186,13 +186,13 @@ impl Client {
         let succeeded: Vec<_> = answer
             .answers
             .iter()
-            .filter_map(|it| Some(it.txn.as_ref()?.is_carried_out()))
+            .filter_map(|answer| Some(answer.txn.as_ref()?.is_carried_out()))
             .collect();
         let header = answer.header.filter(|_| succeeded.len() == parts.len());
         let header = header.ok_or_else(|| unavailable(doing, INCOMPLETE))?;
         Ok(succeeded
             .iter()
-            .map(|it| it.then_some(header.revision))
+            .map(|succeeded| succeeded.then_some(header.revision))
             .collect())
     }
 }

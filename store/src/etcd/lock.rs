@@ -132,8 +132,8 @@ impl Holder {
     /// Parses the `holder` key. Malformed content is treated as `VACANT`, meaning that the last
     /// leader is unknown.
     fn parse(content: &[u8]) -> Self {
-        let content = Some(content).filter(|it| it.len() <= MAX_HOLDER);
-        let holder = content.and_then(|it| serde_json::from_slice(it).ok());
+        let content = Some(content).filter(|bytes| bytes.len() <= MAX_HOLDER);
+        let holder = content.and_then(|bytes| serde_json::from_slice(bytes).ok());
         holder.unwrap_or_else(|| Self {
             value: VACANT.to_owned(),
             list: None,
@@ -244,7 +244,7 @@ pub struct LockKeys<'a> {
 impl<'a> LockKeys<'a> {
     /// Selects the lock's three keys from `keys`, which must have been read at one revision.
     pub fn among(names: &LockNames, keys: &'a [KeyValue]) -> Self {
-        let find = |name: &str| keys.iter().find(|it| it.key == name);
+        let find = |name: &str| keys.iter().find(|entry| entry.key == name);
         Self {
             trigger: find(&names.trigger),
             holder: find(&names.holder),
@@ -264,9 +264,16 @@ impl<'a> LockKeys<'a> {
     fn state(self) -> LockState {
         let written = self.holder.map_or(0, |holder| holder.changed);
         let record = self.holder.map(|holder| Holder::parse(&holder.value));
-        let list = record.as_ref().and_then(|it| it.list).map(ListNumber);
-        let shown = self.trigger.map(|it| String::from_utf8_lossy(&it.value));
-        let value = shown.as_deref().or(record.as_ref().map(|it| &*it.value));
+        let list = record
+            .as_ref()
+            .and_then(|record| record.list)
+            .map(ListNumber);
+        let shown = self
+            .trigger
+            .map(|trigger| String::from_utf8_lossy(&trigger.value));
+        let value = shown
+            .as_deref()
+            .or(record.as_ref().map(|record| &*record.value));
         let is_leaving = value.is_some_and(|value| value.ends_with(LEAVING));
         let value = value
             .unwrap_or_default()
@@ -279,7 +286,10 @@ impl<'a> LockKeys<'a> {
                 by: session_of(lock.lease),
                 value,
                 index: kind.at(written.max(lock.changed)),
-                is_marked: is_whole && self.trigger.is_some_and(|it| it.changed == written),
+                is_marked: is_whole
+                    && self
+                        .trigger
+                        .is_some_and(|trigger| trigger.changed == written),
                 is_leaving,
                 list: list.filter(|_| is_whole),
             };

@@ -76,7 +76,7 @@ impl Login {
             let mut state = lock(&self.state);
             state
                 .token
-                .take_if(|token| refused.is_some_and(|it| Arc::ptr_eq(it, token)));
+                .take_if(|token| refused.is_some_and(|refused| Arc::ptr_eq(refused, token)));
             if let Some(token) = &state.token {
                 return Ok(Arc::clone(token));
             }
@@ -96,11 +96,13 @@ impl Login {
             return Ok(attempt.clone());
         }
         let user = self.user.current();
-        state.refusal.take_if(|it| !Arc::ptr_eq(&it.user, &user));
+        state
+            .refusal
+            .take_if(|refusal| !Arc::ptr_eq(&refusal.user, &user));
         if let Some(refusal) = state
             .refusal
             .as_ref()
-            .filter(|it| it.at.elapsed() < it.backoff)
+            .filter(|refusal| refusal.at.elapsed() < refusal.backoff)
         {
             self.user.renew();
             return Err(refusal.error.clone());
@@ -135,7 +137,9 @@ impl Login {
             }
             Err(error) => {
                 let last = state.refusal.take();
-                let backoff = last.map_or(FIRST_BACKOFF, |it| LONGEST_BACKOFF.min(it.backoff * 2));
+                let backoff = last.map_or(FIRST_BACKOFF, |refusal| {
+                    LONGEST_BACKOFF.min(refusal.backoff * 2)
+                });
                 let at = Instant::now();
                 state.refusal = Some(Refusal {
                     user,

@@ -74,10 +74,10 @@ impl RaftLeader {
         let endpoints = transport.members();
         let pages = endpoints
             .iter()
-            .map(|it| timeout(deadline.left() / 2, Metrics::of(it)));
+            .map(|member| timeout(deadline.left() / 2, Metrics::of(member)));
         let pages = Vec::from_iter(join_all(pages).await.into_iter().flatten().flatten());
-        let mut leaders = Vec::from_iter(pages.iter().filter(|it| it.is_leader));
-        leaders.dedup_by_key(|it| it.id);
+        let mut leaders = Vec::from_iter(pages.iter().filter(|page| page.is_leader));
+        leaders.dedup_by_key(|page| page.id);
         let address = match leaders[..] {
             [leader] => match address_of(client, leader.id, deadline).await {
                 // etcd 3.5.28 also denies the member list to ordinary users. Fall back to the

@@ -94,7 +94,7 @@ pub(super) struct Seen {
 impl Seen {
     /// Records the keys that a read at `revision` has `found`, and returns the set's watch index.
     pub(super) fn record(&mut self, revision: u64, found: &[KeyValue]) -> u64 {
-        let newest = found.iter().map(|it| it.changed).max();
+        let newest = found.iter().map(|entry| entry.changed).max();
         let state = (found.len(), newest.unwrap_or(0));
         if self.state != state || !(1..=revision).contains(&self.since) {
             (self.state, self.since) = (state, revision);

@@ -55,7 +55,7 @@ pub(super) async fn health(
         .count();
     let ips = endpoints
         .iter()
-        .map(|it| Endpoint::Http(it.base.clone()).ip());
+        .map(|member| Endpoint::Http(member.base.clone()).ip());
     let heard = answers.iter().map(|(id, _)| id.is_some());
     let left_behind = left_behind(&Vec::from_iter(ips.zip(heard)), &addresses.concat());
     let mut is_sure = unheard <= endpoints.len() - up.len() - left_behind;

@@ -79,7 +79,7 @@ impl Transport {
         });
         let members: Vec<_> = members.collect::<Result<_, _>>()?;
         Ok(Self(Arc::new(Inner {
-            clusters: Clusters::new(members.iter().map(|it| it.label.clone())),
+            clusters: Clusters::new(members.iter().map(|member| member.label.clone())),
             members,
             preferred: AtomicUsize::new(0),
             login: access
@@ -160,7 +160,9 @@ impl Transport {
         let deadline = Deadline::within((HEAD_START * turns).min(deadline.left() / 2));
         // Ignore a failure: if all members are slow, the preferred one is as good as any.
         let _ = self
-            .ask(deadline, HEAD_START, |it| self.call(it, wire::TXN, NOTHING))
+            .ask(deadline, HEAD_START, |member| {
+                self.call(member, wire::TXN, NOTHING)
+            })
             .await;
     }
 

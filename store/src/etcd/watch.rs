@@ -74,8 +74,8 @@ impl Client {
 
     async fn read_queued(self) {
         let queue = std::mem::take(&mut *lock(self.queued_reads()));
-        let timeout = queue.iter().map(|it| it.deadline.left()).min();
-        let sets = Vec::from_iter(queue.iter().map(|it| it.keys.clone()));
+        let timeout = queue.iter().map(|request| request.deadline.left()).min();
+        let sets = Vec::from_iter(queue.iter().map(|request| request.keys.clone()));
         let found = self.read_each(&sets, Read::Linearizable, timeout.unwrap_or_default());
         for (read, found) in queue.into_iter().zip(found.await) {
             // The watch may have been dropped meanwhile.

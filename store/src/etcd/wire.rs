@@ -236,8 +236,8 @@ impl TxnAnswer {
     /// Returns whether the operations were applied, under either the main conditions or the
     /// alternative ones in the nested transaction.
     pub(super) fn is_carried_out(&self) -> bool {
-        let mut otherwise = self.answers.iter().filter_map(|it| it.txn.as_ref());
-        self.succeeded || otherwise.any(|it| it.succeeded)
+        let mut otherwise = self.answers.iter().filter_map(|answer| answer.txn.as_ref());
+        self.succeeded || otherwise.any(|txn| txn.succeeded)
     }
 }
 

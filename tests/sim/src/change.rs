@@ -69,7 +69,7 @@ impl Sender {
         let transaction = self.for_consul(key, change);
         let operations = transaction.operations().into_iter();
         operations
-            .filter(|it| !is_unchecked(change) || *it != txn::Op::CheckIndex(key, 0))
+            .filter(|operation| !is_unchecked(change) || *operation != txn::Op::CheckIndex(key, 0))
             .map(owned)
             .collect()
     }
@@ -79,7 +79,7 @@ impl Sender {
         if is_unchecked(change) {
             let LockNames { holder, lock, .. } = LockNames::of(key);
             let revisions = [holder, lock].map(|name| Compare::ChangedAt(name, 0));
-            txn.compares.retain(|it| !revisions.contains(it));
+            txn.compares.retain(|compare| !revisions.contains(compare));
         }
         txn
     }

@@ -352,7 +352,8 @@ impl Election {
             // On etcd, the trigger key can change the lock state without changing its index. It
             // cannot change the content of an abandoned lock, so two different abandoned states are
             // distinct.
-            let are_endings = [known, state].map(|it| matches!(it, LockState::Abandoned { .. }));
+            let are_endings =
+                [known, state].map(|lock| matches!(lock, LockState::Abandoned { .. }));
             let differs =
                 state.index() != known.index() || are_endings == [true; 2] && known != state;
             state.index() > known.index() || differs && is_newest && *since <= request.sent
@@ -373,7 +374,7 @@ impl Election {
                 .machine
                 .status()
                 .holder
-                .is_some_and(|it| it.session == *by)
+                .is_some_and(|candidate| candidate.session == *by)
         {
             self.knew_holder_at = Some(*index);
         }

@@ -55,7 +55,10 @@ impl Command {
     pub fn needs_space(&self) -> bool {
         match self {
             Self::Grant(..) => true,
-            Self::Txn(txn) => txn.operations.iter().any(|it| matches!(it, Op::Put { .. })),
+            Self::Txn(txn) => txn
+                .operations
+                .iter()
+                .any(|operation| matches!(operation, Op::Put { .. })),
             Self::DeletePrefix(_) | Self::Elsewhere(_) => false,
         }
     }
@@ -150,17 +153,20 @@ impl Store {
         let uses = |name: &str| {
             txn.operations
                 .iter()
-                .filter(|it| key_of(it) == name)
+                .filter(|entry| key_of(entry) == name)
                 .count()
         };
-        let puts = txn.operations.iter().filter_map(|it| match it {
-            Op::Put { key, lease, .. } => Some((key, *lease)),
-            Op::Delete(_) => None,
-        });
+        let puts = txn
+            .operations
+            .iter()
+            .filter_map(|operation| match operation {
+                Op::Put { key, lease, .. } => Some((key, *lease)),
+                Op::Delete(_) => None,
+            });
         if puts.clone().any(|(key, _)| uses(key) > 1) {
             return Err(Refusal::KeyTwice);
         }
-        let hold = |compares: &[Compare]| compares.iter().all(|it| self.holds(it));
+        let hold = |compares: &[Compare]| compares.iter().all(|compare| self.holds(compare));
         let succeeds = hold(&txn.compares) || !txn.or.is_empty() && hold(&txn.or);
         if !succeeds {
             return Ok(false);
@@ -174,8 +180,8 @@ impl Store {
     }
 
     fn holds(&self, compare: &Compare) -> bool {
-        let changed = |key| self.get(key).map_or(0, |it| it.changed);
-        let lease = |key| self.get(key).map_or(NO_LEASE, |it| it.lease);
+        let changed = |key| self.get(key).map_or(0, |entry| entry.changed);
+        let lease = |key| self.get(key).map_or(NO_LEASE, |entry| entry.lease);
         match compare {
             Compare::ChangedAt(key, revision) => changed(key) == *revision,
             Compare::UnchangedSince(key, revision) => changed(key) <= *revision,

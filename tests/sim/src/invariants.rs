@@ -360,7 +360,7 @@ impl Invariants {
             let proof = self.proofs[host];
             self.restored
                 .as_ref()
-                .is_some_and(|it| it.excuses(now, proof))
+                .is_some_and(|restored| restored.excuses(now, proof))
         };
         if forgotten(elder.0) || forgotten(younger.0) {
             Some(Excused::Restored)

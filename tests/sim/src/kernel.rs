@@ -278,7 +278,8 @@ impl Kernel {
         request.needs_fence =
             request.is_lengthened || matches!(lifetime, KernelLifetime::MutedAt(_));
         // A long lifetime is refreshed only when half of it has passed.
-        let lasts = |it: Address| it.ends > Some(now + Duration::from_secs(usual.max(long / 2)));
+        let lasts =
+            |address: Address| address.ends > Some(now + Duration::from_secs(usual.max(long / 2)));
         let is_spared = request.is_lengthened
             && matches!(step, Step::Refresh { .. })
             && self.address.is_some_and(lasts);
@@ -288,7 +289,10 @@ impl Kernel {
     /// Returns the request by which a daemon that has lost its fence shortens the VIP's lifetime,
     /// or `None` if `address-lifetime` has not lengthened it.
     pub fn shortening(&self, now: Duration) -> Option<Request> {
-        let last = self.address.filter(|it| it.request.is_lengthened)?.request;
+        let last = self
+            .address
+            .filter(|address| address.request.is_lengthened)?
+            .request;
         let seconds = muted_lifetime(self.ordered_until.saturating_sub(now));
         Some(Request {
             step: Step::Refresh {
@@ -324,7 +328,7 @@ impl Kernel {
         let token = self.changes;
         let ends = request
             .seconds
-            .map(|it| now + clock.lasts(Duration::from_secs(it)));
+            .map(|seconds| now + clock.lasts(Duration::from_secs(seconds)));
         let since = self.address.map_or(now, |address| address.since);
         self.address = Some(Address {
             token,
@@ -350,7 +354,11 @@ impl Kernel {
     /// Expires the lifetime that `token` identifies, and returns whether the VIP was removed. The
     /// VIP stays if it has been refreshed since, or if rtnl is held.
     pub fn expire(&mut self, token: u64) -> bool {
-        let Some(address) = self.address.as_mut().filter(|it| it.token == token) else {
+        let Some(address) = self
+            .address
+            .as_mut()
+            .filter(|address| address.token == token)
+        else {
             return false;
         };
         address.is_expired = true;
@@ -365,7 +373,9 @@ impl Kernel {
     /// Frees rtnl, and returns the token of the lifetime that has ended meanwhile, if one has.
     pub fn free_rtnl(&mut self, now: Duration) -> Option<u64> {
         (self.is_rtnl_held, self.caught_up_at) = (false, now + CATCHING_UP);
-        self.address.filter(|it| it.is_expired).map(|it| it.token)
+        self.address
+            .filter(|address| address.is_expired)
+            .map(|address| address.token)
     }
 
     fn fences(&self, lifetime: KernelLifetime) -> bool {

@@ -84,7 +84,10 @@ impl Process {
 
     /// Removes `request` from the pending requests, and returns whether it was pending.
     pub fn settle(&mut self, request: &Rc<Request>) -> bool {
-        let place = self.pending.iter().position(|it| Rc::ptr_eq(it, request));
+        let place = self
+            .pending
+            .iter()
+            .position(|pending| Rc::ptr_eq(pending, request));
         place.map(|place| self.pending.remove(place)).is_some()
     }
 }

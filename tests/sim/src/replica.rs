@@ -125,13 +125,15 @@ impl fmt::Display for Command {
             }
             Self::Etcd(etcd::Command::Txn(txn)) => {
                 write!(f, "if {:?}", txn.compares)?;
-                txn.operations.iter().try_for_each(|it| match it {
-                    Op::Put { key, value, lease } => {
-                        let value = String::from_utf8_lossy(value);
-                        write!(f, ", put {key} '{value}' {lease:x}")
-                    }
-                    Op::Delete(key) => write!(f, ", delete {key}"),
-                })
+                txn.operations
+                    .iter()
+                    .try_for_each(|operation| match operation {
+                        Op::Put { key, value, lease } => {
+                            let value = String::from_utf8_lossy(value);
+                            write!(f, ", put {key} '{value}' {lease:x}")
+                        }
+                        Op::Delete(key) => write!(f, ", delete {key}"),
+                    })
             }
             Self::Etcd(command) => write!(f, "{command:?}"),
             Self::EndSession(id) => write!(f, "destroy session {id}"),
@@ -395,9 +397,9 @@ impl Replica {
                 ))
             }
             Self::Etcd(store) => {
-                let puts = store.range(from).map(|it| Op::Put {
-                    key: renamed(&it.key),
-                    value: it.value.clone(),
+                let puts = store.range(from).map(|entry| Op::Put {
+                    key: renamed(&entry.key),
+                    value: entry.value.clone(),
                     lease: NO_LEASE,
                 });
                 Command::Etcd(etcd::Command::Txn(Txn {
@@ -420,7 +422,7 @@ impl Replica {
             ])),
             Self::Etcd(store) => {
                 let holder = LockNames::of(key).holder;
-                let changed = store.get(&holder).map_or(0, |it| it.changed);
+                let changed = store.get(&holder).map_or(0, |entry| entry.changed);
                 let unchanged = vec![Compare::ChangedAt(holder, changed)];
                 Command::Etcd(abandon(key, FORCED, unchanged, Some(list)))
             }

@@ -20,7 +20,9 @@ pub fn shrink<S: Simulation>(seed: u64, simulation: S) -> Option<Shrunk<S>> {
     let faults = S::faults(&shrunk.schedule);
     // Removing one fault can make another unnecessary, so each round retries all remaining faults.
     loop {
-        let mut kept = (0..faults).rev().filter(|it| !shrunk.without.contains(it));
+        let mut kept = (0..faults)
+            .rev()
+            .filter(|index| !shrunk.without.contains(index));
         let smaller = kept.find_map(|fault| {
             let mut without = [shrunk.without.as_slice(), &[fault]].concat();
             without.sort_unstable();

@@ -378,7 +378,7 @@ impl<'a> World<'a> {
                 if self.hosts[seat]
                     .election
                     .as_ref()
-                    .is_some_and(|it| it.id == id)
+                    .is_some_and(|election| election.id == id)
                 {
                     self.after(Duration::from_millis(100), event);
                 }
@@ -428,7 +428,7 @@ impl<'a> World<'a> {
     /// Returns whether the run `id` of a group is still active, in a process that is not frozen.
     fn is_running(&self, seat: Seat, id: LocalGroupId) -> bool {
         let election = self.hosts[seat].election.as_ref();
-        election.is_some_and(|it| it.id == id) && self.hosts[seat.host].is_awake()
+        election.is_some_and(|election| election.id == id) && self.hosts[seat.host].is_awake()
     }
 
     /// Returns whether the only faults so far were scripted scenario steps.

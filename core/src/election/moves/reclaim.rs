@@ -96,7 +96,10 @@ impl Reclaim {
 }
 
 fn outranks_leader(group: &Standing) -> bool {
-    let leader = group.leader.as_ref().and_then(|it| group.priority_of(it));
+    let leader = group
+        .leader
+        .as_ref()
+        .and_then(|host| group.priority_of(host));
     let Some((own, leader)) = group.priority_of(&group.own).zip(leader) else {
         return false;
     };

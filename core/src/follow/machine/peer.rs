@@ -177,9 +177,11 @@ impl Peer {
     ) {
         self.request.is_open = false;
         self.led_at = answer.filter(Answer::says_yes).map(|_| sent);
-        let before = self.denial.filter(|it| sent <= it.to + terms.longest_gap());
+        let before = self
+            .denial
+            .filter(|denial| sent <= denial.to + terms.longest_gap());
         self.denial = answer.filter(Answer::says_no).map(|_| Span {
-            from: before.map_or(now, |it| it.from),
+            from: before.map_or(now, |denial| denial.from),
             to: sent,
         });
     }
@@ -192,7 +194,7 @@ impl Peer {
     pub(super) fn is_idle_at(&self, at: Timestamp) -> bool {
         self.said
             .idle
-            .is_some_and(|it| it.from <= at && at <= it.to)
+            .is_some_and(|denial| denial.from <= at && at <= denial.to)
     }
 
     /// Returns the time by which all leases that the peer got from reads before `from` have ended.
@@ -225,7 +227,7 @@ impl Peer {
         let until = self.owed.promised_until;
         match self
             .denial
-            .map(|it| (it.from.max(from) + lock_delay, it.to))
+            .map(|denial| (denial.from.max(from) + lock_delay, denial.to))
         {
             _ if !terms.keeps(Rule::WaitOutlastsPromise) => from,
             Some((end, denied_until)) if end <= denied_until => until.min(end),

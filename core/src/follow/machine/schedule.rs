@@ -137,9 +137,8 @@ impl Machine {
         let length = match self.state {
             // The lease that follows a wait is extended by the reads already in flight, so read at
             // that lease's rate. Skip this if responses take longer than the lease anyway.
-            State::Waiting(_) => {
-                Some(length(&self.lease_from(now, now))).filter(|it| self.requests.took < *it)
-            }
+            State::Waiting(_) => Some(length(&self.lease_from(now, now)))
+                .filter(|lease_length| self.requests.took < *lease_length),
             State::Standby | State::Holding(_) | State::Leaving(_) => self.lease().map(length),
         };
         let of_lease = length.map(|length| length / 4);

@@ -137,10 +137,12 @@ impl Wait {
         sent: Timestamp,
         answer: Option<Answer>,
     ) {
-        let status = answer.map(|it| it.status);
+        let status = answer.map(|answer| answer.status);
         self.patroni = match self.patroni {
             Patroni::NotAsked => Patroni::NotAsked,
-            _ if sent < self.began || self.has_key() && answer.is_some_and(|it| it.says_no()) => {
+            _ if sent < self.began
+                || self.has_key() && answer.is_some_and(|answer| answer.says_no()) =>
+            {
                 Patroni::Denies
             }
             Patroni::Agrees(last, span) if last == status => {

@@ -149,7 +149,8 @@ impl Liveness {
     ) -> Result<Option<String>, Failure> {
         let deadline = Deadline::within(timeout);
         if let Some(agent) = self.agent() {
-            let is_new_role = |it: &Registered| it.leads != leads || self.leads() != Some(leads);
+            let is_new_role =
+                |registered: &Registered| registered.leads != leads || self.leads() != Some(leads);
             if self.is_slow() && lock(&self.registered).as_ref().is_some_and(is_new_role) {
                 // Only record the new role. The service is updated once the servers are fast again.
                 self.since(leads);
@@ -260,10 +261,14 @@ impl Liveness {
     pub(super) async fn update_service(&self, deadline: Deadline) {
         let Some(agent) = self.agent() else { return };
         let present = self.reason();
-        let is_due = lock(&self.registered).as_ref().is_none_or(|it| {
-            let has_news = Some(it.leads) != self.leads()
-                || reason::is_due(it.reason.as_ref(), it.at.elapsed(), present.as_ref());
-            it.token != agent.token() || has_news && !self.is_slow()
+        let is_due = lock(&self.registered).as_ref().is_none_or(|registered| {
+            let has_news = Some(registered.leads) != self.leads()
+                || reason::is_due(
+                    registered.reason.as_ref(),
+                    registered.at.elapsed(),
+                    present.as_ref(),
+                );
+            registered.token != agent.token() || has_news && !self.is_slow()
         });
         if is_due {
             self.register_again(&agent, deadline).await;
@@ -382,14 +387,15 @@ impl Liveness {
     }
 
     fn record_doubt(&self, result: &Result<(), Failure>) {
-        let is_unanswered = matches!(result, Err(it) if it.kind == FailureKind::Unavailable);
+        let is_unanswered =
+            matches!(result, Err(failure) if failure.kind == FailureKind::Unavailable);
         self.is_in_doubt.store(is_unanswered, Ordering::Relaxed);
     }
 
     /// Returns whether the agent may have applied the last, unanswered registration. The agent does
     /// not reveal which token a registration used, so this also requires an unchanged token.
     fn may_have(&self, agent: &Client) -> bool {
-        let has_token = |it: &Registered| it.token == agent.token();
+        let has_token = |registered: &Registered| registered.token == agent.token();
         self.is_in_doubt.load(Ordering::Relaxed)
             && lock(&self.registered).as_ref().is_some_and(has_token)
     }

@@ -210,7 +210,7 @@ impl ReadPermit {
 /// Returns the pause after a listing of `length` bytes. `hosts` is the number of hosts that fetch
 /// the listing, and `took` is how long Consul took to respond.
 fn pause_after(length: usize, hosts: usize, took: Duration) -> Duration {
-    let [kib, hosts] = [length / 1024, hosts].map(|it| u32::try_from(it).unwrap_or(u32::MAX));
+    let [kib, hosts] = [length / 1024, hosts].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
     let alone = PER_KIB * kib;
     let shared = alone * hosts.clamp(FEW_HOSTS, MANY_HOSTS) / FEW_HOSTS;
     // The number of hosts does not stretch the pause beyond `POLL_PAUSE`, which is already long.

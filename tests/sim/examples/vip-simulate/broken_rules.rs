@@ -79,7 +79,10 @@ pub(crate) fn print_of_follower() -> io::Result<bool> {
             ..follow::RunOptions::default()
         };
         let swept = sweep(SEEDS, options, 1);
-        let first = swept.failures.first().map(|it| (it.seed + 1).to_string());
+        let first = swept
+            .failures
+            .first()
+            .map(|failure| (failure.seed + 1).to_string());
         all &= first.is_some();
         let first = first.as_deref().unwrap_or("not noticed");
         writeln!(out, "{:<72} {first:>11}", rules::follower::text(rule))?;

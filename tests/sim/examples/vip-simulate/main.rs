@@ -187,7 +187,7 @@ fn all<S: Simulation>(arguments: &Arguments, simulation: S) -> anyhow::Result<bo
             writeln!(out, "{}\nreplay: {line}", shrunk.violation)?;
         }
     }
-    let kinds = failures.iter().map(|it| S::kind(&it.violation));
+    let kinds = failures.iter().map(|failure| S::kind(&failure.violation));
     let overlaps = kinds.filter(|kind| *kind == Violation::TWO_HOLDERS).count();
     let excused: u64 = tally.excused.values().sum();
     writeln!(out, "two holders: {overlaps}, and {excused} excused")?;

@@ -98,6 +98,6 @@ impl Restored {
         };
         let earlier = self.earlier.as_ref();
         is_misled && proof <= self.at
-            || earlier.is_some_and(|it| it.excuses(now, (proof, lock_delay)))
+            || earlier.is_some_and(|earlier| earlier.excuses(now, (proof, lock_delay)))
     }
 }

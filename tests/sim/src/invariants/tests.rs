@@ -137,20 +137,26 @@ fn restore_excuses_split_brain_only_if_host_could_not_detect_it() {
         invariants.check(late, &hosts, CountedViolations::All)
     };
     let excused = Ok(Excused::Restored);
-    assert_eq!(check(Shows::Free, &|it| it.acquired(false)), excused);
     assert_eq!(
-        check(Shows::Free, &|it| it.passed_on(2, early, true)),
+        check(Shows::Free, &|restored| restored.acquired(false)),
         excused
     );
-    assert_eq!(check(Shows::LockOf(1), &|it| it.proven(1, false)), excused);
+    assert_eq!(
+        check(Shows::Free, &|restored| restored.passed_on(2, early, true)),
+        excused
+    );
+    assert_eq!(
+        check(Shows::LockOf(1), &|restored| restored.proven(1, false)),
+        excused
+    );
     for (shows, knew) in [
         (Shows::Free, true),
         (Shows::Nothing, false),
         (Shows::LockOf(2), false),
     ] {
-        let gets = |it: &mut Restored| {
-            it.acquired(knew);
-            it.proven(1, knew);
+        let gets = |restored: &mut Restored| {
+            restored.acquired(knew);
+            restored.proven(1, knew);
         };
         assert!(check(shows, &gets).is_err(), "{shows:?} {knew}");
     }
@@ -163,10 +169,10 @@ fn data_loss_excuses_split_brain_only_if_voters_extended_lease() {
         let mut invariants = proven([3 * SECOND; 2]);
         invariants.vouched(0, 12 * SECOND);
         invariants.proven(1, 12 * SECOND, 3 * SECOND);
-        let it = invariants
+        let restored = invariants
             .restored
             .insert(Restored::new(lost, Shows::NoData));
-        it.acquired(knew);
+        restored.acquired(knew);
         let hosts = [10 * SECOND, now].map(|since| Seen {
             known_lock_delay: 3 * SECOND,
             ..up(since)

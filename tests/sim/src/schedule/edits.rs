@@ -30,7 +30,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let mut hosts = plan::shipped_hosts(draw, count);
     hosts
         .iter_mut()
-        .for_each(|it| it.shared_address = Some(OLD));
+        .for_each(|plan| plan.shared_address = Some(OLD));
     let mut all = Vec::from_iter(0..count);
     draw.shuffle(&mut all);
     let mut story = Story {

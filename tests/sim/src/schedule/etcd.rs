@@ -26,14 +26,19 @@ pub(super) fn convert(mut schedule: Schedule) -> Schedule {
     let faults = &mut schedule.faults;
     // After a restore, a dedicated etcd reuses revisions at once, whereas a busy one does not for a
     // long time.
-    let snapshots = faults.iter().filter(|it| it.fault == Fault::Restore);
+    let snapshots = faults.iter().filter(|timed| timed.fault == Fault::Restore);
     let busy = snapshots.filter(|_| draw.bool());
-    let busy: Vec<_> = busy.map(|it| moment(it.at, Fault::OthersWrite)).collect();
+    let busy: Vec<_> = busy
+        .map(|timed| moment(timed.at, Fault::OthersWrite))
+        .collect();
     faults.extend(busy);
     // Daemons reject a new cluster id until they are restarted, which only the `moves` schedules
     // do.
     if moves::has(schedule.seed) && draw.u8(..4) > 0 {
-        for timed in faults.iter_mut().filter(|it| it.fault == Fault::Restore) {
+        for timed in faults
+            .iter_mut()
+            .filter(|timed| timed.fault == Fault::Restore)
+        {
             timed.fault = Fault::RestoreAsNewCluster;
         }
     }

@@ -201,7 +201,12 @@ impl World<'_> {
     /// Returns whether the process that sent a request still waits for the answer.
     fn waits(&self, request: &Rc<Request>) -> bool {
         let process = self.hosts[request.host].process.as_ref();
-        process.is_some_and(|process| process.pending.iter().any(|it| Rc::ptr_eq(it, request)))
+        process.is_some_and(|process| {
+            process
+                .pending
+                .iter()
+                .any(|pending| Rc::ptr_eq(pending, request))
+        })
     }
 
     /// Records which process owns a new session, and checks that the process does not have too
@@ -228,7 +233,7 @@ impl World<'_> {
         let departures = self.hosts[host]
             .process
             .iter()
-            .flat_map(|it| &it.departures);
+            .flat_map(|entry| &entry.departures);
         let most = match self.groups.len() {
             1 => 1,
             groups => groups + 1 + departures.filter(|at| self.now <= **at + 2 * TTL).count(),

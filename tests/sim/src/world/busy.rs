@@ -33,15 +33,18 @@ impl Locks {
 
 impl World<'_> {
     pub(super) fn hold_rtnl(&mut self, host: usize, until: Duration) {
-        let it = &mut self.hosts[host];
-        it.locks.rtnl = it.locks.rtnl.max(Some(until));
-        it.seats.iter_mut().for_each(|seat| seat.kernel.hold_rtnl());
+        let host_state = &mut self.hosts[host];
+        host_state.locks.rtnl = host_state.locks.rtnl.max(Some(until));
+        host_state
+            .seats
+            .iter_mut()
+            .for_each(|seat| seat.kernel.hold_rtnl());
     }
 
     pub(super) fn hold_nftables(&mut self, host: usize, until: Duration) {
-        let it = &mut self.hosts[host];
-        if it.plan.has_fence {
-            it.locks.nftables = it.locks.nftables.max(Some(until));
+        let host_state = &mut self.hosts[host];
+        if host_state.plan.has_fence {
+            host_state.locks.nftables = host_state.locks.nftables.max(Some(until));
         }
     }
 
@@ -50,7 +53,7 @@ impl World<'_> {
     pub(super) fn free_locks(&mut self, host: usize, by: Duration) {
         let locks = &mut self.hosts[host].locks;
         let [rtnl, nftables] = [&mut locks.rtnl, &mut locks.nftables]
-            .map(|it| it.take_if(|until| *until <= by).is_some());
+            .map(|deadline| deadline.take_if(|until| *until <= by).is_some());
         if !rtnl && !nftables {
             return;
         }
@@ -100,8 +103,12 @@ impl World<'_> {
 
     /// Returns whether a VIP task on `host` is waiting for the rtnl or nftables lock.
     pub(super) fn waits_for_kernel(&self, host: usize) -> bool {
-        let mut elections = self.hosts[host].seats.iter().flat_map(|it| &it.election);
-        elections.any(|it| matches!(it.task.stage, Stage::Fencing(_) | Stage::Blocked(_)))
+        let mut elections = self.hosts[host]
+            .seats
+            .iter()
+            .flat_map(|seat| &seat.election);
+        elections
+            .any(|election| matches!(election.task.stage, Stage::Fencing(_) | Stage::Blocked(_)))
     }
 
     /// Passes the newest desired VIP state to the fence and to the watchdog, as the daemon does.
@@ -109,12 +116,12 @@ impl World<'_> {
         let clock = self.hosts[seat.host].clock;
         let watches = !self.is_large(&self.hosts[seat.host].plan)
             && KernelRule::Watchdog.is_kept(self.game.broken_kernel_rule());
-        let it = &mut self.hosts[seat];
-        let Some(election) = &mut it.election else {
+        let seat_state = &mut self.hosts[seat];
+        let Some(election) = &mut seat_state.election else {
             return;
         };
         let task = &mut election.task;
-        it.kernel.follow(self.now, &task.order, &clock);
+        seat_state.kernel.follow(self.now, &task.order, &clock);
         let (local, is_adding) = (clock.read(self.now), task.stage.is_adding());
         if watches
             && let Some(report) =
@@ -139,12 +146,12 @@ impl World<'_> {
             let said = self.hosts[*seat]
                 .election
                 .as_ref()
-                .and_then(|it| it.task.said.as_ref());
-            self.has_address(*seat) && said.is_some_and(|it| it.held)
+                .and_then(|election| election.task.said.as_ref());
+            self.has_address(*seat) && said.is_some_and(|report| report.held)
         };
         self.staying = self
             .seats_on(host)
-            .filter(|it| is_all && is_up(it))
+            .filter(|seat| is_all && is_up(seat))
             .collect();
         if !self.staying.is_empty() {
             self.tally.saw("held locks that must move nothing");
@@ -156,9 +163,9 @@ impl World<'_> {
     pub(super) fn look_at_who_stays(&mut self) {
         let stays = |seat: Seat| {
             let election = self.hosts[seat].election.as_ref();
-            election.is_some_and(|it| {
-                matches!(it.task.order.target, VipTarget::HeldUntil(_))
-                    && !it.task.stage.is_removing()
+            election.is_some_and(|election| {
+                matches!(election.task.order.target, VipTarget::HeldUntil(_))
+                    && !election.task.stage.is_removing()
             }) && (self.has_address(seat) || !self.hosts[seat.host].locks.are_held())
         };
         if let Some(seat) = self.staying.iter().copied().find(|seat| !stays(*seat)) {
@@ -169,12 +176,13 @@ impl World<'_> {
     /// Checks that a host that gives up the lock neither has the VIP, even muted, nor is still
     /// adding it.
     pub(super) fn look_at_release(&mut self, seat: Seat) {
-        let (it, blocked) = (&self.hosts[seat], self.hosts[seat.host].locks.blocked);
-        let is_adding = it
+        let (seat_state, blocked) = (&self.hosts[seat], self.hosts[seat.host].locks.blocked);
+        let is_adding = seat_state
             .election
             .as_ref()
-            .is_some_and(|it| it.task.stage.is_adding());
-        if it.kernel.is_present() || is_adding || blocked.is_some_and(|(of, _)| of == seat) {
+            .is_some_and(|election| election.task.stage.is_adding());
+        if seat_state.kernel.is_present() || is_adding || blocked.is_some_and(|(of, _)| of == seat)
+        {
             self.violate(seat.group, Violation::EarlyRelease(seat.host));
         }
     }

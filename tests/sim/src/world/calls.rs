@@ -36,9 +36,11 @@ impl World<'_> {
         {
             self.look_at_retraction(seat, index);
         }
-        let it = &mut self.hosts[seat.host];
-        let (Some(process), Some(election)) = (&mut it.process, &mut it.seats[seat.group].election)
-        else {
+        let host_state = &mut self.hosts[seat.host];
+        let (Some(process), Some(election)) = (
+            &mut host_state.process,
+            &mut host_state.seats[seat.group].election,
+        ) else {
             return;
         };
         // An elector that ignores voters writes no member entry. The state machine does not wait
@@ -46,7 +48,7 @@ impl World<'_> {
         if process.plan.ignores_voters && call == Call::Change(Change::RegisterMember) {
             return;
         }
-        let (id, local) = (election.id, it.clock.read(self.now));
+        let (id, local) = (election.id, host_state.clock.read(self.now));
         if call.is_watch() {
             self.send(seat.host, Asker::Driver(id, op), vec![(id, call)], timeout);
         } else if let Some(result) = process.sharing.known(local, id, &call, timeout) {
@@ -67,7 +69,7 @@ impl World<'_> {
     /// Sends the batched requests that are ready.
     pub(super) fn send_batches(&mut self, host: usize) {
         let process = self.hosts[host].process.as_mut();
-        if !process.is_some_and(|it| std::mem::take(&mut it.may_send)) {
+        if !process.is_some_and(|process| std::mem::take(&mut process.may_send)) {
             return;
         }
         while let Some(process) = &mut self.hosts[host].process
@@ -76,7 +78,7 @@ impl World<'_> {
             let under_way = process
                 .pending
                 .iter()
-                .filter(|it| !it.call().is_watch())
+                .filter(|request| !request.call().is_watch())
                 .count()
                 + 1;
             if under_way > MOST_REQUESTS {
@@ -86,7 +88,7 @@ impl World<'_> {
                 BatchKind::Read(ids) => ids.into_iter().map(|id| (id, Call::Read)).collect(),
                 BatchKind::Change(changes) => changes
                     .into_iter()
-                    .map(|(id, it)| (id, Call::Change(it)))
+                    .map(|(id, change)| (id, Call::Change(change)))
                     .collect(),
                 BatchKind::One(id, call) => vec![(id, call)],
             };
@@ -111,7 +113,7 @@ impl World<'_> {
                 }
                 Asker::Driver(id, op) => {
                     let election = self.hosts[request.parts[0].seat].election.as_mut();
-                    if let Some(election) = election.filter(|it| it.id == id) {
+                    if let Some(election) = election.filter(|election| election.id == id) {
                         election
                             .inbox
                             .push_back((op, results.remove(0), Some(request)));
@@ -122,16 +124,26 @@ impl World<'_> {
     }
 
     fn hand_out_answers(&mut self, host: usize, request: Option<&Rc<Request>>) {
-        let it = &mut self.hosts[host];
-        let Some(process) = &mut it.process else {
+        let host_state = &mut self.hosts[host];
+        let Some(process) = &mut host_state.process else {
             return;
         };
         // Like `store::hub`, check for sendable requests only after a call or a result.
         process.may_send = true;
         for (ticket, result) in process.sharing.answers() {
-            let mut elections = it.seats.iter_mut().filter_map(|it| it.election.as_mut());
-            let waiting = elections
-                .find_map(|it| Some((it.waits.iter().position(|wait| wait.ticket == ticket)?, it)));
+            let mut elections = host_state
+                .seats
+                .iter_mut()
+                .filter_map(|seat| seat.election.as_mut());
+            let waiting = elections.find_map(|election| {
+                Some((
+                    election
+                        .waits
+                        .iter()
+                        .position(|wait| wait.ticket == ticket)?,
+                    election,
+                ))
+            });
             if let Some((place, election)) = waiting {
                 let op = election.waits.remove(place).op;
                 election.inbox.push_back((op, result, request.cloned()));
@@ -143,10 +155,10 @@ impl World<'_> {
     /// timed out. Records what the state machine learns from it.
     pub(super) fn next_result(&mut self, seat: Seat, local: Timestamp) -> Option<Input> {
         let host = &mut self.hosts[seat.host];
-        let it = &mut host.seats[seat.group];
-        let election = it.election.as_mut()?;
+        let seat_state = &mut host.seats[seat.group];
+        let election = seat_state.election.as_mut()?;
         let Some((op, result, request)) = election.inbox.pop_front() else {
-            let place = election.waits.iter().position(|it| it.until <= local)?;
+            let place = election.waits.iter().position(|wait| wait.until <= local)?;
             let Wait { op, ticket, .. } = election.waits.remove(place);
             host.process.as_mut()?.sharing.forget(ticket);
             let result = Err(failure(FailureKind::Unavailable));
@@ -155,13 +167,13 @@ impl World<'_> {
         match (&result, request) {
             (Ok(Answer::Lock(read)), Some(request)) => election.show(&request, &read.state),
             (Ok(Answer::LockDelay(Some(lock_delay))), _) if listens(election, op) => {
-                it.told = it.told.max(*lock_delay)
+                seat_state.told = seat_state.told.max(*lock_delay)
             }
             (Ok(Answer::Group(read)), Some(request)) => {
                 let is_news =
                     matches!(request.call(), Call::WatchGroup { index } if read.index >= *index);
                 if is_news && reads_group(election, op) {
-                    let lock_delays = read.candidates.iter().map(|it| it.lock_delay);
+                    let lock_delays = read.candidates.iter().map(|candidate| candidate.lock_delay);
                     election.longest_entry =
                         lock_delays.fold(election.longest_entry, Duration::max);
                 }
@@ -177,8 +189,8 @@ impl World<'_> {
     /// Records what a daemon knows of the lock and of lock-delays when it makes a call.
     fn note_call(&mut self, seat: Seat, op: OpId, call: &Call) {
         let is_etcd = self.is_etcd();
-        let it = &mut self.hosts[seat];
-        let Some(election) = &mut it.election else {
+        let seat_state = &mut self.hosts[seat];
+        let Some(election) = &mut seat_state.election else {
             return;
         };
         if let Call::Change(
@@ -198,7 +210,7 @@ impl World<'_> {
         } else if is_etcd && matches!(call, Call::WatchGroup { .. }) {
             election.reading_group = asked();
         } else if let Call::Change(Change::Acquire { .. } | Change::TakeOver { .. }) = call {
-            it.told = it.told.max(election.longest_entry);
+            seat_state.told = seat_state.told.max(election.longest_entry);
             let is_abandoned = matches!(election.shown, Some((LockState::Abandoned { .. }, _)));
             if is_abandoned && election.task.order.target == VipTarget::Absent {
                 self.tally.saw("unclean endings waited out");

@@ -68,7 +68,7 @@ impl World<'_> {
 
     pub(super) fn mend_check(&mut self, host: usize, symptom: Symptom) {
         let symptoms = &mut self.hosts[host].check.symptoms;
-        if let Some(place) = symptoms.iter().position(|it| *it == symptom) {
+        if let Some(place) = symptoms.iter().position(|known| *known == symptom) {
             symptoms.remove(place);
         }
         self.anti_entropy(host);
@@ -94,8 +94,9 @@ impl World<'_> {
     pub(super) fn poll(&mut self) {
         for host in 0..self.hosts.len() {
             self.ask_agent(host);
-            let it = &mut self.hosts[host];
-            it.knows_neighbours |= it.process.is_some() && self.network.has_clients(host);
+            let host_state = &mut self.hosts[host];
+            host_state.knows_neighbours |=
+                host_state.process.is_some() && self.network.has_clients(host);
         }
         if self.schedule.has_probes {
             self.note_hindered_hosts();
@@ -113,21 +114,21 @@ impl World<'_> {
             return;
         }
         let (answers, is_refused) = (self.agent_answers(host), self.nodes[host].down > 0);
-        let it = &mut self.hosts[host];
-        let Some(process) = &mut it.process else {
+        let host_state = &mut self.hosts[host];
+        let Some(process) = &mut host_state.process else {
             return;
         };
-        let now = it.clock.read(self.now);
+        let now = host_state.clock.read(self.now);
         let is_first = process.judge.is_none();
         let judge = process.judge.get_or_insert_with(|| CheckJudge::new(now));
         if is_refused {
             judge.interrupted(now);
-            it.check.interrupted = Some(self.now);
+            host_state.check.interrupted = Some(self.now);
         } else if answers {
-            let symptom = it.check.symptom(self.now);
+            let symptom = host_state.check.symptom(self.now);
             process.has_warning = symptom == Some(Symptom::Warning);
-            if it.check.passes_or_warns(self.now) {
-                it.check.restarted = None;
+            if host_state.check.passes_or_warns(self.now) {
+                host_state.check.restarted = None;
             }
             match seen(symptom) {
                 Seen::Missing => judge.leave_to_session(now),
@@ -155,14 +156,14 @@ impl World<'_> {
 
     /// Breaks the connection over which a daemon queries its agent about the health check.
     pub(super) fn interrupt_judge(&mut self, host: usize) {
-        let it = &mut self.hosts[host];
-        if let Some(judge) = it
+        let host_state = &mut self.hosts[host];
+        if let Some(judge) = host_state
             .process
             .as_mut()
             .and_then(|process| process.judge.as_mut())
         {
-            judge.interrupted(it.clock.read(self.now));
-            it.check.interrupted = Some(self.now);
+            judge.interrupted(host_state.clock.read(self.now));
+            host_state.check.interrupted = Some(self.now);
         }
     }
 }

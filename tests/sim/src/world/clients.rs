@@ -71,7 +71,7 @@ impl World<'_> {
                     let daemon =
                         host.and_then(|host| self.hosts[Seat { host, group }].election.as_ref());
                     daemon
-                        .and_then(|it| it.machine.status().session)
+                        .and_then(|election| election.machine.status().session)
                         .is_some_and(|own| own != holder)
                 });
                 if let (true, Some(outage)) = (is_forgotten, &mut self.hosts[seat].outage) {
@@ -105,7 +105,7 @@ impl World<'_> {
 
     fn excuse_for_outage(&self, seat: Seat) -> Option<&'static str> {
         let holder = self.cluster.newest().holder(self.key(seat));
-        let holder = holder.and_then(|it| self.sessions.owner(&it));
+        let holder = holder.and_then(|session| self.sessions.owner(&session));
         if holder.is_some_and(|host| {
             self.hosts[host].locks.blocked.is_some() && self.is_large(&self.hosts[host].plan)
         }) {
@@ -123,7 +123,7 @@ impl World<'_> {
             && self.hosts[seat]
                 .election
                 .as_ref()
-                .is_some_and(|it| !it.was_answered)
+                .is_some_and(|client| !client.was_answered)
         {
             return Some("outages: a dead port, never answered");
         }
@@ -161,7 +161,7 @@ impl World<'_> {
         let shown = self.hosts[seat]
             .election
             .as_ref()
-            .and_then(|it| it.machine.status().lock_delay);
+            .and_then(|election| election.machine.status().lock_delay);
         matches!(shown, Some(LockDelay::Until(at) | LockDelay::Unlisted(at)) if at > usual)
     }
 

@@ -37,19 +37,19 @@ impl World<'_> {
         self.trace.say(self.now, Who::Host(host), || {
             format!("daemon p{number} starts")
         });
-        let it = &mut self.hosts[host];
-        let secret = match it.secret {
-            Some((secret, boot)) if boot == it.boot => secret,
+        let host_state = &mut self.hosts[host];
+        let secret = match host_state.secret {
+            Some((secret, boot)) if boot == host_state.boot => secret,
             Some(_) | None => number,
         };
-        if it.full == 0 {
-            it.secret = Some((secret, it.boot));
+        if host_state.full == 0 {
+            host_state.secret = Some((secret, host_state.boot));
         }
         let sharing = match self.game.broken {
             Some(rule) => Sharing::default().breaking(rule),
             None => Sharing::default(),
         };
-        it.process = Some(Process::new(number, secret, plan, sharing));
+        host_state.process = Some(Process::new(number, secret, plan, sharing));
         self.reload(host);
         self.ask_agent(host);
     }
@@ -65,11 +65,11 @@ impl World<'_> {
             self.serves(host) && self.network.passes(host, *leader) && self.quorum(*leader)
         });
         let Some(leader) = leader else { return false };
-        let it = &self.hosts[host];
+        let host_state = &self.hosts[host];
         let read = self.cluster.servers[leader].store.lock(self.key(seat));
-        let read = request::seen_by(&it.plan, read);
-        let answered = it.clock.read(self.now);
-        self.hosts[seat].proven = Some((LockProof { read, answered }, it.boot));
+        let read = request::seen_by(&host_state.plan, read);
+        let answered = host_state.clock.read(self.now);
+        self.hosts[seat].proven = Some((LockProof { read, answered }, host_state.boot));
         let pause = self.millis(0, LONGEST_START);
         self.after(pause, Event::Start { host });
         true
@@ -77,20 +77,20 @@ impl World<'_> {
 
     /// Ends the daemon's process. Its VIPs stay in the kernel as they are.
     pub(super) fn die(&mut self, host: usize) {
-        let it = &mut self.hosts[host];
-        let Some(process) = it.process.take() else {
+        let host_state = &mut self.hosts[host];
+        let Some(process) = host_state.process.take() else {
             return;
         };
         if process.frozen == 0 {
-            it.gone = self.now;
+            host_state.gone = self.now;
         }
-        for seat in &mut it.seats {
+        for seat in &mut host_state.seats {
             seat.election = None;
             seat.kernel.fence.forsake();
         }
         self.trace
             .say(self.now, Who::Host(host), || "daemon gone".to_owned());
-        if it.restart.is_some() {
+        if host_state.restart.is_some() {
             let pause = self.millis(10, 500);
             self.after(pause, Event::Start { host });
         }
@@ -116,13 +116,14 @@ impl World<'_> {
     }
 
     pub(super) fn freeze(&mut self, host: usize) {
-        let it = &mut self.hosts[host];
-        if let Some(process) = &mut it.process {
+        let host_state = &mut self.hosts[host];
+        if let Some(process) = &mut host_state.process {
             if process.frozen == 0 {
-                it.gone = self.now;
+                host_state.gone = self.now;
             }
             process.frozen += 1;
-            it.seats
+            host_state
+                .seats
                 .iter_mut()
                 .for_each(|seat| seat.kernel.fence.forsake());
         }
@@ -139,7 +140,10 @@ impl World<'_> {
         if process.frozen > 0 {
             return;
         }
-        for request in process.pending.extract_if(.., |it| it.times_out <= now) {
+        for request in process
+            .pending
+            .extract_if(.., |request| request.times_out <= now)
+        {
             let results = request.failed(FailureKind::Unavailable);
             match answers_first {
                 true => process.inbox.push_back((request, results)),

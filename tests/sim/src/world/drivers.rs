@@ -62,11 +62,11 @@ impl World<'_> {
                 .or_else(|| self.next_input(seat, local));
             let fence_works = !self.hosts[seat].kernel.fence.is_lost
                 && self.game.broken_in_model != Some(ModelRule::SlowGrantCounts);
-            let it = &mut self.hosts[seat.host];
-            let election = it.seats[seat.group]
+            let host_state = &mut self.hosts[seat.host];
+            let election = host_state.seats[seat.group]
                 .election
                 .as_mut()
-                .filter(|it| !it.task.ending)?;
+                .filter(|election| !election.task.ending)?;
             let input = input.or_else(|| match election.wake_at() {
                 Some(at) if at <= local => Some(Input::DeadlineReached),
                 // `Turn` has the lowest priority, so that a state machine that cannot wait for it
@@ -78,7 +78,7 @@ impl World<'_> {
                 let next = election
                     .waits
                     .iter()
-                    .map(|it| it.until)
+                    .map(|wait| wait.until)
                     .chain(deadline)
                     .chain(election.stop.notice_ends())
                     .min();
@@ -259,11 +259,11 @@ impl World<'_> {
         let adopts = self.hosts[seat]
             .election
             .as_mut()
-            .and_then(|it| it.adopts.take());
+            .and_then(|election| election.adopts.take());
         if adopts.is_some() && session == adopts {
             self.tally.saw("adoptions");
         }
-        if session.is_some_and(|it| self.groups[seat.group].spent.contains(&it)) {
+        if session.is_some_and(|session| self.groups[seat.group].spent.contains(&session)) {
             self.violate(seat.group, Violation::SpentSessionLeads(seat.host));
         }
     }

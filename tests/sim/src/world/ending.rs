@@ -30,7 +30,9 @@ impl World<'_> {
         let is_late = since > bound + stays;
         let mut recovery = Duration::ZERO;
         for group in 0..self.groups.len() {
-            let took = self.leader_since(group).map(|it| it.saturating_sub(healed));
+            let took = self
+                .leader_since(group)
+                .map(|since| since.saturating_sub(healed));
             match took
                 .filter(|took| *took <= bound && since > *took + stays && self.overdue.is_empty())
             {

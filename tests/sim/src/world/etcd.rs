@@ -30,16 +30,16 @@ impl World<'_> {
             return host;
         }
         let refuses = |member: usize| {
-            let has_power = self.hosts.get(member).is_none_or(|it| it.off == 0);
+            let has_power = self.hosts.get(member).is_none_or(|host| host.off == 0);
             self.nodes[member].down > 0 && has_power && self.network.joined(host, member)
         };
         let last = self.hosts[host].member;
         let mut members = (last..last + SERVERS).map(|member| member % SERVERS);
-        let member = members.find(|it| !refuses(*it)).unwrap_or(last);
+        let member = members.find(|member| !refuses(*member)).unwrap_or(last);
         self.hosts[host].member = member;
         // The real client watches at all members. So in schedules that check the manual's time
         // limits, a group watch never starts at a dead member.
-        let is_dead = self.hosts.get(member).is_some_and(|it| it.off > 0);
+        let is_dead = self.hosts.get(member).is_some_and(|host| host.off > 0);
         let avoids = is_dead && self.schedule.is_shipped && matches!(call, Call::WatchGroup { .. });
         (member + usize::from(avoids || matches!(call, Call::WatchThroughLeader { .. }))) % SERVERS
     }
@@ -67,7 +67,7 @@ impl World<'_> {
         };
         let entry = entries::candidate_key(request.key(), &request.plan.identity.value());
         let process = host.process.as_ref().filter(|_| self.is_etcd());
-        process.is_some_and(|it| it.pending.iter().any(is_stranded))
+        process.is_some_and(|process| process.pending.iter().any(is_stranded))
             && !self.cluster.newest().has_key(&entry)
     }
 
@@ -98,9 +98,13 @@ impl World<'_> {
     /// Completes a watch after its etcd member has sent an event: the client reads the keys through
     /// the raft leader.
     pub(super) fn read_after_watch(&mut self, member: usize, request: &Rc<Request>) {
-        let is_reached = |it: &usize| self.quorum(*it) && self.network.joined(member, *it);
+        let is_reached = |other: &usize| self.quorum(*other) && self.network.joined(member, *other);
         let asks = self.network.asks(request.host) && self.network.passes(request.host, member);
-        match self.cluster.leader.filter(|it| asks && is_reached(it)) {
+        match self
+            .cluster
+            .leader
+            .filter(|leader| asks && is_reached(leader))
+        {
             Some(leader) => {
                 let read = request::read(&self.cluster.servers[leader].store, request);
                 self.answer(leader, request, read, Duration::ZERO);
@@ -113,13 +117,17 @@ impl World<'_> {
     /// cluster with another id. The store executes the request regardless.
     pub(super) fn is_of_another_cluster(&mut self, request: &Request) -> bool {
         let (id, process) = (self.cluster.id, self.hosts[request.host].process.as_mut());
-        process
-            .is_some_and(|it| it.number == request.process && *it.cluster.get_or_insert(id) != id)
+        process.is_some_and(|process| {
+            process.number == request.process && *process.cluster.get_or_insert(id) != id
+        })
     }
 
     /// Returns whether a host's daemon is bound to a cluster id that no longer exists.
     pub(super) fn is_stranded(&self, host: usize) -> bool {
-        let first = self.hosts[host].process.as_ref().and_then(|it| it.cluster);
+        let first = self.hosts[host]
+            .process
+            .as_ref()
+            .and_then(|process| process.cluster);
         first.is_some_and(|id| id != self.cluster.id)
     }
 
@@ -140,8 +148,10 @@ impl World<'_> {
     /// that have expired by its own timers, although they were renewed since. Versions before
     /// 3.4.31 and 3.5.13 do so about half of the time.
     pub(super) fn revoke_after_stall(&mut self, member: usize) {
-        let it = &mut self.cluster.servers[member];
-        let over = it.timers.expired(it.clock_reads(self.now));
+        let server_state = &mut self.cluster.servers[member];
+        let over = server_state
+            .timers
+            .expired(server_state.clock_reads(self.now));
         if self.draw.bool() {
             return;
         }

@@ -14,28 +14,31 @@ impl World<'_> {
     /// Removes a host's fence, if it has one. With `goes_on`, the other program keeps nftables busy
     /// for a while.
     pub(super) fn remove_fence(&mut self, host: usize, goes_on: bool) {
-        let it = &mut self.hosts[host];
-        if !it.plan.has_fence {
+        let host_state = &mut self.hosts[host];
+        if !host_state.plan.has_fence {
             return;
         }
-        let is_awake = it.is_awake();
-        for seat in &mut it.seats {
+        let is_awake = host_state.is_awake();
+        for seat in &mut host_state.seats {
             seat.kernel.fence.remove();
             if !is_awake {
                 seat.kernel.fence.forsake();
             }
         }
         if goes_on {
-            it.nftables_busy_until = self.now + OTHERS_CHANGE;
+            host_state.nftables_busy_until = self.now + OTHERS_CHANGE;
         }
         self.mind_fence(host);
     }
 
     /// If the fence is missing, schedules the event by which the running daemon notices that.
     pub(super) fn mind_fence(&mut self, host: usize) {
-        let it = &self.hosts[host];
-        if let Some(process) = &it.process
-            && it.seats.iter().any(|seat| seat.kernel.fence.is_missing)
+        let host_state = &self.hosts[host];
+        if let Some(process) = &host_state.process
+            && host_state
+                .seats
+                .iter()
+                .any(|seat| seat.kernel.fence.is_missing)
         {
             let process = process.number;
             let pause = self.millis(2, 20);
@@ -45,32 +48,35 @@ impl World<'_> {
 
     /// Makes the daemon restore its fence, or retry later if nftables is busy.
     pub(super) fn restore_fence(&mut self, host: usize, number: u64) {
-        let it = &mut self.hosts[host];
-        let Some(process) = &it.process else {
+        let host_state = &mut self.hosts[host];
+        let Some(process) = &host_state.process else {
             return;
         };
         if process.number != number {
             return;
         }
         // A frozen process gets another `Fence` event when it resumes.
-        let notices =
-            process.frozen == 0 && it.seats.iter().any(|seat| seat.kernel.fence.is_missing);
-        if self.now < it.nftables_busy_until {
+        let notices = process.frozen == 0
+            && host_state
+                .seats
+                .iter()
+                .any(|seat| seat.kernel.fence.is_missing);
+        if self.now < host_state.nftables_busy_until {
             // Retry when nftables is free; the elections continue meanwhile.
-            let free = it.nftables_busy_until;
+            let free = host_state.nftables_busy_until;
             let process = number;
             self.at(free, Event::Fence { host, process });
-        } else if notices && it.locks.nftables.is_some() {
+        } else if notices && host_state.locks.nftables.is_some() {
             self.lose_fence(host);
         } else if notices {
             for seat in self.seats_on(host) {
-                let it = &mut self.hosts[seat];
-                let was_lost = it.kernel.fence.is_lost;
-                it.kernel.fence.restore(self.now);
-                if it
+                let seat_state = &mut self.hosts[seat];
+                let was_lost = seat_state.kernel.fence.is_lost;
+                seat_state.kernel.fence.restore(self.now);
+                if seat_state
                     .election
                     .as_ref()
-                    .is_some_and(|it| matches!(it.task.stage, Stage::Fencing(_)))
+                    .is_some_and(|election| matches!(election.task.stage, Stage::Fencing(_)))
                 {
                     self.plan_turn(seat, Duration::ZERO);
                 }

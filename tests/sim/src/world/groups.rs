@@ -39,12 +39,16 @@ impl World<'_> {
         let mut new = Vec::new();
         for seat in self.seats_on(host) {
             let (id, before) = (LocalGroupId(self.number()), self.before(seat));
-            let it = &mut self.hosts[host];
-            let Some(process) = it.process.as_mut().filter(|it| it.frozen == 0) else {
+            let host_state = &mut self.hosts[host];
+            let Some(process) = host_state
+                .process
+                .as_mut()
+                .filter(|process| process.frozen == 0)
+            else {
                 return;
             };
-            let is_wanted = it.seats[seat.group].removed == 0 && !process.is_stopping;
-            match &mut it.seats[seat.group].election {
+            let is_wanted = host_state.seats[seat.group].removed == 0 && !process.is_stopping;
+            match &mut host_state.seats[seat.group].election {
                 Some(election) if !is_wanted && election.stop == Stop::No => {
                     election.stop = Stop::Asked;
                     let id = election.id;
@@ -130,18 +134,18 @@ impl World<'_> {
                 self.tally.saw("starts with a session to adopt");
             }
         }
-        let it = &mut self.hosts[seat];
-        it.question = None;
-        it.lone = LoneLeader::default();
-        it.told = plan.lock_delay;
-        it.kernel.fence.join();
-        it.kernel.setup = Setup {
+        let seat_state = &mut self.hosts[seat];
+        seat_state.question = None;
+        seat_state.lone = LoneLeader::default();
+        seat_state.told = plan.lock_delay;
+        seat_state.kernel.fence.join();
+        seat_state.kernel.setup = Setup {
             has_fence: plan.has_fence,
             address_lifetime: plan.address_lifetime,
             broken: self.game.broken_kernel_rule(),
             hides_copy: self.game.broken_in_model == Some(ModelRule::NoHandoverBesideCopy),
         };
-        it.election = Some(election);
+        seat_state.election = Some(election);
         self.follow_order(seat);
         self.do_all(seat, actions);
         self.plan_turn(seat, Duration::ZERO);
@@ -207,7 +211,7 @@ impl World<'_> {
         if self.hosts[seat]
             .election
             .as_ref()
-            .is_none_or(|it| it.id != id)
+            .is_none_or(|election| election.id != id)
         {
             return;
         }
@@ -223,16 +227,17 @@ impl World<'_> {
     /// it stops.
     pub(super) fn depart(&mut self, seat: Seat) {
         let host = seat.host;
-        let it = &mut self.hosts[host];
-        let (Some(process), Some(election)) =
-            (&mut it.process, it.seats[seat.group].election.take())
-        else {
+        let host_state = &mut self.hosts[host];
+        let (Some(process), Some(election)) = (
+            &mut host_state.process,
+            host_state.seats[seat.group].election.take(),
+        ) else {
             return;
         };
         process.sharing.depart(election.id);
         process.departures.push(self.now);
-        if it.seats.len() == 1
-            || process.is_stopping && it.seats.iter().all(|it| it.election.is_none())
+        if host_state.seats.len() == 1
+            || process.is_stopping && host_state.seats.iter().all(|seat| seat.election.is_none())
         {
             self.die(host);
         } else {

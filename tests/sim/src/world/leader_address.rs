@@ -106,7 +106,7 @@ impl World<'_> {
         let candidates = is_shown.then(|| self.cluster.newest().group(KEY).candidates)?;
         let mut hosts = candidates
             .iter()
-            .filter_map(|it| self.sessions.owner(&it.session));
+            .filter_map(|candidate| self.sessions.owner(&candidate.session));
         let host = hosts.find(|host| !self.network.has_clients(*host))?;
         Some((Promise::DeadPortWithdraws, host))
     }
@@ -128,17 +128,22 @@ impl World<'_> {
             && self
                 .disturbances()
                 .skip(1)
-                .all(|it| it == Fault::CutPort { whom });
+                .all(|fault| fault == Fault::CutPort { whom });
         let is_kept = self.leader_since(0).is_some_and(|since| since < first.at);
         (is_owed && !is_kept).then_some((Promise::StaysWithoutStore, self.victims[0]))
     }
 
     fn read_report(&mut self, seat: Seat, leader: Seat) {
         let of_leader = self.hosts[leader].election.as_ref();
-        let duplicates = of_leader.map(|it| Vec::from_iter(it.others.duplicates().to_report()));
+        let duplicates =
+            of_leader.map(|election| Vec::from_iter(election.others.duplicates().to_report()));
         let report = LeaderReport {
             macs: vec![occupant(leader.host).mac],
-            left_out: duplicates.iter().flatten().map(|it| it.0).collect(),
+            left_out: duplicates
+                .iter()
+                .flatten()
+                .map(|duplicate| duplicate.0)
+                .collect(),
             reaches_neighbour: Some(self.is_reached(leader)),
         };
         if let Some(election) = &mut self.hosts[seat].election {

@@ -43,9 +43,9 @@ impl World<'_> {
         let Call::Change(Change::SetVoters { index, voters, .. }) = &part.call else {
             return;
         };
-        let direct = voters.as_ref().filter(|it| it.is_direct);
+        let direct = voters.as_ref().filter(|list| list.is_direct);
         let group = &mut self.groups[part.seat.group];
-        group.direct_lists.extend(direct.map(|it| it.number));
+        group.direct_lists.extend(direct.map(|list| list.number));
         // Until it handles its next lock confirmation, a leader relies on an index that the
         // restored store has forgotten and may reuse (hazard H12).
         let restored = &group.invariants.restored;
@@ -53,7 +53,10 @@ impl World<'_> {
             Some(election) => election.proof_at_list,
             None => group.invariants.last_proof(request.host),
         };
-        if restored.as_ref().is_some_and(|it| it.came_after(proof)) {
+        if restored
+            .as_ref()
+            .is_some_and(|restored| restored.came_after(proof))
+        {
             return;
         }
         group.lists.push(SentList {
@@ -64,7 +67,7 @@ impl World<'_> {
             voters: voters.clone(),
             lock_delay: voters
                 .as_ref()
-                .map_or(request.plan.lock_delay, |it| it.lock_delay),
+                .map_or(request.plan.lock_delay, |list| list.lock_delay),
         });
         self.look_at_lease(part.seat);
     }
@@ -128,10 +131,10 @@ impl World<'_> {
         let mut own = group
             .lists
             .iter()
-            .filter(|it| it.host == seat.host && it.key == self.key(seat));
+            .filter(|other| other.host == seat.host && other.key == self.key(seat));
         own.find_map(|list| {
             let voters = list.voters.as_ref();
-            let proof = match voters.is_some_and(|it| it.is_direct) {
+            let proof = match voters.is_some_and(|list| list.is_direct) {
                 true => self.hosts[seat].granted,
                 false => group.invariants.last_proof(seat.host),
             };
@@ -140,7 +143,7 @@ impl World<'_> {
                 .find_map(|other| {
                     let leads =
                         proof.max(list.sent).max(self.hosts[other].vouched) + list.lock_delay;
-                    (end > leads && voters.is_none_or(|it| self.is_listed(other.host, it)))
+                    (end > leads && voters.is_none_or(|list| self.is_listed(other.host, list)))
                         .then(|| Violation::BeyondList(seat.host, other.host, end - leads))
                 })
         })
@@ -164,15 +167,15 @@ impl World<'_> {
         let Some(seat) = self.sessions.owner(holder).map(|host| taker.on(host)) else {
             return;
         };
-        let (it, restored) = (
+        let (seat_state, restored) = (
             &self.hosts[seat],
             &self.groups[seat.group].invariants.restored,
         );
         // A restored voter list does not cover a lease that the store has forgotten.
         let is_forgotten = restored
             .as_ref()
-            .is_some_and(|restored| restored.came_after(it.granted));
-        let (_, end) = it.lease;
+            .is_some_and(|restored| restored.came_after(seat_state.granted));
+        let (_, end) = seat_state.lease;
         if end > self.now
             && !is_forgotten
             && self.lease(seat).is_some()

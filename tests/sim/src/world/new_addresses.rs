@@ -48,7 +48,7 @@ impl World<'_> {
         let Some(election) = self.hosts[seat]
             .election
             .as_ref()
-            .filter(|it| it.has_shared_file)
+            .filter(|host| host.has_shared_file)
         else {
             return;
         };
@@ -56,9 +56,10 @@ impl World<'_> {
             return;
         }
         let (own, read) = (self.hosts[seat].address, self.cluster.newest().group(KEY));
-        let is_recorded =
-            |it: &IpAddr| was_held(&read, *it) == Some(true) || is_removed(&read, *it);
-        let served = own.filter(|it| self.has_address(seat) && !is_recorded(it));
+        let is_recorded = |address: &IpAddr| {
+            was_held(&read, *address) == Some(true) || is_removed(&read, *address)
+        };
+        let served = own.filter(|address| self.has_address(seat) && !is_recorded(address));
         let mut unserved = election.machine.new_addresses().unserved.clone();
         unserved.retain(|_| self.game.broken_in_model != Some(ModelRule::RecordIsTakenBack));
         let contested = election.machine.new_addresses().contested.clone();
@@ -105,8 +106,8 @@ impl World<'_> {
         let served = self.hosts[Seat::first(leader)].address;
         let waits = |seat: &Seat| {
             let election = self.hosts[*seat].election.as_ref();
-            election.is_some_and(|it| {
-                served.is_some_and(|served| it.machine.new_addresses().all.contains(&served))
+            election.is_some_and(|election| {
+                served.is_some_and(|served| election.machine.new_addresses().all.contains(&served))
             })
         };
         let waiting = self
@@ -122,8 +123,8 @@ impl World<'_> {
             .seats_of(0)
             .filter_map(|seat| self.hosts[seat].election.as_ref());
         let waits = all
-            .filter(|it| it.has_shared_file)
-            .map(|it| it.new_wait.needed());
+            .filter(|host| host.has_shared_file)
+            .map(|election| election.new_wait.needed());
         waits.max().unwrap_or_default()
     }
 

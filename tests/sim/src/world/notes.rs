@@ -12,38 +12,39 @@ impl World<'_> {
     /// Replaces the session record, as `runtime::session` does. Returns whether the next process
     /// will find this record, or at least no older one.
     pub(super) fn remember(&mut self, seat: Seat, note: SessionRecord) -> bool {
-        let it = &mut self.hosts[seat.host];
-        let written = it.full == 0 || note == SessionRecord::Nothing;
-        if it.read_only > 0 {
+        let host_state = &mut self.hosts[seat.host];
+        let written = host_state.full == 0 || note == SessionRecord::Nothing;
+        if host_state.read_only > 0 {
             self.tally.saw("notes that were not kept");
             return false;
         }
         self.trace
             .say(self.now, Who::Seat(seat), || format!("notes {note:?}"));
-        it.seats[seat.group].note = written.then_some((note, it.boot, *it.running_plan()));
+        host_state.seats[seat.group].note =
+            written.then_some((note, host_state.boot, *host_state.running_plan()));
         true
     }
 
     /// Returns the previous process's session according to its session record, as
     /// `runtime::session` does.
     pub(super) fn before(&self, seat: Seat) -> PreviousSession {
-        let it = &self.hosts[seat.host];
+        let host_state = &self.hosts[seat.host];
         let Some((note, boot, plan)) = self.hosts[seat].note.clone() else {
             return PreviousSession::Nothing;
         };
-        let same_terms = boot == it.boot
-            && plan.lock_delay == it.plan.lock_delay
-            && plan.identity == it.plan.identity;
+        let same_terms = boot == host_state.boot
+            && plan.lock_delay == host_state.plan.lock_delay
+            && plan.identity == host_state.plan.identity;
         previous_session(note, same_terms)
     }
 
     /// Loses or corrupts the session record that the next process will find, as `record` specifies.
     pub(super) fn spoil_note(&mut self, host: usize, record: Record) {
-        let it = &mut self.hosts[host];
-        for seat in &mut it.seats {
+        let host_state = &mut self.hosts[host];
+        for seat in &mut host_state.seats {
             match record {
                 Record::Kept => {}
-                Record::Lost => (seat.note, it.secret) = (None, None),
+                Record::Lost => (seat.note, host_state.secret) = (None, None),
                 // An unreadable record is treated as missing.
                 Record::Garbage => seat.note = None,
                 Record::OtherBoot => {

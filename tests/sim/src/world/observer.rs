@@ -33,7 +33,7 @@ impl World<'_> {
 
     fn look_at_group(&mut self, group: usize) -> Result<(), Violation> {
         let (first, second) = {
-            let mut holders = self.seats_of(group).filter(|it| self.has_address(*it));
+            let mut holders = self.seats_of(group).filter(|seat| self.has_address(*seat));
             (holders.next(), holders.next())
         };
         if second.is_none() {
@@ -41,10 +41,10 @@ impl World<'_> {
             // Fast path: this runs after every event, and nearly always finds one host within its
             // lease.
             let late =
-                first.filter(|it| self.now > self.groups[group].invariants.lease_end(it.host));
+                first.filter(|seat| self.now > self.groups[group].invariants.lease_end(seat.host));
             return late.map_or(Ok(()), |seat| self.check(group, &[seat]).map(drop));
         }
-        let holders = Vec::from_iter(self.seats_of(group).filter(|it| self.has_address(*it)));
+        let holders = Vec::from_iter(self.seats_of(group).filter(|seat| self.has_address(*seat)));
         for (place, one) in holders.iter().enumerate() {
             for other in &holders[place + 1..] {
                 let exception = self.check_pair([*one, *other])?;
@@ -65,10 +65,10 @@ impl World<'_> {
                 Excused::LockDelayUnknown | Excused::LockDelayForgotten
             )
         {
-            pair.sort_by_key(|it| {
+            pair.sort_by_key(|holder| {
                 self.groups[group]
                     .invariants
-                    .seniority(it.host, &self.seen(*it))
+                    .seniority(holder.host, &self.seen(*holder))
             });
             let ([elder, younger], invariants) = (pair, &mut self.groups[group].invariants);
             invariants.cut_short(elder.host);
@@ -92,20 +92,23 @@ impl World<'_> {
     }
 
     fn seen(&self, holder: Seat) -> Seen {
-        let (host, it) = (&self.hosts[holder.host], &self.hosts[holder]);
-        let running = it.election.as_ref().filter(|_| host.is_awake());
+        let (host, seat_state) = (&self.hosts[holder.host], &self.hosts[holder]);
+        let running = seat_state.election.as_ref().filter(|_| host.is_awake());
         Seen {
             up: true,
-            since: it.kernel.answers_since(self.now).unwrap_or(self.now),
-            running_since: running.map(|it| it.running_since),
+            since: seat_state
+                .kernel
+                .answers_since(self.now)
+                .unwrap_or(self.now),
+            running_since: running.map(|election| election.running_since),
             gone: host.gone,
-            known_lock_delay: it.told,
+            known_lock_delay: seat_state.told,
             kernel_lease: host.plan.kernel_lease,
             has_fence: host.plan.has_fence,
-            forsaken_since: it.kernel.forsaken_since(),
-            gone_by: it.kernel.gone_by(),
-            is_overdue: it.kernel.is_overdue(self.now),
-            is_moved: it.is_moved,
+            forsaken_since: seat_state.kernel.forsaken_since(),
+            gone_by: seat_state.kernel.gone_by(),
+            is_overdue: seat_state.kernel.is_overdue(self.now),
+            is_moved: seat_state.is_moved,
         }
     }
 

@@ -48,7 +48,7 @@ impl World<'_> {
         if self.groups.len() > 1 {
             self.network.calm_down();
         }
-        let is_moving = self.hosts.iter().any(|it| it.plan.is_moved);
+        let is_moving = self.hosts.iter().any(|host| host.plan.is_moved);
         for host in 0..self.hosts.len() {
             if is_moving && !self.hosts[host].plan.is_moved {
                 self.move_host(host, Record::Kept);

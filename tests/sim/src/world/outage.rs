@@ -66,8 +66,8 @@ impl World<'_> {
             stands_since,
             has_asked_for_lock,
         } = self.last_leader;
-        let waits = self.hosts[last].election.as_ref().is_some_and(|it| {
-            it.last_read <= stands_since && it.machine.status().lock_delay.is_some()
+        let waits = self.hosts[last].election.as_ref().is_some_and(|election| {
+            election.last_read <= stands_since && election.machine.status().lock_delay.is_some()
         });
         waits && !has_asked_for_lock && self.now > stands_since + NOTICED
     }
@@ -85,7 +85,7 @@ impl World<'_> {
             .group(KEY)
             .candidates
             .iter()
-            .any(|it| it.value == value);
+            .any(|entry| entry.value == value);
         (is_back && value == self.identity(last).value()).then_some(Seat::first(last))
     }
 }

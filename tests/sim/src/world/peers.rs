@@ -113,11 +113,11 @@ impl World<'_> {
     /// Delivers a voter's reply to the leader.
     pub(super) fn vouched(&mut self, seat: Seat, by: Secret, question: u64, voter: VoterKind) {
         let host = seat.host;
-        let it = &mut self.hosts[host];
-        let Some(election) = &mut it.seats[seat.group].election else {
+        let host_state = &mut self.hosts[host];
+        let Some(election) = &mut host_state.seats[seat.group].election else {
             return;
         };
-        let asked_at = it.clock.when(Timestamp::from_sequence(question));
+        let asked_at = host_state.clock.when(Timestamp::from_sequence(question));
         if self.groups[seat.group].invariants.vouched(host, asked_at) {
             self.tally.saw("answers that a leader stood on");
         }
@@ -136,13 +136,13 @@ impl World<'_> {
                 || counts_requests && self.network.overhears(host, *other);
             *other != host && is_on && is_heard
         };
-        let it = &self.hosts[host];
+        let host_state = &self.hosts[host];
         let mut others = (0..self.nodes.len()).filter(|other| Some(*other) != leader);
         if leader.is_some_and(|leader| answers(&leader)) {
             Neighbours::LeaderHost
         } else if others.any(|other| answers(&other)) {
-            Neighbours::Others(it.clock.read(self.now))
-        } else if it.knows_neighbours {
+            Neighbours::Others(host_state.clock.read(self.now))
+        } else if host_state.knows_neighbours {
             Neighbours::Nobody
         } else {
             Neighbours::Alone
@@ -184,10 +184,12 @@ impl World<'_> {
         datagram: Rc<Datagram>,
     ) {
         let host = seat.host;
-        let it = &mut self.hosts[host];
-        let local = it.clock.read(self.now);
-        let (Some(process), Some(election)) = (&it.process, &mut it.seats[seat.group].election)
-        else {
+        let host_state = &mut self.hosts[host];
+        let local = host_state.clock.read(self.now);
+        let (Some(process), Some(election)) = (
+            &host_state.process,
+            &mut host_state.seats[seat.group].election,
+        ) else {
             return;
         };
         if process.secret != secret || election.task.ending {

@@ -65,7 +65,7 @@ impl World<'_> {
 
     fn shows_long_wait(&self, host: usize) -> bool {
         let election = self.hosts[Seat::first(host)].election.as_ref();
-        let shown = election.and_then(|it| it.machine.status().lock_delay);
+        let shown = election.and_then(|election| election.machine.status().lock_delay);
         matches!(shown, Some(LockDelay::Unlisted(_)))
     }
 
@@ -80,10 +80,10 @@ impl World<'_> {
         open.extend(self.owed_second_address(leader));
         open.extend(self.owed_to_standbys(leader));
         open.extend(self.owed_to_preferred_host(leader));
-        let it = &self.hosts[leader];
+        let host_state = &self.hosts[leader];
         if self.hosts[Seat::first(leader)].unfit > 0
-            || self.agent_answers(leader) && it.check.shows_illness(self.now)
-            || self.reaches_store(leader) && it.check.is_removed(self.now)
+            || self.agent_answers(leader) && host_state.check.shows_illness(self.now)
+            || self.reaches_store(leader) && host_state.check.is_removed(self.now)
         {
             open.push((Promise::IllLetsGo, leader));
         }
@@ -99,7 +99,7 @@ impl World<'_> {
         let can_free = |host| {
             !self.waits_for_kernel(host) && list.is_none_or(|list| self.is_listed(host, list))
         };
-        if it.plan.has_check_id
+        if host_state.plan.has_check_id
             && in_touch.clone().any(can_free)
             && !self.agent_answers(leader)
             && in_touch.clone().any(is_known_well)
@@ -202,19 +202,22 @@ impl World<'_> {
     /// Returns whether a host is able to lead (`is_well`), and is allowed to add its VIP.
     pub(super) fn is_fit(&self, seat: Seat) -> bool {
         let election = self.hosts[seat].election.as_ref();
-        self.is_well(seat) && election.is_some_and(|it| !it.is_kept_off)
+        self.is_well(seat) && election.is_some_and(|election| !election.is_kept_off)
     }
 
     /// Returns whether a group runs on a host that is healthy, is not drained, reaches the store,
     /// and whose kernel can add a VIP.
     pub(super) fn is_well(&self, seat: Seat) -> bool {
-        let (host, it) = (seat.host, &self.hosts[seat]);
+        let (host, seat_state) = (seat.host, &self.hosts[seat]);
         let drain = entries::drain_key(self.key(seat), &self.identity(host).value());
         self.reaches_store(host)
             && !self.hosts[host].locks.are_held()
-            && it.unfit == 0
-            && !it.kernel.has_foreign_address
-            && it.election.as_ref().is_some_and(|it| it.stop == Stop::No)
+            && seat_state.unfit == 0
+            && !seat_state.kernel.has_foreign_address
+            && seat_state
+                .election
+                .as_ref()
+                .is_some_and(|election| election.stop == Stop::No)
             && self.hosts[host].check.passes_or_warns(self.now)
             && !self.cluster.newest().has_key(&drain)
     }

@@ -75,7 +75,7 @@ impl World<'_> {
         for other in heard[0].1.iter().filter(|machine| **machine != STRANGER) {
             let counts = hosts
                 .as_ref()
-                .is_none_or(|it| it.contains(&group::address(*other).ip()));
+                .is_none_or(|addresses| addresses.contains(&group::address(*other).ip()));
             if sight.hidden[*other].is_some() {
                 continue;
             } else if counts {
@@ -83,7 +83,7 @@ impl World<'_> {
             } else if self.hosts[seat]
                 .election
                 .as_ref()
-                .is_some_and(|it| !it.has_heard[*other])
+                .is_some_and(|election| !election.has_heard[*other])
                 && self.hosts[seat.host].plan.peer_interval.is_some()
             {
                 sight.hidden[*other] = Some(Hidden::NeverMet);
@@ -144,7 +144,7 @@ impl World<'_> {
         hosts: &[IpAddr],
     ) -> (Vec<(IpAddr, Reply)>, Duration) {
         let pings_hosts = self.game.broken_in_model != Some(ModelRule::OldHolderIsRecognised);
-        let (mut survey, mut rounds) = (Survey::new(heard.iter().map(|it| it.0), None), 0);
+        let (mut survey, mut rounds) = (Survey::new(heard.iter().map(|reply| reply.0), None), 0);
         while let Some(questions) = survey.next_round(|| true) {
             rounds += 1;
             for (number, (question, (_, machines))) in questions.iter().zip(heard).enumerate() {
@@ -180,11 +180,11 @@ impl World<'_> {
         replies: &[(IpAddr, Reply)],
     ) {
         let asked_at = self.hosts[seat.host].clock.read(asked);
-        let it = &mut self.hosts[seat];
-        let Some(election) = it
+        let seat_state = &mut self.hosts[seat];
+        let Some(election) = seat_state
             .election
             .as_mut()
-            .filter(|_| it.question.is_some_and(|last| last.at == asked))
+            .filter(|_| seat_state.question.is_some_and(|last| last.at == asked))
         else {
             return;
         };
@@ -226,16 +226,19 @@ impl World<'_> {
     pub(super) fn take_address(&mut self, seat: Seat, session: Option<&SessionId>) {
         let successors = &mut self.groups[seat.group].successors;
         let is_handed_over = successors
-            .extract_if(.., |it| Some(&*it) == session)
+            .extract_if(.., |pending| Some(&*pending) == session)
             .count()
             > 0;
-        let it = &mut self.hosts[seat];
-        let found = it.election.as_mut().and_then(|it| it.found_holder.take());
+        let seat_state = &mut self.hosts[seat];
+        let found = seat_state
+            .election
+            .as_mut()
+            .and_then(|election| election.found_holder.take());
         let longest = self.schedule.longest_lock_delay();
-        let question = it
+        let question = seat_state
             .question
             .take()
-            .filter(|asked| it.granted <= asked.at + longest);
+            .filter(|asked| seat_state.granted <= asked.at + longest);
         if self.has_address(seat) {
             return;
         }
@@ -262,10 +265,10 @@ impl World<'_> {
         let plans = self
             .hosts
             .iter()
-            .map(|it| it.running_plan())
+            .map(|host| host.running_plan())
             .chain(&self.schedule.hosts);
         let shortest = plans
-            .map(|it| it.terms().session_lock_delay())
+            .map(|plan| plan.terms().session_lock_delay())
             .min()
             .unwrap_or_default();
         let has_led = |other: Seat| {

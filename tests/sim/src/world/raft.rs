@@ -118,7 +118,9 @@ impl World<'_> {
             earlier: mut results,
             ..
         } = proposal;
-        let asked = request.as_deref().map(|it| (it, &it.parts[results.len()]));
+        let asked = request
+            .as_deref()
+            .map(|request| (request, &request.parts[results.len()]));
         self.cluster.log.push(command.clone());
         let upto = self.cluster.log.len();
         if let Command::Restore(snapshot) = &command {
@@ -159,10 +161,12 @@ impl World<'_> {
             )
         });
         if let (Some(id), Ok(_), Some(request)) = (&command.created(), &reply, &request) {
-            let it = &mut self.cluster.servers[leader];
-            let local = it.clock_reads(self.now);
+            let server_state = &mut self.cluster.servers[leader];
+            let local = server_state.clock_reads(self.now);
             // This cannot fail, because the session was just created.
-            let _ = it.store.renew(&mut it.timers, local, id, &mut self.draw);
+            let _ = server_state
+                .store
+                .renew(&mut server_state.timers, local, id, &mut self.draw);
             self.mind_ttl(leader);
             self.made(leader, id, request);
         }
@@ -240,9 +244,11 @@ impl World<'_> {
             return Err(FailureKind::SessionGone);
         }
         let leads = self.cluster.leader == Some(server);
-        let it = &mut self.cluster.servers[server];
-        let local = it.clock.read(self.now).since_boot();
-        it.store.renew(&mut it.timers, local, id, &mut self.draw)?;
+        let server_state = &mut self.cluster.servers[server];
+        let local = server_state.clock.read(self.now).since_boot();
+        server_state
+            .store
+            .renew(&mut server_state.timers, local, id, &mut self.draw)?;
         if leads {
             self.mind_ttl(server);
             let store = &self.cluster.servers[server].store;
@@ -258,27 +264,32 @@ impl World<'_> {
 
     /// Schedules the next check of the TTLs, for when the first of them is over.
     pub(super) fn mind_ttl(&mut self, server: usize) {
-        let it = &mut self.cluster.servers[server];
-        let Some(next) = it.timers.next() else { return };
-        let at = it.clock.when(Timestamp::from_boot(next)).max(self.now);
-        if it.ttl_wake.is_none_or(|wake| at < wake) {
-            it.ttl_wake = Some(at);
+        let server_state = &mut self.cluster.servers[server];
+        let Some(next) = server_state.timers.next() else {
+            return;
+        };
+        let at = server_state
+            .clock
+            .when(Timestamp::from_boot(next))
+            .max(self.now);
+        if server_state.ttl_wake.is_none_or(|wake| at < wake) {
+            server_state.ttl_wake = Some(at);
             self.at(at, Event::Ttl { server });
         }
     }
 
     pub(super) fn ttl(&mut self, server: usize) {
-        let it = &mut self.cluster.servers[server];
-        if it.ttl_wake != Some(self.now) {
+        let server_state = &mut self.cluster.servers[server];
+        if server_state.ttl_wake != Some(self.now) {
             return;
         }
-        it.ttl_wake = None;
+        server_state.ttl_wake = None;
         if self.cluster.leader != Some(server) || !self.serves(server) {
             return;
         }
-        let it = &mut self.cluster.servers[server];
-        let local = it.clock_reads(self.now);
-        for id in it.timers.expired(local) {
+        let server_state = &mut self.cluster.servers[server];
+        let local = server_state.clock_reads(self.now);
+        for id in server_state.timers.expired(local) {
             if self.cluster.servers[server].store.has_session(&id) {
                 self.tally.saw("sessions ended by ttl");
                 self.propose(server, Command::EndSession(id), None);
@@ -381,12 +392,12 @@ impl World<'_> {
         self.cluster.leader = Some(server);
         self.cluster.term += 1;
         let upto = self.cluster.log.len();
-        let it = &mut self.cluster.servers[server];
-        it.catch_up(self.now, &self.cluster.log, upto);
-        it.believes_until = Duration::ZERO;
-        let local = it.clock_reads(self.now);
-        it.timers = it.store.timers(local, &mut self.draw);
-        it.ttl_wake = None;
+        let server_state = &mut self.cluster.servers[server];
+        server_state.catch_up(self.now, &self.cluster.log, upto);
+        server_state.believes_until = Duration::ZERO;
+        let local = server_state.clock_reads(self.now);
+        server_state.timers = server_state.store.timers(local, &mut self.draw);
+        server_state.ttl_wake = None;
         self.allow_another_ttl();
         self.wake_watches(server, false);
         self.mind_ttl(server);
@@ -412,7 +423,7 @@ impl World<'_> {
                 if let Command::Consul(crate::store::Command::SetCheck { node, .. }) =
                     &proposal.command
                     && let Some(node) =
-                        (0..self.hosts.len()).find(|it| crate::request::node(*it) == *node)
+                        (0..self.hosts.len()).find(|host| crate::request::node(*host) == *node)
                 {
                     self.after(Duration::from_secs(1), Event::AntiEntropy { node });
                 }

@@ -41,8 +41,10 @@ impl Reclaim {
             let ready = group
                 .candidates
                 .iter()
-                .filter(|it| !group.drained.contains(&it.value));
-            self.ready = ready.map(|it| (it.value.clone(), it.priority)).collect();
+                .filter(|candidate| !group.drained.contains(&candidate.value));
+            self.ready = ready
+                .map(|candidate| (candidate.value.clone(), candidate.priority))
+                .collect();
         }
     }
 }
@@ -60,9 +62,9 @@ impl World<'_> {
         if ending == Some(Ending::LeaseExpired) {
             election.reclaim.expiries.push(self.now);
         }
-        self.is_reclaimed = self.hosts.iter().any(|it| {
-            it.plan.priority > self.hosts[seat.host].plan.priority
-                && ending == Some(Ending::Switchover(it.plan.identity.value()))
+        self.is_reclaimed = self.hosts.iter().any(|host| {
+            host.plan.priority > self.hosts[seat.host].plan.priority
+                && ending == Some(Ending::Switchover(host.plan.identity.value()))
         });
         if self.is_reclaimed {
             self.staying.clear();
@@ -121,7 +123,7 @@ impl World<'_> {
         let host = self
             .hosts
             .iter()
-            .position(|it| it.plan.priority > self.hosts[leader].plan.priority)?;
+            .position(|host| host.plan.priority > self.hosts[leader].plan.priority)?;
         let expiries = self.hosts[Seat::first(host)]
             .election
             .as_ref()?

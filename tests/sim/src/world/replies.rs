@@ -67,7 +67,7 @@ impl World<'_> {
             self.turn_away(request);
         }
         let process = self.hosts[request.host].process.as_mut();
-        if !process.is_some_and(|it| it.settle(request)) {
+        if !process.is_some_and(|process| process.settle(request)) {
             return self.tally.saw("late or doubled answers");
         }
         for (part, result) in request.parts.iter().zip(&results) {
@@ -103,7 +103,7 @@ impl World<'_> {
 
     /// Records a lock confirmation if the response shows that the requesting host holds the lock.
     fn record_proof(&mut self, request: &Request, part: &Part, answer: &Answer) {
-        let (it, group) = (
+        let (seat_state, group) = (
             &mut self.hosts[part.seat],
             &mut self.groups[part.seat.group],
         );
@@ -126,7 +126,7 @@ impl World<'_> {
             (_, _) => return,
         };
         if gives_lease {
-            it.granted = it.granted.max(request.sent);
+            seat_state.granted = seat_state.granted.max(request.sent);
         }
         group
             .invariants
@@ -135,8 +135,11 @@ impl World<'_> {
             Call::Read | Call::Change(Change::SetVoters { .. }),
             Some(restored),
             Some(election),
-        ) = (&part.call, &mut group.invariants.restored, &it.election)
-        {
+        ) = (
+            &part.call,
+            &mut group.invariants.restored,
+            &seat_state.election,
+        ) {
             restored.proven(request.host, election.knew);
         }
     }

@@ -116,7 +116,10 @@ impl World<'_> {
             return;
         }
         let delay = self.network.store_delay(false, &mut self.draw);
-        let transit = self.network.transit(&mut self.draw).map(|it| it + delay);
+        let transit = self
+            .network
+            .transit(&mut self.draw)
+            .map(|transit| transit + delay);
         if transit.is_none_or(|transit| self.now + transit > request.times_out) {
             self.schedule_timeout(&request);
         }
@@ -142,7 +145,7 @@ impl World<'_> {
     /// of etcd.
     pub(super) fn arrive(&mut self, request: Rc<Request>) {
         let node = request.via;
-        let is_off = node != request.host && self.hosts.get(node).is_some_and(|it| it.off > 0);
+        let is_off = node != request.host && self.hosts.get(node).is_some_and(|host| host.off > 0);
         if is_off || !self.network.passes(request.host, node) {
             self.schedule_timeout(&request);
         } else if self.nodes[node].down > 0 {

@@ -98,9 +98,10 @@ impl World<'_> {
         for election in self
             .hosts
             .iter_mut()
-            .filter_map(|it| it.seats[group].election.as_mut())
+            .filter_map(|host| host.seats[group].election.as_mut())
         {
-            let saw_ending = has_ended && matches!(&election.shown, Some((it, _)) if *it == state);
+            let saw_ending =
+                has_ended && matches!(&election.shown, Some((shown, _)) if *shown == state);
             let saw_later_holder = election.knew_holder_at > restored.index();
             election.knew = (election.knew || saw_ending || saw_later_holder)
                 && election.has_seen_newer_than(restored);
@@ -118,9 +119,10 @@ impl World<'_> {
             .store
             .voters(self.key_in_use(group))
         {
-            let addresses = voters.hosts.iter().filter_map(|it| it.address);
-            self.groups[group].lost_voters =
-                addresses.filter_map(|it| group::host_at(it.ip())).collect();
+            let addresses = voters.hosts.iter().filter_map(|voter| voter.address);
+            self.groups[group].lost_voters = addresses
+                .filter_map(|address| group::host_at(address.ip()))
+                .collect();
             self.groups[group].invariants.list_deleted(self.now);
         }
     }
@@ -180,10 +182,10 @@ impl World<'_> {
     /// restored or lost its data.
     fn knew(&self, request: &Request, part: &Part) -> bool {
         let process = self.hosts[request.host].process.as_ref();
-        process.is_some_and(|it| it.number == request.process)
+        process.is_some_and(|process| process.number == request.process)
             && self.hosts[part.seat]
                 .election
                 .as_ref()
-                .is_some_and(|it| it.knew)
+                .is_some_and(|election| election.knew)
     }
 }

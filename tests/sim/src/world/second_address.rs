@@ -41,9 +41,9 @@ impl World<'_> {
     pub(super) fn ping_second_address(&mut self, seat: Seat, within: Duration) -> Vec<usize> {
         let hosts = self
             .seats_of(seat.group)
-            .filter(|it| self.has_second_address(*it));
+            .filter(|other| self.has_second_address(*other));
         let stranger = (self.second_address_taken > 0).then_some(STRANGER);
-        let mut machines = Vec::from_iter(hosts.map(|it| it.host).chain(stranger));
+        let mut machines = Vec::from_iter(hosts.map(|holder| holder.host).chain(stranger));
         machines.retain(|machine| !self.drops_questions() && self.hears(seat, *machine, within));
         machines
     }
@@ -52,13 +52,17 @@ impl World<'_> {
     /// start of each pass.
     pub(super) fn follow_duplicates(&mut self, seat: Seat) {
         let lock_delay = self.hosts[seat.host].running_plan().lock_delay;
-        let (number, it) = (self.numbers + 1, &mut self.hosts[seat]);
-        let Some(election) = it.election.as_mut().filter(|it| it.others.may_withhold()) else {
+        let (number, seat_state) = (self.numbers + 1, &mut self.hosts[seat]);
+        let Some(election) = seat_state
+            .election
+            .as_mut()
+            .filter(|election| election.others.may_withhold())
+        else {
             return;
         };
         if !leads(&election.task.order) {
             election.others.end_tenure();
-            (election.task.survey, it.second_address.is_taken) = (None, None);
+            (election.task.survey, seat_state.second_address.is_taken) = (None, None);
         } else if election.task.survey.is_none()
             && let Some((addresses, is_repetition)) = election.others.next_question()
         {
@@ -121,11 +125,11 @@ impl World<'_> {
         replies: &[(IpAddr, Reply)],
         is_taken: Option<bool>,
     ) {
-        let it = &mut self.hosts[seat];
-        let Some(election) = it
+        let seat_state = &mut self.hosts[seat];
+        let Some(election) = seat_state
             .election
             .as_mut()
-            .filter(|it| it.task.survey == Some(number))
+            .filter(|election| election.task.survey == Some(number))
         else {
             return;
         };
@@ -134,9 +138,9 @@ impl World<'_> {
         // one VIP.
         let has_all =
             replies.len() == 2 && replies.iter().all(|(_, reply)| *reply != Reply::Silence);
-        it.second_address.is_taken = is_taken
-            .map(|it| it && !has_all)
-            .or(it.second_address.is_taken);
+        seat_state.second_address.is_taken = is_taken
+            .map(|taken| taken && !has_all)
+            .or(seat_state.second_address.is_taken);
         if !election
             .others
             .record(replies, &election.task.reports)
@@ -149,11 +153,15 @@ impl World<'_> {
 
     /// Adds the second VIP if it should be held, and derives its report from that of the first VIP.
     pub(super) fn follow_second_address(&mut self, seat: Seat, first: &VipReport) {
-        let it = &mut self.hosts[seat];
-        let Some(election) = it.election.as_mut().filter(|it| it.task.reports.len() == 2) else {
+        let seat_state = &mut self.hosts[seat];
+        let Some(election) = seat_state
+            .election
+            .as_mut()
+            .filter(|election| election.task.reports.len() == 2)
+        else {
             return;
         };
-        let (task, second) = (&mut election.task, &mut it.second_address);
+        let (task, second) = (&mut election.task, &mut seat_state.second_address);
         let order = election.others.order_for(1, &task.order, &task.reports);
         let is_new = first.held && leads(&order) && !second.is_added;
         second.is_added = first.held && second.is_added || is_new;

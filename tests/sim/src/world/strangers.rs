@@ -113,14 +113,16 @@ impl World<'_> {
     /// Returns the machines that currently have the VIP from this host's configuration, whether or
     /// not they are reachable.
     pub(super) fn machines_with_address(&self, seat: Seat) -> Vec<usize> {
-        let holders = self.seats_of(seat.group).filter(|it| self.has_address(*it));
+        let holders = self
+            .seats_of(seat.group)
+            .filter(|holder| self.has_address(*holder));
         holders
-            .filter(|it| {
-                self.hosts[*it]
+            .filter(|holder| {
+                self.hosts[*holder]
                     .address
-                    .is_none_or(|it| it == self.address_of(seat))
+                    .is_none_or(|address| address == self.address_of(seat))
             })
-            .map(|it| it.host)
+            .map(|holder| holder.host)
             .chain(self.foreign_machines(seat))
             .collect()
     }
@@ -129,7 +131,9 @@ impl World<'_> {
     /// there.
     pub(super) fn ping_foreign_holders(&mut self, seat: Seat) -> Vec<usize> {
         let mut machines = Vec::from_iter(self.foreign_machines(seat));
-        machines.retain(|it| !self.drops_questions() && self.hears(seat, *it, HOLDER_ANSWER_TIME));
+        machines.retain(|machine| {
+            !self.drops_questions() && self.hears(seat, *machine, HOLDER_ANSWER_TIME)
+        });
         machines
     }
 
@@ -138,7 +142,7 @@ impl World<'_> {
     pub(super) fn rival_of(&self, seat: Seat) -> Option<ForeignAddress> {
         let own = self.hosts[seat].address.unwrap_or(ADDRESS);
         let mut addresses = self.foreign.iter().copied();
-        addresses.find(|it| it.address == own && self.is_neighbour(seat, it.machine))
+        addresses.find(|foreign| foreign.address == own && self.is_neighbour(seat, foreign.machine))
     }
 
     /// Checks that a host releases the lock rather than handing it over if another program added
@@ -156,8 +160,11 @@ impl World<'_> {
     /// Returns the machines on which another program has the VIP that is configured on this host.
     pub(super) fn foreign_machines(&self, seat: Seat) -> impl Iterator<Item = usize> {
         let own = self.address_of(seat);
-        let same = self.foreign.iter().filter(move |it| it.address == own);
-        same.map(|it| it.machine)
+        let same = self
+            .foreign
+            .iter()
+            .filter(move |foreign| foreign.address == own);
+        same.map(|foreign| foreign.machine)
     }
 
     fn show_foreign_address(&mut self, machine: usize) {

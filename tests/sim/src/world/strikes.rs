@@ -241,9 +241,9 @@ impl World<'_> {
                 }
                 self.hosts[host].off -= 1;
                 if self.hosts[host].off == 0 {
-                    let it = &mut self.hosts[host];
-                    it.clock = it.clock.rebooted(self.now);
-                    it.boot += 1;
+                    let host_state = &mut self.hosts[host];
+                    host_state.clock = host_state.clock.rebooted(self.now);
+                    host_state.boot += 1;
                     // The runtime directory may or may not survive the boot.
                     if self.draw.bool() {
                         self.spoil_note(host, Record::Lost);

@@ -75,7 +75,7 @@ impl World<'_> {
         let list = self.direct_list(self.now.saturating_sub(KNOWN))?;
         let can_lead = |host: usize| host != leader && !self.hosts[host].plan.witness;
         let has_successor =
-            (0..self.hosts.len()).any(|it| can_lead(it) && self.is_listed(it, list));
+            (0..self.hosts.len()).any(|host| can_lead(host) && self.is_listed(host, list));
         // If the session expires before the takeover, the voters restart their wait.
         let plan = &self.hosts[leader].plan;
         let liveness = plan.liveness(&plan.terms());
@@ -136,7 +136,7 @@ impl World<'_> {
         let since = self.now.saturating_sub(vacated.at);
         if self
             .seats_of(0)
-            .any(|it| it.host != vacated.host && self.answers(it))
+            .any(|other| other.host != vacated.host && self.answers(other))
         {
             self.vacated = None;
             self.tally.takeover(since, vacated.watched);

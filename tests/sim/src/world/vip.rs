@@ -62,15 +62,19 @@ impl World<'_> {
         let host = &self.hosts[seat.host];
         let local = host.clock.read(self.now);
         let runs = host.is_awake() && host.locks.blocked.is_none();
-        let is_due = |it: &Election| it.id == id && it.task.turn == turn && runs;
-        let Some(election) = self.hosts[seat].election.as_ref().filter(|it| is_due(it)) else {
+        let is_due = |election: &Election| election.id == id && election.task.turn == turn && runs;
+        let Some(election) = self.hosts[seat]
+            .election
+            .as_ref()
+            .filter(|election| is_due(election))
+        else {
             return;
         };
         if matches!(election.task.stage, Stage::Idle) {
             self.follow_duplicates(seat);
         }
-        let it = &mut self.hosts[seat];
-        let Some(election) = &mut it.election else {
+        let seat_state = &mut self.hosts[seat];
+        let Some(election) = &mut seat_state.election else {
             return;
         };
         let task = &mut election.task;
@@ -99,7 +103,7 @@ impl World<'_> {
             return;
         }
         match task.reconciler.next(local, &task.using) {
-            Next::Look => task.stage = Stage::Looking(it.kernel.observe()),
+            Next::Look => task.stage = Stage::Looking(seat_state.kernel.observe()),
             Next::Do(step) => return self.act(seat, step, false),
             Next::Rest { report, wake_at } => {
                 self.rest(seat, report, wake_at);
@@ -155,16 +159,21 @@ impl World<'_> {
 
     fn ask_kernel(&mut self, seat: Seat, step: Step, has_waited: bool) -> Stage {
         let host = &mut self.hosts[seat.host];
-        let it = &mut host.seats[seat.group];
-        if it.kernel.needs_nftables(step)
-            && (host.locks.nftables.is_some() || it.kernel.fence.is_missing)
+        let seat_state = &mut host.seats[seat.group];
+        if seat_state.kernel.needs_nftables(step)
+            && (host.locks.nftables.is_some() || seat_state.kernel.fence.is_missing)
         {
             return Stage::Fencing(step);
         }
-        let order = it.election.as_ref().map(|it| &it.task.using);
-        let Some(mut request) =
-            order.and_then(|order| it.kernel.prepare(self.now, step, order, &host.clock))
-        else {
+        let order = seat_state
+            .election
+            .as_ref()
+            .map(|election| &election.task.using);
+        let Some(mut request) = order.and_then(|order| {
+            seat_state
+                .kernel
+                .prepare(self.now, step, order, &host.clock)
+        }) else {
             return Stage::Acting(step, Ok(()));
         };
         if has_waited {

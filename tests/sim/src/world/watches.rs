@@ -67,21 +67,21 @@ impl World<'_> {
 
     /// Answers the blocking reads for which there is a change, or with `all` every blocking read.
     pub(super) fn wake_watches(&mut self, server: usize, all: bool) {
-        let it = &mut self.cluster.servers[server];
-        if it.watches.is_empty() {
+        let server_state = &mut self.cluster.servers[server];
+        if server_state.watches.is_empty() {
             return;
         }
-        let (news, waiting): (Vec<Watch>, Vec<Watch>) = std::mem::take(&mut it.watches)
+        let (news, waiting): (Vec<Watch>, Vec<Watch>) = std::mem::take(&mut server_state.watches)
             .into_iter()
             .partition(|watch| {
                 all || has_news(
-                    &it.store,
+                    &server_state.store,
                     watch.request.key(),
                     watch.request.call(),
                     watch.index,
                 )
             });
-        it.watches = waiting;
+        server_state.watches = waiting;
         for watch in news {
             self.tell(server, &watch.request);
         }

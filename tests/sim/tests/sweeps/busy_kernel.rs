@@ -29,7 +29,7 @@ pub(crate) fn assert_kernels_were_busy(tally: &Tally) {
         tally
             .excused
             .keys()
-            .any(|it| it.0 == "rtnl without a fence")
+            .any(|entry| entry.0 == "rtnl without a fence")
     );
 }
 

@@ -103,7 +103,10 @@ const NOTICED_LATE: [(Rule, u64); 11] = [
 
 fn is_caught(simulation: impl Simulation) -> bool {
     let is_broken = |(rule, _): &&(Rule, u64)| Some(*rule) == simulation.broken();
-    let begin = NOTICED_LATE.iter().find(is_broken).map_or(0, |it| it.1);
+    let begin = NOTICED_LATE
+        .iter()
+        .find(is_broken)
+        .map_or(0, |entry| entry.1);
     let fails = |seed| simulation.run_seed(seed, Trace::default()).violation;
     (begin..begin + 10_000).find_map(fails).is_some()
 }

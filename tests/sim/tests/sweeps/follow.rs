@@ -45,8 +45,8 @@ fn disabling_any_patroni_mode_rule_is_detected() {
     let is_missed = |rule: &Rule| {
         let begin = NOTICED_LATE
             .iter()
-            .find(|it| it.0 == *rule)
-            .map_or(0, |it| it.1);
+            .find(|entry| entry.0 == *rule)
+            .map_or(0, |entry| entry.1);
         let broken = Some(*rule);
         sweep(
             begin..begin + 5_000,

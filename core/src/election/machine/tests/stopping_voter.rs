@@ -95,7 +95,8 @@ fn non_candidate_voter_detects_short_lease_from_voter_list() {
     for (lock_delay, backs) in [(Duration::from_millis(500), true), (D, false)] {
         let mut bench = standby();
         let mut read = listing(7, NUMBER, &[LEADER, OURS], lock_delay);
-        read.candidates.retain(|it| it.session != ours().session);
+        read.candidates
+            .retain(|candidate| candidate.session != ours().session);
         bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
         hear(&mut bench, ms(400));
         assert_eq!(bench.machine.backs_quick_leader(), backs);

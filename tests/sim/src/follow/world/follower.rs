@@ -51,7 +51,9 @@ impl World<'_> {
             Fault::RtnlHeld,
             Fault::NftablesHeld,
         ];
-        if self.hosts[host].process.is_some() || keeps_down.iter().any(|it| self.has(host, *it)) {
+        if self.hosts[host].process.is_some()
+            || keeps_down.iter().any(|fault| self.has(host, *fault))
+        {
             return;
         }
         let terms = Terms {
@@ -61,26 +63,27 @@ impl World<'_> {
             is_managed: true,
             broken: self.options.broken,
         };
-        let it = &mut self.hosts[host];
-        it.kernel.setup.broken = self.options.broken_kernel_rule;
-        it.kernel.setup.address_lifetime = self.schedule.address_lifetimes[host];
+        let host_state = &mut self.hosts[host];
+        host_state.kernel.setup.broken = self.options.broken_kernel_rule;
+        host_state.kernel.setup.address_lifetime = self.schedule.address_lifetimes[host];
         if self.schedule.has_fence[host] {
-            it.kernel.get_fence();
+            host_state.kernel.get_fence();
         }
-        let memory = it
+        let memory = host_state
             .memory
-            .filter(|it| self.now < it.at + self.schedule.times().failover);
+            .filter(|memory| self.now < memory.at + self.schedule.times().failover);
         let abilities = Abilities {
-            may_be_short: it.kernel.setup.has_fence && terms.lock_delay == follow::LOCK_DELAY,
+            may_be_short: host_state.kernel.setup.has_fence
+                && terms.lock_delay == follow::LOCK_DELAY,
             asks_network: true,
-            was_holder: memory.is_some_and(|it| it.was_holder),
+            was_holder: memory.is_some_and(|memory| memory.was_holder),
         };
         let announcing = Announcing::of([192, 0, 2, 10].into());
         self.numbers += 1;
         self.hosts[host].process = Some(Process {
             number: self.numbers,
             machine: Machine::new(terms, abilities, self.draw.u128(..)),
-            list: memory.map(|it| it.list),
+            list: memory.map(|memory| memory.list),
             looks: Looks::default(),
             wakes_at: None,
             remembers_at: self.now + MEMORY_INTERVAL,
@@ -150,24 +153,24 @@ impl World<'_> {
             return self.refresh(host);
         }
         let is_frozen = self.has(host, Fault::FollowerFrozen);
-        let it = &mut self.hosts[host];
-        let Some(process) = it
+        let host_state = &mut self.hosts[host];
+        let Some(process) = host_state
             .process
             .as_mut()
-            .filter(|it| number.is_none_or(|number| number == it.number))
+            .filter(|process| number.is_none_or(|number| number == process.number))
         else {
             return;
         };
         if is_frozen {
             return process.inbox.push(event);
         }
-        let (now, machine) = (it.clock.read(self.now), &mut process.machine);
+        let (now, machine) = (host_state.clock.read(self.now), &mut process.machine);
         if machine.position(now) == Position::Stopped {
             return self.plan_task(host, Duration::ZERO);
         }
         let (order, had_lease) = (
             machine.vip_order(),
-            machine.lease().is_some_and(|it| it.is_live(now)),
+            machine.lease().is_some_and(|lease| lease.is_live(now)),
         );
         let how = if matches!(event, follow::Event::Given(_)) {
             "leases handed over"
@@ -184,7 +187,9 @@ impl World<'_> {
             event,
             follow::Event::Patroni { .. } | follow::Event::Member { .. }
         );
-        let is_muted = || it.kernel.answers_since(self.now).is_none() && it.kernel.is_present();
+        let is_muted = || {
+            host_state.kernel.answers_since(self.now).is_none() && host_state.kernel.is_present()
+        };
         let first = (order.target == VipTarget::Kept && is_muted())
             .then(|| machine.step(now, follow::Event::GiveUp));
         let actions = machine.step(now, event);
@@ -193,14 +198,18 @@ impl World<'_> {
         let digest = &mut self.tally.digest;
         digest.follower_step(self.now, host, &actions, machine.vip_order(), deadline);
         let has_news = seen.is_some() && seen.as_ref() != machine.seen();
-        let new_lease = machine.lease().filter(|it| Some(**it) != lease).copied();
+        let new_lease = machine
+            .lease()
+            .filter(|current| Some(**current) != lease)
+            .copied();
         if process.remembers_at <= self.now
             && let Some(mut list) = process.list
         {
             process.remembers_at = self.now + MEMORY_INTERVAL;
-            list.known =
-                std::array::from_fn(|it| list.listed[it] || machine.counts(PeerId(it as u64)));
-            it.memory = Some(Memory {
+            list.known = std::array::from_fn(|peer| {
+                list.listed[peer] || machine.counts(PeerId(peer as u64))
+            });
+            host_state.memory = Some(Memory {
                 at: self.now,
                 list,
                 was_holder: machine.was_holder(),
@@ -218,7 +227,9 @@ impl World<'_> {
         }
         let (has_order, number) = (order != machine.vip_order(), process.number);
         if has_order {
-            it.kernel.follow(self.now, &machine.vip_order(), &it.clock);
+            host_state
+                .kernel
+                .follow(self.now, &machine.vip_order(), &host_state.clock);
         }
         if let Some(at) = deadline
             && process.wakes_at.is_none_or(|planned| at < planned)
@@ -226,7 +237,7 @@ impl World<'_> {
             self.numbers += 1;
             (process.driver_plan, process.wakes_at) = (self.numbers, Some(at));
             self.agenda.push(
-                it.clock.when(at).max(self.now),
+                host_state.clock.when(at).max(self.now),
                 Event::Driver(host, self.numbers),
             );
         }
@@ -243,7 +254,7 @@ impl World<'_> {
             self.tally.saw("leases prolonged by the members' word");
             self.note_word(host);
         }
-        if new_lease.is_some_and(|it| it.terms().is_fenced()) {
+        if new_lease.is_some_and(|lease| lease.terms().is_fenced()) {
             self.tally.saw("short leases");
         }
         if has_news {
@@ -277,7 +288,7 @@ impl World<'_> {
         if let Some(process) = self.hosts[host]
             .process
             .as_mut()
-            .filter(|it| !it.task_is_due)
+            .filter(|process| !process.task_is_due)
         {
             self.numbers += 1;
             (process.task_plan, process.task_is_due) = (self.numbers, pause.is_zero());

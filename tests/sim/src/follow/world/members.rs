@@ -44,7 +44,7 @@ impl World<'_> {
     }
 
     pub(super) fn knows(&self, host: usize, other: usize) -> bool {
-        self.list_of(host).is_some_and(|it| it.known[other])
+        self.list_of(host).is_some_and(|list| list.known[other])
     }
 
     /// Schedules a read of the member list as soon as possible.
@@ -67,13 +67,13 @@ impl World<'_> {
         let Some(process) = self.hosts[host]
             .process
             .as_mut()
-            .filter(|it| !it.looks.is_open && it.looks.due <= self.now)
+            .filter(|process| !process.looks.is_open && process.looks.due <= self.now)
         else {
             return;
         };
         (process.looks.is_open, process.looks.is_wanted) = (true, false);
         let (listed, before) = (self.cluster.listed(), process.list.unwrap_or_default());
-        let known = std::array::from_fn(|it| listed[it] || before.known[it]);
+        let known = std::array::from_fn(|member| listed[member] || before.known[member]);
         let list = answers.then_some(List {
             listed,
             known,
@@ -88,13 +88,13 @@ impl World<'_> {
         let Some(process) = self.hosts[host]
             .process
             .as_mut()
-            .filter(|it| it.number == number)
+            .filter(|process| process.number == number)
         else {
             return;
         };
         process.list = list.or(process.list);
         let pause = match self.schedule.source {
-            _ if process.list.is_none_or(|it| !it.listed[host]) => LEAST_PAUSE,
+            _ if process.list.is_none_or(|list| !list.listed[host]) => LEAST_PAUSE,
             _ if process.looks.is_wanted => Duration::ZERO,
             Source::Patroni if list.is_some() => Duration::from_secs(30),
             Source::Patroni | Source::Key => Duration::from_secs(5),
@@ -115,9 +115,10 @@ impl World<'_> {
         };
         self.deliver(host, None, follow::Event::Paused(list.is_paused));
         let ids = |is_listed| {
-            let others = (0..HOSTS)
-                .filter(|it| *it != host && list.known[*it] && list.listed[*it] == is_listed);
-            others.map(|it| PeerId(it as u64)).collect()
+            let others = (0..HOSTS).filter(|member| {
+                *member != host && list.known[*member] && list.listed[*member] == is_listed
+            });
+            others.map(|member| PeerId(member as u64)).collect()
         };
         let roster = Roster {
             listed: ids(true),

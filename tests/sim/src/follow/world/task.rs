@@ -32,13 +32,13 @@ impl World<'_> {
     /// lock.
     pub(super) fn run_task(&mut self, host: usize, plan: u64) -> Option<Violation> {
         let is_frozen = self.has(host, Fault::FollowerFrozen);
-        let it = &mut self.hosts[host];
-        let process = it
+        let host_state = &mut self.hosts[host];
+        let process = host_state
             .process
             .as_mut()
-            .filter(|it| it.task_plan == plan && !is_frozen)?;
+            .filter(|process| process.task_plan == plan && !is_frozen)?;
         process.task_is_due = false;
-        let (now, mut order) = (it.clock.read(self.now), process.machine.vip_order());
+        let (now, mut order) = (host_state.clock.read(self.now), process.machine.vip_order());
         match process.pending.take() {
             None => process.reconciler.begin(),
             Some(pending) => {
@@ -51,10 +51,12 @@ impl World<'_> {
             }
         }
         for _ in 0..STEPS_PER_PASS {
-            let it = &mut self.hosts[host];
-            let reconciler = &mut it.process.as_mut()?.reconciler;
+            let host_state = &mut self.hosts[host];
+            let reconciler = &mut host_state.process.as_mut()?.reconciler;
             match reconciler.next(now, &order) {
-                Next::Look => reconciler.looked(now, it.kernel.observe(), OwnAddress::default()),
+                Next::Look => {
+                    reconciler.looked(now, host_state.kernel.observe(), OwnAddress::default())
+                }
                 Next::Do(Step::Remove { .. })
                     if self.must_stay() && host == self.cluster.leader =>
                 {
@@ -99,15 +101,15 @@ impl World<'_> {
             .result
             .take()
             .or_else(|| self.ask_kernel(host, &pending));
-        let it = &mut self.hosts[host];
-        let process = it.process.as_mut()?;
+        let host_state = &mut self.hosts[host];
+        let process = host_state.process.as_mut()?;
         let Some(result) = result else {
             pending.has_waited = true;
             process.pending = Some(pending);
             return None;
         };
         process.reconciler.done(
-            it.clock.read(self.now),
+            host_state.clock.read(self.now),
             &pending.order,
             pending.step,
             result,
@@ -116,20 +118,25 @@ impl World<'_> {
     }
 
     fn ask_kernel(&mut self, host: usize, pending: &Pending) -> Option<Result<(), String>> {
-        let [rtnl, nftables] = [Fault::RtnlHeld, Fault::NftablesHeld].map(|it| self.has(host, it));
-        let (it, step) = (&mut self.hosts[host], pending.step);
-        if it.blocked.is_some() || nftables && it.kernel.needs_nftables(step) {
+        let [rtnl, nftables] =
+            [Fault::RtnlHeld, Fault::NftablesHeld].map(|fault| self.has(host, fault));
+        let (host_state, step) = (&mut self.hosts[host], pending.step);
+        if host_state.blocked.is_some() || nftables && host_state.kernel.needs_nftables(step) {
             return None;
         }
         self.trace
             .say(self.now, Who::Host(host), || format!("kernel: {step:?}"));
-        let Some(request) = it.kernel.prepare(self.now, step, &pending.order, &it.clock) else {
+        let Some(request) =
+            host_state
+                .kernel
+                .prepare(self.now, step, &pending.order, &host_state.clock)
+        else {
             return Some(Ok(()));
         };
         if pending.has_waited {
             self.tally.saw("adds that waited for nftables");
         }
-        it.blocked = rtnl.then_some(request);
+        host_state.blocked = rtnl.then_some(request);
         (!rtnl).then(|| self.change_address(host, request))
     }
 
@@ -142,7 +149,7 @@ impl World<'_> {
         match self.hosts[host]
             .process
             .as_mut()
-            .and_then(|it| it.pending.as_mut())
+            .and_then(|process| process.pending.as_mut())
         {
             Some(pending) => pending.result = Some(result),
             None => self.tally.saw("late requests without a daemon"),
@@ -150,10 +157,11 @@ impl World<'_> {
     }
 
     fn change_address(&mut self, host: usize, request: Request) -> Result<(), String> {
-        let it = &mut self.hosts[host];
-        if let Some(expiry) = it
-            .kernel
-            .carry_out(self.now, request, &it.clock, &mut self.draw)?
+        let host_state = &mut self.hosts[host];
+        if let Some(expiry) =
+            host_state
+                .kernel
+                .carry_out(self.now, request, &host_state.clock, &mut self.draw)?
         {
             self.agenda
                 .push(expiry.at, Event::Expire(host, expiry.token));
@@ -162,17 +170,17 @@ impl World<'_> {
     }
 
     fn rest(&mut self, host: usize, report: &VipReport, wake_at: Option<Timestamp>) {
-        let it = &mut self.hosts[host];
-        let Some(process) = &mut it.process else {
+        let host_state = &mut self.hosts[host];
+        let Some(process) = &mut host_state.process else {
             return;
         };
         let (version, held, number) = (report.version, report.held, process.number);
-        if !held && process.machine.position(it.clock.read(self.now)) == Position::Stopped {
-            it.process = None;
+        if !held && process.machine.position(host_state.clock.read(self.now)) == Position::Stopped {
+            host_state.process = None;
             return self.start(host);
         }
         let is_news = process.reported.replace((version, held)) != Some((version, held));
-        if let Some(at) = wake_at.map(|at| it.clock.when(at)) {
+        if let Some(at) = wake_at.map(|at| host_state.clock.when(at)) {
             self.plan_task(host, at.saturating_sub(self.now));
         }
         if is_news {

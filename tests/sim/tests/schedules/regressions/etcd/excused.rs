@@ -20,7 +20,7 @@ fn split_brain_is_excused_if_restore_reuses_lock_index() {
     let tallies = assert_stays_right(&schedule(Etcd, &hosts, &faults));
     let reused = tallies
         .iter()
-        .filter(|it| it.count("indexes that came a second time") > 0);
+        .filter(|tally| tally.count("indexes that came a second time") > 0);
     assert!(reused.count() >= tallies.len() / 4);
     let mut excuses = tallies.iter().flat_map(|tally| tally.excused.keys());
     assert!(excuses.any(|(cause, _)| *cause == "index used again"));
