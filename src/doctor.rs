@@ -37,6 +37,7 @@ use std::{io, thread};
 
 use thiserror::Error;
 use vip_store::access::Endpoint;
+use vip_store::access::StoreKind;
 
 use self::examine::Examination;
 use self::report::{Findings, Report, Subject};
@@ -50,22 +51,22 @@ use crate::private_etcd;
 pub(crate) type DaemonProcess = Result<Option<u32>, String>;
 
 /// The advice to print when the current user lacks the permission to run a check.
-pub(crate) const AS_ROOT: &str = "look as root: sudo vip-elector doctor, with the same flags";
+pub(crate) const AS_ROOT: &str = "rerun as root, with the same flags: sudo vip-elector doctor";
 
 /// Why the doctor could not start its checks.
 #[derive(Debug, Error)]
 pub(crate) enum Error {
     /// The store's client could not be created from the configuration.
-    #[error("preparing the connection to {}", crate::wording::store().name)]
+    #[error("cannot set up the connection to {}", crate::wording::store().title)]
     Client(#[from] AccessError),
     /// No thread could be started to look up host names.
     #[error(
-        "looking up names of hosts takes a thread, and this user may start none: see that processes can be started (ulimit -u), or \
-         name the hosts by address"
+        "cannot start a thread for DNS lookups; raise this user's process limit (ulimit -u), or use \
+                 IP addresses instead of host names"
     )]
     Thread(#[source] io::Error),
     /// The async runtime could not be created.
-    #[error("preparing to look around")]
+    #[error("cannot start the checks")]
     Runtime(#[source] io::Error),
 }
 
@@ -122,17 +123,17 @@ pub(crate) fn run(
 pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
     let mut findings = Findings::of(None);
     for failure in failures {
-        let starts = "correct that, and it starts by itself";
+        let starts = "fix this error, and systemd will start the service again";
         let remedy = if failure.contains(private_etcd::KEY) {
             format!(
-                "{starts}; to let it read that key, {}",
+                "{starts}; to let the service read the key, {}",
                 service::open_private_key()
             )
         } else if crate::wording::store().is_private {
             starts.to_owned()
         } else {
             format!(
-                "{starts}; to let it read a password or a key, install the drop-in secrets.conf"
+                "{starts}; if it cannot read a password or key file, install the drop-in secrets.conf"
             )
         };
         findings.problem(Subject::Service, failure, remedy);
@@ -163,6 +164,14 @@ fn see_that_names_can_be_looked_up(config: &Config) -> Result<(), Error> {
         let _ = thread.join();
     }
     Ok(())
+}
+
+/// Returns the store's name as it is written in a sentence.
+const fn store_title(store: StoreKind) -> &'static str {
+    match store {
+        StoreKind::Consul => "Consul",
+        StoreKind::Etcd => "etcd",
+    }
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ pub fn policy(config: &Config) -> String {
 }
 
 const HEADER: &str = "\
-# What the token of vip-elector needs for this configuration, on every host:
+# Consul ACL policy for vip-elector's token on every host with this configuration. To create it:
 #
 #   vip-elector acl-policy ... | consul acl policy create -name vip-elector -rules -
 ";
@@ -63,9 +63,9 @@ const NOT_FOR_PRIVATE: &str = "\
 /// A note for the policy about the Consul agent's own token; see
 /// <https://github.com/hashicorp/consul/pull/16097>.
 const AGENT_TOKEN: &str = "
-# From Consul 1.15 on, an agent deregisters a service with its own token (acl.tokens.agent), not with this one.
-# That token needs write on the agent's node, as -node-identity gives it. Otherwise the service vip-elector of a
-# daemon that has stopped stays in the catalog.
+# Consul 1.15 and later deregister services with the agent's token (acl.tokens.agent), not with vip-elector's.
+# The agent's token needs write access to the agent's node, which -node-identity grants. Otherwise the
+# service vip-elector stays in the catalog after the daemon stops.
 ";
 
 /// An ACL rule that the daemon's token needs, with its explanation.
@@ -105,27 +105,27 @@ pub(super) fn needs(config: &Config) -> Vec<Need> {
     let mut needs = Vec::new();
     for key in config.groups.iter().map(|group| &group.trigger_key) {
         let lock = Rule::write("key", key);
-        needs.push(Need::vital(lock, "The lock. ", NO_LEADER));
+        needs.push(Need::vital(lock, "The leader lock. ", NO_LEADER));
         needs.push(Need::feature(
             Rule::write("key_prefix", format!("{key}/")),
-            "Below it, hosts, drains and switchover requests. ",
-            "Without this rule there are none of these, no\n\
-             handover, no priorities and no heartbeats: a leader that stops only releases the lock, and a lost\n\
-             host is replaced when Consul has noticed.",
+            "The list of hosts, drains and switchover requests. ",
+            "Without this rule, drains, switchovers,\n\
+             handovers, priorities and heartbeats do not work. A stopping leader only releases the lock,\n\
+             and a failover waits until Consul detects the failure.",
         ));
     }
     needs.push(Need::feature(
         Rule::write("key_prefix", HOST_DRAINS),
-        "Drains of a host for all of its groups at once. ",
-        "Without this rule a drain of a whole host is not noticed.",
+        "Host-wide drains. ",
+        "Without this rule, host-wide drains are ignored.",
     ));
     needs.push(sessions(config));
     if has_liveness_check(config) {
         needs.push(Need::feature(
             Rule::write("service", LIVENESS_SERVICE),
-            "--liveness-ttl. ",
-            "Without this rule a daemon that is killed or frozen is replaced when the other\n\
-             hosts miss it, else after up to twice the session's TTL.",
+            "The liveness check (--liveness-ttl). ",
+            "Without this rule, a killed or frozen daemon is only detected\n\
+             by missed heartbeats, or else after up to twice the session TTL.",
         ));
     }
     let mut groups = config.groups.iter();
@@ -136,14 +136,14 @@ pub(super) fn needs(config: &Config) -> Vec<Need> {
     if !has_check && !has_liveness_check(config) {
         needs.push(Need::feature(
             Rule::read("agent_prefix", ""),
-            "The name of this host's node, which with --check-id or --liveness-ttl a check would tell.\n",
-            "Without this rule the node's maintenance is not noticed.",
+            "Looking up this host's node name. Not needed with --check-id or --liveness-ttl.\n",
+            "Without this rule, the node's maintenance mode is ignored.",
         ));
     }
     needs
 }
 
-const NO_LEADER: &str = "Without this rule nobody leads.";
+const NO_LEADER: &str = "Without this rule, no host can become the leader.";
 
 fn has_liveness_check(config: &Config) -> bool {
     let mut groups = config.groups.iter();
@@ -155,16 +155,16 @@ fn sessions(config: &Config) -> Need {
     match config.peers {
         Some(_) => Need::vital(
             rule,
-            "The session that holds the lock, and --peer-watch, which ends that of a silent leader. ",
+            "Creating sessions, and ending the session of an unresponsive leader (--peer-watch). ",
             "Without\n\
-             this rule nobody leads. With session \"NODE\" instead, each host with the name of its own Consul\n\
-             node, a lost host is replaced when Consul has noticed.",
+             this rule, no host can become the leader. The narrower session \"NODE\" (each host's own Consul\n\
+             node) also works, but a failover then waits until Consul detects the failure.",
         ),
         None => Need::vital(
             rule,
             "The session that holds the lock. ",
-            "Without this rule nobody leads. session \"NODE\", each host with\n\
-             the name of its own Consul node, is enough where all hosts have the same --lock-delay.",
+            "Without this rule, no host can become the leader. The narrower\n\
+             session \"NODE\" (each host's own Consul node) is enough if all hosts have the same --lock-delay.",
         ),
     }
 }
@@ -174,16 +174,16 @@ fn services(mode: CheckMode) -> Need {
     match mode {
         CheckMode::Session => Need::feature(
             rule,
-            "The maintenance of the service that owns the check of --check-id (consul maint -service). ",
+            "The maintenance mode (consul maint -service) of the service that --check-id belongs to. ",
             "Without\n\
-             this rule the maintenance of the check's service is not noticed, nor a script that exits with 1, and the\n\
-             verdict is UNKNOWN at best. service \"NAME\", with the name of that service, is enough.",
+             this rule, service maintenance and check scripts that exit with 1 are ignored, and the verdict\n\
+             is UNKNOWN at best. The narrower service \"NAME\" (the check's service) is enough.",
         ),
         CheckMode::Watch => Need::vital(
             rule,
-            "The check of --check-id, which --check-mode=watch reads. ",
-            "Without this rule nobody leads. service\n\
-             \"NAME\", with the name of the service that owns the check, is enough.",
+            "Reading the --check-id check (--check-mode=watch). ",
+            "Without this rule, no host can become the\n\
+             leader. The narrower service \"NAME\" (the check's service) is enough.",
         ),
     }
 }
@@ -195,14 +195,14 @@ fn nodes(check: Option<CheckMode>) -> Need {
     match check {
         Some(CheckMode::Watch) => Need::vital(
             rule,
-            "The checks of this host's node, which --check-mode=watch reads, and maintenance (consul maint).\n",
+            "Reading this node's checks (--check-mode=watch) and maintenance mode (consul maint).\n",
             NO_LEADER,
         ),
         Some(CheckMode::Session) | None => Need::feature(
             rule,
-            "The checks of this host's node, and among them its maintenance (consul maint). ",
-            "Without this rule\n\
-             maintenance is not noticed, and the verdict is UNKNOWN at best, because it cannot check Consul's servers.",
+            "Reading this node's checks and maintenance mode (consul maint). ",
+            "Without this rule,\n\
+             maintenance mode is ignored, and the verdict is UNKNOWN at best, because Consul's servers cannot be checked.",
         ),
     }
 }

@@ -103,23 +103,23 @@ fn judge_link(facts: &Facts, findings: &mut Findings) {
     match &facts.blocker {
         Some(Blocker::InterfaceMissing) => findings.problem(
             Subject::Interface,
-            format!("there is no interface {interface}"),
-            "ip link lists them; name the right one in the file",
+            format!("interface {interface} does not exist"),
+            "correct `interface` in the config file; `ip link` lists the interfaces",
         ),
         Some(Blocker::InterfaceDown) => findings.problem(
             Subject::Interface,
-            format!("{interface} is down, or has no carrier: this host cannot lead"),
+            format!("{interface} is down or has no carrier, so this host cannot become the leader"),
             format!(
-                "ip link set {} up, and look at the cable",
+                "run `ip link set {} up`, and check the cable",
                 shell_word(interface)
             ),
         ),
         Some(_) | None if !facts.ethernet => findings.warning(
             Subject::Interface,
             format!(
-                "{interface} is no Ethernet interface: nobody can be told where the address is"
+                "{interface} is not an Ethernet interface, so the VIP cannot be announced when it moves"
             ),
-            "name the one that the clients are on",
+            "set `interface` to the interface on the clients' network",
         ),
         Some(_) | None => findings.ok(Subject::Interface, format!("{interface} is up")),
     }
@@ -133,40 +133,40 @@ fn judge_network(facts: &Facts, findings: &mut Findings) {
     match (here, elsewhere.filter(|_| facts.ethernet)) {
         (Some(own), _) if is_edge(address, own.prefix) => findings.problem(
             Subject::Network,
-            format!("{address} is the network's own or broadcast address in {}/{}", own.address, own.prefix),
-            "choose another virtual IP",
+            format!("{address} is the network or broadcast address of {}/{}", own.address, own.prefix),
+            "choose another VIP",
         ),
         (Some(own), _) => findings.ok(
             Subject::Network,
-            format!("{address}/{prefix} is in the network of {}/{}", own.address, own.prefix),
+            format!("{address}/{prefix} is in the subnet of {}/{}", own.address, own.prefix),
         ),
         (None, Some(own)) => findings.problem(
             Subject::Network,
             format!(
-                "{address} is in the network of {}/{} on {}, and not on {interface}",
+                "{address} is in the subnet of {}/{} on {}, but is configured for {interface}",
                 own.address, own.prefix, own.interface
             ),
-            format!("write interface: {}, or another ip", own.interface),
+            format!("set `interface: {}` in the config file, or choose another VIP", own.interface),
         ),
         (None, None) if !facts.ethernet => findings.ok(
             Subject::Network,
-            format!("{address} stands alone on {interface}: its clients come by routes of others"),
+            format!("{address} has no subnet on {interface}; clients need a route to this host"),
         ),
         (None, None) if facts.routed => findings.ok(
             Subject::Network,
-            format!("this host reaches the network of {address}/{prefix} while it has that"),
+            format!("this host has a route to the subnet of {address}/{prefix} while it holds the VIP"),
         ),
         (None, None) => findings.warning(
             Subject::Network,
-            format!("no address of {interface} is in the network of {address}/{prefix}"),
-            format!("see that ip, netmask and interface are meant like that; {interface} needs a route to its clients"),
+            format!("{interface} has no IP address in the subnet of {address}/{prefix}"),
+            format!("check `ip`, `netmask` and `interface` in the config file; {interface} needs a route to the clients"),
         ),
     }
     if here.is_none() && address.is_ipv4() && facts.arp_ignore == Some(2) {
         findings.problem(
             Subject::Kernel,
-            format!("{interface} answers ARP only for networks that it has an address in (arp_ignore=2)"),
-            format!("give {interface} an address in the network of {address}, or sysctl -w net.ipv4.conf.{}.arp_ignore=1", shell_word(interface)),
+            format!("{interface} responds to ARP only from subnets in which it has an IP address (arp_ignore=2)"),
+            format!("give {interface} an IP address in the subnet of {address}, or run `sysctl -w net.ipv4.conf.{}.arp_ignore=1`", shell_word(interface)),
         );
     }
 }
@@ -181,8 +181,8 @@ fn judge_carried(facts: &Facts, findings: &mut Findings) {
     if let (Ok(None), Some(who)) = (&facts.daemon, &facts.claimed_by) {
         return findings.problem(
             Subject::Address,
-            format!("{address} is another vip-elector's on this host ({who}), which runs with another configuration"),
-            "stop that one, or take the address out of one of the two configurations",
+            format!("{address} is already managed by another vip-elector on this host ({who}), with a different configuration"),
+            "stop the other daemon, or remove the VIP from one of the two configurations",
         );
     }
     let Some(carried) = facts.vip_copies.iter().find(|carried| !is_copy(carried)) else {
@@ -195,7 +195,7 @@ fn judge_carried(facts: &Facts, findings: &mut Findings) {
         (Some(false), _) => judge_foreign(facts, carried, findings),
         (None, _) => findings.unknown(
             Subject::Address,
-            format!("{address} is on {place}, and it is not known who put it there"),
+            format!("{address} is on {place}; cannot determine which program added it"),
             AS_ROOT,
         ),
         (Some(true), Ok(Some(pid))) if place == interface && may_lead => {
@@ -206,17 +206,17 @@ fn judge_carried(facts: &Facts, findings: &mut Findings) {
         }
         (Some(true), Ok(Some(_))) => findings.warning(
             Subject::Address,
-            format!("{address} is on {place}, and this host does not lead"),
-            "look again: the daemon takes it off",
+            format!("{address} is on {place}, but this host is not the leader"),
+            "rerun doctor; the daemon should remove the VIP shortly",
         ),
         (Some(true), Ok(None)) => findings.warning(
             Subject::Address,
-            format!("{address} is on {place}, left by a vip-elector that no longer runs"),
-            "the kernel takes it off within seconds, unless --kernel-lease=off",
+            format!("{address} is on {place}, left over from a vip-elector that no longer runs"),
+            "wait a few seconds for the kernel to remove the VIP; with --kernel-lease=off, remove it manually",
         ),
         (Some(true), Err(why)) => findings.unknown(
             Subject::Address,
-            format!("{address} is on {place}, and whether its daemon runs is not known: {why}"),
+            format!("{address} is on {place}; cannot check whether its daemon is running: {why}"),
             AS_ROOT,
         ),
     }
@@ -230,21 +230,21 @@ fn judge_foreign(facts: &Facts, carried: &VipCopy, findings: &mut Findings) {
         interface, prefix, ..
     } = carried;
     let result = match facts.leadership.is_here {
-        true => "it stays there when another host leads",
-        false => "this host cannot lead",
+        true => "it will stay on this host after a failover",
+        false => "this host cannot become the leader",
     };
     match own_address_reason(facts, carried) {
         Some(why) => findings.problem(
             Subject::Address,
-            format!("{address} is this host's own address ({why}), and can be no virtual IP: {result}"),
-            "choose another virtual IP, and write it into the file as ip",
+            format!("{address} is this host's own IP address ({why}) and cannot be a VIP; {result}"),
+            "set `ip` in the config file to an unused IP address",
         ),
         None => findings.problem(
             Subject::Address,
             format!(
-                "{address} is on {interface} already, and vip-elector did not put it there: {result}"
+                "{address} is already on {interface}, but vip-elector did not add it; {result}"
             ),
-            format!("stop what adds it, then ip address del {address}/{prefix} dev {}", shell_word(interface)),
+            format!("stop the program that adds the VIP, then run `ip address del {address}/{prefix} dev {}`", shell_word(interface)),
         ),
     }
 }
@@ -258,16 +258,16 @@ fn judge_copy(facts: &Facts, copy: &VipCopy, findings: &mut Findings) {
         Some(why) => findings.problem(
             Subject::Address,
             format!(
-                "{address} is this host's own address on {interface} ({why}): it stays there when another host leads"
+                "{address} is this host's own address on {interface} ({why}), so it will not move to another leader"
             ),
-            "choose another virtual IP, and write it into the file as ip",
+            "set `ip` in the config file to an unused IP address",
         ),
         None => findings.warning(
             Subject::Address,
             format!(
-                "{address} is on {interface}, too, where somebody else has put it: it stays there when another host leads"
+                "{address} was also added to {interface} manually or by another program, and will stay there after a failover"
             ),
-            "for IPVS, that is right with arp_ignore=1 and arp_announce=2; else take it off there",
+            "remove the duplicate, unless IPVS needs it; in that case, set arp_ignore=1 and arp_announce=2",
         ),
     }
 }
@@ -281,11 +281,11 @@ fn own_address_reason(facts: &Facts, carried: &VipCopy) -> Option<String> {
     // address belongs to this host.
     let is_of_host = |(file, _): &&(String, usize)| !file.contains("keepalived");
     if carried.leased {
-        Some("given to it for a time, as DHCP does".to_owned())
+        Some("it has a limited lifetime, as with DHCP".to_owned())
     } else if let Some((file, line)) = facts.named_in.iter().find(is_of_host) {
-        Some(format!("{file} line {line} names it"))
+        Some(format!("configured in {file} line {line}"))
     } else if !carried.is_second {
-        Some(format!("{interface} had no other before it"))
+        Some(format!("the first IP address on {interface}"))
     } else {
         None
     }
@@ -295,15 +295,15 @@ fn judge_absent(facts: &Facts, findings: &mut Findings) {
     let (address, interface) = (facts.vip.address, &facts.vip.interface);
     match (&facts.leadership.leader, facts.answers) {
         (None, Some(true)) => judge_answer(facts, findings),
-        (None, Some(false)) => findings.ok(Subject::Address, format!("nobody has {address}")),
+        (None, Some(false)) => findings.ok(Subject::Address, format!("no machine uses {address}")),
         (Some(leader), _) if facts.leadership.is_here => findings.problem(
             Subject::Address,
-            format!("this host leads as {leader}, and does not have the address {address}"),
-            "`vip-elector status` says if another machine has it; else reload the daemon, or look at its log",
+            format!("this host ({leader}) is the leader, but does not have the VIP {address}"),
+            "run `vip-elector status` to see if another machine has the VIP; if not, check the daemon's log, or reload the daemon",
         ),
         (Some(leader), _) => findings.ok(
             Subject::Address,
-            format!("{address} is {leader}'s, and not on {interface}"),
+            format!("{address} is not on {interface}, because {leader} is the leader"),
         ),
         (None, None) => findings.ok(Subject::Address, format!("{address} is not on {interface}")),
     }
@@ -315,17 +315,18 @@ fn judge_answer(facts: &Facts, findings: &mut Findings) {
     match &facts.leadership.lost_leader {
         Some(lost) => findings.warning(
             Subject::Address,
-            format!("{address} answers: {lost}, whose session has ended, may still lead"),
+            format!("{address} is in use; {lost} has lost its session, but may still hold the VIP"),
             format!(
-                "look again when the lock has a holder; if {lost} is off, see who has the address: ping -c1 {address}; ip neighbour show {address}"
+                "rerun doctor once there is a leader; if {lost} is powered off, find the machine that has the VIP: ping -c1 {address}; ip neighbour show {address}"
             ),
         ),
         None => findings.problem(
             Subject::Address,
-            format!("nobody leads, and somebody on the network has {address}"),
+            format!("there is no leader, but another machine uses {address}"),
             format!(
-                "see who: ping -c1 {address}; ip neighbour show {address}; if it is a host of this group, compare trigger-key; where it is that \
-                 machine's own, choose another virtual IP, else stop what adds it there"
+                "find the machine with `ping -c1 {address}; ip neighbour show {address}`. If it belongs to this group, \
+                 compare trigger-key on both hosts. If {address} is its own IP address, choose another VIP; otherwise stop \
+                 the program that adds the VIP there"
             ),
         ),
     }
@@ -341,9 +342,9 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
         for (file, line) in &facts.named_in {
             findings.problem(
                 Subject::Rivals,
-                format!("{file} line {line} names {address}: another program would add it, too"),
-                "where it is this host's own address, choose another virtual IP; else take the line out: no host may have \
-                 the address but the leader",
+                format!("{file} line {line} contains {address}, so another program may add the VIP too"),
+                "if this is the host's own IP address, choose another VIP; otherwise remove the line, because only \
+                 the leader may have the VIP",
             );
         }
     }
@@ -351,7 +352,7 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
         findings.unknown(
             Subject::Rivals,
             format!(
-                "{} cannot be read, and may name {address}",
+                "cannot read {} to check for {address}",
                 facts.unread.join(", ")
             ),
             AS_ROOT,
@@ -360,13 +361,13 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
     match facts.configured_by {
         Some(program @ "systemd-networkd") => findings.ok(
             Subject::Rivals,
-            format!("{program} manages {interface}; its networkctl reconfigure takes the address off, and the daemon puts it back"),
+            format!("{program} manages {interface}; `networkctl reconfigure` removes the VIP, and the daemon restores it"),
         ),
         Some(program) => findings.ok(
             Subject::Rivals,
             format!(
-                "{program} manages {interface}; its nmcli device reapply takes the address off, and the daemon puts it back; \
-                 taking the connection down moves the address, so drain this host first"
+                "{program} manages {interface}; `nmcli device reapply` removes the VIP, and the daemon restores it. \
+                 Drain this host before taking the connection down, which causes a failover"
             ),
         ),
         None => {}
@@ -378,17 +379,17 @@ fn judge_settings(facts: &Facts, findings: &mut Findings) {
     match facts.arp_ignore.filter(|_| address.is_ipv4()) {
         Some(8..) => findings.problem(
             Subject::Kernel,
-            format!("{interface} answers no ARP (arp_ignore=8): nobody would find {address}"),
+            format!("{interface} does not respond to ARP (arp_ignore=8), so clients cannot reach {address}"),
             format!(
-                "sysctl -w net.ipv4.conf.{}.arp_ignore=1, and that of all",
+                "run `sysctl -w net.ipv4.conf.{}.arp_ignore=1 net.ipv4.conf.all.arp_ignore=1`",
                 shell_word(interface)
             ),
         ),
         None if address.is_ipv4() => findings.unknown(
             Subject::Kernel,
-            format!("whether {interface} answers ARP cannot be read"),
+            format!("cannot check whether {interface} responds to ARP"),
             format!(
-                "see that it does: sysctl net.ipv4.conf.{}.arp_ignore",
+                "check that `sysctl net.ipv4.conf.{}.arp_ignore` is not 8",
                 shell_word(interface)
             ),
         ),
@@ -397,9 +398,9 @@ fn judge_settings(facts: &Facts, findings: &mut Findings) {
     if facts.blocker == Some(Blocker::Ipv6Disabled) {
         findings.problem(
             Subject::Kernel,
-            format!("{interface} has no IPv6 (disable_ipv6=1)"),
+            format!("IPv6 is disabled on {interface} (disable_ipv6=1)"),
             format!(
-                "sysctl -w net.ipv6.conf.{}.disable_ipv6=0",
+                "run `sysctl -w net.ipv6.conf.{}.disable_ipv6=0`",
                 shell_word(interface)
             ),
         );

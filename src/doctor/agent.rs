@@ -22,20 +22,23 @@ pub(crate) struct Facts {
 /// address.
 pub(crate) fn judge(facts: &Facts, vips: &[IpAddr], findings: &mut Findings) {
     let unread = facts.files.iter().find(|(_, text)| text.is_none());
-    let remedy = "set bind_addr to this host's own address in its configuration";
+    let remedy = "set bind_addr in the Consul agent's configuration to this host's own IP address";
     if is_told(facts) {
-        findings.ok(Subject::Agent, "the agent was told its address");
+        findings.ok(
+            Subject::Agent,
+            "the Consul agent has an explicit bind or advertise address",
+        );
     } else if let Some((file, _)) = unread {
         findings.unknown(
             Subject::Agent,
-            format!("{file} cannot be read: it may or may not set the agent's address"),
-            format!("see that it does, or {remedy}"),
+            format!("cannot read {file} to check the Consul agent's bind_addr"),
+            format!("{remedy}, if it is not set yet"),
         );
     } else if let Some(vip) = vips.iter().find(|vip| is_private(vip)) {
         findings.warning(
             Subject::Agent,
             format!(
-                "the agent looks for its address when it starts, and refuses to start, or takes {vip}, while this host has that"
+                "the Consul agent has no bind_addr; while this host has the VIP, the agent may fail to start, or bind to {vip}"
             ),
             remedy,
         );

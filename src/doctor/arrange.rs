@@ -27,7 +27,7 @@ impl Section<'_> {
             [] => "all groups".to_owned(),
             [group] => format!("group {group}"),
             groups => format!(
-                "{} groups, the first is shown: {}",
+                "{} groups (showing the first): {}",
                 groups.len(),
                 listed(groups, NAMED)
             ),

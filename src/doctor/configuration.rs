@@ -27,18 +27,18 @@ pub(super) fn judge(
         findings.problem(
             Subject::Configuration,
             mistake,
-            "correct the file, then reload the daemon: until then, it does not start, or goes on with what it has read \
-             before; the group of the file was not checked",
+            "fix the file, then reload the daemon. Until then, a running daemon keeps its old settings, and a \
+                 stopped one cannot start. This file's group was not checked",
         );
     }
     if config.all_warnings().next().is_none() && mistakes.is_none() {
-        findings.ok(Subject::Configuration, "it can be used");
+        findings.ok(Subject::Configuration, "the configuration is valid");
     }
     for warning in config.all_warnings() {
         findings.warning(
             Subject::Configuration,
             warning,
-            "vip-elector check-config --config=FILE shows where each value comes from",
+            "run `vip-elector check-config --config=FILE` to see where each value comes from",
         );
     }
     // This checks the open-file limit of the current shell. A systemd unit has its own limit, which
@@ -46,8 +46,8 @@ pub(super) fn judge(
     if let (None, Err(too_few)) = (daemon, OpenFiles::of(config).check()) {
         findings.warning(
             Subject::OpenFiles,
-            format!("with the limits of this shell, the daemon would not start: {too_few}"),
-            "under systemd, the limit of the unit counts: systemctl show --property=LimitNOFILE UNIT",
+            format!("the daemon would not start with this shell's limits: {too_few}"),
+            "under systemd, check the unit's limit instead: systemctl show --property=LimitNOFILE UNIT",
         );
     }
     judge_endpoints(config, findings);
@@ -64,7 +64,7 @@ pub(super) fn judge_reload(
     let Some(refused) = daemon.and_then(|daemon| daemon.refused_reload.as_ref()) else {
         return;
     };
-    let mut what = format!("the daemon has refused its last reload: {}", refused.why);
+    let mut what = format!("the daemon rejected the last reload: {}", refused.why);
     let (active, rejected) = (settings(active), settings(rejected.unwrap_or(active)));
     for (word, has, lacks) in [
         ("with", &active, &rejected),
@@ -78,7 +78,7 @@ pub(super) fn judge_reload(
     findings.problem(
         Subject::Configuration,
         what,
-        "correct that, then reload or restart the daemon; until then its earlier settings are active, and doctor checks those unless --config names a file",
+        "fix the configuration, then reload or restart the daemon. Until then, the old settings stay active, and doctor checks them unless you pass --config",
     );
 }
 
@@ -103,11 +103,11 @@ fn judge_endpoints(config: &Config, findings: &mut Findings) {
     }
     let endpoints = config.access.endpoints.iter().filter_map(Endpoint::ip);
     for address in endpoints.filter(|address| elected.contains(address)) {
-        let store = config.store.name();
+        let store = super::store_title(config.store);
         findings.warning(
             config.store.into(),
-            format!("{store} is asked at {address}, the very address that is elected: when its host is lost, so is this way to elect another"),
-            "name the hosts' own addresses in dcs-endpoints",
+            format!("the {store} endpoint {address} is a VIP, so it becomes unreachable just when a failover needs it"),
+            "use the hosts' own IP addresses in dcs-endpoints",
         );
     }
 }

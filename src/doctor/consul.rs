@@ -85,11 +85,11 @@ impl Facts {
                     node: String::new(),
                     service: None,
                     state: CheckState::Critical,
-                    output: "this token may not read what it prints".to_owned(),
+                    output: "the token may not read the check's output".to_owned(),
                     notes: String::new(),
                 }));
             } else if daemon.candidate {
-                let message = format!("the daemon has check '{id}', which this token may not read");
+                let message = format!("check '{id}' exists, but the token may not read it");
                 *check = Err(Failure::new(FailureKind::Denied, message));
             }
         }
@@ -147,7 +147,7 @@ const SLOW_CHECK: Duration = Duration::from_secs(15);
 /// Consul's default timeout for a check that sets none.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
-const ASK_AGAIN: &str = "run doctor again when consul's servers answer";
+const ASK_AGAIN: &str = "rerun doctor once Consul's servers respond";
 
 /// The advice to print when `doctor` was run without the daemon's token.
 const GIVE_TOKEN: &str = crate::wording::CONSUL.give_credentials;
@@ -166,7 +166,7 @@ pub(super) fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
         return;
     }
     if let Some(count @ 3..) = facts.peers {
-        findings.ok(Subject::Servers, format!("consul has {count} servers"));
+        findings.ok(Subject::Servers, format!("Consul has {count} servers"));
     }
     judge_token(facts, findings);
     for ttl in &wanted.ttls {
@@ -191,8 +191,8 @@ fn judge_deregistration(facts: &Facts, findings: &mut Findings) {
         let rule = Rule::write("node", agent.map_or("NODE", |agent| &agent.node));
         findings.unknown(
             Subject::Agent,
-            "from consul 1.15 on, the agent deregisters the service vip-elector with its own token, whose rights cannot be seen here",
-            format!("see that acl.tokens.agent has {rule}, or a daemon that has stopped stays in the catalog"),
+            "cannot check the Consul agent's own token, which Consul 1.15 and later use to deregister the service vip-elector",
+            format!("check that acl.tokens.agent has {rule}; otherwise a stopped daemon stays in the catalog"),
         );
     }
 }
@@ -208,38 +208,38 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
         Err(why) if why.has(&Cause::OtherCluster) => findings.problem(
             Subject::Consul,
             why,
-            "name the agents of one cluster only: each cluster would elect a leader of its own",
+            "list the agents of only one Consul cluster; each cluster would elect its own leader (split brain)",
         ),
         Err(why) if reached => findings.warning(
             Subject::Consul,
             why,
-            format!("{label} is no help when the others fail: check that it runs and is reachable, or leave it out"),
+            format!("check that {label} is running and reachable, or remove it from the endpoints"),
         ),
-        Err(why) if why.causes.iter().any(Cause::may_be_tls) => findings.problem(Subject::Consul, why, "the agent runs there: correct the settings for TLS"),
+        Err(why) if why.causes.iter().any(Cause::may_be_tls) => findings.problem(Subject::Consul, why, "fix the TLS settings; the Consul agent itself is reachable"),
         Err(why) => findings.problem(
             Subject::Consul,
             why,
-            "check that the agent runs and reaches its servers, or name the right address with --addr or dcs-endpoints",
+            "check that the Consul agent is running and can reach its servers, or correct --addr or dcs-endpoints",
         ),
         Ok(None) => findings.problem(
             Subject::Consul,
-            format!("{label} answers, and knows of no raft leader"),
-            "no host can take over until the servers have elected one, so do not stop or restart any vip-elector: \
-             consul operator raft list-peers",
+            format!("{label} responds, but reports no raft leader"),
+            "check the servers with `consul operator raft list-peers`. Do not stop or restart any vip-elector, \
+                 because no failover is possible until Consul has a raft leader",
         ),
         Ok(Some(leader)) if took > wanted.longest_answer / 2 => findings.warning(
             Subject::Consul,
             format!(
-                "{label} answers after {} ms, and a leader loses its address after {} ms; the raft leader is {leader}",
+                "{label} took {} ms to respond, and at {} ms the leader loses the VIP; the raft leader is {leader}",
                 took.as_millis(),
                 wanted.longest_answer.as_millis()
             ),
-            "find out why consul is slow, or raise --lock-delay",
+            "find out why Consul is slow, or raise --lock-delay",
         ),
         Ok(Some(leader)) => findings.ok(
             Subject::Consul,
             format!(
-                "{label} answers within {} ms, the raft leader is {leader}",
+                "{label} responds within {} ms; the raft leader is {leader}",
                 took.as_millis() + 1
             ),
         ),
@@ -247,9 +247,9 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
     if one.local == Some(false) && one.answer.is_ok() {
         findings.warning(
             Subject::Consul,
-            format!("{label} is not on this host"),
-            "sessions and checks belong to the node of the agent that is asked: run an agent on each host, and \
-             name that one",
+            format!("the Consul agent at {label} is not on this host"),
+            "run a Consul agent on each host and use the local agent, because sessions and checks belong to \
+                 the agent's node",
         );
     }
 }
@@ -259,35 +259,35 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
 fn judge_token(facts: &Facts, findings: &mut Findings) {
     let token = match &facts.token {
         Ok(None) => {
-            let what = "consul has no ACL, everybody may do everything";
+            let what = "Consul's ACLs are disabled, so no token is needed";
             return findings.ok(Subject::Token, what);
         }
         token if !facts.is_token_checked() => {
             let why = token.as_ref().err().map(|failure| failure.message.as_str());
-            let why = why.unwrap_or("consul has no raft leader");
-            let what = format!("the token and its rights were not checked: {why}");
+            let why = why.unwrap_or("Consul has no raft leader");
+            let what = format!("cannot check the token or its permissions: {why}");
             return findings.unknown(Subject::Token, what, ASK_AGAIN);
         }
         Err(_) | Ok(Some(_)) if facts.lacks_daemons_token => {
-            let what = "consul wants a token, and the doctor was given none: the rights of the daemon's token are not known";
+            let what = "cannot check the daemon's permissions, because Consul requires a token and doctor has none";
             return findings.unknown(Subject::Token, what, GIVE_TOKEN);
         }
         Err(failure) => {
-            let remedy = "give it a token that this cluster knows, with --token-file";
+            let remedy = "pass a valid token for this Consul cluster with --token-file";
             return findings.problem(Subject::Token, failure, remedy);
         }
         Ok(Some(token)) => token,
     };
     match &token.expiration_time {
-        None => findings.ok(Subject::Token, "consul knows the token"),
+        None => findings.ok(Subject::Token, "the token is valid"),
         Some(end) if facts.token_from_file => findings.ok(
             Subject::Token,
-            format!("consul knows the token, until {end}; its file is read again when it changes"),
+            format!("the token is valid until {end}; the token file is reread when it changes"),
         ),
         Some(end) => findings.warning(
             Subject::Token,
-            format!("consul knows the token, until {end}"),
-            "keep it in a file, and name that with --token-file: it is read again when it changes",
+            format!("the token expires at {end}"),
+            "use --token-file, so that the daemon picks up a renewed token automatically",
         ),
     }
     for right in &facts.rights {
@@ -301,12 +301,12 @@ fn judge_right(right: &Right, findings: &mut Findings) {
         Verdict::Allowed => findings.ok(Subject::Acl, rule),
         Verdict::Unknown(why) => findings.unknown(
             Subject::Acl,
-            format!("{rule}: {why}"),
-            "vip-elector acl-policy prints all rules",
+            format!("cannot check {rule}: {why}"),
+            "compare the token's policy with the output of `vip-elector acl-policy`",
         ),
         Verdict::Denied(_) => {
             let what = format!("the token lacks {rule}. {without}");
-            let remedy = "add the rule to its policy; vip-elector acl-policy prints all of them";
+            let remedy = "add the rule to the token's policy; `vip-elector acl-policy` prints all required rules";
             if right.vital {
                 findings.problem(Subject::Acl, what, remedy);
             } else {
@@ -323,22 +323,23 @@ fn judge_ttl(bounds: Option<&(String, String)>, ttl: Duration, findings: &mut Fi
     let Some((least, most)) = read else {
         findings.unknown(
             Subject::Ttl,
-            "the servers did not say which TTL a session may have",
-            "see session_ttl_min in their configuration",
+            "cannot determine which session TTLs Consul's servers accept",
+            "check that --ttl is at least session_ttl_min in the servers' configuration",
         );
         return;
     };
     let (shown, least_shown, most_shown) = (Go(ttl), Go(least), Go(most));
     if (least..=most).contains(&ttl) {
-        let taken = format!("--ttl={shown}, and the servers take {least_shown} to {most_shown}");
+        let taken =
+            format!("--ttl={shown} is within Consul's range of {least_shown} to {most_shown}");
         findings.ok(Subject::Ttl, taken);
     } else {
         findings.problem(
             Subject::Ttl,
-            format!("the servers refuse --ttl={shown}: they take {least_shown} to {most_shown}"),
+            format!("Consul rejects --ttl={shown}; the allowed range is {least_shown} to {most_shown}"),
             match ttl < least {
                 true => {
-                    format!("set --ttl={least_shown} or more, or session_ttl_min on all servers")
+                    format!("set --ttl={least_shown} or more, or lower session_ttl_min on all Consul servers")
                 }
                 false => format!("set --ttl={most_shown} or less"),
             },
@@ -350,29 +351,29 @@ fn judge_agent(agent: &Result<AgentSettings, Failure>, findings: &mut Findings) 
     let agent = match agent {
         Ok(agent) => agent,
         Err(failure) => {
-            let remedy = "what the agent's files say is not looked at; see that leave_on_terminate is false there";
+            let remedy = "check manually that leave_on_terminate is false in the Consul agent's configuration";
             return findings.unknown(Subject::Agent, failure, remedy);
         }
     };
     let AgentSettings { node, version, .. } = agent;
-    findings.ok(Subject::Agent, format!("node {node}, consul {version}"));
+    findings.ok(Subject::Agent, format!("node {node}, Consul {version}"));
     match agent.leaves_on_terminate {
         Some(true) => findings.warning(
             Subject::Agent,
-            "the agent leaves the cluster when it is stopped, and takes its sessions along: its restart is a failover",
-            "set leave_on_terminate = false in its configuration",
+            "the Consul agent leaves the cluster when it is stopped, which ends its sessions; restarting the agent causes a failover",
+            "set leave_on_terminate = false in the agent's configuration",
         ),
         Some(false) => findings.ok(Subject::Agent, "leave_on_terminate is false"),
         None => findings.unknown(
             Subject::Agent,
-            "the agent does not say whether it leaves when it is stopped",
-            "see that leave_on_terminate is false in its configuration",
+            "the Consul agent does not report its leave_on_terminate setting",
+            "check that leave_on_terminate is false in the agent's configuration",
         ),
     }
     if agent.server {
         findings.ok(
             Subject::Agent,
-            "the agent is a server: a crash of this host costs an election of consul's, too",
+            "the agent is a Consul server, so a failover from this host may have to wait for a Consul leader election",
         );
     }
 }
@@ -388,13 +389,13 @@ fn judge_check(
         Ok(None) if matches!(facts.token, Ok(None)) => {
             return findings.problem(
                 Subject::Check,
-                format!("the agent has no check with the id '{id}'"),
-                "register it there, or correct --check-id, which is a check's id, not its name: curl \
-                 localhost:8500/v1/agent/checks lists them",
+                format!("the Consul agent has no check with the id '{id}'"),
+                "register the check, or correct --check-id (the check's id, not its name); list the checks with \
+                 `curl localhost:8500/v1/agent/checks`",
             );
         }
         Ok(None) if !facts.is_token_checked() => {
-            let what = format!("check '{id}' is not visible, and the token was not checked");
+            let what = format!("check '{id}' is not visible, and the token could not be verified");
             return findings.unknown(Subject::Check, what, ASK_AGAIN);
         }
         Ok(None) if facts.lacks_daemons_token => {
@@ -404,15 +405,15 @@ fn judge_check(
         Ok(None) => {
             return findings.problem(
                 Subject::Check,
-                format!("the agent has no check with the id '{id}', or the token may not read it"),
-                "if the id is right, let the token read the check's service; --check-id is a check's id, not its name: \
-                 curl localhost:8500/v1/agent/checks",
+                format!("the Consul agent has no check with the id '{id}', or the token may not read it"),
+                "correct --check-id (the check's id, not its name), or let the token read the check's service; list \
+                 the checks with `curl localhost:8500/v1/agent/checks`",
             );
         }
         Err(failure) => {
             let remedy = match failure.kind == FailureKind::Denied {
-                true => "to see its state here, let the token read the check's service",
-                false => "see what is said of consul above",
+                true => "to see the check's state, let the token read the check's service",
+                false => "see the Consul findings above",
             };
             return findings.unknown(Subject::Check, failure, remedy);
         }
@@ -425,19 +426,19 @@ fn judge_check(
             match warning.is_failure {
                 true => findings.problem(
                     Subject::Check,
-                    format!("{what}: this host leads only while no other passes"),
-                    "mend what the script tests; if that is no failure, let the script exit with 0",
+                    format!("{what}; this host can be the leader only while no other host is healthy"),
+                    "fix the service that the script checks; if the service is healthy, make the script exit with 0",
                 ),
-                false => findings.ok(Subject::Check, format!("{what}; that moves no address")),
+                false => findings.ok(Subject::Check, format!("{what}; this does not move the VIP")),
             }
         }
         CheckState::Critical => findings.problem(
             Subject::Check,
             match check.output.trim() {
-                "" => format!("check '{id}' is critical, and prints nothing"),
+                "" => format!("check '{id}' is critical, with no output"),
                 output => format!("check '{id}' is critical: {output}"),
             },
-            "this host cannot lead until it passes",
+            "fix the service; this host cannot become the leader until the check passes",
         ),
     }
     let settings = facts.agent.as_ref().ok();
@@ -446,8 +447,8 @@ fn judge_check(
         Some(settings) => judge_definition(id, settings, findings),
         None => findings.unknown(
             Subject::Check,
-            format!("how often check '{id}' runs is not known here"),
-            "a failure is noticed after its interval and its timeout: 2s and 1s are good values",
+            format!("cannot determine the interval of check '{id}'"),
+            "check its definition: detecting a failure takes up to interval plus timeout (recommended: 2s and 1s)",
         ),
     }
 }
@@ -455,17 +456,17 @@ fn judge_check(
 fn judge_maintenance(health: &Result<Health, Failure>, findings: &mut Findings) {
     match health {
         Ok(Health::Good | Health::Unknown | Health::Stale | Health::Drained) => {
-            findings.ok(Subject::Maintenance, "none is on")
+            findings.ok(Subject::Maintenance, "Consul's maintenance mode is off")
         }
         Ok(Health::Bad(why) | Health::Failing { reason: why, .. }) => findings.warning(
             Subject::Maintenance,
-            format!("{why}: this host does not lead"),
-            "consul maint shows what is on, and consul maint -disable ends it",
+            format!("{why}; this host cannot become the leader"),
+            "run `consul maint` for details, and `consul maint -disable` to end the maintenance",
         ),
         Err(failure) => findings.unknown(
             Subject::Maintenance,
             failure,
-            "consul maint shows whether this host is in maintenance",
+            "run `consul maint` to see whether this host is in maintenance",
         ),
     }
 }
@@ -475,18 +476,19 @@ fn judge_definition(id: &str, settings: &CheckSettings, findings: &mut Findings)
     let Some(interval) = read(&settings.interval) else {
         return findings.ok(
             Subject::Check,
-            format!("check '{id}' does not run by itself"),
+            format!("check '{id}' has no interval, so Consul does not run it periodically"),
         );
     };
     let timeout = read(&settings.timeout).unwrap_or(CHECK_TIMEOUT);
     let within = interval + timeout;
     let noticed = format!(
-        "check '{id}' runs every {}: a failure is noticed within {}",
+        "check '{id}' runs every {}, so a failure is detected within {}",
         Go(interval),
         Go(within)
     );
     if within > SLOW_CHECK {
-        let remedy = "shorten interval and timeout in its definition: 2s and 1s are good values";
+        let remedy =
+            "lower interval and timeout in the check's definition (recommended: 2s and 1s)";
         findings.warning(Subject::Check, noticed, remedy);
     } else {
         findings.ok(Subject::Check, noticed);
@@ -494,8 +496,10 @@ fn judge_definition(id: &str, settings: &CheckSettings, findings: &mut Findings)
     if settings.status != "passing" {
         findings.warning(
             Subject::Check,
-            format!("check '{id}' is critical from the agent's start until it has run once"),
-            "write status = \"passing\" into its definition, so that a restart of the agent is no failover",
+            format!(
+                "check '{id}' starts as critical, so restarting the Consul agent causes a failover"
+            ),
+            "add status = \"passing\" to the check's definition",
         );
     }
 }

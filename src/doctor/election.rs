@@ -111,11 +111,10 @@ fn holder(read: &Examined) -> Option<&str> {
 /// Returns the name of each host with a running daemon. If a host cannot vouch for the leader
 /// (extend its lease by answering heartbeats), advice for fixing that is included.
 fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, Option<&str>)> {
-    const COMPANION: &str =
-        "that host runs without --manage-vip; add the flag there, as in step 3 of vip-manager.md";
-    const NO_PORT: &str = "on that host, remove --peer-watch=off; if its log says that the hosts cannot hear one another, free the port or set --peer-listen to another one";
+    const COMPANION: &str = "add --manage-vip on that host, as in step 3 of vip-manager.md";
+    const NO_PORT: &str = "on that host, remove --peer-watch=off; if its log reports that the UDP port is in use, free the port or change --peer-listen";
     const NO_MACHINE: &str =
-        "on that host, remove --vouch=off, and check that /etc/machine-id has an id";
+        "on that host, remove --vouch=off, and check that /etc/machine-id has a valid ID";
     // The store entry of an unfit or drained host does not show whether `--manage-vip` is set, so
     // this advice lists every possible cause.
     const EITHER: &str =
@@ -144,8 +143,8 @@ pub(super) fn judge(key: &str, name: &str, read: &Examined, own: &Facts, finding
     if read.daemon.as_ref().is_some_and(|daemon| daemon.drained) {
         findings.warning(
             Subject::Drain,
-            "this host is drained, and does not lead",
-            "to end that: vip-elector resume, with the same flags",
+            "this host is drained, so it cannot become the leader",
+            "to end the drain, run `vip-elector resume` with the same flags",
         );
     }
     let is_unique = judge_namesakes(name, read, own, findings);
@@ -158,8 +157,8 @@ pub(super) fn judge(key: &str, name: &str, read: &Examined, own: &Facts, finding
     };
     let hosts = Vec::from_iter(entries.candidates.iter().map(|host| host.value.as_str()));
     let what = match hosts.is_empty() {
-        true => "no host can lead yet".to_owned(),
-        false => format!("can lead: {}", hosts.join(", ")),
+        true => "no host can become the leader yet".to_owned(),
+        false => format!("hosts that can be the leader: {}", hosts.join(", ")),
     };
     findings.ok(Subject::Candidates, what);
     if is_unique {
@@ -172,10 +171,10 @@ pub(super) fn judge(key: &str, name: &str, read: &Examined, own: &Facts, finding
 /// Returns the advice for a failed read from the store. It mentions the credentials only if access
 /// was denied.
 fn see_above(failure: &Failure, store: &Wording) -> String {
-    let (name, account) = (store.name, store.account);
+    let (name, account) = (store.title, store.account);
     match failure.kind == FailureKind::Denied {
-        true => format!("see what is said of {name} and of the {account} above"),
-        false => format!("see what is said of {name} above"),
+        true => format!("see the findings about {name} and the {account} above"),
+        false => format!("see the {name} findings above"),
     }
 }
 
@@ -189,18 +188,20 @@ fn judge_lock(key: &str, read: &Examined, own: &Facts, findings: &mut Findings) 
         Err(failure) => return findings.problem(Subject::Lock, failure, see_above(failure, store)),
     };
     let state = match (&found.regular, holder(read)) {
-        _ if found.lock == LockState::Missing => "not there yet, the daemon makes it".to_owned(),
+        _ if found.lock == LockState::Missing => {
+            "not created yet; the daemon will create it".to_owned()
+        }
         (None, Some(leader)) => format!("held by {leader}"),
-        (None, None) => "a lock, and free".to_owned(),
+        (None, None) => "a free lock".to_owned(),
         (Some(regular), holder) => {
             let (mark, lock_mark) = (&regular.mark, &regular.lock_mark);
-            let what = format!("{key} is a regular key ({mark}), and no lock ({lock_mark})");
+            let what = format!("{key} is a regular key ({mark}), not a lock ({lock_mark})");
             let remedy = match holder {
-                Some(_) => "another program elects by it, as Patroni does; write a trigger-key \
-                            of its own"
+                Some(_) => "choose a different trigger-key; another program, such as Patroni, \
+                 uses this key for its own election"
                     .to_owned(),
                 None => format!(
-                    "{}, unless another program has it, and never make it with {}",
+                    "{}, unless another program uses the key; never create the key with `{}`",
                     store.aim(&regular.delete, &own.endpoints),
                     store.put.0
                 ),
@@ -231,14 +232,14 @@ fn judge_namesakes(name: &str, read: &Examined, own: &Facts, findings: &mut Find
     if let Some((node, _)) = nodes.iter().flatten().find(|(_, is_own)| !is_own) {
         findings.problem(
             Subject::Name,
-            format!("{node} takes part as {name}, too: nobody could tell the two hosts apart"),
-            "give each host a trigger-value, or --hostname, of its own",
+            format!("Consul node {node} also uses the name {name}, so the two hosts cannot be told apart"),
+            "give each host a unique trigger-value or --hostname",
         );
     } else if !has_twin && own.store.read_sessions.is_some() && nodes.contains(&None) {
         findings.unknown(
             Subject::Name,
-            format!("{name} takes part, and whether that is this host is not known"),
-            format!("check that no other host has that name; doctor can tell only if consul answers, and the token has {READ_SESSIONS}"),
+            format!("cannot check whether the {name} in this group is this host, or another host with the same name"),
+            format!("check that no other host uses this name; doctor can verify this only if Consul responds and the token has {READ_SESSIONS}"),
         );
     } else {
         return !has_twin;
@@ -255,21 +256,19 @@ fn judge_name(name: &str, kernel_name: &str, hosts: &[&str], findings: &mut Find
     if let Some(other) = others.clone().find(|other| short(other) == short(name)) {
         findings.warning(
             Subject::Name,
-            format!(
-                "{other} is a standby, and this host is {name}: are they one host with two names?"
-            ),
-            "write the same trigger-value, or --hostname, wherever this host is named",
+            format!("the standby {other} and this host ({name}) may be one host with two names"),
+            "use the same trigger-value or --hostname everywhere for this host",
         );
     } else if let Some(other) = others.find(|other| is_full(other) != is_full(name)) {
         findings.warning(
             Subject::Name,
-            format!("this host is {name}, and another one {other}: one name is short and the other full"),
-            "use one kind on all hosts; vip-manager compares with the full host name unless told otherwise",
+            format!("this host ({name}) and {other} mix short and fully qualified host names"),
+            "use the same form on all hosts; vip-manager uses the full host name by default",
         );
     } else if name == kernel_name || name == short(kernel_name) {
         findings.ok(Subject::Name, format!("this host is {name}"));
     } else {
-        let what = format!("this host is {name}, and its kernel calls it {kernel_name}");
+        let what = format!("this host is {name} (its host name is {kernel_name})");
         findings.ok(Subject::Name, what);
     }
 }
@@ -281,31 +280,31 @@ fn judge_vouching(
     own: &Facts,
     findings: &mut Findings,
 ) {
-    let store = own.store.name;
-    let cost = &format!("the leader gives the address up when {store} falls silent");
+    let store = own.store.title;
+    let cost = &format!("the leader releases the VIP if {store} becomes unreachable");
     let others = || possible_voters(entries).filter(|(host, _)| *host != name);
     let unable = others().find_map(|(host, remedy)| Some((host, remedy?)));
     match (own.vouching, unable) {
-        (Vouching::Off, _) => findings.ok(Subject::Vouching, format!("off: {cost}")),
+        (Vouching::Off, _) => findings.ok(Subject::Vouching, format!("vouching is off, so {cost}")),
         (Vouching::NoMachineId, _) => findings.warning(
             Subject::Vouching,
-            format!("/etc/machine-id has no id: {cost}"),
-            "systemd-machine-id-setup, then restart the daemon",
+            format!("/etc/machine-id has no valid ID, so {cost}"),
+            "run `systemd-machine-id-setup`, then restart the daemon",
         ),
         (Vouching::On, Some((other, remedy))) => {
             // If the leader has a voter list, the remaining hosts still vouch for it, as when one
             // host merely lacks its UDP port.
             let cost = if has_voters {
-                "the leader has one voter less"
+                "the leader has one voter fewer"
             } else {
                 cost
             };
-            let what = format!("{other} cannot vouch for the leader: {cost}");
+            let what = format!("{other} cannot vouch for the leader, so {cost}");
             findings.warning(Subject::Vouching, what, remedy);
         }
         (Vouching::On, None) if others().next().is_some() => findings.ok(
             Subject::Vouching,
-            format!("the hosts are set up to vouch for the leader when {store} falls silent"),
+            format!("the hosts can vouch for the leader, so it keeps the VIP if {store} becomes unreachable"),
         ),
         (Vouching::On | Vouching::NotNeeded, _) => {}
     }

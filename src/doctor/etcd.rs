@@ -14,7 +14,7 @@ use super::report::{Findings, Subject};
 use crate::system::etcd::{Series, Version};
 
 const GIVE_USER: &str =
-    "give the daemon and doctor a user that etcd knows: check etcd-user and etcd-password-file";
+    "set etcd-user and etcd-password-file to a valid etcd user, for both the daemon and doctor";
 
 /// The facts gathered from etcd.
 #[derive(Debug, Default)]
@@ -71,13 +71,13 @@ pub(super) fn judge(
         match facts.manages_vip {
             true => findings.problem(
                 Subject::Lock,
-                format!("{what}, which does not wait for a leader of ours to take its address off"),
+                format!("{what}, which does not wait for the previous leader to release the VIP"),
                 "replace that program on all hosts before you set --manage-vip",
             ),
             false => findings.warning(
                 Subject::Lock,
-                format!("{what}: it hands nothing over, and knows no drains or priorities"),
-                "replace that program on all hosts, one after the other",
+                format!("{what}, which does not support handovers, drains or priorities"),
+                "replace that program on all hosts, one at a time",
             ),
         }
     }
@@ -88,10 +88,10 @@ pub(super) fn judge(
 fn private_failure(endpoint: &Asked) -> Option<(Explanation, &'static str)> {
     match &endpoint.status {
         Err(failure) if failure.has(&Cause::OtherCluster) => None,
-        Err(failure) => Some((failure.into(), "a member is also silent while it lacks a quorum; sudo vip-elector status says which machines are missing, or that one has a new address")),
+        Err(failure) => Some((failure.into(), "run `sudo vip-elector status` to see which machines are down or have a new IP address; a member without quorum does not respond either")),
         Ok(status) => (!status.has_leader).then(|| (
-            format!("{} answers, and reaches too few of the other machines", endpoint.label).into(),
-            "bring those back, and let TCP through between all (port 8580 by default); do not stop or restart any vip-elector meanwhile",
+            format!("{} responds, but cannot reach enough etcd members for a quorum", endpoint.label).into(),
+            "start the other machines, and allow TCP between all machines (port 8580 by default); do not stop or restart any vip-elector meanwhile",
         )),
     }
 }
@@ -107,50 +107,50 @@ fn judge_endpoint(
         Err(failure) if failure.has(&Cause::OtherCluster) => findings.problem(
             Subject::Etcd,
             failure,
-            "name the members of one cluster only: each cluster would elect a leader of its own",
+            "list the members of only one etcd cluster; each cluster would elect its own leader (split brain)",
         ),
         Err(failure) if reached => findings.warning(
             Subject::Etcd,
             failure,
-            format!("{label} is no help when the others fail: check that it runs and is reachable, or leave it out"),
+            format!("check that {label} is running and reachable, or remove it from the endpoints"),
         ),
         Err(failure) if failure.kind == FailureKind::Denied || failure.has(&Cause::WrongPassword) => {
             findings.problem(Subject::User, failure, GIVE_USER);
         }
         Err(failure) if failure.causes.iter().any(Cause::may_be_tls) => {
-            findings.problem(Subject::Etcd, failure, "etcd runs there: correct the settings for TLS");
+            findings.problem(Subject::Etcd, failure, "fix the TLS settings; etcd itself is reachable");
         }
         Err(failure) => findings.problem(
             Subject::Etcd,
             failure,
-            "check that etcd runs and has a quorum, or name the right address with --etcd-endpoints or dcs-endpoints",
+            "check that etcd is running and has a quorum, or correct --etcd-endpoints or dcs-endpoints",
         ),
         Ok(Status { has_leader: false, .. }) if reached => findings.warning(
             Subject::Etcd,
-            format!("{label} answers, and knows of no leader"),
-            "see that this member reaches the others",
+            format!("{label} responds, but reports no raft leader"),
+            "check that this member can reach the other etcd members",
         ),
         Ok(Status { has_leader: false, .. }) => findings.problem(
             Subject::Etcd,
-            format!("{label} answers, and knows of no leader"),
-            "no host can take over until the members have elected one, so do not stop or restart any vip-elector: etcdctl \
-             endpoint status --cluster",
+            format!("{label} responds, but reports no raft leader"),
+            "check the members with `etcdctl endpoint status --cluster`. Do not stop or restart any vip-elector, \
+                 because no failover is possible until etcd has a raft leader",
         ),
         Ok(_) if endpoint.took > longest_answer / 2 => findings.warning(
             Subject::Etcd,
-            format!("{label} answers after {took} ms, and a leader loses its address after {} ms", longest_answer.as_millis()),
+            format!("{label} took {took} ms to respond, and at {} ms the leader loses the VIP", longest_answer.as_millis()),
             "find out why etcd is slow, or raise --lock-delay",
         ),
         Ok(Status { version, .. }) if version.is_empty() => findings.warning(
             Subject::Etcd,
             format!(
-                "{label} gives its status to root only, and serves no /metrics: if it is etcd's leader, the loss of its host \
-                 can take the address from another host for some seconds"
+                "{label} shows its status only to root, and does not serve /metrics; if this member fails while it is \
+                 the raft leader, a healthy host may lose the VIP for a few seconds"
             ),
-            "let that port serve HTTP, too (no --listen-client-http-urls), or upgrade etcd: 3.5 to 3.5.32, 3.6 to 3.6.12, and 3.4 to 3.5.32 on all members",
+            "remove etcd's --listen-client-http-urls so that this port also serves HTTP, or upgrade etcd: 3.5 to 3.5.32, 3.6 to 3.6.12, and 3.4 to 3.5.32 on all members",
         ),
         Ok(Status { version, .. }) => {
-            findings.ok(Subject::Etcd, format!("{label} answers within {} ms, version {version}", took + 1));
+            findings.ok(Subject::Etcd, format!("{label} responds within {} ms, version {version}", took + 1));
         }
     }
 }
@@ -163,7 +163,7 @@ fn judge_versions(endpoints: &[Asked], findings: &mut Findings) {
         };
         findings.warning(
             Subject::Members,
-            format!("a leader of etcd {version} that was stalled may end sessions that are alive, which can move an address"),
+            format!("etcd {version} can expire live sessions after its raft leader stalls, which can cause a needless failover"),
             upgrade,
         );
     }
@@ -174,8 +174,8 @@ fn judge_members(facts: &Facts, findings: &mut Findings) {
         (None | Some(..3), _) => {}
         (Some(members), 1) => findings.warning(
             Subject::Members,
-            format!("etcd has {members} members, and only one endpoint is named: without it, this host cannot take over"),
-            "name all members in dcs-endpoints, this host's own first",
+            format!("etcd has {members} members, but only one endpoint is configured; if that member is down, this host cannot take over"),
+            "list all members in dcs-endpoints, with the local member first",
         ),
         (Some(members), _) => findings.ok(Subject::Members, format!("etcd has {members} members")),
     }
@@ -186,7 +186,9 @@ fn judge_members(facts: &Facts, findings: &mut Findings) {
 /// The advice never skips a minor version, because a member that does so crashes the others.
 const fn cure_for_stalls(Version { series, patch }: Version) -> Option<&'static str> {
     match (series, patch) {
-        (Series(3, ..4), _) => Some("upgrade all members one series at a time, up to 3.4.31"),
+        (Series(3, ..4), _) => {
+            Some("upgrade all members one minor version at a time, up to 3.4.31")
+        }
         (Series(3, 4), ..31) => Some("upgrade to 3.4.31 or a later 3.4.x"),
         (Series(3, 5), ..13) => Some("upgrade to 3.5.13 or a later 3.5.x"),
         _ => None,
@@ -198,13 +200,14 @@ fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
     if user.as_deref() == Some("root") {
         findings.warning(
             Subject::User,
-            "doctor has logged in as root, which says nothing about the rights of another user",
-            "unset ETCDCTL_USER, which wins over the file; give the daemon a user with the role that acl-policy prints",
+            "doctor logged in to etcd as root, so it cannot check the permissions of another user",
+            "unset ETCDCTL_USER, which overrides the config file; give the daemon a user with the role from `vip-elector acl-policy`",
         );
     }
     let give_role = match user {
         Some(user) => format!("etcdctl user grant-role {} vip-elector", shell_word(user)),
-        None => "set etcd-user, or give the role to the user that has the common name of the client certificate".to_owned(),
+        None => "set etcd-user, or grant the role to the user named in the client certificate's CN"
+            .to_owned(),
     };
     if !rights.is_empty() && rights.iter().all(|(_, tried)| tried.is_ok()) {
         let what = "this host may read and write all keys that it needs";
@@ -218,20 +221,23 @@ fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
         };
         match (failure.kind == FailureKind::Denied, need.without) {
             (false, _) => {
-                return findings.unknown(Subject::User, failure, "see what is said of etcd above");
+                return findings.unknown(Subject::User, failure, "see the etcd findings above");
             }
             _ if !failure.has(&Cause::NoPermission) => {
                 return findings.problem(Subject::User, failure, GIVE_USER);
             }
             (true, None) => findings.problem(
                 Subject::User,
-                format!("this host may not write {keys}: nobody leads"),
-                format!("{}; and if that is done: {give_role}", need.command()),
+                format!("this host may not write {keys}, so it cannot become the leader"),
+                format!(
+                    "{}; if the role already has this permission: {give_role}",
+                    need.command()
+                ),
             ),
             (true, Some(without)) => {
                 findings.warning(
                     Subject::User,
-                    format!("this host may not write {keys}: {without}"),
+                    format!("this host may not write {keys}, so {without}"),
                     need.command(),
                 );
             }

@@ -22,28 +22,27 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     if facts.disturbs_ntpd && facts.lifetime < Some(QUIET_ENOUGH) {
         findings.warning(
             Subject::Lifetime,
-            "ntpd runs here, and each renewal of the address puts off its search for new ones: it may never answer on the virtual IP",
-            "if it should, write address-lifetime: 10s below vip-elector: on each host, and restart vip-elector; a dead daemon's \
-             address then stays on the interface that long, mute",
+            "ntpd may never listen on the VIP, because each refresh of the VIP's lifetime postpones ntpd's interface scan",
+            "to serve NTP on the VIP, set `address-lifetime: 10s` under `vip-elector:` on each host, and restart vip-elector; \
+                 after a crash, the VIP then stays on the interface for 10 s, with its traffic dropped",
         );
     }
     for Leftover { address, is_up } in &facts.leftovers {
         let command = leftovers::command(*address);
         let remedy = format!(
-            "start its daemon, or run: {command}; also keep the tables vip-elector out of saved rulesets"
+            "start the VIP's daemon, or run: {command}; also exclude vip-elector's tables from saved nftables rulesets"
         );
-        let left = format!(
-            "a daemon that was killed, or a saved ruleset, has left {address} in the fence"
-        );
+        let left =
+            format!("a killed daemon or a saved ruleset has left {address} in the nftables fence");
         match is_up {
             true => findings.problem(
                 Subject::Fence,
-                format!("{left}: another program has added it here, and it answers nobody"),
+                format!("{left}; another program has added this IP address, and the fence drops its traffic"),
                 remedy,
             ),
             false => findings.warning(
                 Subject::Fence,
-                format!("{left}: if another program adds it here, it will answer nobody"),
+                format!("{left}; if another program adds this IP address, the fence will drop its traffic"),
                 remedy,
             ),
         }

@@ -43,13 +43,13 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     for host::Process { name, pid, .. } in facts.host.rivals.iter().filter(|it| it.is_here) {
         let remedy = match name.as_str() {
             "vip-manager" => {
-                "once the follower runs: systemctl disable --now vip-manager. Until then, two hosts can have the address"
+                "once the follower is running, run `systemctl disable --now vip-manager`; until then, two hosts can have the VIP"
             }
-            _ => "see that it does not move the same address",
+            _ => "check that this program does not manage the same VIP",
         };
         findings.warning(
             Subject::Rivals,
-            format!("{name} runs here, process {pid}"),
+            format!("{name} is running on this host (process {pid})"),
             remedy,
         );
     }
@@ -57,12 +57,12 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
         match address {
             AddressFacts::TakenOver(vip) => findings.ok(
                 Subject::Address,
-                format!("{vip} is another program's, and the follower takes it over"),
+                format!("{vip} was added by another program; the follower will take it over"),
             ),
             AddressFacts::Guarded(why) => findings.problem(
                 Subject::Address,
                 why,
-                "do one of the two: until then, the follower does not start",
+                "apply one of these two fixes; until then, the follower cannot start",
             ),
             AddressFacts::Usual(Ok(facts)) => address::judge(facts, findings),
             AddressFacts::Usual(Err(why)) => findings.unknown(Subject::Address, why, AS_ROOT),
@@ -76,7 +76,7 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
             return findings.problem(
                 Subject::Leader,
                 why,
-                "correct that: until then, this host does not get the address",
+                "fix this error; until then, this host cannot get the VIP",
             );
         }
         Ok(Seen::Vacant) if facts.cluster.is_elsewhere() => {
@@ -89,17 +89,17 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
         Ok(Seen::Vacant | Seen::Unlocked { .. }) => {
             return findings.problem(
                 Subject::Leader,
-                "nobody leads",
-                "see patronictl list; if that shows a leader, check trigger-key",
+                "no Patroni leader found",
+                "run `patronictl list`; if it shows a leader, check trigger-key",
             );
         }
         Ok(Seen::Own { .. }) => "this host",
-        Ok(Seen::Other(name)) => name.as_deref().unwrap_or("not this host"),
+        Ok(Seen::Other(name)) => name.as_deref().unwrap_or("another host"),
     };
     findings.ok(
         Subject::Leader,
         format!(
-            "the address is for {leader}, as a read of {} ms has shown",
+            "the VIP belongs on {leader} (read in {} ms)",
             facts.took.as_millis()
         ),
     );
@@ -112,33 +112,34 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
     if terms.source == Source::Patroni && terms.is_managed && !facts.follow.is_for_replicas {
         findings.warning(
             Subject::Leader,
-            "only this host's Patroni is asked: if two Patronis say that they lead, both hosts have the address",
-            "if Patroni uses Consul or etcd3, name that store and its leader key in the file",
+            "only the local Patroni is queried; if two Patroni nodes both report being the leader, both get the VIP",
+            "if Patroni uses Consul or etcd3, set that store and Patroni's leader key in the config file",
         );
     }
 }
 
 fn judge_patroni(facts: &Facts, findings: &mut Findings) {
-    const LOST: &str = "without it, the primary loses the address while the store is silent";
+    const LOST: &str =
+        "without Patroni's API, the primary loses the VIP while the store is unreachable";
     let cluster = &facts.cluster;
     match (&cluster.own, cluster.other_name()) {
         (None, _) => {
-            let what = "trigger-key does not end in /leader, so Patroni is not asked, and every move takes a lock-delay";
-            return findings.warning(Subject::Patroni, what, format!("set patroni-url: {LOST}"));
+            let what = "trigger-key does not end in /leader, so Patroni is not queried, and every VIP move waits for the lock-delay";
+            return findings.warning(Subject::Patroni, what, format!("set patroni-url; {LOST}"));
         }
         (Some(Err(why)), _) => findings.warning(
             Subject::Patroni,
             why.clone(),
-            format!("check that Patroni runs and answers there, or set patroni-url: {LOST}"),
+            format!("check that Patroni is running and reachable, or set patroni-url; {LOST}"),
         ),
         (_, Some(name)) => findings.problem(
             Subject::Patroni,
-            format!("this host's Patroni is called {name}"),
-            "write that as trigger-value",
+            format!("the local Patroni is named {name}, which differs from trigger-value"),
+            "set trigger-value to Patroni's name",
         ),
         (Some(Ok(own)), None) => findings.ok(
             Subject::Patroni,
-            format!("this host's Patroni answers, with the scope {}", own.scope),
+            format!("the local Patroni responds (scope {})", own.scope),
         ),
     }
     let members: Vec<_> = cluster.members.keys().map(String::as_str).collect();
@@ -146,16 +147,16 @@ fn judge_patroni(facts: &Facts, findings: &mut Findings) {
         Some(why) => findings.warning(
             Subject::Members,
             why.clone(),
-            "correct that: without the members, every move takes a lock-delay",
+            "fix this error; without Patroni's member list, every VIP move waits for the lock-delay",
         ),
         None if cluster.has_us() => findings.ok(Subject::Members, members.join(", ")),
         None => findings.warning(
             Subject::Members,
             format!(
-                "this host is none of Patroni's members ({})",
+                "this host is not one of Patroni's members ({})",
                 members.join(", ")
             ),
-            "start Patroni here, or write its name as trigger-value",
+            "start Patroni on this host, or set trigger-value to its Patroni name",
         ),
     }
 }
@@ -170,18 +171,19 @@ fn judge_peers(facts: &Facts, findings: &mut Findings) {
     };
     let (port, cost) = (
         listen.port(),
-        "a move takes a lock-delay or more, connected clients are not told, and the primary loses the address if the store and a member are silent at once",
+        "VIP moves take at least the lock-delay, client connections are not reset, and the primary loses the VIP if the store and a member are both unreachable",
     );
     match &facts.daemon {
         _ if is_bound == Some(true) && facts.host.daemon_has_port == Some(false) => findings
             .warning(
                 Subject::Followers,
-                format!("another program has UDP {listen}: {cost}"),
-                "free the port (ss -ulnp shows who has it), or set peer-listen on all hosts",
+                format!("another program uses UDP {listen}, so {cost}"),
+                "free the port (`ss -ulnp` shows its owner), or set peer-listen on all hosts",
             ),
-        Some(daemon) if daemon.silent_hosts.is_empty() => {
-            findings.ok(Subject::Followers, format!("none is silent on UDP {port}"))
-        }
+        Some(daemon) if daemon.silent_hosts.is_empty() => findings.ok(
+            Subject::Followers,
+            format!("no follower is unreachable on UDP port {port}"),
+        ),
         // Unresponsive peers and a stopped daemon are already reported by the group's verdict.
         Some(_) | None => {}
     }

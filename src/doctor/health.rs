@@ -37,8 +37,8 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     if facts.is_silent {
         findings.problem(
             Subject::Daemon,
-            "the daemon of this host runs, and does not answer".to_owned(),
-            "if it was not started a moment ago, restart its unit",
+            "the daemon on this host is running, but does not respond".to_owned(),
+            "restart the daemon's service, unless it has only just started",
         );
     }
     // Do not report a failing Consul check again if the Consul findings already cover it.
@@ -51,8 +51,8 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     {
         findings.problem(
             Subject::Health,
-            format!("the daemon finds this host not healthy: {health}"),
-            "this host does not lead until that is corrected",
+            format!("the daemon reports this host as unhealthy: {health}"),
+            "fix the failing check; until then, this host cannot become the leader",
         );
     }
 }
@@ -66,21 +66,21 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             format!("{what} {why}"),
             match matches!(target, ProbeTarget::Unit(_)) {
                 true => UNIT_ADVICE,
-                false => "see that processes can be started (ulimit -u), and look again",
+                false => "check the process limit (ulimit -u), then rerun doctor",
             },
         ),
         (ProbeResult::Answered(Ok(())), Some((false, health))) => findings.warning(
             Subject::Health,
-            format!("{what} passes now, but the daemon finds this host not healthy: {health}"),
+            format!("{what} passes now, but the daemon reports this host as unhealthy: {health}"),
             format!(
-                "look again: the daemon believes {} good answers in a row; {}",
+                "rerun doctor, because the daemon waits for consecutive passes ({} needed); {}",
                 probe.rise,
                 differs(target)
             ),
         ),
         (ProbeResult::Answered(Ok(())), Some((true, _)) | None) => {
             let outside = match is_command && !facts.runs {
-                true => " here; ask again while the daemon runs, to try it in the daemon's sandbox",
+                true => " in this shell; rerun doctor while the daemon is running, to test it in the daemon's sandbox",
                 false => "",
             };
             findings.ok(Subject::Health, format!("{what} passes{outside}"));
@@ -88,14 +88,14 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
         (ProbeResult::Answered(Err(why)), _) if is_command && !facts.is_daemons_user => findings
             .unknown(
                 Subject::Health,
-                why.map(|why| format!("{what} {why}, run by this user, who is not the daemon's")),
+                why.map(|why| format!("{what} {why} (run as the current user, not as the daemon's user)")),
                 AS_ROOT,
             ),
         (ProbeResult::Answered(Err(why)), Some((true, _))) => findings.warning(
             Subject::Health,
-            why.map(|why| format!("{what} {why}, and the daemon still finds this host healthy")),
+            why.map(|why| format!("{what} {why}, but the daemon still reports this host as healthy")),
             format!(
-                "look again: the daemon believes {} failures in a row; {}",
+                "rerun doctor, because the daemon waits for consecutive failures ({} needed); {}",
                 probe.fall,
                 differs(target)
             ),
@@ -104,11 +104,11 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             Subject::Health,
             why.map(|why| {
                 if facts.runs && facts.daemon.is_none() {
-                    format!("{what} {why}; what the running daemon finds is not known")
+                    format!("{what} {why}; the running daemon's own result is unknown")
                 } else if probe.only_prefers {
-                    format!("{what} {why}: this host leads only while no other passes")
+                    format!("{what} {why}; this host can be the leader only while no other host is healthy")
                 } else {
-                    format!("{what} {why}: this host does not lead")
+                    format!("{what} {why}; this host cannot become the leader")
                 }
             }),
             remedy(target, why),
@@ -122,8 +122,8 @@ pub(super) fn judge_unit(name: &str, unit: &Unit, findings: &mut Findings) {
     if unit.get("LoadState") == "not-found" {
         findings.problem(
             Subject::Health,
-            format!("there is no unit {name} for the health check"),
-            "install it, or correct health-unit and reload",
+            format!("the health check's unit {name} does not exist"),
+            "install the unit, or correct health-unit and reload",
         );
     } else if unit.get("SubState") == "exited" {
         let real = match unit.get("ConsistsOf") {
@@ -150,7 +150,8 @@ pub(super) fn judge_stops(stops: &[String], findings: &mut Findings) {
 pub(super) fn judge_lack(store: &Wording, findings: &mut Findings) {
     findings.warning(
         Subject::Health,
-        "there is no health check: this host leads even if its service stops".to_owned(),
+        "no health check is configured, so the VIP stays on this host even if its service stops"
+            .to_owned(),
         format!("set {}", store.health_checks),
     );
 }
@@ -165,23 +166,25 @@ fn remedy(what: &ProbeTarget, why: &Explanation) -> String {
         | ProbeTarget::Port(_)
         | ProbeTarget::LocalPort(_)
         | ProbeTarget::All(_) => {
-            format!("start what should answer there, or correct --{option}")
+            format!("start the service that is being checked, or correct --{option}")
         }
         ProbeTarget::Unit(unit) if why.causes.contains(&Cause::UnitStarting) => {
             format!(
-                "it is starting; if that does not end, see `systemctl status {}`",
+                "wait for the unit to finish starting; if it hangs, check `systemctl status {}`",
                 shell_word(unit)
             )
         }
         ProbeTarget::Unit(unit) => format!(
-            "systemctl start {0}, and see `systemctl status {0}`; or correct --{option}",
+            "run `systemctl start {0}` and check `systemctl status {0}`, or correct --{option}",
             shell_word(unit)
         ),
         ProbeTarget::Interface(name) => format!(
-            "see `ip link show {}`, or correct --{option}",
+            "check `ip link show {}`, or correct --{option}",
             shell_word(name)
         ),
-        ProbeTarget::Command(_) => format!("correct the service or --{option}; {SCRIPTS_DROP_IN}"),
+        ProbeTarget::Command(_) => {
+            format!("fix the service, or correct --{option}; {SCRIPTS_DROP_IN}")
+        }
     }
 }
 
@@ -190,11 +193,11 @@ fn remedy(what: &ProbeTarget, why: &Explanation) -> String {
 fn differs(what: &ProbeTarget) -> &'static str {
     let is_unit = |part: &ProbeTarget| matches!(part, ProbeTarget::Unit(_));
     if what.has_command() {
-        "if that stays so, reload it in case it runs other settings, and see what its unit has for Environment="
+        "if the results still differ, reload the daemon in case its settings are outdated, and check Environment= in its unit"
     } else if what.parts().iter().any(is_unit) {
-        "if that stays so, reload it in case it runs other settings, and see that vip-elector-is-active.socket is active"
+        "if the results still differ, reload the daemon in case its settings are outdated, and check that vip-elector-is-active.socket is active"
     } else {
-        "if that stays so, reload it in case it runs other settings"
+        "if the results still differ, reload the daemon in case its settings are outdated"
     }
 }
 

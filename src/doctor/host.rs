@@ -99,7 +99,7 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     judge_rivals(facts, findings);
     judge_runtime(facts, findings);
     judge_heartbeats(facts, findings);
-    let cost = "the others first have to notice a leader's death, and then wait for the lock-delay (3 s by default)";
+    let cost = "a failover is slower, because the standbys must detect the failure and then wait for the lock-delay (3 s by default)";
     judge_takeover(facts, cost, findings);
     judge_clock(facts, findings);
 }
@@ -111,7 +111,7 @@ pub(super) fn judge_follower(facts: &Facts, findings: &mut Findings) {
     if facts.manage_vip {
         judge_capabilities(facts, findings);
     }
-    let cost = "if this host dies as the primary, the next one waits for the lock-delay (4 s by default) in place of 1 s";
+    let cost = "if this host fails as the primary, the new primary waits for the lock-delay (4 s by default) instead of 1 s";
     judge_takeover(facts, cost, findings);
     judge_clock(facts, findings);
 }
@@ -120,13 +120,17 @@ fn judge_daemons(facts: &Facts, findings: &mut Findings) {
     let mut all_seen = true;
     for (group, daemon) in &facts.daemons {
         match daemon {
-            Ok(Some(pid)) => {
-                findings.ok(Subject::Daemon, format!("process {pid} runs for {group}"))
-            }
-            Ok(None) => findings.ok(Subject::Daemon, format!("none runs for {group} yet")),
+            Ok(Some(pid)) => findings.ok(
+                Subject::Daemon,
+                format!("the daemon for {group} is running (process {pid})"),
+            ),
+            Ok(None) => findings.ok(
+                Subject::Daemon,
+                format!("no daemon is running for {group} yet"),
+            ),
             Err(why) => {
                 all_seen = false;
-                let what = format!("whether one runs for {group} is not known: {why}");
+                let what = format!("cannot check whether a daemon is running for {group}: {why}");
                 findings.unknown(Subject::Daemon, what, AS_ROOT);
             }
         }
@@ -135,15 +139,15 @@ fn judge_daemons(facts: &Facts, findings: &mut Findings) {
     // duplicate may be the real daemon.
     for Process { pid, is_here, .. } in facts.second_daemons.iter().filter(|_| all_seen) {
         let what = format!(
-            "process {pid} is a vip-elector with the same file and another runtime directory"
+            "process {pid} is a second vip-elector with the same config file but a different runtime directory"
         );
         if *is_here {
-            let remedy = "stop one of the two: they would take the address off each other";
+            let remedy = "stop one of the two daemons; each would remove the other's VIP";
             findings.problem(Subject::Daemon, what, remedy);
         } else {
             findings.unknown(
                 Subject::Daemon,
-                format!("{what}, or in a container"),
+                format!("{what}, possibly in a container"),
                 AS_ROOT,
             );
         }
@@ -152,23 +156,26 @@ fn judge_daemons(facts: &Facts, findings: &mut Findings) {
 
 fn judge_capabilities(facts: &Facts, findings: &mut Findings) {
     if !facts.manage_vip {
-        return findings.ok(Subject::Privileges, "none is needed without --manage-vip");
+        return findings.ok(
+            Subject::Privileges,
+            "no capabilities are needed without --manage-vip",
+        );
     }
     if facts.unmarked {
         findings.problem(
             Subject::Kernel,
             "--kernel-lease=off needs Linux 5.18 or later, which marks addresses as vip-elector's own",
-            "leave it out, or write auto",
+            "omit --kernel-lease, or set it to auto",
         );
     }
     let missing = match &facts.missing_capabilities {
         Ok(missing) if missing.is_empty() => {
             return findings.ok(
                 Subject::Privileges,
-                "CAP_NET_ADMIN and CAP_NET_RAW are to be had",
+                "CAP_NET_ADMIN and CAP_NET_RAW are available",
             );
         }
-        Ok(missing) => format!("this user has not {}", missing.join(" and ")),
+        Ok(missing) => format!("this user lacks {}", missing.join(" and ")),
         Err(why) => return findings.unknown(Subject::Privileges, why, AS_ROOT),
     };
     if let Some(pid) = facts.daemon() {
@@ -181,12 +188,12 @@ fn judge_capabilities(facts: &Facts, findings: &mut Findings) {
         findings.warning(
             Subject::Privileges,
             missing,
-            format!("the daemon needs them with --manage-vip: run it as root, or {DROP_IN}"),
+            format!("--manage-vip needs these capabilities; run the daemon as root, or {DROP_IN}"),
         );
     } else {
         findings.unknown(
             Subject::Privileges,
-            format!("{missing}, and the capabilities of the daemon's user are not known"),
+            format!("{missing}; cannot check the capabilities of the daemon's user"),
             AS_ROOT,
         );
     }
@@ -196,46 +203,46 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
     if !facts.sees_processes {
         return findings.unknown(
             Subject::Rivals,
-            "whether another program moves the address is not known: /proc shows no processes of others",
+            "cannot check for other programs that manage VIPs, because /proc hides other users' processes",
             AS_ROOT,
         );
     }
     if facts.rivals.is_empty() && facts.manage_vip {
         findings.ok(
             Subject::Rivals,
-            "no other program that moves addresses runs here",
+            "no other program that manages VIPs is running",
         );
     }
     for Process { name, pid, is_here } in &facts.rivals {
-        let what = format!("{name} runs here, process {pid}");
+        let what = format!("{name} is running on this host (process {pid})");
         match (name.as_str(), facts.manage_vip) {
             ("vip-manager", false) => {
-                findings.ok(Subject::Rivals, format!("{what}: it moves the address"));
+                findings.ok(Subject::Rivals, format!("{what} and manages the VIP"));
             }
             (_, _) if !is_here => {
                 findings.unknown(
                     Subject::Rivals,
-                    format!("{what}, or in a container"),
+                    format!("{what}, possibly in a container"),
                     AS_ROOT,
                 );
             }
             ("vip-manager", true) => findings.problem(
                 Subject::Rivals,
-                format!("{what}, and --manage-vip holds the address as well"),
-                "stop and disable vip-manager on all hosts, or leave --manage-vip out on all",
+                format!("{what}, but vip-elector also manages the VIP (--manage-vip)"),
+                "stop and disable vip-manager on all hosts, or omit --manage-vip on all hosts",
             ),
             (_, _) => findings.warning(
                 Subject::Rivals,
                 what,
-                "see that it does not move the same address",
+                "check that this program does not manage the same VIP",
             ),
         }
     }
     if !facts.manage_vip && !facts.rivals.iter().any(|rival| rival.name == "vip-manager") {
         findings.warning(
             Subject::Rivals,
-            "vip-manager does not run here, and --manage-vip is not given: nobody moves the address",
-            "start vip-manager, or give --manage-vip on all hosts",
+            "nothing manages the VIP on this host: vip-manager is not running, and --manage-vip is not set",
+            "start vip-manager, or set --manage-vip on all hosts",
         );
     }
 }
@@ -245,21 +252,21 @@ fn judge_runtime(facts: &Facts, findings: &mut Findings) {
     match writable {
         _ if facts.runtime_full => findings.warning(
             Subject::Runtime,
-            format!("the disk of {path} is full: a stop or a crash would cost more time"),
-            format!("make room there: df {path} and df -i {path} show what is used"),
+            format!("the file system of {path} is full, so recovery from a daemon restart or crash takes longer"),
+            format!("free up space; check `df {path}` and `df -i {path}`"),
         ),
-        Ok(()) => findings.ok(Subject::Runtime, format!("{path} can be written")),
+        Ok(()) => findings.ok(Subject::Runtime, format!("{path} is writable")),
         Err(why) if !facts.is_daemons_user => findings.unknown(
             Subject::Runtime,
-            format!("whether the daemon can write {path} is not known: {why} by this user"),
+            format!("cannot check whether the daemon can write to {path}; for the current user, {why}"),
             AS_ROOT,
         ),
         Err(why) => findings.warning(
             Subject::Runtime,
             format!(
-                "{path}: {why}; a crash would cost more time, and a second daemon not be noticed"
+                "{path}: {why}; recovery from a crash takes longer, and a duplicate daemon is not detected"
             ),
-            "run this as the daemon's user; RuntimeDirectory=vip-elector in the unit makes it",
+            "run doctor as the daemon's user; to create the directory, set RuntimeDirectory=vip-elector in the unit",
         ),
     }
 }
@@ -268,8 +275,8 @@ pub(super) fn judge_listen(unserved: Option<SocketAddr>, findings: &mut Findings
     if let Some(listen) = unserved {
         findings.warning(
             Subject::Listen,
-            format!("the daemon does not listen on TCP {listen}, so nobody gets its metrics"),
-            "give each daemon of this host a free port of its own in `listen` (ss -tlnp shows who has this one), and reload",
+            format!("the daemon is not listening on TCP {listen}, so its metrics are unavailable"),
+            "set `listen` to a different free port for each daemon (`ss -tlnp` shows the ports in use), then reload",
         );
     }
 }
@@ -279,7 +286,7 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
         return findings.ok(
             Subject::Heartbeats,
             format!(
-                "--peer-watch=off: a lost host is replaced when {} has noticed",
+                "heartbeats are off (--peer-watch=off), so a failover waits until {} detects the failure",
                 facts.store_name
             ),
         );
@@ -288,31 +295,31 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
     match is_bound {
         None => findings.unknown(
             Subject::Heartbeats,
-            format!("whether UDP {listen} is free is not known"),
-            "ss -uln shows it",
+            format!("cannot check whether UDP {listen} is free"),
+            "check with `ss -uln`",
         ),
         Some(true) if runs && facts.daemon_has_port == Some(true) => {
-            findings.ok(Subject::Heartbeats, format!("UDP {listen} is the daemon's"));
+            findings.ok(Subject::Heartbeats, format!("the daemon is listening on UDP {listen}"));
         }
         Some(true) if runs && facts.daemon_has_port == Some(false) => findings.warning(
             Subject::Heartbeats,
-            format!("another program has UDP {listen}, and not the daemon: a lost host is replaced later"),
-            "free the port (ss -ulnp shows who has it), or set --peer-listen to a free one and restart the daemon",
+            format!("another program uses UDP {listen}, so the daemon gets no heartbeats and a failover is slower"),
+            "free the port (`ss -ulnp` shows its owner), or set --peer-listen to a free port and restart the daemon",
         ),
         Some(true) if facts.daemon_may_run() => findings.unknown(
             Subject::Heartbeats,
-            format!("UDP {listen} is the daemon's, or another program's"),
+            format!("UDP {listen} is in use; cannot check whether by the daemon or by another program"),
             AS_ROOT,
         ),
         Some(true) => findings.warning(
             Subject::Heartbeats,
-            format!("another program has UDP {listen}: a lost host would be replaced later"),
-            "free the port (ss -ulnp shows who has it), or set --peer-listen on all hosts",
+            format!("another program uses UDP {listen}, so the daemon would get no heartbeats and a failover would be slower"),
+            "free the port (`ss -ulnp` shows its owner), or set --peer-listen on all hosts",
         ),
         Some(false) if runs => findings.warning(
             Subject::Heartbeats,
-            format!("the daemon does not listen on UDP {listen}"),
-            "look at its log for the reason, and restart it",
+            format!("the daemon is not listening on UDP {listen}"),
+            "check the daemon's log for the cause, then restart the daemon",
         ),
         Some(false) => findings.ok(Subject::Heartbeats, format!("UDP {listen} is free")),
     }
@@ -324,32 +331,32 @@ fn judge_takeover(facts: &Facts, cost: &str, findings: &mut Findings) {
     match &facts.takeover {
         None => {}
         Some(Takeover::Quick) => {
-            findings.ok(Subject::Takeover, "the kernel can mute the address of a leader that has died");
+            findings.ok(Subject::Takeover, "the kernel supports the nftables fence, which allows a fast takeover");
         }
-        Some(Takeover::Setting(setting)) => findings.ok(Subject::Takeover, format!("{setting}: {cost}")),
+        Some(Takeover::Setting(setting)) => findings.ok(Subject::Takeover, format!("{setting}; {cost}")),
         Some(Takeover::KernelLacks { missing, is_module }) => findings.warning(
             Subject::Takeover,
-            format!("the kernel has no {missing}: {cost}"),
+            format!("the kernel lacks {missing}; {cost}"),
             match is_module {
-                true => "load the module with modprobe nf_tables, or run a kernel that was built with this",
-                false => "for a faster takeover, run Linux 4.18 or later that was built with this; all else works without",
+                true => "run `modprobe nf_tables`, or use a kernel that has this feature",
+                false => "for a faster failover, use Linux 4.18 or later with this feature; everything else works without it",
             },
         ),
         // The missing capabilities are reported separately, and must be fixed first.
         Some(Takeover::Forbidden) if lacks_capabilities => findings.unknown(
             Subject::Takeover,
-            "whether the kernel can mute an address is not known without CAP_NET_ADMIN and CAP_NET_RAW",
+            "cannot test the nftables fence without CAP_NET_ADMIN and CAP_NET_RAW",
             AS_ROOT,
         ),
         Some(Takeover::Forbidden) => findings.warning(
             Subject::Takeover,
-            format!("the kernel does not let this process change nftables: {cost}"),
-            "see what forbids it: a security module, or the container that this runs in",
+            format!("the kernel does not let this process change nftables; {cost}"),
+            "check whether a security module or a container blocks nftables",
         ),
         Some(Takeover::Refused(why)) => findings.warning(
             Subject::Takeover,
-            format!("the kernel cannot mute an address: {cost}: {why}"),
-            "see that lo is up, and what `nft list ruleset` and the kernel's log say",
+            format!("cannot create the nftables fence ({why}); {cost}"),
+            "check that lo is up, then check `nft list ruleset` and the kernel log",
         ),
     }
 }
@@ -359,18 +366,18 @@ fn judge_clock(facts: &Facts, findings: &mut Findings) {
         Some(source @ ("jiffies" | "refined-jiffies" | "acpi_pm" | "hpet" | "pit")) => {
             findings.warning(
                 Subject::Clock,
-                format!("the kernel reads its time from {source}, which is slow or coarse"),
-                "find out why it does not trust a better one: dmesg | grep -i clocksource",
+                format!("the kernel's clock source is {source}, which is slow or coarse"),
+                "find out why the kernel does not use a better clock source: dmesg | grep -i clocksource",
             );
         }
         Some(source) => findings.ok(
             Subject::Clock,
-            format!("the kernel reads its time from {source}"),
+            format!("the kernel's clock source is {source}"),
         ),
         None => findings.unknown(
             Subject::Clock,
-            "the kernel does not say what it reads its time from",
-            "cat /sys/devices/system/clocksource/clocksource0/current_clocksource",
+            "cannot determine the kernel's clock source",
+            "check /sys/devices/system/clocksource/clocksource0/current_clocksource",
         ),
     }
     // Allow 1 s of slack: `suspended` is the difference between two clocks that are not read at the
@@ -379,11 +386,11 @@ fn judge_clock(facts: &Facts, findings: &mut Findings) {
         findings.warning(
             Subject::Clock,
             format!(
-                "this host was suspended for {} s since it was booted: it may wake with an address that is \
-                 another's by then, until the daemon has run",
+                "this host was suspended for {} s since boot; after waking, it may briefly hold a VIP \
+                 that has moved to another host",
                 facts.suspended.as_secs()
             ),
-            "keep it from sleeping: systemctl mask sleep.target suspend.target hibernate.target",
+            "disable suspend: systemctl mask sleep.target suspend.target hibernate.target",
         );
     }
 }

@@ -12,10 +12,10 @@ pub(super) fn judge(store: StoreKind, open_at: &[String], findings: &mut Finding
     }
     findings.warning(
         Subject::Access,
-        format!("anybody who reaches {} may write to {}, and so move the address or take it down", open_at.join(" or "), store.name()),
+        format!("any client that can reach {} can write to {} without credentials, and so move or remove the VIP", open_at.join(" or "), super::store_title(store)),
         match store {
-            StoreKind::Consul => "turn on ACLs with default_policy = \"deny\", and let requests without a token write nothing; or set client_addr to 127.0.0.1",
-            StoreKind::Etcd => "give each client a user, then run etcdctl auth enable; or ask for certificates with --client-cert-auth",
+            StoreKind::Consul => "enable ACLs with default_policy = \"deny\", and deny writes to requests without a token; or set client_addr to 127.0.0.1",
+            StoreKind::Etcd => "give each client a user, then run etcdctl auth enable; or require client certificates with --client-cert-auth",
         },
     );
 }

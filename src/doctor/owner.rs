@@ -14,18 +14,18 @@ pub(super) type Facts = Result<Ownership, Failure>;
 pub(super) fn judge(key: &str, facts: &Facts, store: &Wording, findings: &mut Findings) {
     match facts {
         Ok(Ownership::Ours) => {}
-        Ok(Ownership::Foreign { whose, instead }) => findings.problem(Subject::Lock, whose, format!("if this is a follower's file, add --follow to this command; {instead}")),
+        Ok(Ownership::Foreign { whose, instead }) => findings.problem(Subject::Lock, whose, format!("if this config file is for Patroni mode, add --follow to this command; {instead}")),
         Ok(Ownership::Hidden { rights }) => findings.unknown(
             Subject::Lock,
             format!(
-                "could not look whether {key} is Patroni's: the {} may not read `initialize` and `config` beside it", store.account
+                "cannot check whether {key} belongs to Patroni, because the {} may not read the sibling keys `initialize` and `config`", store.account
             ),
-            format!("make sure that it is not, or add {}", rights.join(" and ")),
+            format!("check that Patroni does not use this key, or add {}", rights.join(" and ")),
         ),
         Err(Failure { message, .. }) => findings.unknown(
             Subject::Lock,
-            format!("could not look whether {key} is another program's: {message}"),
-            format!("see what is said of {} above", store.name),
+            format!("cannot check whether {key} belongs to another program: {message}"),
+            format!("see the {} findings above", store.title),
         ),
     }
 }

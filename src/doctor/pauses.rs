@@ -24,12 +24,12 @@ pub(super) fn judge(daemon: &GroupReport, terms: LeaseTerms, findings: &mut Find
 
 fn judge_pause(pause: Duration, terms: LeaseTerms, findings: &mut Findings) {
     let (ms, delay) = (pause.as_millis(), terms.lock_delay());
-    let what = format!("the daemon's longest pause of the last day or two took {ms} ms");
+    let what = format!("the daemon was paused for up to {ms} ms in the last day or two");
     if pause + RESERVE.min(delay / 2) <= delay {
         return findings.ok(
             Subject::Pauses,
             format!(
-                "{what}, which moves nothing with a lock-delay of {}",
+                "{what}, which is too short to cause a failover with a lock-delay of {}",
                 Go(delay)
             ),
         );
@@ -39,14 +39,14 @@ fn judge_pause(pause: Duration, terms: LeaseTerms, findings: &mut Findings) {
         Duration::from_secs((pause + RESERVE).as_secs() + 1).max(LONGEST_DIRECT_LOCK_DELAY);
     let cost = match fitting > LONGEST_DIRECT_LOCK_DELAY {
         true => {
-            "a dead host then costs about a second more than that, and such a pause moves nothing but may silence the address"
+            "a failover then takes the lock-delay plus about 1 s, and such a pause causes no failover but may interrupt the VIP's traffic"
         }
-        false => "a dead host then costs that long",
+        false => "a failover then takes that long",
     };
     let remedy = match (fitting > MAX_LOCK_DELAY, fitting > terms.ttl()) {
         (true, _) => cause.to_owned(),
         (false, needs_ttl) => format!(
-            "set lock-delay: {}{} below vip-elector: on all machines, in place of any value there, and reload; {cost}; or {cause}",
+            "set lock-delay: {}{} under `vip-elector:` on all hosts, replacing any existing value, and reload ({cost}); or {cause}",
             Go(fitting),
             match needs_ttl {
                 true => format!(" and ttl: {}", Go(fitting)),
@@ -57,7 +57,7 @@ fn judge_pause(pause: Duration, terms: LeaseTerms, findings: &mut Findings) {
     findings.warning(
         Subject::Pauses,
         format!(
-            "{what}; a leader loses the address in a pause of nearly its lock-delay, which is {}",
+            "{what}; the leader loses the VIP if a pause comes close to the lock-delay of {}",
             Go(delay)
         ),
         remedy,
@@ -74,10 +74,10 @@ mod tests {
         let ms = Duration::from_millis;
         for (pause, delay, level, remedy) in [
             (400, 850, Level::Ok, ""),
-            (450, 850, Level::Warning, "set lock-delay: 2s below"),
-            (1490, 850, Level::Warning, "set lock-delay: 2s below"),
+            (450, 850, Level::Warning, "set lock-delay: 2s under"),
+            (1490, 850, Level::Warning, "set lock-delay: 2s under"),
             (1490, 2000, Level::Ok, ""),
-            (1600, 2000, Level::Warning, "set lock-delay: 3s below"),
+            (1600, 2000, Level::Warning, "set lock-delay: 3s under"),
             (
                 11_000,
                 2000,

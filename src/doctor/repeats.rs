@@ -15,7 +15,7 @@ impl Explained {
         for (endpoint, error) in &self.0 {
             short.what = short
                 .what
-                .replace(error, &format!("the error of {endpoint} above"));
+                .replace(error, &format!("see the error for {endpoint} above"));
         }
         if short.level != Level::Ok
             && matches!(short.about, Subject::Consul | Subject::Etcd | Subject::User)

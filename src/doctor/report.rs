@@ -49,7 +49,7 @@ impl Report {
             return format!(
                 "ok: no problem found in {}, {}, this host or the store\n{verdicts}",
                 counted(*groups, "group", "groups"),
-                counted(*addresses, "address", "addresses")
+                counted(*addresses, "VIP", "VIPs")
             );
         }
         let mut text = String::new();

@@ -26,8 +26,8 @@ pub(super) fn judge(members: &[Asked], installed: Option<Version>, findings: &mu
     if oldest < newest {
         findings.warning(
             Subject::Members,
-            format!("an upgrade of etcd to {newest} is half done: an earlier series runs at {behind}"),
-            format!("on one such machine at a time, {}, and run: sudo systemctl restart vip-elector-etcd", oldest.next().how_to_install()),
+            format!("the upgrade of etcd to {newest} is incomplete; an older minor version still runs at {behind}"),
+            format!("on each of these machines, one at a time, {}, and run: sudo systemctl restart vip-elector-etcd", oldest.next().how_to_install()),
         );
     }
     // An etcd cluster's version is the minor version of its oldest member.
@@ -44,7 +44,7 @@ pub(super) fn judge(members: &[Asked], installed: Option<Version>, findings: &mu
         findings.problem(
             Subject::Machine,
             misfit,
-            "do that before this machine or its etcd is restarted",
+            "fix the etcd version before you restart this machine or its etcd",
         );
     }
 }

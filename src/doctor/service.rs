@@ -49,12 +49,12 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
         Ok(Some((unit, true))) => findings.ok(Subject::Service, format!("{unit} is enabled")),
         Ok(Some((unit, false))) => findings.warning(
             Subject::Service,
-            format!("{unit} is not enabled: it would not start after a reboot"),
-            format!("systemctl enable {}", shell_word(unit)),
+            format!("{unit} is not enabled, so it will not start after a reboot"),
+            format!("run `systemctl enable {}`", shell_word(unit)),
         ),
         Err(why) => findings.unknown(
             Subject::Service,
-            format!("whether its unit is enabled is not known: {why}"),
+            format!("cannot check whether the daemon's unit is enabled: {why}"),
             AS_ROOT,
         ),
     }
@@ -77,9 +77,9 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
         let (unit, option, store) = (&tie.unit, tie.option, &tie.store);
         findings.warning(
             Subject::Service,
-            format!("{unit} has {option}={store}: it stops whenever that does, as in an upgrade, and may stay stopped"),
+            format!("{unit} has {option}={store}, so it stops whenever {store} stops, as in an upgrade, and may not start again"),
             format!(
-                "write Wants={store} instead; `systemctl cat {}` shows the file; then run `systemctl daemon-reload`",
+                "use Wants={store} instead (`systemctl cat {}` shows the file), then run `systemctl daemon-reload`",
                 shell_word(unit)
             ),
         );
@@ -87,21 +87,21 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     let Some(files) = &facts.closed_files else {
         return findings.unknown(
             Subject::Service,
-            "whether its user can read its files is not known",
+            "cannot check whether the service's user can read the configured files",
             AS_ROOT,
         );
     };
     for (option, file, obstacle) in files {
         findings.problem(
             Subject::Service,
-            format!("the service's user cannot read {file} ({option}): a reload fails, and so does its next start"),
+            format!("the service's user cannot read {file} ({option}), so the next reload or start will fail"),
             match obstacle {
                 Obstacle::Permissions if file == KEY => open_private_key(),
                 Obstacle::Permissions => format!(
-                    "see `namei -l {}`; let it read a secret by a group, with the drop-in secrets.conf, or by LoadCredential=",
+                    "check the permissions with `namei -l {}`; to share a secret, use a group (drop-in secrets.conf) or LoadCredential=",
                     shell_word(file)
                 ),
-                Obstacle::Sandbox => "its unit hides that folder: move the file to /etc/vip-elector".to_owned(),
+                Obstacle::Sandbox => "move the file to /etc/vip-elector; the unit's sandbox hides its current directory".to_owned(),
             },
         );
     }

@@ -23,30 +23,33 @@ pub(super) fn longest_answer(terms: &LeaseTerms) -> Duration {
 /// Adds a finding about `took`, the time that the store needed to confirm lock ownership. More than
 /// half of the allowed time gives a warning.
 pub(super) fn judge(kind: StoreKind, took: Duration, terms: LeaseTerms, findings: &mut Findings) {
-    let (about, store) = (kind.into(), kind.name());
+    let (about, store) = (kind.into(), super::store_title(kind));
     let (allowed, ms) = (longest_answer(&terms), took.as_millis());
     if took >= LONGEST_CALL {
         return findings.problem(
             about,
-            format!("{store} has not confirmed a lock within {}, which is too slow for any lock-delay", Go(LONGEST_CALL)),
-            format!("check that {store} has a quorum; if so, look at the disks of its servers, and at the network between them"),
+            format!("{store} did not confirm lock ownership within {}, which is too slow for any lock-delay", Go(LONGEST_CALL)),
+            format!("check that {store} has a quorum; if so, check the disks of its servers and the network between them"),
         );
     }
     if took <= allowed / 2 {
-        return findings.ok(about, format!("{store} proves a lock within {} ms", ms + 1));
+        return findings.ok(
+            about,
+            format!("{store} confirms lock ownership within {} ms", ms + 1),
+        );
     }
     let (option, value) = match terms.is_managed() {
         true => ("lock-delay", terms.lock_delay()),
         false => ("ttl", terms.ttl()),
     };
     let what = format!(
-        "{store} is too slow for a {option} of {}: a proof of the lock takes {ms} ms, more under load, and a leader can lose \
-         its address from {} ms on",
+        "{store} is too slow for a {option} of {}: confirming lock ownership takes {ms} ms (more under load), \
+                 and above {} ms the leader can lose the VIP",
         Go(value),
         allowed.as_millis()
     );
     let remedy = format!(
-        "find out why {store} is slow, often its disk; or set {} on all hosts, with which a failover takes longer",
+        "find out why {store} is slow (often its disk), or set {} on all hosts, which makes a failover slower",
         fitting_flags(took, terms)
     );
     match took > allowed {
@@ -108,7 +111,7 @@ mod tests {
             ),
             (600, companion(10), Level::Ok, ""),
             (600, companion(1), Level::Warning, "set --ttl=4s on"),
-            (2500, managed(20, 20), Level::Problem, "look at the disks"),
+            (2500, managed(20, 20), Level::Problem, "check the disks"),
         ] {
             let mut findings = Findings::default();
             judge(

@@ -19,7 +19,10 @@ pub(super) fn judge(verdict: &Verdict, is_new: bool, store: StoreKind, findings:
     }
     for reason in &verdict.reasons {
         match is_new && reason.is(Kind::NoLeader) {
-            true => findings.ok(Subject::Verdict, "none yet: no host has taken part"),
+            true => findings.ok(
+                Subject::Verdict,
+                "no verdict yet, because no host has joined the group",
+            ),
             false => add(reason, store, findings),
         }
     }
@@ -66,8 +69,8 @@ pub(crate) fn withdraw_ready(others: &[Reason], findings: &mut Vec<Finding>) {
     for Reason { what, .. } in others {
         problems.problem(
             Subject::Configuration,
-            format!("beside this one, {what}"),
-            "correct that file, and reload its daemon",
+            format!("for another daemon on this host, {what}"),
+            "fix that file, then reload its daemon",
         );
     }
     findings.splice(..0, problems.done());
@@ -75,7 +78,7 @@ pub(crate) fn withdraw_ready(others: &[Reason], findings: &mut Vec<Finding>) {
 
 fn remedy(reason: &Reason) -> String {
     match &reason.postponed {
-        Some(remedy) => format!("this may pass by itself within seconds; if it stays: {remedy}"),
+        Some(remedy) => format!("wait a few seconds; if this persists, {remedy}"),
         None => reason.remedy.clone(),
     }
 }

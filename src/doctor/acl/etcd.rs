@@ -12,7 +12,7 @@ use vip_store::text::shell_word;
 use crate::config::Config;
 
 const HEADER: &str = "\
-# What the user of vip-elector needs in etcd for this configuration, on every host. Run it as etcd's root:
+# Creates the etcd role for vip-elector on every host with this configuration. Run as etcd's root user:
 #
 #   vip-elector acl-policy ... | sh
 #   etcdctl user add vip-elector && etcdctl user grant-role vip-elector vip-elector
@@ -63,16 +63,21 @@ pub(in crate::doctor) fn needs(config: &Config) -> Vec<Need> {
             None,
         ));
     }
-    let purpose = "Drains of a host for all of its groups at once.";
+    let purpose = "Host-wide drains.";
     needs.push(need(
         HOST_DRAINS,
         true,
         purpose,
-        Some("such drains are not noticed"),
+        Some("host-wide drains are ignored"),
     ));
     if config.groups.iter().any(|it| it.liveness_ttl.is_some()) {
-        let without = "a daemon that is killed or frozen is replaced when the other hosts miss it, else after the session's TTL";
-        needs.push(need(DAEMONS, true, "--liveness-ttl.", Some(without)));
+        let without = "a killed or frozen daemon is only detected by missed heartbeats, or else after the session TTL";
+        needs.push(need(
+            DAEMONS,
+            true,
+            "The liveness check (--liveness-ttl).",
+            Some(without),
+        ));
     }
     needs
 }
@@ -82,10 +87,10 @@ pub(in crate::doctor) fn needs(config: &Config) -> Vec<Need> {
 pub(super) fn role(config: &Config) -> String {
     let mut text = String::from(HEADER);
     for need in needs(config) {
-        let without = need.without.unwrap_or("nobody leads");
+        let without = need.without.unwrap_or("no host can become the leader");
         let _ = writeln!(
             text,
-            "\n# {} Without it, {without}.\n{}",
+            "\n# {} Without this permission, {without}.\n{}",
             need.purpose,
             need.command()
         );
@@ -96,7 +101,7 @@ pub(super) fn role(config: &Config) -> String {
         .flatten()
         .collect();
     if !siblings.is_empty() {
-        text.push_str("\n# What Patroni keeps beside its leader key. Without it, that key is not recognised while Patroni is stopped.\n");
+        text.push_str("\n# Patroni's other keys. Without this permission, Patroni's leader key is not recognised while Patroni is stopped.\n");
     }
     for key in siblings {
         let _ = writeln!(text, "{}", grant("", "read", &key));

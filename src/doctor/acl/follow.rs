@@ -7,8 +7,7 @@ use vip_store::consul::rule::Rule;
 
 use super::etcd::grant;
 
-const BESIDE: &str =
-    "Patroni's members and settings. Without them, the follower asks this host's Patroni.";
+const BESIDE: &str = "Patroni's members and settings. Without this rule, the follower queries the local Patroni instead.";
 
 pub(super) fn rights(store: StoreKind, source: Source, key: &str) -> String {
     let prefix = key
@@ -34,6 +33,6 @@ pub(super) fn rights(store: StoreKind, source: Source, key: &str) -> String {
     let beside = beside.map(|rule| format!("\n# {BESIDE}\n{rule}\n"));
     let beside = beside.unwrap_or_default();
     format!(
-        "# What a follower needs for this configuration, on every host:\n#\n{head}\n# The leader's name.\n{leader}\n{beside}"
+        "# Permissions for vip-elector in Patroni mode, on every host with this configuration:\n#\n{head}\n# The leader's name.\n{leader}\n{beside}"
     )
 }

@@ -133,7 +133,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             },
             problem,
             "interface",
-            "no interface eth0",
+            "interface eth0 does not exist",
         ),
         (
             Facts {
@@ -151,19 +151,19 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             },
             warning,
             "interface",
-            "no Ethernet",
+            "not an Ethernet",
         ),
         (
             addressed(&[("192.0.2.1/24", "eth1")]),
             problem,
             "network",
-            "on eth1, and not on eth0",
+            "on eth1, but is configured for eth0",
         ),
         (
             addressed(&[]),
             warning,
             "network",
-            "no address of eth0 is in the network",
+            "eth0 has no IP address in the subnet",
         ),
         (
             Facts {
@@ -190,7 +190,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             },
             problem,
             "address",
-            "vip-elector did not put it there",
+            "vip-elector did not add it",
         ),
         (
             Facts {
@@ -199,7 +199,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             },
             warning,
             "address",
-            "this host does not lead",
+            "this host is not the leader",
         ),
         (
             Facts {
@@ -220,7 +220,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             },
             problem,
             "address",
-            "another vip-elector's on this host (process 7)",
+            "another vip-elector on this host (process 7)",
         ),
         (
             Facts {
@@ -229,7 +229,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             },
             problem,
             "address",
-            "does not have the address",
+            "does not have the VIP",
         ),
         (
             Facts {
@@ -239,7 +239,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             },
             problem,
             "address",
-            "somebody on the network has 192.0.2.200",
+            "another machine uses 192.0.2.200",
         ),
         (
             Facts {
@@ -248,7 +248,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             },
             problem,
             "rivals",
-            "/etc/netplan/a.yaml line 3 names 192.0.2.200",
+            "/etc/netplan/a.yaml line 3 contains 192.0.2.200",
         ),
         (
             Facts {
@@ -257,7 +257,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             },
             problem,
             "kernel",
-            "answers no ARP",
+            "does not respond to ARP",
         ),
         (
             Facts {
@@ -268,7 +268,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             },
             problem,
             "kernel",
-            "has no IPv6",
+            "IPv6 is disabled",
         ),
     ];
     for (facts, level, about, words) in rows {
@@ -291,7 +291,7 @@ fn vip_answering_after_leader_lost_session_is_only_warning() {
         &bad(&lost),
         Level::Warning,
         "address",
-        "web2, whose session",
+        "web2 has lost its session",
     );
     let [remedy] = <[String; 1]>::try_from(remedies(&lost)).unwrap();
     assert!(!remedy.contains("choose another"), "{remedy}");
@@ -354,16 +354,20 @@ fn remedy_never_advises_removing_hosts_own_ip() {
             ..carried.clone()
         };
         for (facts, why) in [
-            (with(on(&by_dhcp), None), "as DHCP does"),
-            (with(on(&only), None), "had no other before it"),
-            (with(on(&stray), static_one), "a.yaml line 3 names it"),
+            (with(on(&by_dhcp), None), "as with DHCP"),
+            (with(on(&only), None), "the first IP address on"),
+            (
+                with(on(&stray), static_one),
+                "configured in /etc/netplan/a.yaml line 3",
+            ),
         ] {
             assert_alone(&bad(&facts), Level::Problem, "address", why);
-            let expected = "choose another virtual IP, and write it into the file as ip";
+            let expected = "set `ip` in the config file to an unused IP address";
             assert_eq!(remedies(&facts), [expected], "{facts:?}");
         }
     }
-    let expected = "stop what adds it, then ip address del 192.0.2.200/24 dev eth0";
+    let expected =
+        "stop the program that adds the VIP, then run `ip address del 192.0.2.200/24 dev eth0`";
     assert_eq!(remedies(&with(stray.clone(), None)), [expected]);
     let by_keepalived = remedies(&with(stray, Some("/etc/keepalived/keepalived.conf")));
     assert_eq!(by_keepalived[0], expected);
@@ -382,9 +386,9 @@ fn remedy_for_ip_conflict_first_suggests_choosing_another_vip() {
     };
     for facts in [answered, named] {
         let [remedy] = <[String; 1]>::try_from(remedies(&facts)).unwrap();
-        let (first, _) = remedy.split_once("else").unwrap();
+        let (first, _) = remedy.split_once("otherwise").unwrap();
         assert!(first.contains("own"), "{remedy}");
-        assert!(first.contains("choose another virtual IP"), "{remedy}");
+        assert!(first.contains("choose another VIP"), "{remedy}");
     }
 }
 
@@ -395,7 +399,12 @@ fn duplicate_vip_on_another_interface_is_only_warning() {
         leadership: led_by(Some("web1")),
         ..good()
     };
-    assert_alone(&bad(&leading), Level::Warning, "address", "is on lo, too");
+    assert_alone(
+        &bad(&leading),
+        Level::Warning,
+        "address",
+        "was also added to lo",
+    );
 }
 
 #[test]
@@ -411,7 +420,7 @@ fn unreadable_vip_facts_are_reported_as_unknown() {
                 ..good()
             },
             "address",
-            "not known who put it there",
+            "which program added it",
         ),
         (
             Facts {
@@ -420,7 +429,7 @@ fn unreadable_vip_facts_are_reported_as_unknown() {
                 ..good()
             },
             "address",
-            "whether its daemon runs is not known",
+            "cannot check whether its daemon is running",
         ),
         (
             Facts {
@@ -428,7 +437,7 @@ fn unreadable_vip_facts_are_reported_as_unknown() {
                 ..good()
             },
             "rivals",
-            "/etc/netplan/a.yaml cannot be read",
+            "cannot read /etc/netplan/a.yaml",
         ),
         (
             Facts {
@@ -436,7 +445,7 @@ fn unreadable_vip_facts_are_reported_as_unknown() {
                 ..good()
             },
             "kernel",
-            "cannot be read",
+            "cannot check whether eth0 responds to ARP",
         ),
     ];
     for (facts, about, words) in rows {

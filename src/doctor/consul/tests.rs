@@ -129,13 +129,13 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             with_endpoint(|one| one.answer = Ok(None)),
             problem,
             "consul",
-            "knows of no raft leader",
+            "reports no raft leader",
         ),
         (
             with_endpoint(|one| one.took = Duration::from_millis(334)),
             warning,
             "consul",
-            "answers after 334 ms, and a leader loses its address after 600 ms",
+            "took 334 ms to respond, and at 600 ms the leader loses the VIP",
         ),
         (
             with_endpoint(|one| one.local = Some(false)),
@@ -156,7 +156,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             token(Some("2027-01-01T00:00:00Z"), false, vec![]),
             warning,
             "token",
-            "until 2027-01-01",
+            "expires at 2027-01-01",
         ),
         (
             token(None, false, vec![right(denied(), true)]),
@@ -183,7 +183,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             },
             problem,
             "ttl",
-            "refuse --ttl=10s: they take 15s to 24h",
+            "rejects --ttl=10s; the allowed range is 15s to 24h",
         ),
         (
             Facts {
@@ -192,7 +192,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             },
             Level::Unknown,
             "ttl",
-            "did not say",
+            "cannot determine",
         ),
         (
             with_agent(AgentSettings {
@@ -225,19 +225,19 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             with_check(definition("30s", "1s", "passing")),
             warning,
             "check",
-            "noticed within 31s",
+            "detected within 31s",
         ),
         (
             with_check(definition("10s", "0s", "passing")),
             warning,
             "check",
-            "noticed within 20s",
+            "detected within 20s",
         ),
         (
             with_check(definition("2s", "1s", "")),
             warning,
             "check",
-            "critical from the agent's start",
+            "starts as critical",
         ),
     ];
     for (facts, level, about, words) in rows {
@@ -314,7 +314,7 @@ fn token_permissions_are_unknown_if_doctor_has_no_token() {
             lacks_daemons_token: true,
             ..good()
         };
-        assert_alone(&bad(&facts), Level::Unknown, "token", "was given none");
+        assert_alone(&bad(&facts), Level::Unknown, "token", "doctor has none");
     }
 }
 

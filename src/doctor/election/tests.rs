@@ -123,23 +123,23 @@ fn lock_and_host_name_faults_have_expected_severity() {
         // The token may not read sessions.
         (
             facts(Some((lock, "web1", None)), &[("web1", None)]),
-            Some((Level::Unknown, "name", "is not known")),
+            Some((Level::Unknown, "name", "cannot check whether")),
         ),
         (
             facts(Some((lock, "web1", None)), &[]),
-            Some((Level::Unknown, "name", "is not known")),
+            Some((Level::Unknown, "name", "cannot check whether")),
         ),
         (
             facts(Some((0, "x", None)), &[]),
-            Some((problem, "lock", "is a regular key (flags 0), and no lock")),
+            Some((problem, "lock", "is a regular key (flags 0), not a lock")),
         ),
         (
             facts(Some((lock, "web1", Some("n2"))), &[]),
-            Some((problem, "name", "n2 takes part as web1, too")),
+            Some((problem, "name", "n2 also uses the name web1")),
         ),
         (
             facts(None, &[("web1", Some("n2"))]),
-            Some((problem, "name", "n2 takes part as web1, too")),
+            Some((problem, "name", "n2 also uses the name web1")),
         ),
         (
             facts(None, &[("web1.example.com", Some("n1"))]),
@@ -147,7 +147,7 @@ fn lock_and_host_name_faults_have_expected_severity() {
         ),
         (
             facts(None, &[("web2.example.com", Some("n2"))]),
-            Some((warning, "name", "one name is short and the other full")),
+            Some((warning, "name", "mix short and fully qualified")),
         ),
         (facts(None, &[("10.0.0.1", Some("n2"))]), None),
     ];
@@ -254,7 +254,7 @@ fn missing_machine_id_is_reported_if_vouching_is_enabled() {
     without_id.own.vouching = Vouching::NoMachineId;
     let found = bad(&without_id);
     assert!(
-        found[0].2.starts_with("/etc/machine-id has no id"),
+        found[0].2.starts_with("/etc/machine-id has no valid ID"),
         "{found:?}"
     );
     for vouching in [Vouching::Off, Vouching::NotNeeded] {

@@ -67,10 +67,16 @@ pub(in crate::doctor) fn run(
     host::judge(&facts.host, &mut findings);
     if config.address_options.is_witness {
         findings.remove(&[Subject::Health, Subject::Maintenance, Subject::Rivals]);
-        findings.ok(Subject::Witness, "this host vouches for the leader, and needs no health check and no interface for the address");
+        findings.ok(
+            Subject::Witness,
+            "this host is a witness, so it needs no health check and no interface for the VIP",
+        );
     }
 
-    let unjudged = Verdict::unknown("the group was not judged", "see vip-elector status");
+    let unjudged = Verdict::unknown(
+        "cannot determine whether a failover would work",
+        "run `vip-elector status`",
+    );
     for one in &facts.groups {
         let view = one.read.view.as_ref().filter(|_| !may_be_manual);
         let verdict = view.map(|view| &view.verdict);

@@ -106,7 +106,7 @@ async fn rights(
             "service_prefix" => seen(client.services_seen(timeout).await),
             "node_prefix" => seen(client.nodes_seen(timeout).await),
             "agent_prefix" => seen(client.agent_settings(timeout).await.map(|_| 1)),
-            other => Verdict::Unknown(format!("nobody knows how to try {other}")),
+            other => Verdict::Unknown(format!("doctor cannot test {other} rules")),
         };
         rights.push(Right {
             vital: need.is_vital && !has_enough,
@@ -134,7 +134,7 @@ fn keys_below(config: &Config, prefix: &str) -> Vec<String> {
 /// entries that a token may not read, and versions before 1.11 do so silently.
 fn seen(count: Result<usize, Failure>) -> Verdict {
     match count {
-        Ok(0) => Verdict::Denied("consul shows none".to_owned()),
+        Ok(0) => Verdict::Denied("Consul returned no entries".to_owned()),
         Ok(_) => Verdict::Allowed,
         Err(failure) => Verdict::of(failure),
     }

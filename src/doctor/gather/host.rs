@@ -56,7 +56,7 @@ pub(super) fn look(config: &Config) -> Facts {
     let user = Uid::effective();
     let is_own = |pid: &u32| FileRights::of(*pid).is_ok_and(|rights| rights.user == user.as_raw());
     Facts {
-        store_name: config.wording().name,
+        store_name: config.wording().title,
         manage_vip: config.manage_vip,
         is_daemons_user: user.is_root()
             || fs::metadata(directory.path()).is_ok_and(|data| data.uid() == user.as_raw())
@@ -263,10 +263,10 @@ fn writable(directory: &Path) -> Result<(), String> {
     let there = directory.ancestors().find(|above| above.exists());
     let there = there.unwrap_or(Path::new("/"));
     if !there.is_dir() {
-        return Err(format!("{} is no directory", there.display()));
+        return Err(format!("{} is not a directory", there.display()));
     }
     access(there, AccessFlags::W_OK | AccessFlags::X_OK)
-        .map_err(|error| format!("{} cannot be written ({})", there.display(), error.desc()))
+        .map_err(|error| format!("{} is not writable ({})", there.display(), error.desc()))
 }
 
 /// Returns the configured HTTP `listen` address if the running daemon has no socket there. A daemon
@@ -370,6 +370,6 @@ mod tests {
         let file = directory.path().join("file");
         fs::write(&file, "").unwrap();
         let said = writable(&file.join("below")).unwrap_err();
-        assert!(said.ends_with("file is no directory"), "{said}");
+        assert!(said.ends_with("file is not a directory"), "{said}");
     }
 }

@@ -50,7 +50,7 @@ fn failed_health_check_is_problem_unless_daemon_reports_healthy() {
         (
             failed,
             Some(true),
-            Some((warning, "still finds this host healthy")),
+            Some((warning, "still reports this host as healthy")),
         ),
     ] {
         for what in [url(), command()] {
@@ -84,7 +84,12 @@ fn daemon_health_is_described_as_unknown_without_its_report() {
         runs: true,
         ..facts(url(), Err("failed"), None)
     };
-    assert_alone(&bad(&unheard), Level::Problem, "health", "not known");
+    assert_alone(
+        &bad(&unheard),
+        Level::Problem,
+        "health",
+        "result is unknown",
+    );
 }
 
 #[test]
@@ -94,7 +99,7 @@ fn unresponsive_daemon_is_reported_as_problem() {
         is_silent: true,
         ..facts(url(), Ok(()), None)
     };
-    assert_alone(&bad(&frozen), Level::Problem, "daemon", "does not answer");
+    assert_alone(&bad(&frozen), Level::Problem, "daemon", "does not respond");
 }
 
 #[test]

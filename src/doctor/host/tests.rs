@@ -76,7 +76,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             warning,
             "privileges",
-            "has not CAP_NET_RAW",
+            "lacks CAP_NET_RAW",
         ),
         (
             Facts {
@@ -94,7 +94,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             problem,
             "rivals",
-            "process 9, and --manage-vip holds the address as well",
+            "(process 9), but vip-elector also manages the VIP",
         ),
         (
             Facts {
@@ -103,7 +103,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             warning,
             "rivals",
-            "keepalived runs here, process 9",
+            "keepalived is running on this host (process 9)",
         ),
         (
             Facts {
@@ -112,7 +112,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             warning,
             "rivals",
-            "nobody moves the address",
+            "nothing manages the VIP",
         ),
         (
             Facts {
@@ -121,7 +121,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             problem,
             "daemon",
-            "process 9 is a vip-elector with the same file",
+            "process 9 is a second vip-elector with the same config file",
         ),
         (
             Facts {
@@ -139,7 +139,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             warning,
             "runtime",
-            "the disk of /run/vip-elector is full",
+            "the file system of /run/vip-elector is full",
         ),
         (
             Facts {
@@ -148,7 +148,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             warning,
             "heartbeats",
-            "another program has UDP 0.0.0.0:8547",
+            "another program uses UDP 0.0.0.0:8547",
         ),
         (
             Facts {
@@ -157,7 +157,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             warning,
             "heartbeats",
-            "another program has UDP 0.0.0.0:8547, and not the daemon",
+            "another program uses UDP 0.0.0.0:8547, so the daemon gets no",
         ),
         (
             Facts {
@@ -166,7 +166,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             warning,
             "heartbeats",
-            "does not listen",
+            "is not listening",
         ),
         (
             Facts {
@@ -178,7 +178,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             warning,
             "takeover",
-            "the kernel has no sets of nf_tables (Linux 4.18): the others first have to notice",
+            "the kernel lacks sets of nf_tables (Linux 4.18); a failover is slower",
         ),
         (
             Facts {
@@ -196,7 +196,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             warning,
             "takeover",
-            "cannot mute an address",
+            "cannot create the nftables fence (no memory)",
         ),
         (
             Facts {
@@ -205,7 +205,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             warning,
             "clock",
-            "from hpet",
+            "is hpet",
         ),
         (
             Facts {
@@ -214,7 +214,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             },
             Level::Unknown,
             "clock",
-            "does not say",
+            "cannot determine",
         ),
         (
             Facts {
