@@ -93,7 +93,10 @@ fn arrange<'a>(
             Some(groups) => groups,
             None => finding.group.as_deref().into_iter().collect(),
         };
-        match sections.iter_mut().rfind(|it| it.groups == groups) {
+        match sections
+            .iter_mut()
+            .rfind(|section| section.groups == groups)
+        {
             Some(section) => section.findings.push(finding),
             None => sections.push(Section {
                 groups,

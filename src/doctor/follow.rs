@@ -40,7 +40,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     judge_patroni(facts, findings);
     host::judge_follower(&facts.host, findings);
     judge_peers(facts, findings);
-    for host::Process { name, pid, .. } in facts.host.rivals.iter().filter(|it| it.is_here) {
+    for host::Process { name, pid, .. } in facts.host.rivals.iter().filter(|rival| rival.is_here) {
         let remedy = match name.as_str() {
             "vip-manager" => {
                 "once the follower is running, run `systemctl disable --now vip-manager`; until then, two hosts can have the VIP"

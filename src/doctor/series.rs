@@ -21,8 +21,10 @@ pub(super) fn judge(members: &[Asked], installed: Option<Version>, findings: &mu
     let (Some(oldest), Some(newest)) = (all.clone().min(), all.max()) else {
         return;
     };
-    let behind = running.iter().filter(|it| it.version.series < newest);
-    let behind = Vec::from_iter(behind.map(|it| it.machine.as_str())).join(" and ");
+    let behind = running
+        .iter()
+        .filter(|member| member.version.series < newest);
+    let behind = Vec::from_iter(behind.map(|member| member.machine.as_str())).join(" and ");
     if oldest < newest {
         findings.warning(
             Subject::Members,
@@ -69,7 +71,11 @@ mod tests {
         });
         let mut findings = Findings::of(None);
         judge(&members, Version::read(installed), &mut findings);
-        findings.done().into_iter().map(|it| it.what).collect()
+        findings
+            .done()
+            .into_iter()
+            .map(|finding| finding.what)
+            .collect()
     }
 
     #[test]

@@ -70,7 +70,11 @@ pub(in crate::doctor) fn needs(config: &Config) -> Vec<Need> {
         purpose,
         Some("host-wide drains are ignored"),
     ));
-    if config.groups.iter().any(|it| it.liveness_ttl.is_some()) {
+    if config
+        .groups
+        .iter()
+        .any(|group| group.liveness_ttl.is_some())
+    {
         let without = "a killed or frozen daemon is only detected by missed heartbeats, or else after the session TTL";
         needs.push(need(
             DAEMONS,

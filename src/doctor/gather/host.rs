@@ -123,7 +123,10 @@ fn daemon_has_port(daemons: &[u32], sockets: &[Socket], has_others: bool) -> Opt
 /// Determines whether the settings and the kernel allow a fast takeover from a dead leader. This
 /// only tests whether the nftables fence could be created.
 fn takeover(config: &Config) -> Option<Takeover> {
-    let is_for_replicas = config.follow.as_ref().is_some_and(|it| it.is_for_replicas);
+    let is_for_replicas = config
+        .follow
+        .as_ref()
+        .is_some_and(|follow| follow.is_for_replicas);
     if !config.manage_vip || config.address_options.is_witness || is_for_replicas {
         return None;
     }
@@ -239,7 +242,7 @@ fn flock(line: &str) -> Option<(FileId, u32)> {
 }
 
 fn holder(lock: &Path, locked: &[(FileId, u32)]) -> io::Result<Option<u32>> {
-    let id = |path: &Path| fs::metadata(path).map(|it| (it.dev(), it.ino()));
+    let id = |path: &Path| fs::metadata(path).map(|data| (data.dev(), data.ino()));
     let file = match id(lock) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file?,
@@ -249,11 +252,12 @@ fn holder(lock: &Path, locked: &[(FileId, u32)]) -> io::Result<Option<u32>> {
         let open = fs::read_dir(format!("/proc/{pid}/fd"))
             .into_iter()
             .flatten();
-        open.flatten().any(|it| id(&it.path()).ok() == Some(file))
+        open.flatten()
+            .any(|entry| id(&entry.path()).ok() == Some(file))
     };
     let holder = locked
         .iter()
-        .find(|(it, pid)| *it == file || it.1 == file.1 && has_open(*pid));
+        .find(|(other, pid)| *other == file || other.1 == file.1 && has_open(*pid));
     Ok(holder.map(|(_, pid)| *pid))
 }
 
@@ -319,7 +323,7 @@ mod tests {
     fn lock_with_same_inode_on_other_device_is_ignored() {
         let lock = tempfile::NamedTempFile::new().unwrap();
         let about = fs::metadata(&lock).unwrap();
-        let [here, elsewhere] = [0, 1].map(|it| (about.dev() + it, about.ino()));
+        let [here, elsewhere] = [0, 1].map(|offset| (about.dev() + offset, about.ino()));
         let of = |locked: &[_]| holder(lock.path(), locked).unwrap();
         assert_eq!(of(&[(elsewhere, u32::MAX), (here, 7)]), Some(7));
         assert_eq!(of(&[(elsewhere, u32::MAX)]), None);

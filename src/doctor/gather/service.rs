@@ -35,7 +35,7 @@ pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
         let closed = files.iter().filter_map(|(option, file)| {
             let obstacle = match fs::File::open(file) {
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => Obstacle::Permissions,
-                _ if known.is_some_and(|it| it.hides(file)) => Obstacle::Sandbox,
+                _ if known.is_some_and(|unit| unit.hides(file)) => Obstacle::Sandbox,
                 _ => return None,
             };
             Some((*option, file.display().to_string(), obstacle))
@@ -59,7 +59,7 @@ pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
     Facts {
         never_restarts: known.is_some_and(|unit| unit.get("Restart") == "no"),
         ties: units.flat_map(Unit::ties).collect(),
-        unit: unit.map(|unit| unit.map(|it| (it.get("Id").to_owned(), it.is_enabled()))),
+        unit: unit.map(|unit| unit.map(|found| (found.get("Id").to_owned(), found.is_enabled()))),
         closed_files,
     }
 }
@@ -73,7 +73,7 @@ fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, Strin
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
         let Some(name) = groups
             .split(['/', '\n'])
-            .rfind(|it| it.ends_with(".service"))
+            .rfind(|part| part.ends_with(".service"))
         else {
             return Ok(None);
         };
@@ -81,13 +81,13 @@ fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, Strin
         // terminal's unit.
         return Ok(show(&[name])?
             .pop()
-            .filter(|it| it.get("MainPID") == pid.to_string()));
+            .filter(|unit| unit.get("MainPID") == pid.to_string()));
     }
     let named = config
         .directory
         .as_ref()
-        .or(config.groups.first().map(|it| &it.file));
-    let Some(path) = named.and_then(|it| path::absolute(it).ok()) else {
+        .or(config.groups.first().map(|group| &group.file));
+    let Some(path) = named.and_then(|path| path::absolute(path).ok()) else {
         return Ok(None);
     };
     let kind = if path.starts_with(FOLLOWER_FILES) {
@@ -100,8 +100,8 @@ fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, Strin
         path.file_stem().unwrap_or(path.as_os_str()).display()
     );
     let units = show(&[&DAEMONS[..], &[&instance]].concat())?;
-    let units = units.into_iter().filter(|it| it.reads(&path));
-    Ok(units.max_by_key(|it| (it.get("ActiveState") != "inactive", it.is_enabled())))
+    let units = units.into_iter().filter(|unit| unit.reads(&path));
+    Ok(units.max_by_key(|unit| (unit.get("ActiveState") != "inactive", unit.is_enabled())))
 }
 
 impl Unit {
@@ -111,7 +111,7 @@ impl Unit {
         let ties = ["Requires", "BindsTo", "PartOf"]
             .into_iter()
             .flat_map(|option| {
-                let stores = self.get(option).split(' ').filter(|it| is_store(it));
+                let stores = self.get(option).split(' ').filter(|name| is_store(name));
                 stores.map(move |store| Tie {
                     unit: self.get("Id").to_owned(),
                     option,
@@ -129,7 +129,7 @@ impl Unit {
 
     fn hides(&self, file: &Path) -> bool {
         let file = fs::canonicalize(file).unwrap_or_else(|_| PathBuf::from(file));
-        let is_in = |folders: &[&str]| folders.iter().any(|it| file.starts_with(it));
+        let is_in = |folders: &[&str]| folders.iter().any(|folder| file.starts_with(folder));
         self.get("ProtectHome") == "yes" && is_in(&["/home", "/root", "/run/user"])
             || self.get("PrivateTmp") == "yes" && is_in(&["/tmp", "/var/tmp"])
     }
@@ -143,9 +143,9 @@ impl Unit {
             |id| User::from_uid(Uid::from_raw(id)),
         );
         let (user, group, others) = match account.ok().flatten() {
-            Some(it) => {
-                let others = getgrouplist(&CString::new(it.name).ok()?, it.gid).ok()?;
-                (it.uid.as_raw(), it.gid.as_raw(), others)
+            Some(user) => {
+                let others = getgrouplist(&CString::new(user.name).ok()?, user.gid).ok()?;
+                (user.uid.as_raw(), user.gid.as_raw(), others)
             }
             None if self.get("DynamicUser") == "yes" => (DYNAMIC_ID, DYNAMIC_ID, Vec::new()),
             None if name.is_empty() => (0, 0, Vec::new()),
@@ -163,7 +163,7 @@ impl Unit {
         Some(FileRights {
             user,
             group: id(self.get("Group")).unwrap_or(group),
-            groups: named.chain(others.iter().map(|it| it.as_raw())).collect(),
+            groups: named.chain(others.iter().map(|gid| gid.as_raw())).collect(),
             reads_all: self.get("AmbientCapabilities").contains("cap_dac_"),
         })
     }
@@ -177,8 +177,8 @@ fn is_store(unit: &str) -> bool {
     let stem = unit.strip_suffix(".service").unwrap_or_default();
     let template = stem.split('@').next().unwrap_or_default();
     let mut words = template.rsplit(['-', '_', '.']);
-    let last = words.find(|it| !ROLES.contains(it));
-    last.is_some_and(|it| STORES.contains(&it))
+    let last = words.find(|word| !ROLES.contains(word));
+    last.is_some_and(|word| STORES.contains(&word))
 }
 
 #[cfg(test)]
