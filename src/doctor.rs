@@ -36,8 +36,7 @@ pub(crate) mod verdict;
 use std::{io, thread};
 
 use thiserror::Error;
-use vip_store::access::Endpoint;
-use vip_store::access::StoreKind;
+use vip_store::access::{Endpoint, StoreKind};
 
 use self::examine::Examination;
 use self::report::{Findings, Report, Subject};
@@ -62,7 +61,7 @@ pub(crate) enum Error {
     /// No thread could be started to look up host names.
     #[error(
         "cannot start a thread for DNS lookups; raise this user's process limit (ulimit -u), or use \
-                 IP addresses instead of host names"
+         IP addresses instead of host names"
     )]
     Thread(#[source] io::Error),
     /// The async runtime could not be created.

@@ -28,7 +28,7 @@ pub(super) fn judge(
             Subject::Configuration,
             mistake,
             "fix the file, then reload the daemon. Until then, a running daemon keeps its old settings, and a \
-                 stopped one cannot start. This file's group was not checked",
+             stopped one cannot start. This file's group was not checked",
         );
     }
     if config.all_warnings().next().is_none() && mistakes.is_none() {

@@ -225,7 +225,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
             Subject::Consul,
             format!("{label} responds, but reports no raft leader"),
             "check the servers with `consul operator raft list-peers`. Do not stop or restart any vip-elector, \
-                 because no failover is possible until Consul has a raft leader",
+             because no failover is possible until Consul has a raft leader",
         ),
         Ok(Some(leader)) if took > wanted.longest_answer / 2 => findings.warning(
             Subject::Consul,
@@ -249,7 +249,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
             Subject::Consul,
             format!("the Consul agent at {label} is not on this host"),
             "run a Consul agent on each host and use the local agent, because sessions and checks belong to \
-                 the agent's node",
+             the agent's node",
         );
     }
 }

@@ -134,7 +134,7 @@ fn judge_endpoint(
             Subject::Etcd,
             format!("{label} responds, but reports no raft leader"),
             "check the members with `etcdctl endpoint status --cluster`. Do not stop or restart any vip-elector, \
-                 because no failover is possible until etcd has a raft leader",
+             because no failover is possible until etcd has a raft leader",
         ),
         Ok(_) if endpoint.took > longest_answer / 2 => findings.warning(
             Subject::Etcd,

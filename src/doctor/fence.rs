@@ -24,7 +24,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
             Subject::Lifetime,
             "ntpd may never listen on the VIP, because each refresh of the VIP's lifetime postpones ntpd's interface scan",
             "to serve NTP on the VIP, set `address-lifetime: 10s` under `vip-elector:` on each host, and restart vip-elector; \
-                 after a crash, the VIP then stays on the interface for 10 s, with its traffic dropped",
+             after a crash, the VIP then stays on the interface for 10 s, with its traffic dropped",
         );
     }
     for Leftover { address, is_up } in &facts.leftovers {

@@ -44,7 +44,7 @@ pub(super) fn judge(kind: StoreKind, took: Duration, terms: LeaseTerms, findings
     };
     let what = format!(
         "{store} is too slow for a {option} of {}: confirming lock ownership takes {ms} ms (more under load), \
-                 and above {} ms the leader can lose the VIP",
+         and above {} ms the leader can lose the VIP",
         Go(value),
         allowed.as_millis()
     );
