@@ -222,7 +222,7 @@ impl GroupReport {
 /// Returns a message saying that the host at `twin` has the same name as this one, and the remedy.
 pub(crate) fn twin_words(value: &str, twin: SocketAddr) -> (String, &'static str) {
     (
-        format!("two hosts use the name {value}: this one, and the one at {twin}"),
+        format!("two hosts use the name {value}: this host and the host at {twin}"),
         mistakes::IF_SAME_NAME,
     )
 }
@@ -248,10 +248,10 @@ impl AddressConflict {
             at: _,
         } = self;
         (
-            format!("another machine says that it has {address}, too: the one with the MAC {mac}"),
+            format!("another machine (MAC {mac}) also claims {address}"),
             format!(
-                "take the address off there; if that machine runs vip-elector, compare its trigger key with {group}: hosts \
-                 with different keys do not know of each other"
+                "remove the VIP from that machine; if it runs vip-elector, check that its trigger \
+                 key is {group}, because hosts with different keys each elect their own leader"
             ),
         )
     }
@@ -285,11 +285,11 @@ impl UnansweredAddress {
             (_, _) => "this host gets".to_owned(),
         };
         let or_another = match self.is_one_of_several {
-            true => " or another address of the group",
+            true => " or another VIP of the group",
             false => "",
         };
         (
-            format!("{who} no answer from {}{or_another}", self.address),
+            format!("{who} no response from {}{or_another}", self.address),
             mistakes::IF_UNANSWERED,
         )
     }

@@ -77,22 +77,23 @@ pub(crate) const CONSUL: Wording = Wording {
     title: "Consul",
     is_private: false,
     account: "token",
-    give_credentials: "give it the daemon's: --token-file, or CONSUL_HTTP_TOKEN",
+    give_credentials: "pass the daemon's token with --token-file or CONSUL_HTTP_TOKEN",
     put: ("consul kv put", ""),
     delete: "consul kv delete",
     grant_keys: "grant key_prefix write on the trigger key",
     grant_liveness: "grant service write on vip-elector",
     grant_sessions: "grant session_prefix write",
     read_sessions: Some(READ_SESSIONS),
-    health_checks: "health-unit, health-port, health-url or health-command; a check in consul counts only if check-id names it",
+    health_checks: "health-unit, health-port, health-url or health-command; a Consul check is \
+        used only if check-id names it",
     bring_back: (
-        "bring the consul agent on the host of",
-        "back, else a healthy host takes over: within 20 s if that agent is gone and --check-id is set, otherwise after \
-         2.5 minutes",
+        "restore the Consul agent on",
+        "(otherwise a healthy host takes over after 2.5 minutes, or within 20 s if the agent is \
+         down and --check-id is set)",
     ),
-    revive_server: "start Consul there: consul members, consul operator raft list-peers",
+    revive_server: "start Consul there (check with `consul members` and `consul operator raft list-peers`)",
     server_port: "8300 by default",
-    make_room: "see the log of its servers",
+    make_room: "check the logs of the Consul servers",
     show_servers: "add `node_prefix \"\" { policy = \"read\" }` to the token's policy",
     election: Duration::from_secs(30),
     has_known_timers: false,
@@ -101,15 +102,15 @@ pub(crate) const CONSUL: Wording = Wording {
     core: StoreWords::CONSUL,
 };
 
-const GRANT_ROLE: &str = "grant what `vip-elector acl-policy` prints";
+const GRANT_ROLE: &str = "grant the permissions that `vip-elector acl-policy` prints";
 
 pub(crate) const ETCD: Wording = Wording {
     name: "etcd",
     title: "etcd",
     is_private: false,
     account: "user",
-    give_credentials: "run doctor as root, or give it the daemon's user or certificate: --etcd-user and --etcd-password-file, or \
-                       --etcd-cert-file and --etcd-key-file",
+    give_credentials: "run doctor as root, or pass the daemon's user (--etcd-user, \
+        --etcd-password-file) or certificate (--etcd-cert-file, --etcd-key-file)",
     // Pass an explicit empty value, or etcdctl would wait for one on stdin.
     put: ("etcdctl put", " ''"),
     delete: "etcdctl del",
@@ -119,12 +120,12 @@ pub(crate) const ETCD: Wording = Wording {
     read_sessions: None,
     health_checks: "health-unit, health-port, health-url or health-command",
     bring_back: (
-        "let the host of",
-        "reach etcd again, else a healthy host takes over after 2.5 minutes",
+        "restore the connection from",
+        "to etcd (otherwise a healthy host takes over after 2.5 minutes)",
     ),
-    revive_server: "start etcd there: etcdctl endpoint health --cluster",
+    revive_server: "start etcd there (check with `etcdctl endpoint health --cluster`)",
     server_port: "2380 by default",
-    make_room: "after NOSPACE, compact and defragment etcd, then run etcdctl alarm disarm",
+    make_room: "for NOSPACE, compact and defragment etcd, then run `etcdctl alarm disarm`",
     show_servers: "list all members in dcs-endpoints",
     election: Duration::from_secs(5),
     has_known_timers: false,
@@ -133,7 +134,7 @@ pub(crate) const ETCD: Wording = Wording {
     core: StoreWords {
         store: "etcd",
         account: "user",
-        session_ends: "its ttl ran out, or it was destroyed",
+        session_ends: "its ttl expired, or it was revoked",
     },
 };
 
@@ -141,9 +142,9 @@ pub(crate) const ETCD: Wording = Wording {
 /// timers. It avoids suggesting etcdctl, which would connect to a different etcd by default.
 pub(crate) const RETIMED_PRIVATE_ETCD: Wording = Wording {
     is_private: true,
-    revive_server: "run there: sudo vip-elector doctor",
+    revive_server: "run `sudo vip-elector doctor` there",
     server_port: "8580 by default",
-    make_room: "run on that machine: sudo vip-elector join --repair",
+    make_room: "run `sudo vip-elector join --repair` on that machine",
     ..ETCD
 };
 
@@ -284,7 +285,7 @@ mod tests {
         }
         assert_eq!(
             ETCD.say(&Ending::SessionGone),
-            "etcd ended the session: its ttl ran out, or it was destroyed"
+            "etcd ended the session: its ttl expired, or it was revoked"
         );
         let not_allowed = ETCD.say(&NoVotersReason::NotAllowed);
         assert!(not_allowed.starts_with("the user may not"), "{not_allowed}");

@@ -19,15 +19,15 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, group: vip }
             exp_annotations:
-              summary: "a failover of vip may not work, says web1"
-              description: "`vip-elector status` there has the reason and the remedy."
+              summary: "a failover of vip may not work, according to web1"
+              description: "Run `vip-elector status` on that host to see the cause and the fix."
       - eval_time: 7m
         alertname: VipElectorDown
         exp_alerts:
           - exp_labels: { severity: critical, instance: web2 }
             exp_annotations:
-              summary: "a group is down, says web2"
-              description: "`vip-elector status` there has the reason and the remedy."
+              summary: "a group is down, according to web2"
+              description: "Run `vip-elector status` on that host to see the cause and the fix."
 
   # No alert fires if a handover briefly appears as two leaders because of scrape timing.
   - interval: 15s
@@ -51,10 +51,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, group: vip }
             exp_annotations:
-              summary: "2 hosts lead vip"
+              summary: "vip has 2 leaders"
               description: >-
-                Never seen in any test. If hosts of different stores, or of different groups by the same name,
-                are scraped together, tell them apart; else please report it with the logs of both.
+                Possible split brain. If you scrape unrelated groups that have the same name, add a
+                label to tell them apart. Otherwise, please report a bug with the logs of both
+                hosts.
 
   # The alert fires if a group has no leader.
   - interval: 15s
@@ -68,10 +69,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, group: vip }
             exp_annotations:
-              summary: "nobody leads vip"
+              summary: "vip has no leader"
               description: >-
-                Nobody holds the virtual IP. `vip-elector status` says on each host why it does not lead: a store without
-                a raft leader, a check that is critical, a right that is missing.
+                No host has the VIP. Run `vip-elector status` on each host to see why. Common causes
+                are a store without a raft leader, a failing health check, and a missing permission.
 
   # The alert fires if the leader does not have the VIP on its interface.
   - interval: 15s
@@ -86,8 +87,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, group: vip, instance: web1, address: 192.0.2.1, interface: eth0 }
             exp_annotations:
-              summary: "web1 leads vip without 192.0.2.1"
-              description: "The kernel does not have the address on eth0; the log of that host says why."
+              summary: "web1 is the leader of vip, but does not have 192.0.2.1"
+              description: "The VIP is not on eth0. Check the log on that host."
 
   # A host that stays down raises an alert, but one that only reboots does not.
   - interval: 1m
@@ -102,15 +103,19 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, group: vip }
             exp_annotations:
-              summary: "hosts of vip are missing: 1"
-              description: "`vip-elector status` names them. Start them, or forget one that is gone for good: `vip-elector retire HOST`."
+              summary: "missing hosts in vip: 1"
+              description: >-
+                Run `vip-elector status` to see which. Start them, or run `vip-elector retire HOST`
+                for a host that is gone permanently.
       - eval_time: 12m
         alertname: VipElectorGroupsMissHosts
         exp_alerts:
           - exp_labels: { severity: warning, instance: web4 }
             exp_annotations:
-              summary: "web4 misses another host in 7 groups"
-              description: "`vip-elector status` names it. Start it, or forget it if it is gone for good: `vip-elector retire HOST`."
+              summary: "web4 reports a missing host in 7 groups"
+              description: >-
+                Run `vip-elector status` to see which host. Start it, or run `vip-elector retire
+                HOST` if it is gone permanently.
 
   # The alert fires if the leader has no standby.
   - interval: 1m
@@ -130,10 +135,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, group: vip }
             exp_annotations:
-              summary: "if the leader of vip is lost, nobody takes over"
+              summary: "vip has no standby to take over if the leader fails"
               description: >-
-                No other host is a standby: `vip-elector status` says why. It may be ill, drained, or without the
-                right to (`vip-elector acl-policy`).
+                Run `vip-elector status` to see why. The other hosts may be unhealthy, drained, or
+                missing a permission (see `vip-elector acl-policy`).
 
   # The alert fires if the leader's lease is about to expire, but not for a standby, which has no
   # lease.
@@ -152,10 +157,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, group: vip, instance: web1 }
             exp_annotations:
-              summary: "web1 hardly reaches the store any more, and loses vip in 1.25 s"
+              summary: "web1 gets no timely response from the store, and will lose the VIP of vip in 1.25 s"
               description: >-
-                A leader proves its lock several times in each lease. `sudo vip-elector doctor` on that host says whether the store is slow or down. See also
-                vip_elector_confirm_duration_seconds.
+                Run `sudo vip-elector doctor` on that host to see whether the store is slow or down.
+                See also vip_elector_confirm_duration_seconds.
 
   # The alert fires for an unreachable daemon, but not for a target of another scrape job.
   - interval: 15s
@@ -168,8 +173,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: vip-elector, instance: "web1:8548" }
             exp_annotations:
-              summary: "vip-elector on web1:8548 does not answer"
-              description: "Whether it runs says `systemctl status 'vip-elector*'`; whether it answers, `curl -i web1:8548/livez`."
+              summary: "vip-elector on web1:8548 is not responding"
+              description: "Check `systemctl status 'vip-elector*'` on that host, and `curl -i web1:8548/livez`."
 
   # Consul denies the requests of one host, and is unreachable from another.
   - interval: 15s
@@ -184,15 +189,19 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, group: vip, kind: denied }
             exp_annotations:
-              summary: "the store refuses what vip-elector on web1 asks for vip"
-              description: "The log of that host quotes the refusal. Most likely its token or user is gone, or lacks a right: `vip-elector acl-policy` prints what it needs."
+              summary: "the store refuses requests from vip-elector on web1 for vip"
+              description: >-
+                Check the log on that host. Usually the token or user was deleted, or lacks a
+                permission. `vip-elector acl-policy` prints the required permissions.
       - eval_time: 8m
         alertname: VipElectorConsulUnavailable
         exp_alerts:
           - exp_labels: { severity: warning, instance: web2, group: vip }
             exp_annotations:
-              summary: "vip-elector on web2 often gets no answer from the store"
-              description: "The store is down or overloaded, or has no raft leader: `sudo vip-elector doctor` on that host says which."
+              summary: "vip-elector on web2 often gets no response from the store"
+              description: >-
+                The store is down, overloaded, or has no raft leader. Run `sudo vip-elector doctor`
+                on that host to see which.
 
   # Repeated leader changes raise an alert, but a single change does not.
   - interval: 1m
@@ -207,7 +216,7 @@ tests:
           - exp_labels: { severity: warning, group: vip }
             exp_annotations:
               summary: "vip moved 15 times in 15 minutes"
-              description: "`vip-elector history` gives the cause of each move."
+              description: "Run `vip-elector history` to see the cause of each move."
 
   # Three faults on one host: another program added the VIP, the health check fails, and another
   # client overwrites the leader key.
@@ -225,22 +234,22 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, group: vip, reason: foreign }
             exp_annotations:
-              summary: "web1 cannot hold the address of vip: foreign"
-              description: "foreign: another program has put it there, and only one of the two may. The log has the details."
+              summary: "web1 cannot hold the VIP of vip: foreign"
+              description: "Check the log on that host. The reason foreign means that another program has added the VIP there."
       - eval_time: 8m
         alertname: VipElectorUnhealthy
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, group: vip }
             exp_annotations:
-              summary: "web1 finds itself not fit to lead vip"
-              description: "`curl web1/readyz` says why."
+              summary: "web1 is failing its health check for vip"
+              description: "Run `curl web1/readyz` to see why."
       - eval_time: 8m
         alertname: VipElectorKeyOverwritten
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, group: vip }
             exp_annotations:
-              summary: "somebody writes over the trigger key vip"
-              description: "It is set right at once, but another program takes the key for its own; no two may share one."
+              summary: "another program is overwriting the trigger key vip"
+              description: "The leader restores the key at once. Find the other program, and give it a different key."
 
   # A rejected reload raises an alert unless it is fixed soon.
   - interval: 1m
@@ -254,8 +263,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1 }
             exp_annotations:
-              summary: "web1 has refused its new configuration, and goes on with the one before"
-              description: "`vip-elector status` on that host says why. After a restart, the daemon may not start."
+              summary: "web1 refused its new configuration, and still uses the previous one"
+              description: >-
+                Run `vip-elector status` on that host to see why. Until this is fixed, the daemon
+                may fail to restart.
 
   # The alert fires for a hook that has just failed, but not for a successful hook or an old
   # failure.
@@ -272,8 +283,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, group: vip, hook: on-standby }
             exp_annotations:
-              summary: "on-standby of vip fails on web1"
-              description: "The log of that host says why: \"hook failed\". The address does not wait for it, but what the hook is for has not been done."
+              summary: "the hook on-standby of vip failed on web1"
+              description: >-
+                Search the log on that host for "hook failed". The VIP does not wait for hooks, but
+                the hook's work was not done.
 
   # The alert fires only for the group that has stopped.
   - interval: 1m
@@ -288,8 +301,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, group: bad, role: stopped }
             exp_annotations:
-              summary: "vip-elector on web1 takes no part in bad any more"
-              description: "`vip-elector status` on that host says why. It tries again by itself, a minute apart at most."
+              summary: "vip-elector on web1 has stopped taking part in bad"
+              description: "Run `vip-elector status` on that host to see why. The daemon retries at least once a minute."
 
   # The alert fires for the group with new IP address conflicts, but not for the one with only old
   # conflicts.
@@ -304,8 +317,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, group: vip }
             exp_annotations:
-              summary: "another machine says that it has the address of vip, which web1 holds"
-              description: "The log of that host names its MAC. Find the machine, and take the address off there."
+              summary: "another machine claims the VIP of vip, which web1 holds"
+              description: >-
+                The log on the leader shows the machine's MAC address. Find that machine, and remove
+                the VIP from it.
 
   # The alert fires only if no standby can reach the VIP. The leader does not export this metric.
   - interval: 15s
@@ -321,10 +336,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, group: vip }
             exp_annotations:
-              summary: "no standby gets an answer from the address of vip"
+              summary: "no standby can reach the VIP of vip"
               description: >-
-                Its leader has the address, but nobody reaches it. See the leader's switch port, VLAN and firewall, and the
-                service behind the address. `vip-elector switchover` moves it. With Patroni, see first whether the follower runs there.
+                Check the leader's switch port, VLAN and firewall, and the service behind the VIP,
+                or move the VIP with `vip-elector switchover`. With Patroni, first check that
+                `vip-elector follow` is running on the primary.
 
   # The alert fires if the store is unreachable for longer than a rolling restart takes.
   - interval: 1m
@@ -338,8 +354,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: web1, group: vip }
             exp_annotations:
-              summary: "web1 leads vip on the word of other hosts, because the store does not confirm the lock"
-              description: "Bring etcd back within 10 minutes, or the address goes. Do not stop or restart vip-elector on that host until then."
+              summary: >-
+                web1 keeps the VIP of vip only with the support of other hosts, because the store
+                does not confirm the lock
+              description: >-
+                Restore etcd within 10 minutes, or the VIP goes down. Until then, do not stop or
+                restart vip-elector on that host.
 
   # Two hosts export only summary metrics. One has problems in 7 groups, and the other has none.
   - interval: 1m
@@ -372,50 +392,56 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: web1 }
             exp_annotations:
-              summary: "web1 knows of no leader in 7 groups"
-              description: "Most likely nobody holds their virtual IPs. `vip-elector status` on that host names the groups, and says why it does not lead."
+              summary: "web1 sees no leader in 7 groups"
+              description: "Their VIPs are probably down. Run `vip-elector status` on that host to see which groups, and why."
       - eval_time: 9m
         alertname: VipElectorGroupsWithoutAddress
         exp_alerts:
           - exp_labels: { severity: critical, instance: web1 }
             exp_annotations:
-              summary: "web1 leads 7 groups without their virtual IPs"
-              description: "The kernel does not have the addresses; the log of that host says why."
+              summary: "web1 is the leader of 7 groups, but does not have their VIPs"
+              description: "Check the log on that host."
       - eval_time: 9m
         alertname: VipElectorGroupsUnanswered
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1 }
             exp_annotations:
-              summary: "web1 gets no answer from the virtual IPs of 7 groups that other hosts lead"
-              description: "`vip-elector status` names the groups. See the switch ports and firewalls of their leaders."
+              summary: "web1 cannot reach the VIPs of 7 groups that other hosts lead"
+              description: "Run `vip-elector status` to see which groups. Check the switch ports and firewalls of their leaders."
       - eval_time: 9m
         alertname: VipElectorGroupsOnVoters
         exp_alerts:
           - exp_labels: { severity: critical, instance: web1 }
             exp_annotations:
-              summary: "web1 leads 7 groups on the word of other hosts, because the store does not confirm the locks"
-              description: "Bring etcd back within 10 minutes, or the addresses go. Do not stop or restart vip-elector on that host until then."
+              summary: >-
+                web1 keeps the VIPs of 7 groups only with the support of other hosts, because the
+                store does not confirm the locks
+              description: >-
+                Restore etcd within 10 minutes, or the VIPs go down. Until then, do not stop or
+                restart vip-elector on that host.
       - eval_time: 9m
         alertname: VipElectorGroupsLeaseRunsOut
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1 }
             exp_annotations:
-              summary: "web1 hardly reaches etcd any more, and loses 7 groups soon"
-              description: "`sudo vip-elector doctor` on that host says whether the store is slow or down. See also vip_elector_confirm_duration_seconds."
+              summary: "web1 gets no timely response from etcd, and will soon lose the VIPs of 7 groups"
+              description: >-
+                Run `sudo vip-elector doctor` on that host to see whether the store is slow or down.
+                See also vip_elector_confirm_duration_seconds.
       - eval_time: 9m
         alertname: VipElectorGroupsWithoutSuccessor
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1 }
             exp_annotations:
-              summary: "if web1 is lost, nobody takes over 7 of its groups"
-              description: "No other host is a standby there: `vip-elector status` on the other hosts says why."
+              summary: "7 groups have no standby to take over if web1 fails"
+              description: "Run `vip-elector status` on the other hosts to see why."
       - eval_time: 9m
         alertname: VipElectorGroupsNotReady
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1 }
             exp_annotations:
-              summary: "web1 could not lead 7 groups"
-              description: "`curl web1/readyz` says why."
+              summary: "web1 cannot become the leader of 7 groups"
+              description: "Run `curl web1/readyz` to see why."
 
   # Draining a host or restarting Consul makes the summed counters of all groups jump once. Such
   # sums must not trigger the per-group alerts.
@@ -432,5 +458,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1, kind: denied }
             exp_annotations:
-              summary: "the store refuses what vip-elector on web1 asks for a group"
-              description: "The log of that host quotes the refusal. Most likely its token or user is gone, or lacks a right: `vip-elector acl-policy` prints what it needs."
+              summary: "the store refuses requests from vip-elector on web1 for a group"
+              description: >-
+                Check the log on that host. Usually the token or user was deleted, or lacks a
+                permission. `vip-elector acl-policy` prints the required permissions.

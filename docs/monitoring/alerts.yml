@@ -22,8 +22,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ or $labels.group `a group` }} is down, says {{ $labels.instance }}"
-          description: "`vip-elector status` there has the reason and the remedy."
+          summary: "{{ or $labels.group `a group` }} is down, according to {{ $labels.instance }}"
+          description: "Run `vip-elector status` on that host to see the cause and the fix."
 
       - alert: VipElectorNotReady
         expr: vip_elector_verdict > 0
@@ -31,8 +31,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "a failover of {{ or $labels.group `a group` }} may not work, says {{ $labels.instance }}"
-          description: "`vip-elector status` there has the reason and the remedy."
+          summary: "a failover of {{ or $labels.group `a group` }} may not work, according to {{ $labels.instance }}"
+          description: "Run `vip-elector status` on that host to see the cause and the fix."
 
       # The alert waits 30 s, because scrapes taken during a handover may show both the old and the
       # new leader.
@@ -42,10 +42,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} hosts lead {{ $labels.group }}"
+          summary: "{{ $labels.group }} has {{ $value }} leaders"
           description: >-
-            Never seen in any test. If hosts of different stores, or of different groups by the same name,
-            are scraped together, tell them apart; else please report it with the logs of both.
+            Possible split brain. If you scrape unrelated groups that have the same name, add a
+            label to tell them apart. Otherwise, please report a bug with the logs of both hosts.
 
       - alert: VipElectorNoLeader
         expr: sum by (group) (vip_elector_leader) == 0
@@ -53,10 +53,10 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "nobody leads {{ $labels.group }}"
+          summary: "{{ $labels.group }} has no leader"
           description: >-
-            Nobody holds the virtual IP. `vip-elector status` says on each host why it does not lead: a store without
-            a raft leader, a check that is critical, a right that is missing.
+            No host has the VIP. Run `vip-elector status` on each host to see why. Common causes are
+            a store without a raft leader, a failing health check, and a missing permission.
 
       - alert: VipElectorAddressMissing
         expr: vip_elector_address_held == 0 and on (instance, group) vip_elector_leader == 1
@@ -64,8 +64,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} leads {{ $labels.group }} without {{ $labels.address }}"
-          description: "The kernel does not have the address on {{ $labels.interface }}; the log of that host says why."
+          summary: "{{ $labels.instance }} is the leader of {{ $labels.group }}, but does not have {{ $labels.address }}"
+          description: "The VIP is not on {{ $labels.interface }}. Check the log on that host."
 
       - alert: VipElectorAddressUnanswered
         expr: max by (group) (vip_elector_address_answers) == 0
@@ -73,10 +73,11 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "no standby gets an answer from the address of {{ $labels.group }}"
+          summary: "no standby can reach the VIP of {{ $labels.group }}"
           description: >-
-            Its leader has the address, but nobody reaches it. See the leader's switch port, VLAN and firewall, and the
-            service behind the address. `vip-elector switchover` moves it. With Patroni, see first whether the follower runs there.
+            Check the leader's switch port, VLAN and firewall, and the service behind the VIP, or
+            move the VIP with `vip-elector switchover`. With Patroni, first check that `vip-elector
+            follow` is running on the primary.
 
       - alert: VipElectorHostMissing
         expr: max by (group) (vip_elector_missing_hosts) > 0
@@ -84,8 +85,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "hosts of {{ $labels.group }} are missing: {{ $value }}"
-          description: "`vip-elector status` names them. Start them, or forget one that is gone for good: `vip-elector retire HOST`."
+          summary: "missing hosts in {{ $labels.group }}: {{ $value }}"
+          description: >-
+            Run `vip-elector status` to see which. Start them, or run `vip-elector retire HOST` for
+            a host that is gone permanently.
 
       - alert: VipElectorNobodyCouldTakeOver
         expr: >-
@@ -95,10 +98,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "if the leader of {{ $labels.group }} is lost, nobody takes over"
+          summary: "{{ $labels.group }} has no standby to take over if the leader fails"
           description: >-
-            No other host is a standby: `vip-elector status` says why. It may be ill, drained, or without the
-            right to (`vip-elector acl-policy`).
+            Run `vip-elector status` to see why. The other hosts may be unhealthy, drained, or
+            missing a permission (see `vip-elector acl-policy`).
 
       - alert: VipElectorLeaseRunsOut
         expr: >-
@@ -107,10 +110,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} hardly reaches {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} any more, and loses {{ $labels.group }} in {{ $value }} s"
+          summary: "{{ $labels.instance }} gets no timely response from {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }}, and will lose the VIP of {{ $labels.group }} in {{ $value }} s"
           description: >-
-            A leader proves its lock several times in each lease. `sudo vip-elector doctor` on that host says whether the store is slow or down. See also
-            vip_elector_confirm_duration_seconds.
+            Run `sudo vip-elector doctor` on that host to see whether the store is slow or down. See
+            also vip_elector_confirm_duration_seconds.
 
       - alert: VipElectorGone
         expr: up{job=~"vip-elector.*"} == 0
@@ -118,8 +121,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "vip-elector on {{ $labels.instance }} does not answer"
-          description: "Whether it runs says `systemctl status 'vip-elector*'`; whether it answers, `curl -i {{ $labels.instance }}/livez`."
+          summary: "vip-elector on {{ $labels.instance }} is not responding"
+          description: "Check `systemctl status 'vip-elector*'` on that host, and `curl -i {{ $labels.instance }}/livez`."
 
       - alert: VipElectorGroupFailed
         expr: vip_elector_role{role="stopped"} == 1
@@ -127,8 +130,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "vip-elector on {{ $labels.instance }} takes no part in {{ $labels.group }} any more"
-          description: "`vip-elector status` on that host says why. It tries again by itself, a minute apart at most."
+          summary: "vip-elector on {{ $labels.instance }} has stopped taking part in {{ $labels.group }}"
+          description: "Run `vip-elector status` on that host to see why. The daemon retries at least once a minute."
 
       - alert: VipElectorConsulRefuses
         expr: sum by (instance, group, kind) (rate(vip_elector_consul_errors_total{kind=~"denied|refused"}[5m])) > 0
@@ -136,8 +139,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} refuses what vip-elector on {{ $labels.instance }} asks for {{ or $labels.group `a group` }}"
-          description: "The log of that host quotes the refusal. Most likely its token or user is gone, or lacks a right: `vip-elector acl-policy` prints what it needs."
+          summary: "{{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} refuses requests from vip-elector on {{ $labels.instance }} for {{ or $labels.group `a group` }}"
+          description: >-
+            Check the log on that host. Usually the token or user was deleted, or lacks a
+            permission. `vip-elector acl-policy` prints the required permissions.
 
       - alert: VipElectorConsulUnavailable
         expr: sum by (instance, group) (rate(vip_elector_consul_errors_total{kind="unavailable",group!=""}[5m])) > 0.1
@@ -145,8 +150,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "vip-elector on {{ $labels.instance }} often gets no answer from {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }}"
-          description: "The store is down or overloaded, or has no raft leader: `sudo vip-elector doctor` on that host says which."
+          summary: "vip-elector on {{ $labels.instance }} often gets no response from {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }}"
+          description: >-
+            The store is down, overloaded, or has no raft leader. Run `sudo vip-elector doctor` on
+            that host to see which.
 
       - alert: VipElectorFlapping
         expr: sum by (group) (increase(vip_elector_transitions_total{to="leader",group!=""}[15m])) > 4
@@ -154,7 +161,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.group }} moved {{ $value | humanize }} times in 15 minutes"
-          description: "`vip-elector history` gives the cause of each move."
+          description: "Run `vip-elector history` to see the cause of each move."
 
       - alert: VipElectorAddressBlocked
         expr: vip_elector_address_blocked == 1
@@ -162,8 +169,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot hold the address of {{ $labels.group }}: {{ $labels.reason }}"
-          description: "foreign: another program has put it there, and only one of the two may. The log has the details."
+          summary: "{{ $labels.instance }} cannot hold the VIP of {{ $labels.group }}: {{ $labels.reason }}"
+          description: "Check the log on that host. The reason foreign means that another program has added the VIP there."
 
       - alert: VipElectorOnVoters
         expr: vip_elector_on_voters == 1
@@ -171,8 +178,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} leads {{ $labels.group }} on the word of other hosts, because the store does not confirm the lock"
-          description: "Bring {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} back within 10 minutes, or the address goes. Do not stop or restart vip-elector on that host until then."
+          summary: "{{ $labels.instance }} keeps the VIP of {{ $labels.group }} only with the support of other hosts, because the store does not confirm the lock"
+          description: "Restore {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} within 10 minutes, or the VIP goes down. Until then, do not stop or restart vip-elector on that host."
 
       - alert: VipElectorUnhealthy
         expr: vip_elector_healthy == 0
@@ -180,32 +187,36 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} finds itself not fit to lead {{ $labels.group }}"
-          description: "`curl {{ $labels.instance }}/readyz` says why."
+          summary: "{{ $labels.instance }} is failing its health check for {{ $labels.group }}"
+          description: "Run `curl {{ $labels.instance }}/readyz` to see why."
 
       - alert: VipElectorHookFails
         expr: sum by (instance, group, hook) (increase(vip_elector_hooks_total{result="failed"}[15m])) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.hook }} of {{ or $labels.group `a group` }} fails on {{ $labels.instance }}"
-          description: "The log of that host says why: \"hook failed\". The address does not wait for it, but what the hook is for has not been done."
+          summary: "the hook {{ $labels.hook }} of {{ or $labels.group `a group` }} failed on {{ $labels.instance }}"
+          description: >-
+            Search the log on that host for "hook failed". The VIP does not wait for hooks, but the
+            hook's work was not done.
 
       - alert: VipElectorKeyOverwritten
         expr: increase(vip_elector_overwrites_total[15m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "somebody writes over the trigger key {{ or $labels.group `of a group` }}"
-          description: "It is set right at once, but another program takes the key for its own; no two may share one."
+          summary: "another program is overwriting the trigger key {{ or $labels.group `of a group` }}"
+          description: "The leader restores the key at once. Find the other program, and give it a different key."
 
       - alert: VipElectorAddressConflict
         expr: increase(vip_elector_address_conflicts_total[15m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "another machine says that it has the address of {{ or $labels.group `a group` }}, which {{ $labels.instance }} holds"
-          description: "The log of that host names its MAC. Find the machine, and take the address off there."
+          summary: "another machine claims the VIP of {{ or $labels.group `a group` }}, which {{ $labels.instance }} holds"
+          description: >-
+            The log on the leader shows the machine's MAC address. Find that machine, and remove the
+            VIP from it.
 
       - alert: VipElectorReloadRefused
         expr: vip_elector_config_last_reload_successful == 0
@@ -213,8 +224,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has refused its new configuration, and goes on with the one before"
-          description: "`vip-elector status` on that host says why. After a restart, the daemon may not start."
+          summary: "{{ $labels.instance }} refused its new configuration, and still uses the previous one"
+          description: >-
+            Run `vip-elector status` on that host to see why. Until this is fixed, the daemon may
+            fail to restart.
 
   - name: vip-elector-summary
     rules:
@@ -224,8 +237,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} knows of no leader in {{ $value }} groups"
-          description: "Most likely nobody holds their virtual IPs. `vip-elector status` on that host names the groups, and says why it does not lead."
+          summary: "{{ $labels.instance }} sees no leader in {{ $value }} groups"
+          description: "Their VIPs are probably down. Run `vip-elector status` on that host to see which groups, and why."
 
       - alert: VipElectorGroupsWithoutAddress
         expr: vip_elector_groups_without_address > 0
@@ -233,8 +246,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} leads {{ $value }} groups without their virtual IPs"
-          description: "The kernel does not have the addresses; the log of that host says why."
+          summary: "{{ $labels.instance }} is the leader of {{ $value }} groups, but does not have their VIPs"
+          description: "Check the log on that host."
 
       - alert: VipElectorGroupsUnanswered
         expr: vip_elector_groups_unanswered > 0
@@ -242,8 +255,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} gets no answer from the virtual IPs of {{ $value }} groups that other hosts lead"
-          description: "`vip-elector status` names the groups. See the switch ports and firewalls of their leaders."
+          summary: "{{ $labels.instance }} cannot reach the VIPs of {{ $value }} groups that other hosts lead"
+          description: "Run `vip-elector status` to see which groups. Check the switch ports and firewalls of their leaders."
 
       - alert: VipElectorGroupsOnVoters
         expr: vip_elector_groups_on_voters > 0
@@ -251,16 +264,18 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} leads {{ $value }} groups on the word of other hosts, because the store does not confirm the locks"
-          description: "Bring {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} back within 10 minutes, or the addresses go. Do not stop or restart vip-elector on that host until then."
+          summary: "{{ $labels.instance }} keeps the VIPs of {{ $value }} groups only with the support of other hosts, because the store does not confirm the locks"
+          description: "Restore {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} within 10 minutes, or the VIPs go down. Until then, do not stop or restart vip-elector on that host."
 
       - alert: VipElectorGroupsLeaseRunsOut
         expr: vip_elector_groups_lease_runs_out > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} hardly reaches {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }} any more, and loses {{ $value }} groups soon"
-          description: "`sudo vip-elector doctor` on that host says whether the store is slow or down. See also vip_elector_confirm_duration_seconds."
+          summary: "{{ $labels.instance }} gets no timely response from {{ with printf `vip_elector_store_info{instance=%q}` $labels.instance | query }}{{ first . | label `store` }}{{ else }}the store{{ end }}, and will soon lose the VIPs of {{ $value }} groups"
+          description: >-
+            Run `sudo vip-elector doctor` on that host to see whether the store is slow or down. See
+            also vip_elector_confirm_duration_seconds.
 
       - alert: VipElectorGroupsWithoutSuccessor
         expr: vip_elector_groups_without_successor > 0
@@ -268,8 +283,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "if {{ $labels.instance }} is lost, nobody takes over {{ $value }} of its groups"
-          description: "No other host is a standby there: `vip-elector status` on the other hosts says why."
+          summary: "{{ $value }} groups have no standby to take over if {{ $labels.instance }} fails"
+          description: "Run `vip-elector status` on the other hosts to see why."
 
       - alert: VipElectorGroupsMissHosts
         expr: vip_elector_groups_with_missing_hosts > 0
@@ -277,8 +292,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} misses another host in {{ $value }} groups"
-          description: "`vip-elector status` names it. Start it, or forget it if it is gone for good: `vip-elector retire HOST`."
+          summary: "{{ $labels.instance }} reports a missing host in {{ $value }} groups"
+          description: >-
+            Run `vip-elector status` to see which host. Start it, or run `vip-elector retire HOST`
+            if it is gone permanently.
 
       - alert: VipElectorGroupsNotReady
         expr: vip_elector_groups_not_ready > 0
@@ -286,5 +303,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} could not lead {{ $value }} groups"
-          description: "`curl {{ $labels.instance }}/readyz` says why."
+          summary: "{{ $labels.instance }} cannot become the leader of {{ $value }} groups"
+          description: "Run `curl {{ $labels.instance }}/readyz` to see why."

@@ -140,7 +140,7 @@ impl MoveObserver {
             && let Some(check) = failing_check(after)
         {
             self.lost_at = None;
-            note(Event::Ended(format!("{host} then found: {check}")));
+            note(Event::Ended(format!("{host} then reported: {check}")));
         }
     }
 
@@ -156,7 +156,7 @@ impl MoveObserver {
                 at: rfc3339(at),
                 from: Some(from),
                 to: to.to_owned(),
-                cause: Some("the roles in Patroni have changed".to_owned()),
+                cause: Some("role change in Patroni".to_owned()),
             });
         }
         self.leader.get_or_insert_with(|| (to.to_owned(), at));
@@ -166,25 +166,22 @@ impl MoveObserver {
 /// Returns the history event that explains why `host` stopped leading. `None` for causes that other
 /// hosts can see for themselves.
 fn ended(host: &str, ending: &Ending, request: Option<u64>) -> Option<Event> {
-    let store = wording::store().name;
+    let store = wording::store().title;
     Some(Event::Ended(match ending {
         Ending::Drained => return Some(Event::Drained),
         Ending::TakenBy(_) | Ending::KeyDeleted | Ending::Unlocked => return None,
         Ending::SessionGone => format!("{store} ended the session of {host}"),
         Ending::LeaseExpired => format!("{host} could not confirm its lock in time"),
-        Ending::Blocked(why) => format!(
-            "{host} could not hold the address: {}",
-            wording::of_core(why)
-        ),
+        Ending::Blocked(why) => format!("{host} could not hold the VIP: {}", wording::of_core(why)),
         Ending::Unhealthy(why) => {
             // The text may be Consul's refusal of a session, which can arrive before the check is
             // seen failing, so summarize it.
             let why = Explanation::summary_of(&why.text, &why.causes);
-            format!("{host} was not healthy: {why}")
+            format!("{host} was unhealthy: {why}")
         }
         Ending::Switchover(_) => return Some(Event::Switchover(request)),
         Ending::Preempted(by) => format!("{by} has a higher priority"),
-        Ending::Unanswered(_) => format!("the address answered no standby while {host} had it"),
+        Ending::Unanswered(_) => format!("no standby could reach the VIP on {host}"),
         Ending::Stopping => {
             format!("vip-elector on {host} was stopped, or a reload changed the group")
         }

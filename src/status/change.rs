@@ -80,13 +80,13 @@ pub(super) fn why(before: &Status, after: &Status) -> (Cause, String) {
         None => (Cause::Stopping, Ending::Stopping.to_string()),
     };
     match (&before.phase, &after.phase) {
-        (_, Phase::Leading(_)) => (Cause::Acquired, "it holds the lock".to_owned()),
+        (_, Phase::Leading(_)) => (Cause::Acquired, "acquired the lock".to_owned()),
         (Phase::Leading(_), _) | (Phase::Standby, Phase::Resigning) => ended(),
         (Phase::Adopting, Phase::Standby) => (
             Cause::Adopted,
-            "it went on with the session of the process before".to_owned(),
+            "adopted the previous process's session".to_owned(),
         ),
-        (_, Phase::Standby) => (Cause::Joined, "it has a session".to_owned()),
+        (_, Phase::Standby) => (Cause::Joined, "created a session".to_owned()),
         (_, Phase::Stopped(outcome @ Outcome::NotALock(_))) => (Cause::NotALock, stopped(outcome)),
         (_, Phase::Stopped(outcome)) => (Cause::Stopping, stopped(outcome)),
         (
@@ -96,15 +96,15 @@ pub(super) fn why(before: &Status, after: &Status) -> (Cause, String) {
             | Phase::Preflight
             | Phase::Joining
             | Phase::Resigning,
-        ) => (Cause::GivenUp, "the session before is given up".to_owned()),
+        ) => (Cause::GivenUp, "ended the previous session".to_owned()),
     }
 }
 
 /// Returns a sentence that describes why this host's election has stopped.
 pub(super) fn stopped(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Stopped => "it was stopped".to_owned(),
-        Outcome::SessionLeft => "it was stopped, and could not give its session up".to_owned(),
+        Outcome::Stopped => "the daemon was stopped".to_owned(),
+        Outcome::SessionLeft => "the daemon was stopped, but could not end its session".to_owned(),
         Outcome::NotALock(found) => {
             format!("the trigger key is not a lock ({})", found.mark)
         }

@@ -139,11 +139,11 @@ impl Certificate {
         let (which, remedy) = match self.name.as_str() {
             server if server.contains(':') => (
                 format!("the certificate of {server}"),
-                "renew it on that server",
+                "renew the certificate on that server",
             ),
             own => (
                 format!("the {own} certificate"),
-                "renew the file; if the unit loads it as a credential, run vip-elector-renew then",
+                "renew the file; if the unit loads it as a systemd credential, then run `vip-elector-renew`",
             ),
         };
         let remedy = if store.is_private {

@@ -71,7 +71,7 @@ pub fn parse(bytes: &[u8]) -> Option<Result<Request, Response>> {
         Err(httparse::Error::TooManyHeaders) => Some(Err(too_large())),
         Err(_) => Some(Err(Response::text(
             Status::BadRequest,
-            "this is not HTTP/1.1\n",
+            "not a valid HTTP/1.1 request\n",
         ))),
     }
 }
@@ -82,7 +82,7 @@ fn understand(head: &httparse::Request<'_, '_>) -> Result<Request, Response> {
         Some("GET") => true,
         Some("HEAD" | "OPTIONS") => false,
         Some(_) | None => {
-            let what = "GET, HEAD and OPTIONS are answered; nothing can be changed here\n";
+            let what = "only GET, HEAD and OPTIONS are supported; this API is read-only\n";
             return Err(Response::text(Status::MethodNotAllowed, what));
         }
     };
@@ -115,10 +115,7 @@ fn accepts_html(accept: &[u8]) -> bool {
 }
 
 fn too_large() -> Response {
-    Response::text(
-        Status::HeadTooLarge,
-        "the head of this request is too large\n",
-    )
+    Response::text(Status::HeadTooLarge, "request headers are too large\n")
 }
 
 impl Response {

@@ -55,7 +55,8 @@ pub(super) fn write(seen: &View, now: Timestamp, format: Format) -> String {
     process(&mut page, seen.started_at);
     page.gauge(
         "vip_elector_config_last_reload_successful",
-        "0 if the last reload was refused, so that an earlier configuration is in force.",
+        "1 if the last configuration reload succeeded; 0 if it was refused and the previous \
+         configuration is still active.",
     );
     page.sample([], u8::from(seen.refused_reload.is_none()));
     verdicts(&mut page, seen, now);
@@ -69,7 +70,8 @@ pub(super) fn write(seen: &View, now: Timestamp, format: Format) -> String {
 fn verdicts(page: &mut Page, seen: &View, now: Timestamp) {
     page.gauge(
         "vip_elector_verdict",
-        "Whether a failover would work: 0 ready, 1 at risk, 2 down, 3 unknown. Without a group, the worst of all.",
+        "Whether a failover would work: 0 ready, 1 at risk, 2 down, 3 unknown. Without a group \
+         label, the worst of all groups.",
     );
     let states = seen
         .groups
@@ -83,7 +85,7 @@ fn verdicts(page: &mut Page, seen: &View, now: Timestamp) {
     }
     page.gauge(
         "vip_elector_certificate_expiry_timestamp_seconds",
-        "When a certificate of the connection to the store expires, in seconds since 1970.",
+        "Expiry time of a certificate used for the connection to the store, in Unix seconds.",
     );
     for it in seen
         .groups
@@ -101,14 +103,14 @@ fn verdicts(page: &mut Page, seen: &View, now: Timestamp) {
 }
 
 fn process(page: &mut Page, started_at: SystemTime) {
-    page.gauge("vip_elector_build_info", "The version that runs; always 1.");
+    page.gauge("vip_elector_build_info", "The running version; always 1.");
     let version = env!("CARGO_PKG_VERSION");
     page.sample([("version", version)], 1);
     page.gauge("vip_elector_store_info", "The store in use; always 1.");
     page.sample([("store", wording::store().name)], 1);
     page.gauge(
         "process_start_time_seconds",
-        "When the process was started, in seconds since 1970.",
+        "Start time of the process, in Unix seconds.",
     );
     let started = started_at.duration_since(UNIX_EPOCH).unwrap_or_default();
     page.sample([], started.as_secs_f64());

@@ -6,33 +6,38 @@ use std::net::IpAddr;
 use vip_core::election::status::{Mismatch, Occupant};
 
 /// The remedy if another machine already uses the VIP of a group that has never had a leader.
-pub(crate) const IF_OCCUPIED: &str = "compare trigger-key and ip with the other hosts; if both are right, take the address off \
-    that machine: this host leads once it has been silent for longer than a failover takes, or after `vip-elector failover --force`";
+pub(crate) const IF_OCCUPIED: &str = "compare trigger-key and ip with the other hosts; if both \
+    are correct, remove the VIP from that machine. This host takes over once the VIP has not \
+    responded for longer than a failover takes, or after `vip-elector failover --force`";
 
 /// The message for a host that does not take over because another machine still replies for the
 /// VIP. `IF_STILL_HELD` is the remedy.
-pub(crate) const STILL_HELD: &str = "the address is still in use, so this host does not take over";
-pub(crate) const IF_STILL_HELD: &str = "it does once the address has been silent for a lock-delay; if this lasts, see that all hosts \
-    use the same store, and stop vip-elector on that machine or take the address off there";
+pub(crate) const STILL_HELD: &str = "the VIP is still in use, so this host does not take over";
+pub(crate) const IF_STILL_HELD: &str = "the takeover starts once the VIP has not responded for \
+    one lock-delay; if this persists, check that all hosts use the same store, and stop \
+    vip-elector or remove the VIP on that machine";
 
 /// The message for a host that gets no replies on the VIP's network. `IF_CUT_OFF` is the remedy.
-pub(crate) const CUT_OFF: &str = "nobody answers this host on the network of the address";
-pub(crate) const IF_CUT_OFF: &str = "see its cable, its switch port and its VLAN";
+pub(crate) const CUT_OFF: &str = "no machine on the VIP's network responds to this host";
+pub(crate) const IF_CUT_OFF: &str = "check the host's cable, switch port and VLAN";
 
 /// The remedy if the leader's VIP does not reply to the standbys' probes.
-pub(crate) const IF_UNANSWERED: &str = "see the leader's switch port, VLAN and firewall, and the service at --service-port; \
-    `vip-elector switchover` moves the address";
+pub(crate) const IF_UNANSWERED: &str = "check the leader's switch port, VLAN and firewall, and \
+    the service on --service-port; or move the VIP with `vip-elector switchover`";
 
 /// The remedy if the hosts of a group have different VIPs configured.
-pub(crate) const IF_MISMATCHED: &str = "if you are changing the address, give the other machines the new file and reload, the leader last, and only once no standby says that the address is new; otherwise compare `ip` and `addresses` in the files of the hosts";
+pub(crate) const IF_MISMATCHED: &str = "compare `ip` and `addresses` in the hosts' files; if you \
+    are changing the VIP, install the new file on the other hosts and reload them, the leader \
+    last and only once no standby reports the VIP as new";
 
 /// The remedy if two hosts have the same name.
-pub(crate) const IF_SAME_NAME: &str = "stop vip-elector on one of them, and give that host a trigger-value, or --hostname, of its own; \
-    a copied file may also have the other host's address in peer-listen, and a clone also needs a new /etc/machine-id";
+pub(crate) const IF_SAME_NAME: &str = "stop vip-elector on one of the two, and give that host its \
+    own trigger-value or --hostname; in a copied file also check peer-listen, and on a cloned \
+    machine regenerate /etc/machine-id";
 
 /// The remedy if the leader does not add a VIP because another machine uses it.
-pub(crate) const IF_WITHHELD: &str = "take the address off that machine, and the leader adds it by itself; or take it out of the \
-    files of the hosts";
+pub(crate) const IF_WITHHELD: &str = "remove the VIP from that machine (the leader then adds it \
+    automatically), or delete it from the hosts' configuration files";
 
 pub(crate) fn withheld(address: IpAddr, occupant: Occupant) -> String {
     format!("{address} is not added, because {occupant}")
@@ -45,9 +50,9 @@ pub(crate) fn list(vips: &[IpAddr]) -> String {
 pub(super) fn describe(mismatch: &Mismatch) -> String {
     let (ours, theirs) = (list(&mismatch.ours), list(&mismatch.theirs));
     let other = if mismatch.is_with_leader {
-        "the last leader"
+        "the previous leader"
     } else {
         "another host"
     };
-    format!("this host has the virtual IP {ours}, and {other} {theirs}")
+    format!("this host is configured with the VIP {ours}, but {other} with {theirs}")
 }

@@ -54,10 +54,12 @@ impl PageContext {
             return group.obstacle();
         }
         let why = match self.words.as_ref()?.of_host(&group.about.group, host) {
-            Some(said) if said.is_alive => said.why.as_deref().unwrap_or("its log says why"),
-            Some(_) => "its daemon does not answer",
+            Some(said) if said.is_alive => {
+                said.why.as_deref().unwrap_or("check its log for the cause")
+            }
+            Some(_) => "its daemon is not responding",
             None => &format!(
-                "its daemon was stopped, or is not known to {}",
+                "its daemon is stopped, or is not registered in {}",
                 wording::store().title
             ),
         };

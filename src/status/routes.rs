@@ -16,13 +16,13 @@ use crate::status::snapshot::Snapshot;
 const STUCK: Duration = Duration::from_secs(4);
 
 const ROUTES: &str = "\
-/         in a browser: who leads, who could, and what is wrong
-/status   everything, as JSON
-/metrics  for Prometheus
-/livez    200 while the daemon goes on with its work
-/readyz   200 while this host leads, or could lead next
-/leader   200 while this host leads
-With several groups, ?group=TRIGGER-KEY names one.
+/         status page (in a browser)
+/status   full status as JSON
+/metrics  Prometheus metrics
+/livez    200 while the daemon is running and not stuck
+/readyz   200 while this host is the leader or a standby
+/leader   200 while this host is the leader
+With several groups, select one with ?group=TRIGGER-KEY.
 ";
 
 /// Returns the group that a request selects, or `None` for all groups. `/metrics` always covers all
@@ -42,7 +42,7 @@ pub fn answer(mut seen: View, now: Timestamp, request: &Request) -> Response {
         "/readyz" => ready,
         "/leader" => leader,
         _ => {
-            let nothing = format!("there is no such path; there are:\n{ROUTES}");
+            let nothing = format!("no such path; available paths:\n{ROUTES}");
             return Response::text(Status::NotFound, nothing);
         }
     };

@@ -68,7 +68,7 @@ async fn bound(address: SocketAddr) -> TcpListener {
     loop {
         match TcpListener::bind(address).await {
             Ok(listener) => {
-                info!(%address, "answering over http");
+                info!(%address, "serving status over HTTP");
                 return listener;
             }
             Err(error) => {
@@ -77,8 +77,8 @@ async fn bound(address: SocketAddr) -> TcpListener {
                     warn!(
                         %address,
                         error,
-                        "nobody can ask how this daemon is, trying again; free the port, or set --listen to an \
-                         address of this host and a port from 1024 on"
+                        "cannot open the HTTP status port, retrying; free the port, or set \
+                         --listen to a local IP address and a port of 1024 or higher"
                     );
                 }
                 said = Some(error);

@@ -66,7 +66,7 @@ impl ObservedHosts {
             LockState::Missing | LockState::Abandoned { .. } => {
                 Some("its session in the store ended")
             }
-            LockState::NotALock { .. } => Some("the trigger key is not a lock any more"),
+            LockState::NotALock { .. } => Some("the trigger key is no longer a lock"),
         };
     }
 

@@ -13,7 +13,7 @@ use crate::config::{Config, Group, ShortLeaseObstacle};
 
 /// The remedy if hosts can reach the store but do not receive each other's heartbeats.
 pub(crate) const OPEN_THE_PORT: &str =
-    "let UDP 8547, or the port of --peer-listen, through between the hosts, both ways";
+    "open UDP port 8547 (or the port of --peer-listen) between the hosts, in both directions";
 
 /// The conditions on this host that can rule out or delay a fast takeover if it fails as leader.
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ pub(crate) const fn name_setting(obstacle: ShortLeaseObstacle) -> &'static str {
     match obstacle {
         ShortLeaseObstacle::NoKernelLease => "--kernel-lease=off",
         ShortLeaseObstacle::TooManyGroups => {
-            "this process had more than 100 groups when the group began; with fewer, a restart ends that"
+            "the daemon had more than 100 groups when this group started (restart it once it has fewer)"
         }
         ShortLeaseObstacle::LongLockDelay => "--lock-delay is longer than 2s",
         ShortLeaseObstacle::RareHeartbeats => {
@@ -79,16 +79,21 @@ pub fn outlook(config: &Config) -> Option<String> {
     }
     let obstacle = |group: &Arc<Group>| match config.vouches() {
         true => setting(config, group, !config.pacing().allows_short_lease),
-        false => Some("the hosts do not vouch for one another"),
+        false => Some("vouching between the hosts is disabled"),
     };
     let obstacles: Option<Vec<_>> = config.groups.iter().map(obstacle).collect();
     Some(match obstacles.as_deref() {
         Some([why, ..]) => {
             let waits = config.groups.iter().map(|it| it.session.lock_delay);
             let wait = waits.max().unwrap_or_default();
-            format!("the other hosts first notice a leader's death, and then wait for {wait:?}: {why}")
+            format!(
+                "failover starts {wait:?} after the leader's failure is detected; no fast \
+                takeover: {why}"
+            )
         }
-        _ => "a dead leader is replaced after the lock-delay (by default 0.85 s) while other hosts vouch for it, if its kernel can mute an address".to_owned(),
+        _ => "a failed leader is replaced after the lock-delay (0.85 s by default), provided that \
+            it has voters and its kernel supports the nftables fence"
+            .to_owned(),
     })
 }
 
@@ -109,7 +114,7 @@ pub(super) fn of(terms: &LeaseTerms, obstacles: &Obstacles, status: &Status) -> 
         return None;
     }
     let not_quick = obstacles.first().or_else(|| match &status.backing {
-        Some(VoterSupport::Nobody(_)) | None => Some("nobody vouches for it".to_owned()),
+        Some(VoterSupport::Nobody(_)) | None => Some("the leader has no voters".to_owned()),
         Some(VoterSupport::Voters { .. }) => status.caution.map(explain),
     });
     Some(Takeover {
@@ -123,11 +128,13 @@ pub(super) fn of(terms: &LeaseTerms, obstacles: &Obstacles, status: &Status) -> 
 
 fn explain(caution: LongLeaseReason) -> String {
     match caution {
-        LongLeaseReason::MissedVoter => "a host that vouches has just not answered in time".to_owned(),
-        LongLeaseReason::NotYet | LongLeaseReason::Bypassed => "it has just begun to lead".to_owned(),
+        LongLeaseReason::MissedVoter => "a voter has just replied late".to_owned(),
+        LongLeaseReason::NotYet | LongLeaseReason::Bypassed => "this host has only just become \
+            the leader"
+            .to_owned(),
         LongLeaseReason::SeldomVoter => {
-            "another host is stopping, or had more than 100 groups when the group began there; with fewer, a restart of \
-             that host ends that"
+            "another host is stopping, or had more than 100 groups when this group started there \
+             (restart its daemon once it has fewer)"
                 .to_owned()
         }
     }
@@ -185,11 +192,15 @@ mod tests {
         };
         let rows = [
             (&none, quick(), None),
-            (&none, new, Some("it has just begun to lead")),
+            (
+                &none,
+                new,
+                Some("this host has only just become the leader"),
+            ),
             (
                 &none,
                 leading(usual(), false),
-                Some("nobody vouches for it"),
+                Some("the leader has no voters"),
             ),
             (&removed, quick(), Some("somebody has removed it")),
             (

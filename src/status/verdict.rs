@@ -88,9 +88,13 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
         }
         (None, None, _) => {
             let why = facts.daemon.and_then(|daemon| daemon.why.as_deref());
-            let why = why.unwrap_or("it has just started");
-            let what = format!("this daemon has not read who takes part: {why}");
-            verdict.doubt(Kind::NotChecked, &what, "if that lasts, see its log");
+            let why = why.unwrap_or("the daemon has just started");
+            let what = format!("the group has not been read from the store yet: {why}");
+            verdict.doubt(
+                Kind::NotChecked,
+                &what,
+                "check the daemon's log if this persists",
+            );
             return verdict.conclude(None);
         }
     };

@@ -154,53 +154,56 @@ impl<'a> NotLeading<'a> {
 impl fmt::Display for NotLeading<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Adopting => f.write_str("it looks for the session of the process before"),
-            Self::Clearing => f.write_str("it takes off the address that the process before left"),
-            Self::Joining => f.write_str("it is getting a session"),
-            Self::Resigning(Some(ending)) => write!(f, "it gives up: {}", wording::of_core(*ending)),
-            Self::Resigning(None) => f.write_str("it gives its session up"),
+            Self::Adopting => f.write_str("looking up the previous process's session"),
+            Self::Clearing => f.write_str("removing the VIP that the previous process left behind"),
+            Self::Joining => f.write_str("creating a session in the store"),
+            Self::Resigning(Some(ending)) => {
+                write!(f, "stepping down: {}", wording::of_core(*ending))
+            }
+            Self::Resigning(None) => f.write_str("ending its session"),
             Self::Stopped(outcome) => f.write_str(&stopped(outcome)),
             Self::NotALock(NotALock { mark, delete, .. }) => write!(
                 f,
-                "the trigger key is not a lock any more ({mark}); delete it with `{}`, unless \
-                 another program elects by it, as Patroni does",
+                "the trigger key is no longer a lock ({mark}); delete it with `{}`, unless \
+                 another program, such as Patroni, uses it for its own election",
                 wording::aimed(delete)
             ),
-            Self::Drained => {
-                f.write_str("this host is drained, until `vip-elector resume` ends that")
-            }
-            Self::Unhealthy(reason) => write!(f, "this host is not healthy: {reason}"),
+            Self::Drained => f.write_str("the host is drained until you run `vip-elector resume`"),
+            Self::Unhealthy(reason) => write!(f, "unhealthy: {reason}"),
             Self::Blocked(blocker) => {
-                write!(f, "the address cannot be held here: {}", wording::of_core(*blocker))
+                write!(f, "cannot hold the VIP: {}", wording::of_core(*blocker))
             }
             Self::WasBlocked(blocker) => write!(
                 f,
-                "it {} for up to 10 minutes, or until `vip-elector switchover` names it, because it lost the \
-                 address several times; the last time, {}",
+                "lost the VIP several times, so it {} for up to 10 minutes, or until a \
+                 `vip-elector switchover` to it; last cause: {}",
                 Reported::Pausing.phrase(),
                 wording::of_core(*blocker)
             ),
             Self::Prepared => f.write_str(Reported::Prepared.phrase()),
-            Self::Occupied(occupant) => write!(f, "nobody has led by this trigger key, and {occupant}"),
+            Self::Occupied(occupant) => {
+                write!(f, "the group has never had a leader, and {occupant}")
+            }
             Self::StillHeld(holder) => write!(f, "{STILL_HELD}: {holder}"),
-            Self::Follows(leader) => write!(f, "{leader} leads"),
-            Self::HealthUnknown => f.write_str("it is not known yet whether this host is healthy"),
+            Self::Follows(leader) => write!(f, "{leader} is the leader"),
+            Self::HealthUnknown => f.write_str("waiting for a health check result"),
             Self::Trouble(trouble) => trouble.summary().fmt(f),
             Self::LockDelay(LockDelay::Unlisted(_)) => f.write_str(
-                "it is no voter of a leader that was lost, and waits until that one cannot have the address any more; to \
-                 end the wait, switch the leader off first, and then run `vip-elector failover --force`",
+                "waiting until the lost leader can no longer have the VIP (this host was not one \
+                 of its voters); to end the wait, power that leader off first, then run \
+                 `vip-elector failover --force`",
             ),
             Self::LockDelay(LockDelay::Until(_)) => {
-                f.write_str("it waits until a leader that was lost cannot have the address any more")
+                f.write_str("waiting until the lost leader can no longer have the VIP")
             }
             // <https://developer.hashicorp.com/consul/api-docs/session#lockdelay>
             Self::LockDelay(LockDelay::Refused) => f.write_str(
-                "consul refuses the lock for the lock-delay of a leader that was lost, 60 s at most",
+                "waiting for Consul's lock-delay after the loss of the leader (60 s at most)",
             ),
-            Self::Free(None) => f.write_str("nobody leads, and this host asks for the lock"),
+            Self::Free(None) => f.write_str("no leader; trying to acquire the lock"),
             Self::Free(Some(ending)) => write!(
                 f,
-                "nobody leads, and this host asks for the lock; it led last until: {}",
+                "no leader; trying to acquire the lock again (stepped down earlier: {})",
                 wording::of_core(*ending)
             ),
         }

@@ -21,17 +21,17 @@ type AddressCounter = (
 pub(super) const ADDRESSES: [AddressCounter; 3] = [
     (
         "vip_elector_announcements",
-        "How often the virtual IP was announced over ARP or NDP.",
+        "Announcements of the VIP by ARP or NDP.",
         |counters| &counters.announcements,
     ),
     (
         "vip_elector_address_failures",
-        "How often the kernel refused to add, prolong, announce or remove it.",
+        "Failures to add, refresh, announce or remove the VIP.",
         |counters| &counters.failures,
     ),
     (
         "vip_elector_address_conflicts",
-        "How often another machine said that it has the virtual IP.",
+        "Times that another machine claimed the VIP.",
         |counters| &counters.conflicts,
     ),
 ];
@@ -39,17 +39,18 @@ pub(super) const ADDRESSES: [AddressCounter; 3] = [
 pub(super) const CLIENTS: [AddressCounter; 3] = [
     (
         "vip_elector_clients_reset",
-        "Clients of the last holder that were told that their connection is gone.",
+        "Client connections to the previous leader that this host has reset.",
         |counters| &counters.clients_reset,
     ),
     (
         "vip_elector_clients_left",
-        "Clients that were not told: it failed, or there are too many.",
+        "Client connections to the previous leader that were not reset, because of an error or \
+         because there were too many.",
         |counters| &counters.clients_left,
     ),
     (
         "vip_elector_connections_ended",
-        "Connections that were ended here because another host has the virtual IP.",
+        "Local connections that were closed because another host has the VIP.",
         |counters| &counters.connections_ended,
     ),
 ];
@@ -67,7 +68,7 @@ pub(super) fn addresses(page: &mut Page, rows: &[Counted<'_>], counters: &[Addre
 pub(super) fn transitions(page: &mut Page, rows: &[Counted<'_>]) {
     page.counter(
         "vip_elector_transitions",
-        "Changes of the role since the start, by what came of them and why.",
+        "Role changes, by new role and reason.",
     );
     for row in rows {
         let acquired = (Role::Leader, Cause::Acquired);
@@ -86,7 +87,7 @@ pub(super) fn transitions(page: &mut Page, rows: &[Counted<'_>]) {
 pub(super) fn consul(page: &mut Page, rows: &[Counted<'_>]) {
     page.counter(
         "vip_elector_consul_errors",
-        "Requests to the store that failed, by what follows from it.",
+        "Failed requests to the store, by kind of error.",
     );
     for row in rows {
         for (kind, count) in row.counters.errors.named() {
@@ -96,7 +97,7 @@ pub(super) fn consul(page: &mut Page, rows: &[Counted<'_>]) {
     }
     page.counter(
         "vip_elector_overwrites",
-        "How often somebody wrote over the trigger key of this leader.",
+        "Times that another client overwrote the trigger key while this host was the leader.",
     );
     for row in rows {
         let count = row.counters.overwrites;
@@ -105,7 +106,7 @@ pub(super) fn consul(page: &mut Page, rows: &[Counted<'_>]) {
     page.declare(
         "vip_elector_confirm_duration_seconds",
         "histogram",
-        "How long the store took to prove a leader's lock.",
+        "Time for the store to confirm the leader's lock.",
     );
     for row in rows {
         page.histogram(row.group, &row.counters.confirms);
@@ -113,7 +114,7 @@ pub(super) fn consul(page: &mut Page, rows: &[Counted<'_>]) {
     page.declare(
         "vip_elector_renew_duration_seconds",
         "histogram",
-        "How long the store took to renew the session.",
+        "Time for the store to renew the session.",
     );
     for row in rows {
         page.histogram(row.group, &row.counters.renewals);
@@ -121,7 +122,10 @@ pub(super) fn consul(page: &mut Page, rows: &[Counted<'_>]) {
 }
 
 pub(super) fn hooks(page: &mut Page, rows: &[Counted<'_>]) {
-    page.counter("vip_elector_hooks", "Hooks that have ended, and how.");
+    page.counter(
+        "vip_elector_hooks",
+        "Completed hook runs, by hook and result.",
+    );
     let hooks = HookKind::ALL.map(HookKind::hook);
     for row in rows {
         for hook in hooks.into_iter().chain([Hooks::ON_ADDRESS]) {

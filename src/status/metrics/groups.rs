@@ -26,12 +26,14 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Counted<'_>], now: Tim
         page,
         groups: groups.iter().collect(),
     };
-    each.gauge("vip_elector_leader", "Whether this host leads.", |group| {
-        u8::from(group.leads(now))
-    });
+    each.gauge(
+        "vip_elector_leader",
+        "Whether this host is the leader.",
+        |group| u8::from(group.leads(now)),
+    );
     each.page.gauge(
         "vip_elector_role",
-        "What this host is in the group: 1 for that, 0 for the others.",
+        "This host's role in the group: 1 for the current role, 0 for the others.",
     );
     for group in groups {
         for role in Role::ALL {
@@ -41,7 +43,7 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Counted<'_>], now: Tim
     }
     each.gauge(
         "vip_elector_lease_left_seconds",
-        "How much longer a leader may lead without another word from the store.",
+        "Time for which the leader may keep the VIP unless its lease is extended; 0 on other hosts.",
         |group| {
             group
                 .lease()
@@ -50,43 +52,43 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Counted<'_>], now: Tim
     );
     each.gauge(
         "vip_elector_lease_seconds",
-        "What that is after each confirm.",
+        "Full length of the leader's lease, just after a confirmation.",
         |group| group.whole_lease().as_secs_f64(),
     );
     each.gauge(
         "vip_elector_longest_pause_seconds",
-        "The longest time for which the daemon has not run when it had to, in the last 24 to 48 hours.",
+        "Longest pause of the daemon (scheduling delay) in the last 24 to 48 hours.",
         |group| group.pauses.longest().as_secs_f64(),
     );
     each.gauge(
         "vip_elector_term",
-        "The store's index at which this leader took the lock; 0 on a standby.",
+        "Store index at which this leader acquired the lock; 0 on a standby.",
         |group| group.term.unwrap_or_default(),
     );
     counters::transitions(each.page, rows);
     each.gauge(
         "vip_elector_candidates",
-        "How many hosts lead or are standbys, this one included.",
+        "Number of hosts that are the leader or a standby, including this host.",
         |group| group.candidates.unwrap_or_default(),
     );
     each.gauge(
         "vip_elector_missing_hosts",
-        "How many other hosts belong to the group, and take no part in it.",
+        "Number of other hosts of the group that are missing (off or unreachable).",
         |group| group.roster.missing.len(),
     );
     each.gauge(
         "vip_elector_candidate",
-        "Whether this host leads or is a standby.",
+        "Whether this host is the leader or a standby.",
         |group| u8::from(group.status.candidate),
     );
     each.gauge(
         "vip_elector_healthy",
-        "Whether this host finds itself fit to lead.",
+        "Whether this host passes its health checks.",
         |group| u8::from(group.status.health == Health::Good),
     );
     each.gauge(
         "vip_elector_drained",
-        "Whether this host was told not to lead.",
+        "Whether this host is drained.",
         |group| u8::from(group.status.drained),
     );
     each.gauge(
@@ -105,7 +107,7 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
     }
     page.gauge(
         "vip_elector_address_held",
-        "Whether the kernel has said that the virtual IP is up here.",
+        "Whether the VIP is up on this host.",
     );
     for group in &managed {
         for vip in &group.about.vips {
@@ -129,7 +131,7 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
     }
     page.gauge(
         "vip_elector_address_answers",
-        "Whether the virtual IP of another leader answers this host. Missing where this host does not know.",
+        "Whether the VIP on the leader responds to this standby's probes. Absent if unknown.",
     );
     for group in &managed {
         if let Some(answers) = group.status.address_answers {
@@ -142,17 +144,18 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
     };
     each.gauge(
         "vip_elector_voters",
-        "How many hosts vouch for this leader, so that it keeps the address while the store is silent.",
+        "Number of voters, which let this leader keep the VIP while the store is unreachable.",
         |group| group.voters().unwrap_or_default().len(),
     );
     each.gauge(
         "vip_elector_on_voters",
-        "Whether this leader stands on their word now: the store is silent.",
+        "Whether this leader is relying on its voters because the store is unreachable.",
         |group| u8::from(group.stands_on_voters()),
     );
     each.gauge(
         "vip_elector_lock_delay_seconds",
-        "How long the others wait for the lock of this leader once they know that it is dead.",
+        "Time for which the other hosts wait before taking over, once they detect that this \
+         leader has failed.",
         |group| {
             group
                 .takeover()
@@ -163,13 +166,13 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
     counters::addresses(each.page, &rows, &counters::ADDRESSES);
     each.gauge(
         "vip_elector_clients_listed",
-        "Connections to the virtual IP that this host has last told the others of.",
+        "Connections to the VIP in the latest list that this host sent to the other hosts.",
         |group| group.clients_listed(),
     );
     counters::addresses(each.page, &rows, &counters::CLIENTS);
     each.page.gauge(
         "vip_elector_address_blocked",
-        "Why the virtual IP cannot be held here: 1 for that; foreign is another program's.",
+        "1 for the reason why this host cannot hold the VIP; foreign means that another program added it.",
     );
     for group in &managed {
         let blocked = group.status.blocker.as_ref().map(blocker_name);

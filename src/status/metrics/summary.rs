@@ -20,52 +20,52 @@ type Question = (&'static str, &'static str, fn(&Snapshot, Timestamp) -> bool);
 const QUESTIONS: [Question; 10] = [
     (
         "vip_elector_groups_ready",
-        "In how many groups this host leads, or could lead next.",
+        "Groups in which this host is the leader or a standby.",
         |group, _| is_ready(group),
     ),
     (
         "vip_elector_groups_not_ready",
-        "In how many groups it does not, and could not.",
+        "Groups in which this host is neither the leader nor a standby.",
         |group, _| !is_ready(group),
     ),
     (
         "vip_elector_groups_unhealthy",
-        "In how many groups this host does not find itself fit to lead.",
+        "Groups in which this host is not healthy.",
         |group, _| group.status.health != Health::Good,
     ),
     (
         "vip_elector_groups_drained",
-        "In how many groups this host was told not to lead.",
+        "Groups in which this host is drained.",
         |group, _| group.status.drained,
     ),
     (
         "vip_elector_groups_without_leader",
-        "In how many groups this host knows of no leader.",
+        "Groups in which this host sees no leader.",
         |group, _| group.leader().is_none(),
     ),
     (
         "vip_elector_groups_without_successor",
-        "In how many groups this host leads, and there is no standby.",
+        "Groups in which this host is the leader and there is no standby.",
         |group, now| group.leads(now) && !has_successor(group),
     ),
     (
         "vip_elector_groups_with_missing_hosts",
-        "In how many groups another host is missing.",
+        "Groups in which another host is missing.",
         |group, _| !group.roster.missing.is_empty(),
     ),
     (
         "vip_elector_groups_on_voters",
-        "In how many groups this host leads on the word of others, because the store is silent.",
+        "Groups in which this leader is relying on its voters because the store is unreachable.",
         |group, _| group.stands_on_voters(),
     ),
     (
         "vip_elector_groups_unanswered",
-        "In how many groups this host gets no answer from the virtual IP of the leader.",
+        "Groups in which the VIP on the leader does not respond to this host's probes.",
         |group, _| group.status.address_answers == Some(false),
     ),
     (
         "vip_elector_groups_lease_runs_out",
-        "In how many groups this host leads with less than half of its lease left.",
+        "Groups in which this host is the leader with less than half of its lease left.",
         |group, now| has_short_lease(group, now),
     ),
 ];
@@ -89,7 +89,7 @@ pub(super) fn write(page: &mut Page, seen: &View, now: Timestamp) {
 fn election(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
     page.gauge(
         "vip_elector_groups",
-        "In how many groups this host has each role.",
+        "Number of groups, by this host's role.",
     );
     for role in Role::ALL {
         let count = groups.iter().filter(|group| group.role == role).count();
@@ -102,7 +102,7 @@ fn election(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
     }
     page.gauge(
         "vip_elector_shortest_lease_left_seconds",
-        "How much longer this host may lead each of its groups without another word from the store.",
+        "Shortest remaining lease among the groups in which this host is the leader.",
     );
     let leases = groups.iter().filter_map(Snapshot::lease);
     // Emit no sample if this host leads no group, because an alert would mistake zero for a short
@@ -115,7 +115,7 @@ fn election(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
 fn addresses(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
     page.gauge(
         "vip_elector_groups_without_address",
-        "In how many groups this host leads, and the kernel has not said that the virtual IP is up.",
+        "Groups in which this host is the leader but the VIP is not up.",
     );
     let without = groups
         .iter()
@@ -123,7 +123,8 @@ fn addresses(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
     page.sample([], without.count());
     page.gauge(
         "vip_elector_groups_blocked",
-        "In how many groups the virtual IP cannot be held here, and why; foreign is another program's.",
+        "Groups in which this host cannot hold the VIP, by reason; foreign means that another \
+         program added it.",
     );
     for reason in BLOCKERS {
         let blockers = groups
@@ -136,7 +137,7 @@ fn addresses(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
     }
     page.gauge(
         "vip_elector_clients_listed",
-        "Connections to the virtual IPs that this host has last told the others of.",
+        "Connections to the VIPs in the latest lists that this host sent to the other hosts.",
     );
     let listed: u64 = groups.iter().map(Snapshot::clients_listed).sum();
     page.sample([], listed);

@@ -12,7 +12,8 @@ use crate::status::verdict::{Kind, Reason};
 
 /// The remedy for a failed hook. Restarting the daemon reruns the hook for its role, without moving
 /// the VIP.
-const MEND: &str = "journalctl -u 'vip-elector*' there says why; correct the hook, and run vip-elector-renew, which restarts the daemon and keeps the address";
+const MEND: &str = "check `journalctl -u 'vip-elector*'` on that host, fix the hook, and run \
+    `vip-elector-renew` (restarts the daemon without dropping the VIP)";
 
 impl Snapshot {
     pub(super) fn judge_hooks(
@@ -37,7 +38,11 @@ impl Snapshot {
             }
             let (state, what, remedy) = match (leads, last_run, &program.obstacle) {
                 (true, None, _) => continue,
-                (true, Some(Running), _) => (Unknown, "is still running".to_owned(), "wait for it"),
+                (true, Some(Running), _) => (
+                    Unknown,
+                    "is still running".to_owned(),
+                    "wait for the hook to finish",
+                ),
                 (true, Some(Failed { .. }), _) => (
                     Unknown,
                     "has failed, so the service may not work".to_owned(),
@@ -45,15 +50,17 @@ impl Snapshot {
                 ),
                 (false, _, Some(why)) => (
                     AtRisk,
-                    format!("cannot run its program: {why}"),
-                    "correct that on that host",
+                    format!("cannot be run: {why}"),
+                    "fix the hook on that host",
                 ),
-                (false, Some(Failed { .. }), None) => {
-                    (AtRisk, "failed when this host last led".to_owned(), MEND)
-                }
+                (false, Some(Failed { .. }), None) => (
+                    AtRisk,
+                    "failed when this host was last the leader".to_owned(),
+                    MEND,
+                ),
                 (false, Some(Running) | None, None) => {
                     unchecked.push(format!(
-                        "whether {hook} would succeed, and the time that it takes"
+                        "whether {hook} would succeed, and how long it would take"
                     ));
                     continue;
                 }

@@ -139,7 +139,9 @@ impl Snapshot {
         let routes = lock(&self.about.address_counters.routes);
         routes.iter().find_map(|(address, route)| {
             let why = route.as_ref().err()?;
-            Some(format!("{address} is not known to be routed here: {why}"))
+            Some(format!(
+                "cannot confirm that {address} is routed to this host: {why}"
+            ))
         })
     }
 

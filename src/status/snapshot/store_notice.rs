@@ -52,8 +52,8 @@ impl Snapshot {
         let applies = leader.session == *session && now < *at + NOTICE_INTERVAL * 3;
         (applies && self.status.trouble.is_none()).then(|| {
             let (leader, store) = (&leader.value, wording::store().title);
-            let what = format!("{leader} leads, but {store} does not answer it");
-            let remedy = format!("vip-elector status on {leader} says why");
+            let what = format!("the leader {leader} cannot reach {store}");
+            let remedy = format!("run `vip-elector status` on {leader} to see why");
             State::AtRisk.because(Kind::StoreSilent, what, remedy)
         })
     }

@@ -252,18 +252,21 @@ impl Snapshot {
         let (host, leads) = (&report.value, self.role == Role::Leader);
         let mut reasons = self.of_host(now, checks);
         let unlisted = checks.unlisted.iter().map(|server| {
-            format!("etcd on {server}, whose address {host} lacks in dcs-endpoints: run `sudo vip-elector join` on {host} with its newest file")
+            format!(
+                "etcd on {server}, which is missing from dcs-endpoints on {host} (run `sudo \
+                vip-elector join` on {host} with its latest join file)"
+            )
         });
         let mut unchecked = Vec::from_iter(unlisted.chain(checks.unchecked.iter().cloned()));
         self.judge_hooks(checks, &mut reasons, &mut unchecked);
         if leads && !reasons.iter().any(|reason| reason.is(Kind::Route)) {
             let refused = lock(&self.about.address_counters.refused_routes);
-            let remedy = "correct `routes`, or the network of that host";
+            let remedy = "fix `routes`, or that host's network configuration";
             let reason = |what| AtRisk.because(Kind::Route, what, remedy);
             reasons.extend(refused.values().map(reason));
         }
         if namesake.is_some() && report.twin.is_none() {
-            let what = "another machine uses this name, too";
+            let what = "another machine uses the same name";
             reasons.push(AtRisk.because(Kind::SameName, what, IF_SAME_NAME));
         }
         reasons.extend(checks.of_settings.iter().chain(&checks.of_files).cloned());
@@ -278,7 +281,8 @@ impl Snapshot {
         reasons.extend(self.of_store_notice(now));
         if self.about.vips.is_empty() && checks.patroni.is_none() && self.status.candidate {
             unchecked.push(
-                "whether vip-manager, or whatever follows the key, works on each host".to_owned(),
+                "whether vip-manager (or whatever else follows the trigger key) works on each host"
+                    .to_owned(),
             );
         }
         let network = checks.network.as_ref().map(|all| {
@@ -344,8 +348,13 @@ impl Snapshot {
             if let Some(prefix) = lock(&self.about.address_counters.copies).get(&address) {
                 reasons.push(AtRisk.because(
                     Kind::ByHand,
-                    format!("somebody else has added {address} on this leader, too, so no other host can take over"),
-                    format!("run there: sudo ip address del {address}/{prefix} dev {interface}"),
+                    format!(
+                        "{address} was also added on the leader manually or by another \
+                        program, so no other host can take over"
+                    ),
+                    format!(
+                        "run on the leader: sudo ip address del {address}/{prefix} dev {interface}"
+                    ),
                 ));
             }
         }
@@ -396,20 +405,22 @@ impl Snapshot {
             (Some(occupant), None) => (
                 format!("{what}, and {occupant}"),
                 format!(
-                    "correct the file; or take the address off that machine, and then wait for about {left} s, or run {force}"
+                    "fix the configuration file; or remove the VIP from that machine, then wait \
+                     about {left} s or run {force}"
                 ),
             ),
             (Some(occupant), Some(_)) => (
                 format!(
-                    "{what}, and {occupant}, which is silent now but may only be rebooting, so the wait lasts about {left} s more"
+                    "{what}, and {occupant}; that machine no longer responds but may be \
+                     rebooting, so waiting about {left} s more"
                 ),
                 format!(
-                    "if that machine has given the address up for good, end the wait with {force}"
+                    "if that machine has released the VIP permanently, end the wait with {force}"
                 ),
             ),
             (None, _) => (
-                format!("{what}, so it first makes sure that no other machine has it"),
-                "ask again in some seconds".to_owned(),
+                format!("{what}; checking that no other machine uses it"),
+                "check again in a few seconds".to_owned(),
             ),
         };
         (!awaited.is_empty()).then(|| AtRisk.because(Kind::NewAddress, what, remedy))
@@ -421,10 +432,18 @@ impl Snapshot {
         let refusal = trouble
             .filter(|trouble| is_refusal(trouble))
             .map(|trouble| &trouble.message);
-        let refusal = refusal.or(self.without_entries()).or(self.failed.as_ref()).or(checks.refusal.as_ref()).map(|why| {
-            let remedy = format!("correct that, as a rule the daemon's {} or certificate; if this stays, run vip-elector-renew there, or restart the daemon", store.account);
-            AtRisk.because(Kind::StoreTrouble, why, remedy)
-        });
+        let refusal = refusal
+            .or(self.without_entries())
+            .or(self.failed.as_ref())
+            .or(checks.refusal.as_ref())
+            .map(|why| {
+                let remedy = format!(
+                    "fix the cause, usually the daemon's {} or certificate; if the \
+                error persists, run `vip-elector-renew` on that host, or restart the daemon",
+                    store.account
+                );
+                AtRisk.because(Kind::StoreTrouble, why, remedy)
+            });
         let silence = trouble
             .filter(|trouble| trouble.kind == FailureKind::Unavailable && !is_refusal(trouble))
             .map(|trouble| &trouble.message);
@@ -435,14 +454,16 @@ impl Snapshot {
             .filter(|_| self.stands_on_voters() && checks.patroni.is_none())
         {
             Some([]) => Some(format!(
-                "it leads alone, and gives the address up within {minutes} minutes; if it is lost first, the others wait for 10 minutes"
+                "the leader has no voters and releases the VIP within {minutes} min; if it fails \
+                 before then, the other hosts wait 10 minutes"
             )),
             Some(voters) => Some(format!(
-                "{} does not confirm the lock, and this host leads on the word of {}, with less than {minutes} minutes left{}",
-                store.name,
+                "{} does not confirm the lock; keeping the VIP with the support of {} for up to \
+                 {minutes} min{}",
+                store.title,
                 voters.join(", "),
                 silence
-                    .map(|message| format!(": {message}"))
+                    .map(|message| format!(" ({message})"))
                     .unwrap_or_default()
             )),
             None => silence.cloned(),

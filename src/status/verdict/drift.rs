@@ -16,7 +16,7 @@ use crate::config::{Config, Group, Origin, Problems, Stray, WarningKind};
 
 const CHECK_ID: &str = "check-id";
 
-const TO_EACH: &str = "if the machines share one file, copy it to each";
+const TO_EACH: &str = "if the hosts share one file, copy it to all of them";
 
 /// The settings that each host publishes so that they can be compared across the group. Commands
 /// and URLs are excluded, because they may contain secrets.
@@ -65,8 +65,11 @@ pub(crate) fn compare(leader: &str, hosts: &BTreeMap<&str, &Settings>) -> Vec<Re
         (!lacking.is_empty()).then(|| {
             Ready.because(
                 Kind::LacksCheck,
-                format!("{host} lacks {lacking}, which {leader} has, so it may lead without a working service"),
-                format!("unless that is meant, add it on {host} and reload; {TO_EACH}"),
+                format!(
+                    "{host} lacks {lacking}, which {leader} has, so {host} may become the \
+                    leader while its service is down"
+                ),
+                format!("unless this is intended, add the check on {host} and reload; {TO_EACH}"),
             )
         })
     });
@@ -91,7 +94,7 @@ fn lock_delays(hosts: &BTreeMap<&str, &Settings>) -> Option<Reason> {
         AtRisk.because(
             Kind::OtherLockDelay,
             format!("lock-delay is {}", Vec::from_iter(each).join(", but ")),
-            format!("write the same value on each machine and reload; {TO_EACH}"),
+            format!("set the same value on all hosts and reload; {TO_EACH}"),
         )
     })
 }
@@ -106,8 +109,13 @@ pub(crate) fn checks_of_address(config: &Config) -> Vec<Reason> {
         let (option, asked) = (&warning.setting, warning.value.as_ref()?);
         Some(AtRisk.because(
             Kind::ChecksAddress,
-            format!("its {option} asks the virtual IP at {asked}, so once that is down, no host gets healthy again"),
-            format!("name 127.0.0.1 there, or an address that the host keeps, and reload; {TO_EACH}"),
+            format!(
+                "{option} checks the VIP itself ({asked}), so once the VIP is down, no host \
+                can become healthy again"
+            ),
+            format!(
+                "point the check at 127.0.0.1 or the host's own IP address, and reload; {TO_EACH}"
+            ),
         ))
     });
     reasons.collect()
@@ -127,13 +135,13 @@ pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
         | Origin::Scale => first.setting.clone(),
     };
     let place = match problems.repeated_file() {
-        Some(other) => format!("{place} says the same as {other}"),
+        Some(other) => format!("{place} duplicates {other}"),
         None => place,
     };
     Some(AtRisk.because(
         Kind::BrokenFile,
-        format!("the daemon would not start again, because it refuses its configuration: {place}"),
-        format!("correct what sudo vip-elector doctor names there, and reload; {TO_EACH}"),
+        format!("the configuration is invalid, so the daemon would fail to restart: {place}"),
+        format!("run `sudo vip-elector doctor` on that host, fix the reported error, and reload; {TO_EACH}"),
     ))
 }
 
@@ -149,7 +157,7 @@ pub(crate) fn edited_file(
 ) -> Reason {
     let command = match (in_force.restart_for(next).is_empty(), unit) {
         (true, _) if was_refused => {
-            "its reload was refused, so first fix the cause that `vip-elector status` names"
+            "the reload was refused, so first fix the error that `vip-elector status` shows"
                 .to_owned()
         }
         (true, _) => {
@@ -166,10 +174,10 @@ pub(crate) fn edited_file(
     AtRisk.because(
         Kind::EditedFile,
         format!(
-            "{} has other settings than the daemon has in force, and its next start would take them untried",
+            "{} was changed but not applied; the next restart would use the untested settings",
             file.display()
         ),
-        format!("{command} there, on the leader last; or take the edit back"),
+        format!("{command} on that host (on the leader last), or revert the change"),
     )
 }
 
@@ -179,6 +187,6 @@ pub(crate) fn unread_files(config: &Config) -> Vec<Reason> {
         .strays
         .iter()
         .find(|it| matches!(it, Stray::Unread(_)));
-    let remedy = "give it the name of the address's file and reload, or delete it";
+    let remedy = "rename the file to match the VIP's configuration file and reload, or delete it";
     Vec::from_iter(unread.map(|it| Ready.because(Kind::UnreadFile, it.to_string(), remedy)))
 }

@@ -259,7 +259,7 @@ impl<'a> Facts<'a> {
     /// [`hides_illness`](Self::hides_illness).
     pub(crate) fn how_to_see_illness(&self) -> String {
         let grant = self.store.grant_liveness;
-        format!("only the liveness check tells which: {grant}")
+        format!("telling the two apart needs the liveness check: {grant}")
     }
 
     /// Returns the store server that runs on `host`, if any.

@@ -26,17 +26,18 @@ pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Rea
     {
         let remedy = match lacking {
             _ if why.has(Reported::Prepared) => format!(
-                "if it is off on all other machines, stop it on {host}: sudo systemctl disable --now keepalived"
+                "once keepalived is stopped on all other hosts, run on {host}: sudo systemctl \
+                 disable --now keepalived"
             ),
-            Some(lacking) => format!("leave it running there, and {}", lacking.remedy),
+            Some(lacking) => format!("leave keepalived running there, and {}", lacking.remedy),
             None => format!(
-                "leave it running there, and stop it on all other machines; then run `sudo vip-elector switchover {}`, which says when to stop it there",
+                "leave keepalived running there, and stop it on all other hosts; then run `sudo \
+                 vip-elector switchover {}` and follow its instructions",
                 shell_word(host)
             ),
         };
-        let what = format!(
-            "keepalived still has the address on {host}, and vip-elector has not taken over yet"
-        );
+        let what =
+            format!("keepalived still has the VIP on {host}; vip-elector has not taken over yet");
         return Some(
             AtRisk
                 .because(Kind::BesideKeepalived, what, remedy)
@@ -49,11 +50,14 @@ pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Rea
     // Any machine on which the group has not run yet may be keepalived's master, so the state is
     // `Unknown`.
     let occupied = facts.daemon.and_then(|daemon| daemon.occupied.as_ref());
-    let begin = occupied.map_or_else(|| "nobody has led yet".to_owned(), ToString::to_string);
+    let begin = occupied.map_or_else(
+        || "the group has never had a leader".to_owned(),
+        ToString::to_string,
+    );
     if let Some(Reason { what, remedy, .. }) = lacking {
         let or = occupied.map_or(
             "",
-            |_| "; if that is done, compare trigger-key and ip with the other hosts",
+            |_| "; if that is already done, compare trigger-key and ip with the other hosts",
         );
         return Some(Unknown.because(Kind::HalfSetUp, format!("{begin}; {what}"), remedy + or));
     }
@@ -71,8 +75,8 @@ pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Rea
     (occupied.is_some() || is_witness).then(|| {
         Unknown.because(
             Kind::HalfSetUp,
-            format!("{begin}; {other} cannot lead, as while keepalived has the address there"),
-            "vip-elector status says why, and which step is left",
+            format!("{begin}; {other} cannot lead, possibly because keepalived has the VIP there"),
+            "run `vip-elector status` to see the cause and the next step",
         )
     })
 }
@@ -87,12 +91,16 @@ pub(super) fn without_store(facts: &Facts<'_>, why: &str) -> Option<Reason> {
         .filter(|it| it.role == Role::Joining && it.occupied.is_none() && facts.leader.is_none())?;
     daemon.statement().has(Reported::Keepalived).then_some(())?;
     let step = match facts.store.is_private {
-        true => "join the other machines (sudo vip-elector join FILE); if they have joined, see sudo vip-elector doctor there".to_owned(),
-        false => format!("see that this host reaches {}", facts.store.title),
+        true => "run `sudo vip-elector join FILE` on the other hosts; if they have already \
+            joined, run `sudo vip-elector doctor` there"
+            .to_owned(),
+        false => format!("check that this host can reach {}", facts.store.title),
     };
     Some(AtRisk.because(
         Kind::BesideKeepalived,
-        format!("this host has the address and runs keepalived, and vip-elector cannot take over yet: {why}"),
+        format!(
+            "this host has the VIP and runs keepalived; vip-elector cannot take over yet: {why}"
+        ),
         format!("leave keepalived running, and {step}"),
     ))
 }
@@ -113,19 +121,20 @@ pub(super) fn lacking(facts: &Facts<'_>) -> Option<Reason> {
     let (names, remedy) = match (names(&off), names(&on)) {
         (off, _) if !off.is_empty() => {
             let remedy = format!(
-                "join {off} (sudo vip-elector join FILE), or switch on a machine that has joined"
+                "run `sudo vip-elector join FILE` on {off}, or power on a host that has already joined"
             );
             (off, remedy)
         }
         (_, on) if !on.is_empty() => {
             let remedy = format!(
-                "on {on}, install {name}.yml and run `sudo systemctl enable --now vip-elector@{}`, or join with a file that has this address",
+                "on {on}, install {name}.yml and run `sudo systemctl enable --now \
+                 vip-elector@{}`, or join with a file that includes this VIP",
                 shell_word(name)
             );
             (on, remedy)
         }
         _ => return None,
     };
-    let what = format!("vip-elector has not run for this address on {names} yet");
+    let what = format!("vip-elector has never run for this VIP on {names}");
     Some(Unknown.because(Kind::HalfSetUp, what, remedy))
 }

@@ -14,7 +14,7 @@ use crate::status::takeover::OPEN_THE_PORT;
 use crate::status::{GroupReport, Role, twin_words};
 use crate::wording::Wording;
 
-const NOT_UP: &str = "if that lasts, its log says why; vip-elector switchover moves the address";
+const NOT_UP: &str = "check the leader's log, or move the VIP with `vip-elector switchover`";
 
 /// Returns the problems that this host publishes in the store. They can remain there for up to two
 /// seconds after they are resolved.
@@ -61,12 +61,12 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
     if let Some(port) =
         network.and_then(|network| network.service_port.filter(|_| network.is_closed))
     {
-        let what = format!("another host could not reach its TCP port {port}");
+        let what = format!("TCP port {port} is unreachable from another host");
         let (state, or_move) = match leads {
-            true => (Unknown, ", or run vip-elector switchover"),
+            true => (Unknown, ", or run `vip-elector switchover`"),
             false => (AtRisk, ""),
         };
-        let remedy = format!("open it in the firewall of {host}{or_move}");
+        let remedy = format!("open the port in the firewall of {host}{or_move}");
         add(state, Kind::Firewall, &what, &remedy);
     }
     // A leader that deliberately holds back a VIP has already reported why, so do not also advise
@@ -79,13 +79,13 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
     let mut vips = daemon.addresses.iter().filter(|_| leads && !withholds);
     if let Some(vip) = vips.find(|vip| !vip.held && !removed.contains(&vip.address)) {
         let what = format!(
-            "it leads, but {} is not up on {}",
+            "{} is not up on {}, although this host is the leader",
             vip.address, vip.interface
         );
         add(Down, Kind::NotUp, &what, NOT_UP);
     }
     if let Some(why) = &daemon.unrouted {
-        let remedy = "the follower tries again by itself; its log has Hetzner's answers";
+        let remedy = "the daemon retries automatically; check its log for Hetzner's responses";
         add(Down, Kind::NoAddress, why, remedy);
     }
     if let Some(unanswered) = daemon.unanswered.as_ref().filter(|_| !withholds) {
@@ -104,7 +104,7 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
     }
     if !daemon.silent_hosts.is_empty() {
         let hosts = daemon.silent_hosts.join(", ");
-        let what = format!("it hears no heartbeats or answers from {hosts}");
+        let what = format!("no heartbeats or replies from {hosts}");
         add(AtRisk, Kind::ClosedPort, &what, OPEN_THE_PORT);
     }
     reasons.extend_from_slice(reported);

@@ -16,7 +16,7 @@ use crate::status::mistakes::{IF_OCCUPIED, IF_STILL_HELD, STILL_HELD};
 use crate::status::reported::Reported;
 use crate::wording::Wording;
 
-const WAIT: &str = "a standby takes over by itself; if none does, its log says why";
+const WAIT: &str = "wait for a standby to take over; if none does, check the standbys' logs";
 
 fn down(what: &str, remedy: &str) -> Reason {
     Down.because(Kind::NoLeader, what, remedy)
@@ -26,8 +26,8 @@ pub(super) fn without_session(store: &Wording, leader: &str) -> Reason {
     let (before, after) = store.bring_back;
     AtRisk.because(
         Kind::StoreSilent,
-        format!("{leader} leads without a session"),
-        format!("if that lasts, {before} {leader} {after}; to move the address to a standby now, stop vip-elector there"),
+        format!("{leader} is still the leader, but has lost its session in the store"),
+        format!("{before} {leader} {after}; to move the VIP to a standby now, stop vip-elector on {leader}"),
     )
 }
 
@@ -44,7 +44,8 @@ pub(crate) fn lost_leader(state: &LockState) -> Option<&str> {
 fn way_out(state: &LockState) -> String {
     let name = lost_leader(state).map(|name| format!(" ({})", shorten(name.as_bytes())));
     format!(
-        "to end the wait, bring the last leader{} back; or switch the leader off first, and then run `vip-elector failover --force`",
+        "to end the wait, bring the previous leader{} back, or power it off first and then run \
+         `vip-elector failover --force`",
         name.unwrap_or_default()
     )
 }
@@ -55,7 +56,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     let daemon = facts.daemon;
     // The machine that has answered may be a leader that uses another key or another store.
     if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
-        let what = format!("nobody leads: {occupied}");
+        let what = format!("no leader: {occupied}");
         return Unknown.because(Kind::NoLeader, what, IF_OCCUPIED);
     }
     if let Some(holder) = daemon.and_then(|daemon| daemon.old_holder.as_ref()) {
@@ -73,8 +74,9 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     if let LockState::Abandoned { list: Some(_), .. } = election.lock
         && let Some((host, _)) = foreign.clone().find(|(host, _)| facts.own != Some(host))
     {
-        let what = format!("nobody leads, and somebody has added the address on {host}");
-        let remedy = "read vip-elector status there before you switch on another host";
+        let what =
+            format!("no leader, and the VIP was added on {host} manually or by another program");
+        let remedy = "run `vip-elector status` on that host before you power on any other host";
         return Unknown.because(Kind::NoLeader, what, remedy);
     }
     let mut reason = of_lock(facts, election);
@@ -89,7 +91,10 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
 /// daemon's probes.
 fn long_wait(facts: &Facts<'_>, lock: &LockState, what: &str, remedy: &str) -> Reason {
     if facts.vip_answers() {
-        return without_session(facts.store, lost_leader(lock).unwrap_or("the last leader"));
+        return without_session(
+            facts.store,
+            lost_leader(lock).unwrap_or("the previous leader"),
+        );
     }
     // A reply from an unknown machine is inconclusive, because it may come from a gateway with
     // proxy ARP.
@@ -110,8 +115,8 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     let wait = daemon.and_then(|daemon| daemon.unlisted_wait_left_ms);
     if let Some(left) = wait.filter(|_| state.holder().is_none()) {
         let what = format!(
-            "nobody has the lock: unless a voter of the last leader frees it, this host waits until that leader cannot have \
-             the address any more, about {} s left",
+            "no host holds the lock, and the previous leader may still have the VIP; this host \
+             waits about {} s more, unless one of that leader's voters frees the lock",
             left / 1000
         );
         return long_wait(facts, state, &what, &way_out(state));
@@ -119,7 +124,7 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     let why = match state {
         LockState::NotALock { found, .. } => {
             let remedy = facts.store.aim(&found.message, &facts.endpoints);
-            return down("nobody leads: the trigger key cannot be used", &remedy);
+            return down("no leader: the trigger key is unusable", &remedy);
         }
         LockState::Released { .. } => "the lock is free",
         LockState::Abandoned { list: Some(_), .. } => {
@@ -130,28 +135,32 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
             }
             let way_out = way_out(state);
             let remedy =
-                format!("if all its voters are lost, hosts wait for 10 minutes; {way_out}");
+                format!("if all its voters are down, the other hosts wait 10 minutes; {way_out}");
             return long_wait(facts, state, &guarded(state), &remedy);
         }
         LockState::Abandoned { value, .. } if value == FORCED => {
-            "an operator has forced a failover, and the lock-delay runs, or has just run"
+            "a forced failover is in progress (waiting for the lock-delay)"
         }
         LockState::Abandoned { value, .. } if value == VACANT => {
-            "nobody has led yet, or the trigger key was deleted, and the lock-delay runs, or has just run"
+            "the first election is in progress (the trigger key is new or was deleted)"
         }
         LockState::Abandoned { list: None, .. } => {
-            "the last leader was lost, and its lock-delay runs, or has just run"
+            "the previous leader was lost, and a failover is in progress (waiting for the lock-delay)"
         }
-        LockState::Missing => "nobody has led yet, or the last leader was lost",
+        LockState::Missing => {
+            "the trigger key does not exist (the group is new, or its leader was lost)"
+        }
         // After a process pause, this host knows that it no longer leads before it has reread the
         // lock.
         LockState::Held { value, .. }
             if facts.own == Some(value) && is_new(Kind::NoLeader.code(), daemon) =>
         {
-            let what = "this host had the lock when it last looked, and does not lead now";
+            let what = "this host is no longer the leader, and has not reread the lock yet";
             return Unknown.because(Kind::NoLeader, what, ASK_AGAIN);
         }
-        LockState::Held { .. } => "the daemon that has the lock does not say that it leads",
+        LockState::Held { .. } => {
+            "the daemon that holds the lock does not report itself as the leader"
+        }
     };
     next_leader(facts, election, why)
 }
@@ -165,18 +174,18 @@ fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
         let is_slow = |it: &GroupReport| it.lacks_liveness_check() && !it.addresses.is_empty();
         let remedy = match is_first && daemon.is_some_and(is_slow) {
             true => &format!(
-                "without the liveness check, a first leader waits for twice the ttl; to shorten that, {}",
+                "without the liveness check, the first election takes twice the ttl; to speed it up, {}",
                 facts.store.grant_liveness
             ),
             false => WAIT,
         };
-        return down(&format!("nobody leads: {why}"), remedy);
+        return down(&format!("no leader: {why}"), remedy);
     }
     // A host is not a candidate while it is still probing a newly configured VIP. The lock does not
     // show that, so check the host's own reasons.
     let mut own_reasons = facts.own_reasons().iter();
     if let Some(wait) = own_reasons.find(|reason| reason.is(Kind::NewAddress)) {
-        return down(&format!("nobody leads: {}", wait.what), &wait.remedy);
+        return down(&format!("no leader: {}", wait.what), &wait.remedy);
     }
     let cause = absent(facts, election, "").next().map(|mut host| {
         host.remedy = host.to_string();
@@ -185,7 +194,7 @@ fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
             .map(|remedy| format!("{}; {remedy}", host.what));
         host
     });
-    let what = format!("nobody leads: {why}; there is no standby");
+    let what = format!("no leader: {why}; there is no standby");
     down(&what, "start vip-elector on the hosts").caused_by(cause.as_ref())
 }
 
@@ -193,10 +202,13 @@ fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
 /// its voters.
 fn guarded(state: &LockState) -> String {
     let Some(leader) = lost_leader(state) else {
-        return "nobody has the lock: the trigger key was deleted or overwritten, and the last leader may go on".to_owned();
+        return "no host holds the lock because the trigger key was deleted or overwritten; the \
+            previous leader may still have the VIP"
+            .to_owned();
     };
     format!(
-        "nobody has the lock: the session of {} has ended. It may go on and take the lock again, as long as other hosts vouch for it",
+        "no host holds the lock because the session of {} has ended; with the support of its \
+         voters, that host may keep the VIP and retake the lock",
         shorten(leader.as_bytes())
     )
 }

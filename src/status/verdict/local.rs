@@ -7,7 +7,7 @@ use super::value::{Reason, Verdict};
 use crate::private_etcd::{Effect, Trouble};
 
 const IF_REFUSED: &str =
-    "give this command the daemon's credentials; `sudo vip-elector doctor` says what is missing";
+    "give this command the daemon's credentials; `sudo vip-elector doctor` shows what is missing";
 
 impl From<Effect> for Kind {
     fn from(effect: Effect) -> Self {
@@ -74,21 +74,21 @@ impl Verdict {
         is_healthy: bool,
     ) {
         let remedy =
-            |when| format!("remove it {when}; sudo vip-elector status prints the commands");
-        let mut in_time = remedy("BEFORE another host is switched on");
+            |when| format!("remove the VIP {when}; `sudo vip-elector status` prints the commands");
+        let mut in_time = remedy("BEFORE another host is powered on");
         if let Some(wait) = self.find(Kind::LongWait) {
-            in_time += "; nobody serves then while the hosts wait for the lost leader: ";
+            in_time += "; the VIP is then down while the hosts wait for the lost leader; ";
             in_time += &wait.remedy;
         }
         self.hide_symptoms(Kind::ServedByHand);
-        let what = |rest: &str| format!("{addresses} was added by hand on this host, {rest}");
+        let what = |rest: &str| format!("{addresses} was added manually on this host, {rest}");
         let reason = match leader {
             Some(leader) => {
-                let what = what(&format!("and {leader} leads"));
+                let what = what(&format!("but {leader} is the leader"));
                 Down.because(Kind::TwoHolders, what, remedy("now"))
             }
             None if is_healthy => {
-                let what = what("and nothing moves or removes it");
+                let what = what("so it will not fail over or be removed automatically");
                 AtRisk.because(Kind::ServedByHand, what, in_time)
             }
             None => Down.because(

@@ -14,7 +14,7 @@ use super::value::{Reason, Verdict};
 /// The remedy while a network check has no result yet. A fault that prevents the result is reported
 /// as a separate reason.
 pub(super) const WAIT: &str =
-    "that is normal for some seconds after a move or a start, so ask again";
+    "this is normal just after a start or a leader change; check again in a few seconds";
 
 /// The results of a host's latest checks of the VIP's network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,15 +99,17 @@ pub(super) fn judge(
         return verdict.push(awaits_answer(standby));
     }
     verdict.unchecked.extend(match of_standby.answered_by {
-        Answerer::Nobody => Some(format!("whether the address answers {standby}")),
+        Answerer::Nobody => Some(format!("whether {standby} can reach the VIP")),
         Answerer::Anybody => Some(format!(
-            "whether it is {leader} that answers for the address"
+            "whether the responses from the VIP come from {leader}"
         )),
         Answerer::Host => None,
     });
-    verdict.unchecked.extend(of_standby.is_health_port.then(|| {
-        "a firewall rule that closes only the virtual IP, for lack of a service-port".to_owned()
-    }));
+    verdict.unchecked.extend(
+        of_standby
+            .is_health_port
+            .then(|| "firewall rules that block only the VIP (service-port is not set)".to_owned()),
+    );
     let ways = [
         of_standby.passes_to(leader),
         of_leader.and_then(|report| report.passes_to(standby)),
@@ -117,10 +119,10 @@ pub(super) fn judge(
     let is_pending = of_leader.is_some_and(|report| !report.passes.contains_key(standby))
         || of_standby.listens && ways == [Some(true), Some(false)] && !of_standby.is_closed;
     if of_standby.service_port.is_none() {
-        let what = "firewalls, for lack of a health-port or service-port";
+        let what = "firewalls (neither health-port nor service-port is set)";
         verdict.unchecked.push(what.to_owned());
     } else if is_pending {
-        let what = format!("{leader} has not reached the service's port on {standby} yet");
+        let what = format!("{leader} has not reached the service port on {standby} yet");
         verdict.push(Unknown.because(Kind::NotChecked, what, WAIT));
     } else if ways != [Some(true); 2] {
         let what = format!("the firewalls of {leader} and {standby}");
@@ -130,6 +132,6 @@ pub(super) fn judge(
 
 /// Returns the reason for a standby whose probes of the VIP have had no reply yet.
 pub(super) fn awaits_answer(standby: &str) -> Reason {
-    let what = format!("{standby} has had no answer from the address yet");
+    let what = format!("{standby} has had no response from the VIP yet");
     Unknown.because(Kind::NotChecked, what, WAIT)
 }

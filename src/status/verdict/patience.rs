@@ -19,7 +19,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The placeholder for delayed advice. It points to `doctor`, which gives advice at once, because a
 /// command may keep seeing a problem that the daemon never sees.
-const ASK_AGAIN: &str = "this may pass by itself, so ask again in some seconds; if it stays, vip-elector doctor says what to do";
+const ASK_AGAIN: &str = "this may be temporary; check again in a few seconds, and run \
+    `vip-elector doctor` if it persists";
 
 /// For each reason code, the time since which it has been present at every check.
 #[derive(Default)]

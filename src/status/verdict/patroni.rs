@@ -9,7 +9,7 @@ use super::value::State::{AtRisk, Down, Unknown};
 use super::value::{Reason, Verdict};
 use crate::status::{GroupReport, Role};
 
-const START: &str = "start it there: systemctl enable --now vip-elector-follow@NAME";
+const START: &str = "run `systemctl enable --now vip-elector-follow@NAME` on that host";
 
 /// Adds the problems of a Patroni cluster to `verdict`. Returns the estimated failover time, or
 /// `None` if no member is known to be able to take over.
@@ -20,8 +20,8 @@ pub(super) fn judge(
 ) -> Option<Duration> {
     let own = patroni.name.as_str();
     let Some(has_leader) = patroni.has_leader else {
-        let what = "Patroni has not been asked yet";
-        verdict.push(Unknown.because(Kind::NotChecked, what, "look again in a moment"));
+        let what = "Patroni has not been queried yet";
+        verdict.push(Unknown.because(Kind::NotChecked, what, "check again in a few seconds"));
         return None;
     };
     if !has_leader {
@@ -31,7 +31,7 @@ pub(super) fn judge(
         };
         let is_held = facts.leads_here() || facts.vip_answers();
         let state = if is_held { AtRisk } else { Down };
-        let remedy = "see patronictl list; if all is well there, check trigger-key";
+        let remedy = "run `patronictl list`; if the cluster is healthy, check trigger-key";
         verdict.push(state.because(Kind::NoLeader, what, remedy));
         return None;
     }
@@ -44,31 +44,32 @@ pub(super) fn judge(
     for (member, is_eligible) in &patroni.members {
         has_successor |= facts.leader != Some(member) && *is_eligible != Ok(false);
         if let Err(why) = is_eligible {
-            let what = format!("{own} gets no answer from the Patroni of {member}: {why}");
+            let what = format!("{own} cannot query Patroni on {member}: {why}");
             let remedy =
-                "start Patroni there, and let the port of its REST API through between all members";
+                "start Patroni on that host, and open its REST API port between all members";
             verdict.push(AtRisk.because(Kind::PatroniPort, what, remedy));
         }
     }
     if patroni.is_paused && !patroni.is_for_replicas {
-        let what = "Patroni is paused, and promotes nobody";
-        verdict.push(AtRisk.because(Kind::PatroniPaused, what, "patronictl resume"));
+        let what = "Patroni is paused, so it will not promote a replica";
+        verdict.push(AtRisk.because(Kind::PatroniPaused, what, "run `patronictl resume`"));
     }
     if patroni.members.is_empty() {
-        let remedy = "see that Patroni runs, and that the follower may read its members";
-        verdict.push(Unknown.because(Kind::NotChecked, "Patroni's members are not known", remedy));
+        let remedy = "check that Patroni is running, and that vip-elector is allowed to read its member list";
+        verdict.push(Unknown.because(Kind::NotChecked, "Patroni's members are unknown", remedy));
         return None;
     }
     if !has_successor {
-        let what = "no other member of Patroni could get the address";
-        let remedy = "bring a replica back: patronictl list";
+        let what = "no other Patroni member could take over the VIP";
+        let remedy = "bring a replica back; see `patronictl list`";
         let reason = AtRisk.because(Kind::NoStandby, what, remedy);
         verdict.push(reason.if_lost(facts.leader));
         return None;
     }
     verdict.unchecked.extend([
-        "the lag and the tags of the replicas: patronictl list shows them".to_owned(),
-        "interface, routes and certificates on the other members: ask there".to_owned(),
+        "the replicas' lag and tags (see `patronictl list`)".to_owned(),
+        "interface, routes and certificates on the other members (run `vip-elector status` there)"
+            .to_owned(),
     ]);
     Some(patroni.failover)
 }
@@ -76,15 +77,17 @@ pub(super) fn judge(
 /// Returns the reason for a Patroni member on which no vip-elector daemon responds.
 fn no_follower(is_chosen: bool, has_address: bool) -> Reason {
     let what = match (is_chosen, has_address) {
-        (true, false) => "the address is for this host, but no follower runs here to add it",
-        (true, true) => "this host has the address, but no follower answers here",
+        (true, false) => {
+            "this host should have the VIP, but `vip-elector follow` is not running here"
+        }
+        (true, true) => "this host has the VIP, but `vip-elector follow` is not responding here",
         (false, _) => {
-            "no follower answers on this host, and only a follower knows whether the address is held"
+            "cannot tell whether the VIP is up, because `vip-elector follow` is not responding on this host"
         }
     };
     let is_missing = is_chosen && !has_address;
     let state = if is_missing { Down } else { Unknown };
-    let remedy = format!("{START}; if it runs, ask with sudo");
+    let remedy = format!("{START}; if it is already running, rerun this command with sudo");
     state.because(Kind::NoFollower, what, remedy)
 }
 
@@ -97,14 +100,15 @@ fn add_followers(facts: &Facts<'_>, daemon: &GroupReport, own: &str, reasons: &m
     reasons.retain(|it| !it.is(Kind::ClosedPort));
     for member in &daemon.silent_hosts {
         let remedy = format!(
-            "{START}; if it runs, compare ip and peer-secret-file, and let UDP of peer-listen through, both ways"
+            "{START}; if it is already running, compare ip and peer-secret-file, and open the UDP \
+             port of peer-listen in both directions"
         );
         let (state, what) = match facts.leader == Some(member) {
-            true if daemon.unanswered.is_some() => (Down, "which should have the address"),
-            true => (AtRisk, "which should have the address"),
-            false => (AtRisk, "so the address would go there late, or not at all"),
+            true if daemon.unanswered.is_some() => (Down, "which should have the VIP"),
+            true => (AtRisk, "which should have the VIP"),
+            false => (AtRisk, "so the VIP would move there late, or not at all"),
         };
-        let what = format!("no follower answers on {member}, {what}");
+        let what = format!("no response from `vip-elector follow` on {member}, {what}");
         reasons.insert(0, state.because(Kind::NoFollower, what, remedy));
     }
     if daemon.role != Role::Leader && (is_chosen || !daemon.candidate) {
@@ -113,6 +117,10 @@ fn add_followers(facts: &Facts<'_>, daemon: &GroupReport, own: &str, reasons: &m
             false => (AtRisk, Kind::NoStandby),
         };
         let what = format!("{own}: {}", daemon.why.as_deref().unwrap_or_default());
-        reasons.push(state.because(kind, what, "if that lasts, see this follower's log"));
+        reasons.push(state.because(
+            kind,
+            what,
+            "check the daemon's log on this host if this persists",
+        ));
     }
 }

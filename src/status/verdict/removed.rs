@@ -23,8 +23,8 @@ pub(super) fn of_host(store: &Wording, daemon: &GroupReport) -> Option<Reason> {
     let removed = addresses_of(daemon);
     let mut all = daemon.addresses.iter();
     let result = match all.any(|it| it.held && removed.contains(&it.address)) {
-        true => "which this leader still holds",
-        false => "which this host does not add",
+        true => "but this leader still holds it",
+        false => "so this host does not add it",
     };
     (!removed.is_empty()).then(|| reason(store, State::AtRisk, &daemon.value, removed, result))
 }
@@ -43,17 +43,19 @@ pub(super) fn of_group(facts: &Facts<'_>, election: Election<'_>) -> Option<Reas
             State::Down,
             &daemon.value,
             &all,
-            "so nobody leads",
+            "so there is no leader",
         )
     })
 }
 
 fn reason(store: &Wording, state: State, host: &str, removed: &[IpAddr], result: &str) -> Reason {
     let removed = list(removed);
-    let what =
-        format!("{host}: its file is out of date: the group has removed {removed}, {result}");
+    let what = format!(
+        "{host}: the configuration file is out of date; {removed} was removed from the group, {result}"
+    );
     let mut remedy = format!(
-        "take that out of the file on {host} and reload, or stop the daemon if no address is left; if you want the address back, run `sudo vip-elector resume --ip ADDRESS`"
+        "delete the VIP from the file on {host} and reload, or stop the daemon if no VIP is left; \
+         to restore the VIP, run `sudo vip-elector resume --ip ADDRESS`"
     );
     if store.is_private {
         remedy += &format!(

@@ -12,7 +12,7 @@ use super::links::{self, Link, Links};
 use crate::wording::Wording;
 
 const RECOVERING: &str =
-    "new connections pass, and the old ones recover within two minutes, so ask again";
+    "the port is open again, and existing connections recover within two minutes; check again then";
 
 /// The names of the store servers that have a fault, by type of fault. See [`StoreHealth`] for the
 /// meaning of the fields.
@@ -155,7 +155,7 @@ impl ServerFaults {
         let [silent, leaderless, slow, deaf] =
             [&self.silent, &self.leaderless, &self.slow, &self.deaf].map(|names| names.join(", "));
         let connect = format!(
-            "let TCP through between all its servers, both ways (port {})",
+            "open the TCP port between all servers, in both directions (port {})",
             store.server_port
         );
         Some(if !silent.is_empty() {
@@ -165,15 +165,15 @@ impl ServerFaults {
             )
         } else if !leaderless.is_empty() {
             (
-                format!("reaches no raft leader on {leaderless}"),
+                format!("has no raft leader on {leaderless}"),
                 match store.is_private
                     && self
                         .leaderless
                         .iter()
                         .all(|name| Some(&**name) != running.own)
                 {
-                    true => format!("{}; if that names no cause, {connect}", store.revive_server),
-                    false => format!("{connect}; if it passes, see their logs"),
+                    true => format!("{}; if that finds nothing, {connect}", store.revive_server),
+                    false => format!("{connect}; if the port is open, check the servers' logs"),
                 },
             )
         } else if !slow.is_empty() {
@@ -184,22 +184,25 @@ impl ServerFaults {
                 .unwrap_or(&slow);
             (
                 format!(
-                    "is slow on {slow}, where a write takes more than {:?}",
+                    "is slow on {slow} (writes take over {:?})",
                     store.commit_limit
                 ),
-                format!("see what is busy on {first}: its disk, its processor or its network"),
+                format!("check the disk, CPU and network load on {first}"),
             )
         } else {
             let connect = match self.worst_link {
                 Some(Link::Stuck) => RECOVERING.to_owned(),
-                Some(Link::Unreached) => "see vip-elector status on those machines".to_owned(),
+                Some(Link::Unreached) => "run `vip-elector status` on those machines".to_owned(),
                 Some(Link::Closed | Link::Open) | None => connect,
             };
             match &self.deaf[..] {
                 [] => return None,
-                [one, other] => (format!("has no link between {one} and {other}"), connect),
+                [one, other] => (
+                    format!("has no connection between {one} and {other}"),
+                    connect,
+                ),
                 _ => (
-                    format!("does not hear all its other servers on {deaf}"),
+                    format!("cannot reach all of its other servers from {deaf}"),
                     connect,
                 ),
             }
@@ -228,16 +231,21 @@ impl Running<'_> {
             others.into_iter().partition(|it| self.heard.contains(it));
         let is_new = |name: &&str| self.new.iter().any(|new| new.name == *name);
         let first = match off.iter().any(is_new) {
-            true => "unless it has joined, run there: sudo vip-elector join FILE; else ",
+            true => {
+                "on a host that has not joined yet, run `sudo vip-elector join FILE`; otherwise "
+            }
             false => "",
         };
         let off = (!off.is_empty()).then(|| format!("{first}{}", switch_on(store, &off.join(and))));
         let heard = heard
             .iter()
-            .map(|name| format!("{name} is on, so {}", store.revive_server));
-        let own = own
-            .iter()
-            .map(|name| format!("{name} is this machine: see {}'s log here", store.title));
+            .map(|name| format!("{name} is up, so {}", store.revive_server));
+        let own = own.iter().map(|name| {
+            format!(
+                "{name} is this machine, so check the {} log here",
+                store.title
+            )
+        });
         Vec::from_iter(off.into_iter().chain(heard).chain(own)).join("; ")
     }
 }
@@ -254,7 +262,7 @@ pub(crate) fn is_refused(kind: FailureKind, causes: &[Cause]) -> bool {
 /// Returns the remedy for unreachable servers whose machines may be off.
 pub(super) fn switch_on(store: &Wording, names: &str) -> String {
     format!(
-        "switch on {names}; if it is on, check the network to it, or {}",
+        "power on {names}; if already on, check the network, or {}",
         store.revive_server
     )
 }

@@ -25,12 +25,12 @@ pub(crate) fn relies_on<'a>(
 ) -> Result<Vec<&'a str>, String> {
     let title = store.title;
     let unknown = |why: &str| {
-        format!("it is not known whether {title} keeps its quorum if {host} is switched off: {why}")
+        format!("cannot tell whether {title} keeps its quorum if {host} is powered off: {why}")
     };
     let health = health.as_ref().map_err(|why| unknown(why))?;
     let servers = &health.servers;
     if servers.voters.is_empty() {
-        return Err(unknown("it lists no server"));
+        return Err(unknown("no servers are listed"));
     }
     let server_of = |host: &str| {
         // Fall back to the local daemon's report, because a process with more than 100 groups
@@ -91,13 +91,14 @@ pub(crate) fn relies_on<'a>(
         faults.explain(store, health.raft_leader.as_ref(), &running),
     ) {
         (Some(other), _) => format!(
-            "{other} is drained, and may be switched off, too; first run vip-elector resume {}",
+            "{other} is also drained and may be powered off, so first run `vip-elector resume {}`",
             shell_word(other)
         ),
-        (None, Some((fault, remedy))) => format!("it {fault}; {remedy}"),
-        (None, None) => "it needs three servers, each on a machine of its own".to_owned(),
+        (None, Some((fault, remedy))) => format!("{title} {fault}; {remedy}"),
+        (None, None) => format!("{title} needs three servers, each on its own machine"),
     };
     Err(format!(
-        "do not switch {host} off: {title} would lose its majority, so that no host could take over, or keep the address for long; {remedy}"
+        "do not power off {host}: {title} would lose its quorum, so no host could take over or \
+         keep the VIP for long; {remedy}"
     ))
 }

@@ -98,7 +98,7 @@ fn no_standby(facts: &Facts<'_>, leader: &str, mut absent: Vec<Reason>) -> Reaso
         true => {
             "start vip-elector on a second host that has joined, or add one with `init --update --add-host`"
         }
-        false => "start vip-elector on a second host, with the same file",
+        false => "start vip-elector on a second host, with the same configuration file",
     };
     let reason = AtRisk.because(Kind::NoStandby, what, remedy);
     reason.caused_by(absent.first()).if_lost(leader)
@@ -143,7 +143,7 @@ fn failover_time(
         return wait + TAKING;
     }
     verdict.unchecked.push(format!(
-        "{}'s timers: the time allows {} s for it to elect another raft leader",
+        "{}'s raft timers (the estimate includes {} s for a raft leader election)",
         store.title,
         store.election.as_secs()
     ));
@@ -194,13 +194,15 @@ fn add_failing(
     for host in hosts {
         let why = HostReport::why_failing(reports.get(host));
         let reason = |state: State, role| {
-            let what = format!("{host} {role}is not healthy: {why}");
-            state.because(Kind::CheckFails, what, format!("mend that on {host}"))
+            let what = format!("{host} {role}is unhealthy: {why}");
+            state.because(Kind::CheckFails, what, format!("fix the service on {host}"))
         };
         if host == leader {
-            verdict.reasons.insert(0, reason(AtRisk, "leads, and "));
+            verdict
+                .reasons
+                .insert(0, reason(AtRisk, "is the leader, but "));
         } else if best.is_some_and(|best| is_demoted(best.priority)) {
-            verdict.push(reason(AtRisk, "would take over, and ").if_lost(leader));
+            verdict.push(reason(AtRisk, "would take over, but ").if_lost(leader));
         } else {
             verdict.push(reason(Ready, ""));
         }
@@ -211,7 +213,7 @@ fn add_failing(
 fn warnings<'a>(reports: &'a Reports<'_>) -> impl Iterator<Item = Reason> + 'a {
     reports.iter().filter_map(|(host, report)| {
         let what = format!("{host}: {}", report.warning.as_ref()?);
-        let remedy = format!("that moves no address, so see whether the service works on {host}");
+        let remedy = format!("a warning does not move the VIP; check the service on {host}");
         Some(Ready.because(Kind::CheckWarns, what, remedy))
     })
 }
@@ -248,33 +250,34 @@ fn why_absent(facts: &Facts<'_>, election: Election<'_>, host: &String) -> Reaso
     let note =
         |what: &str, remedy: &str| Ready.because(Kind::NoStandby, format!("{host} {what}"), remedy);
     if entries.drained.contains(host) || why.is_some_and(|why| why.has(Reported::Drained)) {
-        let remedy = format!("to end that: vip-elector resume {word}");
+        let remedy = format!("run `vip-elector resume {word}`");
         return note("is drained", &remedy);
     }
     let or_retire = |when| match facts.may_retire(host) {
-        true => format!("; if it {when}: vip-elector retire {word}"),
+        true => format!("; if the host {when}, run `vip-elector retire {word}`"),
         false => String::new(),
     };
     let server = facts.server_on(host, &Reports::new());
     let reason = if let Some(why) = why {
         let what = format!("cannot lead: {}", why.text);
-        note(&what, &format!("mend that on {host}"))
+        note(&what, &format!("fix the problem on {host}"))
     } else if entries.members.iter().any(|member| member.value == *host) {
-        note("cannot lead", "vip-elector status says why")
+        note("cannot lead", "run `vip-elector status` to see why")
     } else if facts.own == Some(host) {
-        let remedy = "start vip-elector on this host, or see its log";
+        let remedy = "start vip-elector on this host, or check its log";
         note("is missing", remedy)
     } else if facts.hides_illness {
         let how = facts.how_to_see_illness();
-        let remedy = format!("see vip-elector status on {host}; from here, {how}");
-        note("fails its check, or is missing", &remedy)
+        let remedy = format!("run `vip-elector status` on {host}; from other hosts, {how}");
+        note("is failing its health check, or is missing", &remedy)
     } else if server.is_some_and(|server| server.is_up == Some(true)) {
-        let start = "start vip-elector there; if it runs, see vip-elector status there";
-        let retire = or_retire("is not to return");
-        note("is missing", &format!("{host} is on, so {start}{retire}"))
+        let start =
+            "start vip-elector there, or run `vip-elector status` there if it is already running";
+        let retire = or_retire("has left permanently");
+        note("is missing", &format!("{host} is up, so {start}{retire}"))
     } else {
-        let retire = or_retire("is gone for good");
-        let remedy = format!("switch on {host}, or start vip-elector there{retire}");
+        let retire = or_retire("is gone permanently");
+        let remedy = format!("power on {host}, or start vip-elector there{retire}");
         note("is missing", &remedy)
     };
     postpone(reason, facts.daemon)
@@ -298,9 +301,9 @@ fn add_reports(
                 if election.at.saturating_sub(*at) > HostReport::OUTDATED =>
             {
                 let what = format!(
-                    "{host} has written nothing to the store for minutes, and may be locked out"
+                    "{host} has not written to the store for minutes, and may have lost access"
                 );
-                let remedy = "see vip-elector status there, and compare the clocks";
+                let remedy = "run `vip-elector status` on that host, and compare the hosts' clocks";
                 verdict.push(Unknown.because(Kind::NotChecked, what, remedy));
             }
             // Use a report only if it matches the host's current role; otherwise it predates the
@@ -314,7 +317,7 @@ fn add_reports(
     }
     if !unreported.is_empty() {
         verdict.unchecked.push(format!(
-            "address, routes, ports and certificates on {}: there is no report from there",
+            "VIP, routes, ports and certificates on {} (no report received)",
             unreported.join(", ")
         ));
     }
@@ -336,15 +339,17 @@ fn judge_vouching(
     let (others, deaf): (Vec<_>, Vec<_>) =
         election.live().partition(|entry| entry.contact.is_some());
     for host in deaf {
-        let what = format!("{} has no port for heartbeats", host.value);
-        let remedy = "free the port there (ss -ulnp shows who has it), or set peer-listen";
+        let what = format!("{} could not open its UDP port for heartbeats", host.value);
+        let remedy = "free the port on that host (`ss -ulnp` shows which process uses it), or set \
+            peer-listen";
         verdict.push(AtRisk.because(Kind::ClosedPort, what, remedy));
     }
     if election.lock.list().is_none() && !verdict.has(Kind::ClosedPort) {
         let what = format!(
-            "no other host vouches for {leader}: it gives the address up when {store} falls silent"
+            "{leader} has no voters, so it releases the VIP if {store} becomes unreachable"
         );
-        let remedy = format!("vip-elector status on {leader} says whom it does not hear");
+        let remedy =
+            format!("run `vip-elector status` on {leader} to see which hosts do not respond");
         verdict.push(AtRisk.because(Kind::ClosedPort, what, remedy));
     }
     // A sole voter that also runs a store server is a risk: that server may become raft leader at
@@ -354,7 +359,8 @@ fn judge_vouching(
         && facts.server_on(only, reports).is_some()
     {
         let what = format!(
-            "if {only} is lost while it runs {store}'s raft leader, nobody vouches for {leader}, which drops the address and its connections"
+            "{only} is the only voter; if it fails while it runs {store}'s raft leader, {leader} \
+             drops the VIP and its connections"
         );
         let remedy = "run vip-elector on a third machine, as a standby or with `witness: true`";
         let cause = absent(facts, election, leader).last();
@@ -376,6 +382,6 @@ fn other_addresses(entries: &GroupRead) -> Option<Reason> {
     };
     let others = Vec::from_iter(others.map(name)).join(", ");
     let first = name(first);
-    let what = format!("{first} and {others} have different virtual IPs for this key");
+    let what = format!("{first} and {others} have different VIPs for the same trigger key");
     (!others.is_empty()).then(|| AtRisk.because(Kind::OtherAddress, what, IF_MISMATCHED))
 }

@@ -15,8 +15,8 @@ use crate::wording::Wording;
 /// Returns the advice for an operator while the store does not confirm the leader's lock.
 pub(crate) fn keep_running(store: &Wording) -> String {
     format!(
-        "see that {} runs and answers this host; if the leader's daemon, or that of a host that vouches for it, is stopped or restarted before that, nobody has \
-         the address",
+        "restore access to {}; until then, do not stop or restart vip-elector on the leader or \
+         its voters, or the VIP goes down",
         store.title
     )
 }
@@ -29,22 +29,25 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
     let is_starting = facts.daemon.is_some_and(|own| own.role == Role::Joining);
     let remedy = match facts.store.is_private {
         true if is_starting => {
-            switch_on(facts.store, "another machine") + "; in a new site, join the others"
+            switch_on(facts.store, "another machine")
+                + "; on a new site, run `join` on the other hosts"
         }
         true => switch_on(facts.store, "another machine"),
-        false => format!("see that this host reaches {store}, and that most of its servers run"),
+        false => format!(
+            "check that this host can reach {store}, and that a majority of its servers are running"
+        ),
     } + "; do not stop any vip-elector meanwhile";
     let silence = facts.daemon.and_then(|daemon| daemon.unanswered.as_ref());
     if let Some(silence) = silence.filter(|_| !is_held) {
         let (cause, remedy) = cause_of_silence(facts).unwrap_or((why.to_owned(), remedy));
         let vip = silence.address;
-        let what = format!("{vip} does not answer, and no host can take over: {cause}");
+        let what = format!("{vip} is not responding, and no host can take over: {cause}");
         let reason = Down.because(Kind::Stranded, what, remedy);
         verdict.hide_symptoms(Kind::Stranded);
         return verdict.reasons.insert(0, postpone(reason, facts.daemon));
     }
     if !is_held {
-        let what = format!("it is not known whether a host has the address: {why}");
+        let what = format!("cannot tell whether any host has the VIP: {why}");
         verdict.doubt(Kind::StoreSilent, &what, &remedy);
     } else if !verdict.has(Kind::StoreSilent) && !verdict.has(Kind::StoreTrouble) {
         let what = format!("no host can take over without {store}: {why}");
@@ -116,9 +119,9 @@ pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verd
     let (store, title) = (facts.store, facts.store.title);
     let health = match facts.servers {
         Some(Ok(health)) if !health.servers.voters.is_empty() => health,
-        Some(Ok(_)) => return not_checked(facts, "it lists no server", verdict),
+        Some(Ok(_)) => return not_checked(facts, "no servers are listed", verdict),
         Some(Err(why)) => return not_checked(facts, why, verdict),
-        None => return not_checked(facts, "it has not been asked lately", verdict),
+        None => return not_checked(facts, "they have not been queried recently", verdict),
     };
     let tried = reports.values().filter_map(HostReport::tried_links);
     let faults = faults(facts)
@@ -127,7 +130,7 @@ pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verd
     let has_quorum = judge_quorum(facts, health, &faults, reports, verdict);
     let alarm = health.servers.alarms.iter().flatten().next();
     if let Some(alarm) = alarm {
-        let what = format!("{title} takes no writes ({alarm}): no other host can take over");
+        let what = format!("{title} rejects writes ({alarm}), so no other host can take over");
         let remedy = format!(
             "do not stop or restart any vip-elector; {}",
             store.make_room
@@ -179,7 +182,7 @@ fn judge_quorum(
     let runs_needed = |host: &&str| facts.server_on(host, reports).filter(is_needed).is_some();
     let leader = facts.leader.filter(runs_needed);
     let machine = leader.unwrap_or(&first.name);
-    let spread = "run three or five servers, each on a machine of its own";
+    let spread = "run three or five servers, each on its own machine";
     let why = match (&fault, all.len()) {
         (Some((fault, _)), count @ 2..) => format!("{title} has {count} servers, and {fault}"),
         (_, 1) => format!("{title} has only one server"),
@@ -188,7 +191,7 @@ fn judge_quorum(
     };
     let repair = fault.as_ref().filter(|_| all.len() > 1);
     let remedy = repair.map_or(spread, |(_, remedy)| remedy);
-    let what = format!("{why}: if {machine} is lost, it has no quorum, and no host can take over");
+    let what = format!("{why}; if {machine} fails, the quorum is lost and no host can take over");
     let reason = AtRisk.because(Kind::StoreQuorum, what, remedy);
     // Delay the advice only for a server fault, which may be transient. Waiting does not help if
     // there are too few servers.
@@ -206,7 +209,7 @@ fn judge_quorum(
 /// anyway, which is so in Patroni mode, where the daemon has permissions only for Patroni's keys.
 fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
     let title = facts.store.title;
-    let what = format!("whether the store keeps its quorum without one of its servers: {why}");
+    let what = format!("whether the store's quorum would survive a server failure: {why}");
     if facts.patroni.is_some() {
         verdict.unchecked.push(what);
         return true;
@@ -218,7 +221,7 @@ fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
         .filter(|server| server.is_up.is_none())
         .count();
     let remedy = match hidden {
-        0 => &format!("see that this host reaches {title}"),
+        0 => &format!("check that this host can reach {title}"),
         _ => facts.store.show_servers,
     };
     let reason = Unknown.because(Kind::StoreQuorum, format!("cannot check {what}"), remedy);

@@ -23,7 +23,9 @@ const VALIDITY_SECS: u64 = 60;
 pub(crate) fn reason(vip: IpAddr) -> Reason {
     Down.because(
         Kind::StrayVip,
-        format!("it still has {vip} although another host leads, so two hosts may answer"),
+        format!(
+            "{vip} is still on this host although another host is the leader (possible split brain)"
+        ),
         "start or restart vip-manager on that host, or remove the VIP there with `ip address del`",
     )
 }

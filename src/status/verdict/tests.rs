@@ -222,7 +222,7 @@ fn host_report_is_ignored_if_malformed_or_from_old_session_or_role() {
             )
         });
         assert!(
-            old.reasons.is_empty() && old.unchecked[0].contains(" on a: "),
+            old.reasons.is_empty() && old.unchecked[0].contains(" on a (no report"),
             "{old:?}"
         );
     }
@@ -273,13 +273,13 @@ fn monitoring_line_reports_worst_group() {
     assert_eq!(
         check_line(&all[..1]),
         (
-            "READY: x: if any one machine is lost, the address is served within 5.0 s".to_owned(),
+            "READY: x: if any one machine fails, the VIP is served again within 5.0 s".to_owned(),
             0
         )
     );
     let (line, status) = check_line(&all);
     assert!(
-        status == 1 && line.starts_with("AT RISK: 1 of 2 groups: y/z: if b is lost"),
+        status == 1 && line.starts_with("AT RISK: 1 of 2 groups: y/z: b is the only voter"),
         "{line}"
     );
 }
@@ -352,7 +352,7 @@ fn verdict_is_unknown_until_returning_standby_passes_network_checks() {
 #[test]
 fn remedy_for_missing_third_host_is_to_switch_it_on() {
     let verdict = after(|site| site.stop("c"));
-    assert!(verdict.reasons[0].remedy.starts_with("switch on c,"));
+    assert!(verdict.reasons[0].remedy.starts_with("power on c,"));
 }
 
 #[test]
@@ -362,7 +362,7 @@ fn remedy_is_to_start_daemon_if_missing_hosts_store_server_is_up() {
         site.servers.voters[2].name = "c".to_owned();
     });
     let remedy = &verdict.reasons[0].remedy;
-    assert!(remedy.starts_with("c is on, so start"), "{remedy}");
+    assert!(remedy.starts_with("c is up, so start"), "{remedy}");
 }
 
 #[test]
@@ -372,7 +372,7 @@ fn vip_firewall_is_listed_as_unchecked_without_service_port() {
             let network = json!({"service-port": 80, "is-health-port": is_health_port});
             site.says("b", "network", network);
         });
-        let says_so = verdict.unchecked.concat().contains("only the virtual IP");
+        let says_so = verdict.unchecked.concat().contains("only the VIP");
         assert_eq!((verdict.state, says_so), (Ready, is_health_port));
     }
 }
@@ -384,7 +384,7 @@ fn no_standby_remedy_prefers_resuming_drained_host() {
         site.keys.insert("drain/c".to_owned(), json!(""))
     });
     assert!(
-        verdict.reasons[0].remedy.ends_with("resume c"),
+        verdict.reasons[0].remedy.ends_with("resume c`"),
         "{verdict:?}"
     );
 }
@@ -546,7 +546,10 @@ fn remedies_suggest_init_and_join_only_for_private_etcd() {
             is_private,
             "{second_host}"
         );
-        assert_eq!(second_host.contains("the same file"), !is_private);
+        assert_eq!(
+            second_host.contains("the same configuration file"),
+            !is_private
+        );
         let verdict = judge(&Facts {
             store,
             ..Facts::of(Some(&outdated))

@@ -289,7 +289,7 @@ impl Verdict {
         match (self.reasons.first(), tenths) {
             (Some(reason), _) => reason.what.clone(),
             (None, Some(tenths)) => format!(
-                "if any one machine is lost, the address is served within {}.{} s",
+                "if any one machine fails, the VIP is served again within {}.{} s",
                 tenths / 10,
                 tenths % 10
             ),
@@ -318,7 +318,10 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
         [] if unchecked.is_empty() => summary,
         [] => format!("{summary} (not checked: {unchecked})"),
         [only] => only.to_string(),
-        [first, more @ ..] => format!("{first} (and {} more: vip-elector status)", more.len()),
+        [first, more @ ..] => format!(
+            "{first} (and {} more; see `vip-elector status`)",
+            more.len()
+        ),
     };
     // Also mention a manually added VIP in any other group, because it must be removed before
     // following advice to switch a host on.

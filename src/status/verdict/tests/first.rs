@@ -49,9 +49,13 @@ fn verdict_names_next_migration_step_while_keepalived_holds_vip() {
     let mut half = without(&["b"]);
     half.servers.voters[1].is_up = Some(false);
     for (site, state, step) in [
-        (half, ForeignAddress, "leave it running there, and join b"),
+        (
+            half,
+            ForeignAddress,
+            "running there, and run `sudo vip-elector join FILE` on b",
+        ),
         (without(&[]), ForeignAddress, "vip-elector switchover a"),
-        (without(&[]), Prepared, "stop it on a: "),
+        (without(&[]), Prepared, "run on a:"),
     ] {
         let verdict = before_first(
             site,

@@ -111,7 +111,7 @@ fn permission_advice_is_immediate_and_not_given_for_timeout() {
     let timeout = reason(Err("no answer".to_owned()));
     assert_eq!(
         timeout.postponed.unwrap(),
-        "see that this host reaches Consul"
+        "check that this host can reach Consul"
     );
 }
 
@@ -122,7 +122,7 @@ fn command_refused_by_store_gets_credentials_advice() {
         silent_store: Some("permission denied"),
         ..Facts::of(Some(&daemon))
     });
-    assert!(verdict.reasons[0].remedy.contains("may pass"));
+    assert!(verdict.reasons[0].remedy.contains("may be temporary"));
     verdict.explain_refusal();
     assert!(verdict.reasons[0].remedy.contains("credentials"));
 }

@@ -30,11 +30,11 @@ fn switch_c_off(health: &mut StoreHealth) {
 fn slow_server_does_not_count_towards_quorum() {
     let slow = verdict(|health| health.slow = names("sc"));
     assert_only(&slow, AtRisk, Kind::StoreQuorum, Some("a"));
-    assert!(slow.reasons[0].remedy.contains("busy on sc:"));
+    assert!(slow.reasons[0].remedy.ends_with("load on sc"));
     let all = verdict(|health| {
         (health.slow, health.raft_leader) = (names("sa sb sc"), Some("sb".into()))
     });
-    assert!(all.reasons[0].remedy.contains("busy on sb:"));
+    assert!(all.reasons[0].remedy.ends_with("load on sb"));
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn broken_link_puts_three_servers_at_risk_but_not_five() {
     });
     assert_eq!(
         (five.state, &*five.notes[0].what),
-        (Ready, "etcd has no link between sa and sc")
+        (Ready, "etcd has no connection between sa and sc")
     );
 }
 
@@ -75,7 +75,7 @@ fn down_machine_is_listed_before_its_symptoms() {
     site.stop("c");
     let reasons = site.verdict_on(&PRIVATE_ETCD, health(switch_c_off)).reasons;
     assert!(
-        reasons[0].remedy.starts_with("switch on sc;") && !reasons[0].remedy.contains("etcdctl")
+        reasons[0].remedy.starts_with("power on sc;") && !reasons[0].remedy.contains("etcdctl")
     );
     assert_eq!(reasons[1].code, Kind::ClosedPort.code());
 }
@@ -83,7 +83,7 @@ fn down_machine_is_listed_before_its_symptoms() {
 #[test]
 fn remedy_never_suggests_switching_on_running_machine() {
     let heard = verdict(switch_c_off).reasons.remove(0).remedy;
-    assert_eq!(heard, "sc is on, so run there: sudo vip-elector doctor");
+    assert_eq!(heard, "sc is up, so run `sudo vip-elector doctor` there");
     let (_, own) = store::cause_of_silence(&Facts {
         own: Some("sc"),
         servers: Some(&Ok(health(|health| {
@@ -94,9 +94,9 @@ fn remedy_never_suggests_switching_on_running_machine() {
         ..Facts::of(None)
     })
     .unwrap();
-    assert!(own.starts_with("sc is this machine:"), "{own}");
+    assert!(own.starts_with("sc is this machine,"), "{own}");
     assert!(
-        !own.contains("switch on") && !own.contains("doctor"),
+        !own.contains("power on") && !own.contains("doctor"),
         "{own}"
     );
 }
@@ -121,7 +121,7 @@ fn store_outage_is_blamed_on_servers_only_without_quorum() {
     }))
     .unwrap();
     assert_eq!(what, "etcd is down on sa, sc");
-    assert!(remedy.starts_with("switch on sa or sc;"), "{remedy}");
+    assert!(remedy.starts_with("power on sa or sc;"), "{remedy}");
 }
 
 #[test]
@@ -157,19 +157,19 @@ fn host_may_shut_down_only_if_store_keeps_quorum() {
     };
     assert_eq!(without_b(Ok(health(|_| ())), false), Ok(vec!["a", "c"]));
     for (health, is_c_drained, words) in [
-        (Ok(health(switch_c_off)), false, "sc is on, so"),
+        (Ok(health(switch_c_off)), false, "sc is up, so"),
         (
             Ok(health(|health| health.deaf = names("sa sc"))),
             false,
-            "no link",
+            "no connection",
         ),
         (Ok(health(|_| ())), true, "resume c"),
         (
             Ok(health(|health| health.servers.voters[2].is_up = None)),
             false,
-            "not known",
+            "cannot tell",
         ),
-        (Err("denied".to_owned()), false, "not known"),
+        (Err("denied".to_owned()), false, "cannot tell"),
     ] {
         let warning = without_b(health, is_c_drained).unwrap_err();
         assert!(warning.contains(words), "{warning}");
@@ -209,7 +209,7 @@ fn last_running_machine_blames_down_servers_before_own_network() {
     });
     let codes = Vec::from_iter(verdict.reasons.iter().map(|reason| &*reason.code));
     assert_eq!(codes, [Kind::StoreSilent, Kind::CutOff].map(Kind::code));
-    assert!(verdict.reasons[0].remedy.starts_with("switch on sa or sc;"));
+    assert!(verdict.reasons[0].remedy.starts_with("power on sa or sc;"));
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn link_probes_of_daemons_take_precedence_over_etcd_report() {
         ("open", "open", true, Ready, ""),
         ("open", "", true, Ready, ""),
         ("closed", "open", false, AtRisk, "let TCP through"),
-        ("open", "stuck", false, AtRisk, "ask again"),
+        ("open", "stuck", false, AtRisk, "check again"),
         ("unreached", "unreached", false, AtRisk, "let TCP through"),
         ("unreached", "open", false, Ready, ""),
         ("unreached", "", false, AtRisk, "on those machines"),
