@@ -76,7 +76,7 @@ fn verdicts(page: &mut Page, seen: &View, now: Timestamp) {
     let states = seen
         .groups
         .iter()
-        .map(|it| (it.state(now), it.about.group.as_str()));
+        .map(|group| (group.state(now), group.about.group.as_str()));
     match seen.metrics {
         MetricsDetail::Groups => {
             states.for_each(|(state, group)| page.sample([("group", group)], state.number()))
@@ -87,18 +87,18 @@ fn verdicts(page: &mut Page, seen: &View, now: Timestamp) {
         "vip_elector_certificate_expiry_timestamp_seconds",
         "Expiry time of a certificate used for the connection to the store, in Unix seconds.",
     );
-    for it in seen
+    for certificate in seen
         .groups
         .iter()
         .take(1)
-        .flat_map(|it| &it.checks.certificates)
+        .flat_map(|group| &group.checks.certificates)
     {
-        let until = it
+        let until = certificate
             .validity
             .until
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
-        page.sample([("certificate", &*it.name)], until.as_secs());
+        page.sample([("certificate", &*certificate.name)], until.as_secs());
     }
 }
 

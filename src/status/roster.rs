@@ -20,31 +20,31 @@ pub(crate) struct Roster {
 impl Roster {
     /// Computes the differences from a read of the group's keys. `own` is this host's name.
     pub(crate) fn of(read: &GroupRead, own: &str) -> Self {
-        let known: BTreeSet<&String> = read.known.iter().map(|it| &it.value).collect();
+        let known: BTreeSet<&String> = read.known.iter().map(|entry| &entry.value).collect();
         // Ignore entries below `members/` here. They outlive their hosts, and would re-register a
         // host that has just been retired.
         let live: BTreeSet<&String> = read
             .candidates
             .iter()
             .chain(&read.witnesses)
-            .map(|it| &it.value)
+            .map(|entry| &entry.value)
             .collect();
         let is_away = |host: &&&String| {
             **host != own
                 && !read.drained.contains(host)
-                && !read.members.iter().any(|it| it.value == ***host)
+                && !read.members.iter().any(|member| member.value == ***host)
         };
         let room = MAX_KNOWN.saturating_sub(known.len());
         Self {
             missing: known
                 .difference(&live)
                 .filter(is_away)
-                .map(|it| (*it).clone())
+                .map(|name| (*name).clone())
                 .collect(),
             new: live
                 .difference(&known)
                 .take(room)
-                .map(|it| (*it).clone())
+                .map(|name| (*name).clone())
                 .collect(),
         }
     }

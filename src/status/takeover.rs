@@ -84,7 +84,7 @@ pub fn outlook(config: &Config) -> Option<String> {
     let obstacles: Option<Vec<_>> = config.groups.iter().map(obstacle).collect();
     Some(match obstacles.as_deref() {
         Some([why, ..]) => {
-            let waits = config.groups.iter().map(|it| it.session.lock_delay);
+            let waits = config.groups.iter().map(|group| group.session.lock_delay);
             let wait = waits.max().unwrap_or_default();
             format!(
                 "failover starts {wait:?} after the leader's failure is detected; no fast \

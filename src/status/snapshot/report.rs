@@ -58,8 +58,8 @@ impl Snapshot {
             lock_delay_left_ms: self.lock_delay_left(now).map(millis),
             unlisted_wait_left_ms: self.unlisted_wait_left(now).map(millis),
             twin: self.status.twin,
-            occupied: self.status.occupant.map(|it| it.to_string()),
-            old_holder: self.status.old_holder.map(|it| it.to_string()),
+            occupied: self.status.occupant.map(|occupant| occupant.to_string()),
+            old_holder: self.status.old_holder.map(|holder| holder.to_string()),
             cut_off: self.status.cut_off,
             mismatch: self.status.mismatch.as_ref().map(mistakes::describe),
             voters: self.voters().map(<[String]>::to_vec),
@@ -71,7 +71,9 @@ impl Snapshot {
             on_voters_since: self
                 .stands_on_voters()
                 .then(|| rfc3339(self.on_voters_since)),
-            lock_delay_ms: takeover.as_ref().map(|it| millis(it.lock_delay)),
+            lock_delay_ms: takeover
+                .as_ref()
+                .map(|takeover| millis(takeover.lock_delay)),
             not_quick: match takeover {
                 Some(takeover) => takeover.not_quick,
                 None => self.about.obstacles.no_fence.borrow().clone(),

@@ -152,7 +152,7 @@ impl Snapshot {
             None => entries.vips.of_list.clone(),
         };
         let own = self.about.vips.iter().map(|vip| vip.address);
-        let (common, mut rest): (Vec<_>, Vec<_>) = own.partition(|it| named.contains(it));
+        let (common, mut rest): (Vec<_>, Vec<_>) = own.partition(|vip| named.contains(vip));
         rest.retain(|_| !common.is_empty());
         rest
     }
@@ -390,9 +390,11 @@ impl Snapshot {
     fn of_new_addresses(&self, now: Timestamp) -> Option<Reason> {
         let new = lock(&self.others).new_addresses().clone();
         let mut awaited = new.awaited;
-        awaited.retain(|it| !self.holds(*it));
+        awaited.retain(|vip| !self.holds(*vip));
         let what = format!("{} is new to the group", list(&awaited));
-        let silence = new.silent_since.map_or(Duration::ZERO, |it| now.since(it));
+        let silence = new
+            .silent_since
+            .map_or(Duration::ZERO, |start| now.since(start));
         // Round the remaining time to 10 s, because every change of the text causes a write to the
         // store.
         let left = new.needed_silence.saturating_sub(silence).as_secs() / 10 * 10 + 10;

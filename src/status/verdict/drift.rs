@@ -51,14 +51,16 @@ impl Settings {
     }
 
     pub(super) fn has_check_id(&self) -> bool {
-        self.checks.iter().flatten().any(|it| it == CHECK_ID)
+        self.checks.iter().flatten().any(|check| check == CHECK_ID)
     }
 }
 
 /// Returns the differences between the hosts' settings. A health check that only some hosts have
 /// may be intentional, so it is reported with the state `Ready`, as a note.
 pub(crate) fn compare(leader: &str, hosts: &BTreeMap<&str, &Settings>) -> Vec<Reason> {
-    let wanted = hosts.get(leader).and_then(|it| it.checks.as_ref());
+    let wanted = hosts
+        .get(leader)
+        .and_then(|settings| settings.checks.as_ref());
     let lacks = hosts.iter().filter_map(|(host, settings)| {
         let lacking = wanted?.difference(settings.checks.as_ref()?);
         let lacking = Vec::from_iter(lacking.map(String::as_str)).join(", ");
@@ -85,7 +87,7 @@ fn lock_delays(hosts: &BTreeMap<&str, &Settings>) -> Option<Reason> {
     }
     // Ignore differing defaults: the default depends on whether a host uses vip-manager, and hosts
     // migrate from it one at a time.
-    let differ = users.len() > 1 && hosts.values().any(|it| it.sets_lock_delay);
+    let differ = users.len() > 1 && hosts.values().any(|settings| settings.sets_lock_delay);
     let each = users.iter().map(|(millis, hosts)| {
         let delay = Go(Duration::from_millis(*millis));
         format!("{delay} on {}", hosts.join(", "))
@@ -161,8 +163,11 @@ pub(crate) fn edited_file(
                 .to_owned()
         }
         (true, _) => {
-            let group = in_force.groups.first().map(|it| shell_word(it.name()));
-            let daemon = group.map(|it| format!(" --daemon={it}"));
+            let group = in_force
+                .groups
+                .first()
+                .map(|group| shell_word(group.name()));
+            let daemon = group.map(|name| format!(" --daemon={name}"));
             format!(
                 "run `sudo vip-elector reload{}`",
                 daemon.unwrap_or_default()
@@ -186,7 +191,7 @@ pub(crate) fn unread_files(config: &Config) -> Vec<Reason> {
     let unread = config
         .strays
         .iter()
-        .find(|it| matches!(it, Stray::Unread(_)));
+        .find(|stray| matches!(stray, Stray::Unread(_)));
     let remedy = "rename the file to match the VIP's configuration file and reload, or delete it";
-    Vec::from_iter(unread.map(|it| Ready.because(Kind::UnreadFile, it.to_string(), remedy)))
+    Vec::from_iter(unread.map(|stray| Ready.because(Kind::UnreadFile, stray.to_string(), remedy)))
 }

@@ -152,7 +152,7 @@ impl<'a> Facts<'a> {
     /// Creates the facts from the report of this host's daemon and this process's store type. The
     /// caller adds what it has read from the store.
     pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
-        let settings = daemon.and_then(|it| it.host_report.as_ref()?.settings.as_ref());
+        let settings = daemon.and_then(|daemon| daemon.host_report.as_ref()?.settings.as_ref());
         Self {
             leader: daemon.and_then(|daemon| daemon.leader.as_deref()),
             own: daemon.map(|daemon| daemon.value.as_str()),

@@ -68,10 +68,10 @@ pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Rea
         .entries
         .witnesses
         .iter()
-        .any(|it| is_own(&it.value));
-    let mut members = election.entries.members.iter().map(|it| &it.value);
+        .any(|witness| is_own(&witness.value));
+    let mut members = election.entries.members.iter().map(|member| &member.value);
     let other =
-        members.find(|host| !is_own(host) && election.live().all(|it| it.value != **host))?;
+        members.find(|host| !is_own(host) && election.live().all(|entry| entry.value != **host))?;
     (occupied.is_some() || is_witness).then(|| {
         Unknown.because(
             Kind::HalfSetUp,
@@ -86,9 +86,9 @@ pub(super) fn step_left(facts: &Facts<'_>, election: Election<'_>) -> Option<Rea
 pub(super) fn without_store(facts: &Facts<'_>, why: &str) -> Option<Reason> {
     // Only a daemon that is still joining and knows of no leader qualifies. If the group has a
     // leader, keepalived holding the VIP is a split brain instead.
-    let daemon = facts
-        .daemon
-        .filter(|it| it.role == Role::Joining && it.occupied.is_none() && facts.leader.is_none())?;
+    let daemon = facts.daemon.filter(|daemon| {
+        daemon.role == Role::Joining && daemon.occupied.is_none() && facts.leader.is_none()
+    })?;
     daemon.statement().has(Reported::Keepalived).then_some(())?;
     let step = match facts.store.is_private {
         true => "run `sudo vip-elector join FILE` on the other hosts; if they have already \
@@ -112,8 +112,9 @@ pub(super) fn lacking(facts: &Facts<'_>) -> Option<Reason> {
         .newcomers()
         .into_iter()
         .partition(|server| server.is_up == Some(false));
-    let names =
-        |servers: &[&Server]| Vec::from_iter(servers.iter().map(|it| &*it.name)).join(" and ");
+    let names = |servers: &[&Server]| {
+        Vec::from_iter(servers.iter().map(|server| &*server.name)).join(" and ")
+    };
     let name = facts
         .daemon
         .and_then(|daemon| daemon.group.rsplit('/').next());

@@ -171,7 +171,8 @@ fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
     let (daemon, state) = (facts.daemon, election.lock);
     if !election.entries.candidates.is_empty() {
         let is_first = matches!(state, LockState::Abandoned { value, .. } if value == VACANT);
-        let is_slow = |it: &GroupReport| it.lacks_liveness_check() && !it.addresses.is_empty();
+        let is_slow =
+            |report: &GroupReport| report.lacks_liveness_check() && !report.addresses.is_empty();
         let remedy = match is_first && daemon.is_some_and(is_slow) {
             true => &format!(
                 "without the liveness check, the first election takes twice the ttl; to speed it up, {}",

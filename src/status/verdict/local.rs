@@ -53,7 +53,10 @@ impl Verdict {
             if trouble.effect.is_later() {
                 later.push(risk.because(kind, what, remedy));
             } else {
-                let replaced = self.reasons.iter().find(|it| it.code == kind.code());
+                let replaced = self
+                    .reasons
+                    .iter()
+                    .find(|reason| reason.code == kind.code());
                 let machine = replaced.and_then(|reason| reason.machine.as_deref());
                 causes.push(state.because(kind, what, remedy).if_lost(machine));
             }

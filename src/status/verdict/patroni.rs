@@ -97,7 +97,7 @@ fn add_followers(facts: &Facts<'_>, daemon: &GroupReport, own: &str, reasons: &m
     let is_chosen = facts.leader == Some(own);
     // Replace the generic "closed port" reason: a daemon that does not reply is more likely stopped
     // than firewalled.
-    reasons.retain(|it| !it.is(Kind::ClosedPort));
+    reasons.retain(|reason| !reason.is(Kind::ClosedPort));
     for member in &daemon.silent_hosts {
         let remedy = format!(
             "{START}; if it is already running, compare ip and peer-secret-file, and open the UDP \

@@ -16,13 +16,16 @@ use crate::wording::Wording;
 /// Returns the VIPs that are still in the daemon's configuration although they were removed from
 /// the group.
 pub(crate) fn addresses_of(daemon: &GroupReport) -> &[IpAddr] {
-    daemon.host_report.as_ref().map_or(&[], |it| &it.removed)
+    daemon
+        .host_report
+        .as_ref()
+        .map_or(&[], |report| &report.removed)
 }
 
 pub(super) fn of_host(store: &Wording, daemon: &GroupReport) -> Option<Reason> {
     let removed = addresses_of(daemon);
     let mut all = daemon.addresses.iter();
-    let result = match all.any(|it| it.held && removed.contains(&it.address)) {
+    let result = match all.any(|vip| vip.held && removed.contains(&vip.address)) {
         true => "but this leader still holds it",
         false => "so this host does not add it",
     };
@@ -33,9 +36,9 @@ pub(super) fn of_host(store: &Wording, daemon: &GroupReport) -> Option<Reason> {
 /// only reason, because any other would advise bringing the group back.
 pub(super) fn of_group(facts: &Facts<'_>, election: Election<'_>) -> Option<Reason> {
     let daemon = facts.daemon?;
-    let all = Vec::from_iter(daemon.addresses.iter().map(|it| it.address));
+    let all = Vec::from_iter(daemon.addresses.iter().map(|vip| vip.address));
     let is_gone = !all.is_empty()
-        && all.iter().all(|it| is_removed(election.entries, *it))
+        && all.iter().all(|vip| is_removed(election.entries, *vip))
         && election.entries.candidates.is_empty();
     is_gone.then(|| {
         reason(

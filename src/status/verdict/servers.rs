@@ -227,8 +227,9 @@ impl Running<'_> {
     pub(super) fn revive(&self, store: &Wording, silent: &[String], and: &str) -> String {
         let names = silent.iter().map(String::as_str);
         let (own, others): (Vec<_>, Vec<_>) = names.partition(|name| Some(*name) == self.own);
-        let (heard, off): (Vec<_>, Vec<_>) =
-            others.into_iter().partition(|it| self.heard.contains(it));
+        let (heard, off): (Vec<_>, Vec<_>) = others
+            .into_iter()
+            .partition(|name| self.heard.contains(name));
         let is_new = |name: &&str| self.new.iter().any(|new| new.name == *name);
         let first = match off.iter().any(is_new) {
             true => {

@@ -173,9 +173,9 @@ impl Reason {
 /// Ignores `kind`, so that a reason still equals itself after a round trip through JSON.
 impl PartialEq for Reason {
     fn eq(&self, other: &Self) -> bool {
-        let [one, other] = [self, other].map(|it| {
-            let texts = [&it.code, &it.what, &it.remedy];
-            (it.state, texts, &it.machine, &it.postponed)
+        let [one, other] = [self, other].map(|reason| {
+            let texts = [&reason.code, &reason.what, &reason.remedy];
+            (reason.state, texts, &reason.machine, &reason.postponed)
         });
         one == other
     }

@@ -19,7 +19,11 @@ fn without(hosts: &[&str]) -> Site {
     for (server, name) in site.servers.voters.iter_mut().zip(["a", "b", "c"]) {
         name.clone_into(&mut server.name);
     }
-    for report in site.keys.values_mut().filter_map(|it| it.as_object_mut()) {
+    for report in site
+        .keys
+        .values_mut()
+        .filter_map(|value| value.as_object_mut())
+    {
         report.remove("server");
     }
     site
