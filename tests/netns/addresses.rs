@@ -256,9 +256,11 @@ fn made_to_last(cluster: &Cluster, host: &Host) -> Tried<()> {
     let mark = daemon.log.len();
     let copy = |verb| ["address", verb, "10.77.0.200/24", "dev", "eth0"];
     host.namespace().ip(&copy("change"))?;
-    daemon
-        .log
-        .wait_for("has put the address here as well", mark, LIMIT)?;
+    daemon.log.wait_for(
+        "another program also added the VIP on this host",
+        mark,
+        LIMIT,
+    )?;
     host.namespace().ip(&copy("delete"))?;
     let lost = |line: &vip_lab::process::Line| line.text.contains("LOCK LOST");
     assert!(!daemon.log.read(|lines| lines.iter().any(lost)));

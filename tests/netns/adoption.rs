@@ -86,7 +86,7 @@ fn restarted_with_a_lifetime(cluster: &mut Cluster, leader: &str) -> Result<(), 
     cluster.kill_supervised_daemon(leader)?;
     let log = cluster.host(leader)?.log();
     for line in [
-        "went on with the session",
+        "resumed the previous process's session",
         "address removed",
         "address added",
     ] {
@@ -117,7 +117,7 @@ pub(crate) fn restarted(cluster: &mut Cluster, leader: &str) -> Result<(), Box<d
 }
 
 /// The short lease may expire before a busy machine has restarted the daemon. The VIP may therefore
-/// disappear, but only because the kernel expired it or the lease ran out.
+/// disappear, but only because the kernel expired it or the leader's lease expired.
 fn restarted_with_a_short_lease(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let log = cluster.host(leader)?.log().clone();
     for _ in 0..2 {
@@ -130,7 +130,7 @@ fn restarted_with_a_short_lease(cluster: &mut Cluster, leader: &str) -> Result<(
         let (mark, events) = (log.len(), cluster.addresses().events()?.len());
         let took = restart(cluster, leader, Duration::from_secs(1) + KERNEL_LATENESS)?;
         let said = |text| log.wait_for(text, mark, Duration::ZERO).is_ok();
-        let has_lapsed = said("the lease ran out");
+        let has_lapsed = said("the leader's lease expired");
         assert!(has_lapsed || !said("address removed"), "it was taken off");
         let news = cluster.addresses().events()?.split_off(events);
         assert!(has_lapsed || took > RESTART || news.is_empty(), "{news:?}");
@@ -148,7 +148,7 @@ fn restart(
     let (before, log) = (lock(cluster, leader)?, cluster.host(leader)?.log().clone());
     let (mark, killed) = (log.len(), Instant::now());
     cluster.kill_supervised_daemon(leader)?;
-    let adopted = "went on with the session of the process before";
+    let adopted = "resumed the previous process's session";
     log.wait_for(adopted, mark, LIMIT)?;
     let is_up = |line: &&Line| line.text.contains("address=10.77.0.200");
     let up_at = log.wait("the new process to prolong the address", LIMIT, |lines| {
@@ -218,7 +218,7 @@ fn frozen(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     cluster.thaw_daemon(leader)?;
     let log = cluster.host(leader)?.log();
     log.wait_for("*** LOCK LOST ***", mark, LIMIT)?;
-    log.wait_for("this process did not run in time", mark, LIMIT)?;
+    log.wait_for("this process was paused for too long", mark, LIMIT)?;
     let now = cluster.settle(SETTLE_LIMIT)?;
     assert_eq!(now, *successor.by, "nobody preempts");
     assert_eq!(cluster.host(leader)?.daemon().id(), process);

@@ -159,7 +159,7 @@ fn moves(cluster: &mut Cluster, leader: &str) -> Tried<()> {
         // higher, because the leader has since published its voter list.
         assert_eq!(group.term.is_some(), leads);
         assert!(group.term <= Some(entry.modify_index), "{:?}", group.term);
-        assert_eq!(group.why, (!leads).then(|| format!("{next} leads")));
+        assert_eq!(group.why, (!leads).then(|| format!("{next} is the leader")));
         assert_eq!(host.daemon().id(), Some(report.pid));
     }
     let old = report(cluster.host(leader)?, key)?;

@@ -110,7 +110,7 @@ pub(crate) fn trials() -> Vec<Trial> {
                         .host(leader)?
                         .log()
                         .tail(100)
-                        .contains("has not added the address")
+                        .contains("did not add the VIP")
                 );
                 Ok(())
             })?)
@@ -163,7 +163,7 @@ fn cannot_add(cluster: &mut Cluster, leader: &str) -> Tried {
             .host(&next)?
             .log()
             .tail(100)
-            .contains("has not added the address")
+            .contains("did not add the VIP")
     );
     Ok(())
 }
@@ -173,7 +173,7 @@ fn stop(cluster: &mut Cluster, leader: &str) -> Tried {
     cluster.begin_to_stop_daemon(leader)?;
     let log = cluster.host(leader)?.log();
     wait("the stop to be cut short", || {
-        Ok(log.tail(100).contains("cut short"))
+        Ok(log.tail(100).contains("shutdown timed out"))
     })?;
     drop(stalled);
     cluster.wait_for_daemon(leader)?;
@@ -193,7 +193,7 @@ fn dead(cluster: &mut Cluster, leader: &str) -> Tried {
         &doctor_of_file(host)?.1,
         "warning",
         "fence",
-        "if another program adds it",
+        "if another program adds this IP address",
     );
     cluster.start_daemon(leader)?;
     wait("an empty fence", || {
@@ -246,7 +246,7 @@ fn wakes_up(cluster: &mut Cluster, leader: &str) -> Tried {
         cluster.thaw_daemon(&leader)?;
         cluster.wait_for_removal(&leader, LIMIT)?;
         let log = cluster.host(&leader)?.log().tail(200);
-        assert!(!log.contains("another machine says"), "{log}");
+        assert!(!log.contains("another machine claims the VIP"), "{log}");
         leader = next.by.to_string();
     }
     Ok(())

@@ -123,7 +123,7 @@ const AUTHORITIES: [(&str, &str, Option<&str>); 8] = [
     (
         "an_expired_ca_beside_another",
         "expire ca ca; cat clients-ca.pem >>ca.pem",
-        Some("its CA 'ca' has expired on 2020-01-02"),
+        Some("its CA 'ca' expired on 2020-01-02"),
     ),
     (
         "a_future_ca",

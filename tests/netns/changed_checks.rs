@@ -133,7 +133,7 @@ fn every_kind(_: &Cluster, host: &Host) -> Outcome {
         configure(host, options)?;
         assert_eq!(
             ask(host, &["reload"])?,
-            (true, "the new configuration is in force\n".to_owned())
+            (true, "configuration reloaded\n".to_owned())
         );
     }
     // `--force` applies a failing check. The second reload needs no `--force`, because the host is
@@ -150,7 +150,9 @@ fn every_kind(_: &Cluster, host: &Host) -> Outcome {
         // that is logged.
         until("the group to be unfit", LIMIT, || {
             let (_, said) = ask(host, &["status", "--verbose"])?;
-            said.contains("is not healthy").then_some(()).ok_or(said)
+            said.contains("is not the leader: unhealthy")
+                .then_some(())
+                .ok_or(said)
         })?;
         until_up(host, false)?;
     }

@@ -161,10 +161,10 @@ fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
         leader,
         &["doctor"],
         &[&format!(
-            "{why}: this host leads only while no other passes"
+            "{why}; this host can be the leader only while no other host is healthy"
         )],
     )?;
-    assert!(!said.contains("does not lead until"), "{said}");
+    assert!(!said.contains("cannot become the leader until"), "{said}");
 
     // If the check warns on every host, the VIP does not move.
     let all_warn = Instant::now();
@@ -173,7 +173,7 @@ fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
         cluster,
         leader,
         &["status", "--check"],
-        &[&format!("{standby} leads, and is not healthy: {why}")],
+        &[&format!("{standby} is the leader, but is unhealthy: {why}")],
     )?;
     sleep(A_WHILE);
     assert_eq!(cluster.removals(all_warn..Instant::now())?, 0);
@@ -220,10 +220,13 @@ fn ill_leader(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
         cluster,
         leader,
         &["status", "--verbose"],
-        &["does not lead", &why],
+        &["is not the leader", &why],
     )?;
     // Ignore the list of recent role changes, which quotes old log messages verbatim.
-    let present = said.split("this host lately").next().unwrap_or_default();
+    let present = said
+        .split("recent role changes on this host")
+        .next()
+        .unwrap_or_default();
     assert!(!present.contains("cannot create session"), "{said}");
     Ok(())
 }

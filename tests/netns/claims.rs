@@ -32,7 +32,9 @@ fn come_back(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         cable.until_has(vip)?;
         ip(format!("address add {vip} dev eth8 nodad"))?;
     }
-    daemon.log.wait_for("another machine says", 0, LIMIT)?;
+    daemon
+        .log
+        .wait_for("another machine claims the VIP", 0, LIMIT)?;
     let announcer = cable.neighbour.enter(Announcer::open)??;
     for vip in [V4, V6] {
         announcer.announce(&cable.far_end()?, vip.parse()?, NodeKind::Host)?;

@@ -136,7 +136,7 @@ fn follow(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
         assert_eq!(back, None, "a client went back to {old} ({fault})");
         cluster.repair(fault, &leader)?;
         if fault != Fault::Crash {
-            log.wait_for("ended what was left", mark, SOON)?;
+            log.wait_for("closed the remaining connections", mark, SOON)?;
         }
         leader = cluster.settle(LIMIT)?;
     }

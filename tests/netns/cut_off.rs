@@ -21,7 +21,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 const WHILE: Duration = Duration::from_secs(5);
 
 /// The message that a standby logs after ending an unresponsive leader's session.
-const SILENT: &str = "the leader is silent";
+const SILENT: &str = "no heartbeat received from the leader";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let with = |daemon: Program| Setup::new().store_apart().daemon(daemon.proxied());
@@ -123,12 +123,12 @@ fn cut_off(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let from = cluster.host(&other)?.log().len();
     cluster.cut_off(&other, Network::Clients)?;
     let log = cluster.host(&other)?.log();
-    log.wait_for("nobody answers this host", from, LIMIT)?;
+    log.wait_for("no machine on the VIP's network responds", from, LIMIT)?;
     std::thread::sleep(WHILE);
     nothing_happened(cluster, leader, since)?;
     cluster.reconnect(&other)?;
     let log = cluster.host(&other)?.log();
-    log.wait_for("reaches the network of the address again", from, LIMIT)?;
+    log.wait_for("can reach the VIP's network again", from, LIMIT)?;
     until_all_stand(cluster, leader)?;
     nothing_happened(cluster, leader, since)
 }
@@ -140,7 +140,7 @@ fn asked_for(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> 
     let other = another(cluster, leader)?;
     cluster.cut_off(&other, Network::Clients)?;
     let log = cluster.host(&other)?.log();
-    log.wait_for("nobody answers this host", 0, LIMIT)?;
+    log.wait_for("no machine on the VIP's network responds", 0, LIMIT)?;
     let agent = cluster.host(leader)?.agent();
     let entry = format!("{}/candidates/{other}", cluster.key());
     until("it to be no candidate", LIMIT, || match agent.key(&entry) {
@@ -210,7 +210,7 @@ fn gives_way(cluster: &Cluster, leader: &str, since: Instant) -> Result<(), Box<
     cluster
         .host(leader)?
         .log()
-        .wait_for("it gives way to a standby", 0, LIMIT)?;
+        .wait_for("this host hands over to a standby", 0, LIMIT)?;
     assert_eq!(cluster.breach(since..Instant::now())?, Duration::ZERO);
     Ok(())
 }

@@ -124,10 +124,10 @@ fn check_config(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "service/demo/leader",
         "vip-manager.yml line 4",
         "3s",
-        "kernel: it can mute the address of a leader that has died",
+        "kernel: supports the nftables fence",
         "limits: 1 of 10000 groups, 193 of this shell's ",
         " open files, up to 256 hosts in a group",
-        "a dead leader is replaced after the lock-delay (by default 0.85 s) while other hosts vouch for it",
+        "a failed leader is replaced after the lock-delay (0.85 s by default), provided that it has voters",
     ] {
         assert!(printed.contains(value), "{value} is not in:\n{printed}");
     }
@@ -160,9 +160,11 @@ fn foreign_address(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>>
     host.namespace()
         .ip(&["address", "add", "10.77.0.200/24", "dev", "eth0"])?;
     let mut daemon = start(host, &["--manage-vip", "--lock-delay=1s"])?;
-    daemon
-        .log
-        .wait_for("this host cannot hold the address", 0, LIMIT)?;
+    daemon.log.wait_for(
+        "this host cannot hold the VIP, and cannot be the leader",
+        0,
+        LIMIT,
+    )?;
     daemon
         .log
         .wait_for("remove it, or stop what adds it", 0, LIMIT)?;
@@ -315,7 +317,7 @@ fn overwritten(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         .put(&format!("/v1/kv/{}", cluster.key()), "vandal")?;
     daemon
         .log
-        .wait_for("somebody wrote over the trigger key", mark, LIMIT)?;
+        .wait_for("another client overwrote the trigger key", mark, LIMIT)?;
     until("the key to be set right", LIMIT, || {
         match host.agent().key(cluster.key()) {
             Ok(Some(key)) if key.value.as_deref() == Some("web1") && key.flags == LOCK_FLAG => {
@@ -340,7 +342,7 @@ fn deleted(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         .put("/v1/txn", &serde_json::to_string(&delete)?)?;
     daemon
         .log
-        .wait_for("the trigger key is gone", mark, LIMIT)?;
+        .wait_for("the trigger key was deleted", mark, LIMIT)?;
     until_up(host, false)?;
     let again = daemon.log.wait_for("*** LOCK ACQUIRED ***", mark, LIMIT)?;
     let waited = again.at - deleted_at;
@@ -369,7 +371,11 @@ fn silent_consul(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     until_up(host, false)?;
     let gone = cut.elapsed();
     let lost = daemon.log.wait_for("*** LOCK LOST ***", mark, LIMIT)?;
-    assert!(lost.text.contains("the lease ran out"), "{}", lost.text);
+    assert!(
+        lost.text.contains("the leader's lease expired"),
+        "{}",
+        lost.text
+    );
     host.namespace().ip(&["link", "set", "lo", "up"])?;
     daemon.log.wait_for("*** LOCK ACQUIRED ***", mark, LIMIT)?;
     until_up(host, true)?;
@@ -384,8 +390,7 @@ fn silent_consul(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "the address went after {gone:?}"
     );
     let troubles = daemon.log.read(|lines| {
-        let says =
-            |line: &&vip_lab::process::Line| line.text.contains("as it should, trying again");
+        let says = |line: &&vip_lab::process::Line| line.text.contains("request failed; retrying");
         lines.iter().skip(mark).filter(says).count()
     });
     assert_eq!(
@@ -412,8 +417,8 @@ fn second_signal(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     daemon.process.signal(Signal::SIGINT)?;
     ends_with(&mut daemon, 1)?;
     let log = &daemon.log;
-    log.wait_for("left without giving the lock up", 0, LIMIT)?;
+    log.wait_for("exited without releasing the lock", 0, LIMIT)?;
     let said = log.tail(20);
-    assert!(!said.contains("stopping takes too long"), "{said}");
+    assert!(!said.contains("shutdown timed out"), "{said}");
     Ok(())
 }

@@ -87,10 +87,10 @@ fn mute(cluster: &mut Cluster, leader: &str) -> Outcome {
     cluster.degrade_in(leader, Network::Clients, Losses::MUTE)?;
     cluster.wait_for_successor(Instant::now(), leader, LIMIT)?;
     let log = cluster.host(leader)?.log();
-    log.wait_for("nobody answers this host", from, LIMIT)?;
+    log.wait_for("no machine on the VIP's network responds", from, LIMIT)?;
     // The old leader still receives its successor's heartbeats and announcements. They do not prove
     // that it can transmit, so it must not become a candidate again.
-    let again = log.wait_for("of the address again", from, Duration::from_secs(8));
+    let again = log.wait_for("the VIP's network again", from, Duration::from_secs(8));
     assert!(again.is_err(), "it has stood again");
     Ok(())
 }

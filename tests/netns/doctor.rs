@@ -119,7 +119,7 @@ fn witness(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
             .all(|it| subjects.iter().all(|subject| it["about"] != *subject)),
         "{found:#?}"
     );
-    has(&found, "ok", "witness", "vouches");
+    has(&found, "ok", "witness", "this host is a witness");
     let daemon = crate::alone::start(host, &["--manage-vip"])?;
     daemon
         .log
@@ -130,25 +130,30 @@ fn witness(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 
 fn unbound(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let (_, found) = doctor(host)?;
-    has(&found, "warning", "agent", "looks for its address");
+    has(&found, "warning", "agent", "has no bind_addr");
     Ok(())
 }
 
 fn examined(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let before = state(cluster, host)?;
     let (code, found) = doctor(host)?;
-    has(&found, "ok", "address", "nobody has 10.77.0.200");
+    has(&found, "ok", "address", "no machine uses 10.77.0.200");
     has(
         &found,
         "ok",
         "network",
-        "10.77.0.200/24 is in the network of",
+        "10.77.0.200/24 is in the subnet of",
     );
     has(&found, "ok", "interface", "eth0 is up");
-    has(&found, "ok", "agent", "was told its address");
-    has(&found, "ok", "privileges", "are to be had");
+    has(
+        &found,
+        "ok",
+        "agent",
+        "has an explicit bind or advertise address",
+    );
+    has(&found, "ok", "privileges", "are available");
     has(&found, "ok", "heartbeats", "is free");
-    has(&found, "ok", "daemon", "none runs");
+    has(&found, "ok", "daemon", "no daemon is running");
     assert_eq!(code, Some(0), "{found:#?}");
     assert_eq!(state(cluster, host)?, before);
 
@@ -160,7 +165,7 @@ fn examined(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         host.namespace()
             .ip(&[&neighbour[..], &before, &[state]].concat())?;
         let (code, found) = doctor(host)?;
-        has(&found, "ok", "address", "nobody has 10.77.0.200");
+        has(&found, "ok", "address", "no machine uses 10.77.0.200");
         assert_eq!(code, Some(0), "{state}: {found:#?}");
     }
 
@@ -170,12 +175,7 @@ fn examined(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     };
     address("add")?;
     let (code, found) = doctor(host)?;
-    has(
-        &found,
-        "problem",
-        "address",
-        "vip-elector did not put it there",
-    );
+    has(&found, "problem", "address", "vip-elector did not add it");
     assert_eq!(code, Some(1), "{found:#?}");
     address("del")?;
 
@@ -186,7 +186,7 @@ fn examined(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         &found,
         "problem",
         "address",
-        "stays there when another host",
+        "will stay on this host after a failover",
     );
     address("del")?;
     let before = (shown(host)?.len(), host.agent().key(cluster.key())?);
@@ -194,10 +194,10 @@ fn examined(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let held = format!("is on eth0, held by process {}", daemon.process.id());
     has(&found, "ok", "address", &held);
     has(&found, "ok", "lock", "is held by web1");
-    has(&found, "ok", "heartbeats", "is the daemon's");
+    has(&found, "ok", "heartbeats", "the daemon is listening on UDP");
     let (_, found) = doctor_of_another_group(host)?;
     let taken = format!(
-        "another vip-elector's on this host (process {})",
+        "managed by another vip-elector on this host (process {})",
         daemon.process.id()
     );
     has(&found, "problem", "address", &taken);
@@ -238,7 +238,7 @@ fn probed(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         &found,
         "warning",
         "health",
-        "the daemon still finds this host healthy",
+        "the daemon still reports this host as healthy",
     );
     assert_eq!(code, Some(0), "{found:#?}");
     Ok(())
@@ -259,9 +259,9 @@ fn spared(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     )?;
     add("10.77.0.202/24", &[])?;
     for (address, words, removes) in [
-        (own, "eth0 had no other before it", false),
-        ("10.77.0.201", "as DHCP does", false),
-        ("10.77.0.202", "vip-elector did not put it there", true),
+        (own, "the first IP address on eth0", false),
+        ("10.77.0.201", "as with DHCP", false),
+        ("10.77.0.202", "vip-elector did not add it", true),
     ] {
         let (_, found) = doctor_with(host, &[], &[("VIP_IP", address)])?;
         has(&found, "problem", "address", words);

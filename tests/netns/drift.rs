@@ -65,7 +65,7 @@ fn settings(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
     let asked = format!("{}:81", cluster.vip());
     let options = format!("health-url: 'http://{asked}/SECRET', health-mode: prefer");
     reload(cluster, standby, &options)?;
-    let what = format!("{standby}: its health-url asks the virtual IP at {asked},");
+    let what = format!("{standby}: health-url checks the VIP itself ({asked}),");
     until_all(cluster, |it| has_risk(it, "checks-address", &what))?;
     reload(cluster, standby, "")?;
 
@@ -78,7 +78,8 @@ fn settings(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
 
 fn typo(cluster: &mut Cluster, _: &str, standby: &str) -> Tried {
     configure(cluster.host(standby)?, "helth-command: SECRET")?;
-    let what = format!("{standby}: the daemon would not start again");
+    let what =
+        format!("{standby}: the configuration is invalid, so the daemon would fail to restart");
     assert_check(cluster, standby, 1, &what)?;
     let host = cluster.host(standby)?;
     for other in cluster.others(standby) {
@@ -113,7 +114,7 @@ fn refused_edit(cluster: &mut Cluster, leader: &str, _: &str) -> Tried {
     };
     configure(cluster.host(leader)?, "health-command: exit 1")?;
     cluster.reload_daemon(leader)?;
-    advises(cluster, "its reload was refused")?;
+    advises(cluster, "the reload was refused")?;
     configure(cluster.host(leader)?, "health-command: exit 0")?;
     advises(cluster, "run `sudo vip-elector reload")
 }
@@ -123,7 +124,7 @@ fn edit(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
     fs::write(&file, fs::read_to_string(&file)? + "# only a comment\n")?;
     configure(cluster.host(standby)?, "health-command: true SECRET")?;
     assert_check(cluster, standby, 0, "READY")?;
-    let what = "vip-manager.yml has other settings than the daemon has in force";
+    let what = "vip-manager.yml was changed but not applied";
     until_all(cluster, |it| has_risk(it, "edited-file", what))?;
     let (_, said) = cluster.host(standby)?.output(&["doctor"])?;
     assert!(
@@ -156,7 +157,7 @@ fn copied_name(cluster: &mut Cluster, leader: &str, copy: &str) -> Tried {
         .args([format!("--peer-listen={original}")])
         .env("VIP_TRIGGER_VALUE", leader);
     restart(cluster, copy, program)?;
-    let what = format!("two hosts use the name {leader}: this one, and the one at {original}");
+    let what = format!("two hosts use the name {leader}: this host and the host at {original}");
     until("the verdict of the copy", LIMIT, || {
         std::thread::sleep(Duration::from_millis(500));
         let mut readings = read(cluster);

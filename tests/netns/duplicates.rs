@@ -64,7 +64,7 @@ fn rolled_out(cluster: &mut Cluster, leader: &str) -> Outcome {
     let text = std::fs::read_to_string(&file)? + "  addresses: [10.77.0.201]\n";
     std::fs::write(file, text)?;
     cluster.start_daemon(&standby)?;
-    until_says(cluster, &standby, "--json", "have different virtual IPs")?;
+    until_says(cluster, &standby, "--json", "have different VIPs")?;
     until_says(cluster, &standby, "--json", "\"address-answers\": true")
 }
 
@@ -128,7 +128,7 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
         "rule add priority 2 from 10.77.0.192/27 ipproto 1 blackhole",
     )?;
     cluster.start_daemon(second)?;
-    until_says(cluster, second, "--check", "the address is still in use")?;
+    until_says(cluster, second, "--check", "the VIP is still in use")?;
     until_has(cluster, second, "")
 }
 

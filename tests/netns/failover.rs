@@ -115,7 +115,9 @@ fn replaced(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     let began = Instant::now();
     let said = forced(cluster, other)?;
     assert!(
-        said.contains(&format!("you vouch that the last leader ({leader}) is off")),
+        said.contains(&format!(
+            "you confirm that the previous leader ({leader}) is powered off"
+        )),
         "{said}"
     );
     let answer = cluster.wait_for_successor(began, "nobody", LIMIT)?;
@@ -141,7 +143,7 @@ fn process_answers(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome 
         cluster,
         other,
         &FORCE,
-        &format!("that led on {leader} still answers"),
+        &format!("on the previous leader {leader} still responds"),
     )?;
     lose(cluster, &[leader])?;
     forced(cluster, other).map(drop)
@@ -154,12 +156,12 @@ pub(crate) fn address_answers(cluster: &mut Cluster, leader: &str, other: &str) 
         cluster,
         other,
         &FORCE,
-        "still answers, on the machine with the MAC",
+        "is still in use on the machine with the MAC",
     )?;
-    refused(cluster, leader, &FORCE, "still answers, on this host")?;
+    refused(cluster, leader, &FORCE, "is still in use on this host")?;
     set_address(cluster, leader, "del")?;
     cluster.take_carrier(leader)?;
-    refused(cluster, leader, &FORCE, "cannot ask whether")?;
+    refused(cluster, leader, &FORCE, "cannot check whether")?;
     forced(cluster, other).map(drop)
 }
 
@@ -171,7 +173,7 @@ fn routed(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     std::fs::write(&file, std::fs::read_to_string(&file)?.replace("eth0", "lo"))?;
     replace(cluster, &[leader, other])?;
     set_address(cluster, leader, "add")?;
-    refused(cluster, other, &FORCE, "still answers, on another machine")?;
+    refused(cluster, other, &FORCE, "is still in use on another machine")?;
     set_address(cluster, leader, "del")?;
     // Do not wait for the client to get replies. Either host may win, and a VIP on loopback is not
     // announced, so the client may need a minute to find it.
@@ -190,7 +192,7 @@ fn gateway(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
         cluster,
         other,
         &FORCE,
-        "still answers, on the machine with the MAC",
+        "is still in use on the machine with the MAC",
     )?;
     set_address(cluster, leader, "del")?;
     let (is_done, said) = run(cluster, other, &FORCE)?;
@@ -261,7 +263,7 @@ fn overtaken(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
         .put(&format!("/v1/kv/{key}?flags={flags}"), other)?;
     let said = String::from_utf8(running.wait_with_output()?.stderr)?;
     assert!(
-        said.contains("the trigger key has changed meanwhile"),
+        said.contains("the trigger key changed while this command ran"),
         "{said}"
     );
     assert!(host.agent().key(&format!("{key}/voters"))?.is_some());
@@ -322,7 +324,8 @@ fn replace(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
         until("status to explain the wait", LIMIT, || {
             let (is_led, said) = run(cluster, host, &["status"]).map_err(|it| it.to_string())?;
             let is_ready = said.contains("(this host)  standby");
-            let explains = said.contains(COMMAND) && said.contains(" s left");
+            let explains =
+                said.contains(COMMAND) && (said.contains(" s left") || said.contains(" s more"));
             (is_ready && explains && !is_led).then_some(()).ok_or(said)
         })?;
     }

@@ -124,12 +124,12 @@ fn guards(_: &Cluster, host: &Host) -> Tried {
         (
             "10.88.0.5",
             &["10.88.0.1/24", "10.88.0.5/25"],
-            "netmask is 24",
+            "sets netmask to 24",
         ),
         (
             "10.88.0.7",
             &["10.88.0.1/24", "10.88.0.7/24"],
-            "Patroni names a member by it",
+            "Patroni uses it as a member's address",
         ),
     ] {
         ip(
@@ -166,7 +166,7 @@ fn taken_over(cluster: &Cluster, host: &Host) -> Tried {
     choose(host, "web1")?;
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     let daemon = follow(host, &[])?;
-    daemon.log.wait_for("takes the address", 0, LIMIT)?;
+    daemon.log.wait_for("adding the VIP", 0, LIMIT)?;
     // Wait longer than any lifetime that the daemon has set on the VIP so far.
     std::thread::sleep(Duration::from_secs(6));
     assert_eq!(removals(cluster.addresses())?, 0, "{}", daemon.log.tail(20));
@@ -194,12 +194,14 @@ fn unknown(cluster: &Cluster, host: &Host) -> Tried {
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     let mut daemon = follow(host, &[])?;
     ends_with(&mut daemon, 1)?;
-    daemon.log.wait_for("is left as it is", 0, LIMIT)?;
+    daemon.log.wait_for("is left unchanged", 0, LIMIT)?;
     assert!(shown(host)?.concat().contains("forever"));
 
     ip(host, &format!("address del {VIP}/24 dev eth0"))?;
     let daemon = follow(host, &[])?;
-    daemon.log.wait_for("nobody leads", 0, LIMIT)?;
+    daemon
+        .log
+        .wait_for("no leader: Patroni's leader key is missing", 0, LIMIT)?;
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(removals(cluster.addresses())?, 1);
@@ -239,7 +241,7 @@ fn unmarked(cluster: &Cluster, host: &Host) -> Tried {
         &format!("address add {VIP}/24 dev eth0 valid_lft 3 preferred_lft 3"),
     )?;
     let daemon = follow(host, &[])?;
-    daemon.log.wait_for("takes the address", 0, LIMIT)?;
+    daemon.log.wait_for("adding the VIP", 0, LIMIT)?;
     assert_eq!(removals(cluster.addresses())?, 0, "{}", daemon.log.tail(20));
     Ok(())
 }
@@ -251,7 +253,7 @@ fn route_kept(_: &Cluster, host: &Host) -> Tried {
     ip(host, "address add fd77::200/64 dev eth0 nodad")?;
     let route = ip(host, "-6 route show fd77::/64")?;
     let mut daemon = follow(host, &[("VIP_IP", "fd77::200"), ("VIP_NETMASK", "64")])?;
-    daemon.log.wait_for("takes the address", 0, LIMIT)?;
+    daemon.log.wait_for("adding the VIP", 0, LIMIT)?;
     assert_eq!(ip(host, "-6 route show fd77::/64")?, route);
     daemon.process.signal(Signal::SIGTERM)?;
     ends_with(&mut daemon, 0)?;
@@ -272,7 +274,7 @@ fn inherited(cluster: &Cluster, host: &Host) -> Tried {
     first.process.signal(Signal::SIGKILL)?;
     let _ = first.process.wait(LIMIT)?;
     let second = follow(host, &variables)?;
-    second.log.wait_for("takes the address", 0, LIMIT)?;
+    second.log.wait_for("adding the VIP", 0, LIMIT)?;
     assert_eq!(removals(cluster.addresses())?, 0, "{}", second.log.tail(20));
     Ok(())
 }
@@ -319,13 +321,13 @@ fn hetzner(_: &Cluster, host: &Host) -> Tried {
             ("HETZNER_CREDENTIALS", &credentials.to_string_lossy()),
         ],
     )?;
-    daemon.log.wait_for("web2 leads", 0, LIMIT)?;
+    daemon.log.wait_for("web2 is the leader", 0, LIMIT)?;
     assert_eq!(requests.try_recv().ok(), None);
     choose(host, "web1")?;
     for words in [
         "INTERNAL_ERROR",
         "FAILOVER_LOCKED",
-        "Hetzner routes the address to this host",
+        "Hetzner routes the VIP to this host",
     ] {
         daemon.log.wait_for(words, 0, LIMIT)?;
     }

@@ -81,7 +81,7 @@ fn answers(replica: &Host, primary: &Host, log: &Log) -> Tried {
     until_metric(Some("1"))?;
     address("del")?;
     until_metric(Some("0"))?;
-    log.wait_for("the address does not answer this host", 0, LIMIT)?;
+    log.wait_for("the VIP does not respond to this host", 0, LIMIT)?;
     address("add")?;
     until_metric(Some("1"))?;
     replica.agent().put(LEADER, "web1")?;

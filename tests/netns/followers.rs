@@ -353,10 +353,10 @@ fn short_pause(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     sleep(Duration::from_millis(1200));
     cluster.thaw_daemon("web1")?;
     let log = cluster.host("web1")?.log();
-    log.wait_for("gives the address up", from, LIMIT)?;
+    log.wait_for("releasing the VIP", from, LIMIT)?;
     // Every wait before adding the VIP lasts at least a second, so this timeout shows that the
     // daemon did not wait.
-    log.wait_for("takes the address", from, Duration::from_millis(900))?;
+    log.wait_for("adding the VIP", from, Duration::from_millis(900))?;
     until_only(cluster, "web1")
 }
 

@@ -62,8 +62,8 @@ fn come_and_go(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let mark = daemon.log.len();
     site.reload(&daemon)?;
     for said in [
-        "restarting this group to change ttl from 10s to 20s, because the session was made with it group=\"vips/a\"",
-        "restarting this group to change priority from 0 to 7, because the other hosts were told of it group=\"vips/a\"",
+        "restarting this group to change ttl from 10s to 20s, because the setting is fixed when the session is created group=\"vips/a\"",
+        "restarting this group to change priority from 0 to 7, because the other hosts already use the old value group=\"vips/a\"",
     ] {
         daemon.log.wait_for(said, mark, LIMIT)?;
     }
@@ -98,7 +98,7 @@ fn come_and_go(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     site.write("d", &["10.77.0.202"], "")?;
     let mark = daemon.log.len();
     daemon.process.signal(Signal::SIGHUP)?;
-    daemon.log.wait_for("not reloaded", mark, LIMIT)?;
+    daemon.log.wait_for("reload failed", mark, LIMIT)?;
     site.holds(&["10.77.0.202", "fd77::202", "10.77.0.203"])?;
 
     // Group `b` must have kept its session and its VIPs throughout.
@@ -124,7 +124,7 @@ fn failing(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     site.write("good", &["10.77.0.202"], "")?;
     let mut daemon = site.start()?;
     site.holds(&["10.77.0.202"])?;
-    let said = "this group takes no part any more, and is tried again: trigger-key pre-flight check failed: existing key \
+    let said = "this group has stopped, and will be restarted: trigger-key pre-flight check failed: existing key \
                 at 'vips/bad' is a regular KV entry";
     daemon.log.wait_for(said, 0, LIMIT)?;
     until("the one that failed to be shown", LIMIT, || {
@@ -177,7 +177,7 @@ fn all_or_none(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     // VIPs.
     let mark = daemon.log.len();
     ip(&["-6", "address", "del", "fd77::201/128", "dev", "eth0"])?;
-    daemon.log.wait_for("the address is gone", mark, LIMIT)?;
+    daemon.log.wait_for("the VIP disappeared", mark, LIMIT)?;
     site.holds(&["10.77.0.201", "fd77::201", "10.77.0.211"])?;
     assert!(
         !daemon

@@ -20,7 +20,7 @@ use crate::follower::{choose, follow, request};
 type Tried<T = ()> = Result<T, Box<dyn Error>>;
 
 const OTHER: &str = "10.77.0.99";
-const ROUTED: &str = "Hetzner routes the address to this host";
+const ROUTED: &str = "Hetzner routes the VIP to this host";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![

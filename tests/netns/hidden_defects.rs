@@ -173,7 +173,7 @@ fn hook(cluster: &mut Cluster, hosts @ [leader, standby, _]: [&str; 3]) -> Tried
     write_hook(cluster, standby, "false", 0o644)?;
     until_reason(cluster, &hosts, State::AtRisk, "hook")?;
     let (is_drained, said) = crate::failover::run(cluster, leader, &["drain", "--unless-last"])?;
-    assert!(!is_drained && said.contains("cannot run"), "{said}");
+    assert!(!is_drained && said.contains("cannot be run"), "{said}");
     write_hook(cluster, standby, "false", 0o755)?;
     cluster.switch_over(standby)?;
     until_reason(cluster, &hosts, State::Unknown, "hook")
@@ -211,8 +211,8 @@ fn link() -> Result<(), Failed> {
         // The second rule lets new TCP connections open but stalls the existing ones, as just after
         // a firewall has been fixed.
         for (packets, advice) in [
-            ("", "let TCP through"),
-            ("tcp flags & (syn|rst) == 0", "the old ones recover"),
+            ("", "open the TCP port between all servers"),
+            ("tcp flags & (syn|rst) == 0", "existing connections recover"),
         ] {
             let rule = format!(
                 "ip saddr {} tcp dport 2380 {packets} drop",

@@ -109,7 +109,7 @@ fn causes(cluster: &mut Cluster, a: &str) -> Tried {
     let sick = cluster.host(a)?.directory().join("sick");
     std::fs::write(&sick, "")?;
     moved(cluster, Some(a), b, "health-command exited with status 1")?;
-    let unhealthy = format!("{a} was not healthy");
+    let unhealthy = format!("{a} was unhealthy");
     cluster.host(b)?.log().wait_for(&unhealthy, 0, LIMIT)?;
     std::fs::remove_file(sick)?;
     ready(cluster)?;
@@ -123,7 +123,7 @@ fn causes(cluster: &mut Cluster, a: &str) -> Tried {
     }
 
     run(cluster, a, &["switchover", a])?;
-    moved(cluster, Some(b), a, "a switchover was asked for by ")?;
+    moved(cluster, Some(b), a, "a switchover was requested by ")?;
     ready(cluster)?;
 
     // Write switchover requests directly, without an author. They must not be attributed to the
@@ -131,7 +131,7 @@ fn causes(cluster: &mut Cluster, a: &str) -> Tried {
     let request = format!("{}/switchover", cluster.key());
     for (from, to) in [(a, b.as_str()), (b.as_str(), a)] {
         cluster.host(a)?.store_client().write(&request, to)?;
-        moved(cluster, Some(from), to, "\"a switchover was asked for\"")?;
+        moved(cluster, Some(from), to, "\"a switchover was requested\"")?;
         ready(cluster)?;
     }
 
@@ -158,7 +158,7 @@ fn outlasts(cluster: &mut Cluster, a: &str) -> Tried {
     let said = run(cluster, b, &["history"]);
     assert!(
         said.as_ref()
-            .is_err_and(|it| it.contains("holds no history")),
+            .is_err_and(|it| it.contains("contains no valid history")),
         "{said:?}"
     );
     run(cluster, a, &["switchover", b])?;

@@ -83,7 +83,7 @@ fn told(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     assert!(seen.contains(&format!("VIP_ELECTOR_TERM={term}")), "{seen}");
     let said = daemon.log.tail(50);
     assert!(
-        said.contains("did not end within 3s, and was killed"),
+        said.contains("did not finish within 3s, and was killed"),
         "{said}"
     );
     Ok(())

@@ -75,7 +75,7 @@ fn beside_copy(cluster: &mut Cluster, [leader, standby]: [&str; 2], interface: &
     }
     cluster.stop_daemon(leader)?;
     let log = cluster.host(standby)?.log();
-    log.wait_for("the address is still in use", from, LIMIT)?;
+    log.wait_for("the VIP is still in use", from, LIMIT)?;
     assert!(!has_address(cluster, standby)?);
     ip(cluster, leader, &format!("address delete {copy}"))?;
     cluster.wait_for_successor(began, leader, LIMIT)?;
@@ -106,7 +106,7 @@ fn emptied(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> Outcome {
     let empty = || -> Outcome<usize> {
         let from = log.len();
         ip(cluster, leader, "-4 address flush dev eth0")?;
-        log.wait_for("the address is gone", from, LIMIT)?;
+        log.wait_for("the VIP disappeared", from, LIMIT)?;
         assert!(!has_address(cluster, leader)?);
         Ok(from)
     };
@@ -117,7 +117,7 @@ fn emptied(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> Outcome {
     assert!(!log.tail(200).contains("LOCK LOST"));
 
     let from = empty()?;
-    log.wait_for("has just lost this host's own address", from, LIMIT)?;
+    log.wait_for("has just lost this host's own IP address", from, LIMIT)?;
     assert!(!has_address(cluster, leader)?);
     cluster
         .host(standby)?

@@ -109,7 +109,7 @@ fn restarted_with_more() -> Result<(), Box<dyn Error>> {
         cluster.kill_daemon(leader)?;
         cluster.start_daemon(leader)?;
         log.wait_for("lock_delay=5s", mark, LIMIT)?;
-        log.wait_for("went on with the session", mark, LIMIT)?;
+        log.wait_for("resumed the previous process's session", mark, LIMIT)?;
         assert_eq!(
             agent.key(cluster.key())?.and_then(|key| key.session),
             before

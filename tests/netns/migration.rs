@@ -39,7 +39,7 @@ fn migrate(cluster: &mut Cluster) -> Outcome {
     cluster
         .host("web2")?
         .log()
-        .wait_for("its address is in use", 0, LIMIT)?;
+        .wait_for("its VIP is already in use", 0, LIMIT)?;
     assert!(run(cluster, "web2", &["switchover", "web2"]).is_err());
     let said = run(cluster, "web1", &["switchover", "web1"])?;
     assert!(said.contains("Now stop keepalived"), "{said}");
@@ -86,11 +86,13 @@ fn give_way(cluster: &mut Cluster) -> Outcome {
     set_address(cluster, "web3", "add")?;
     // With `arp_notify` set, changing the MAC address makes the kernel send gratuitous ARP.
     backup.ip(&["link", "set", "eth0", "address", "02:00:00:00:99:99"])?;
-    log.wait_for("its address is in use", 0, LIMIT)?;
+    log.wait_for("its VIP is already in use", 0, LIMIT)?;
     for host in ["web1", "web2"] {
         until("the wait of a first leader", LIMIT, || {
             let said = run(cluster, host, &["status"]).unwrap_or_else(|said| said);
-            said.contains("nobody has led").then_some(()).ok_or(said)
+            said.contains("has never had a leader")
+                .then_some(())
+                .ok_or(said)
         })?;
         let shown = cluster.host(host)?.namespace().ip(&["address"])?;
         assert!(!shown.contains(&format!(" {}/", cluster.vip())), "{shown}");

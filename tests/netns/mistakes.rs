@@ -16,7 +16,7 @@ use crate::{DAEMON, site_daemon};
 /// host and the third host.
 type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
 
-const IN_USE: &str = "its address is in use";
+const IN_USE: &str = "its VIP is already in use";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let of = |daemon| Setup::new().servers(1).store_apart().daemon(daemon);
@@ -72,7 +72,7 @@ fn wrong_address(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Ou
     cluster.install_daemon(wrong, site_daemon().args(["--priority=200"]))?;
     start_with(cluster, wrong, &vip, &typo.to_string())?;
     let log = cluster.host(wrong)?.log();
-    log.wait_for("other virtual IPs than the last leader", 0, LIMIT)?;
+    log.wait_for("VIPs differ from the last leader's", 0, LIMIT)?;
     // Wait longer than the misconfigured host, with its higher priority, would need to preempt the
     // leader.
     sleep(Duration::from_secs(3));
@@ -83,13 +83,19 @@ fn wrong_address(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Ou
         );
     }
     let (_, said) = run(cluster, wrong, &["doctor"])?;
-    assert!(said.contains("this host has the virtual IP"), "{said}");
+    assert!(
+        said.contains("this host is configured with the VIP"),
+        "{said}"
+    );
     assert_eq!(cluster.removals(began..Instant::now())?, 0);
     die(cluster, leader)?;
     cluster.wait_for_successor(began, leader, LIMIT)?;
     assert!(!has_added(cluster, wrong, began)?);
     let (is_done, said) = run(cluster, right, &["drain", "--unless-last"])?;
-    assert!(!is_done && said.contains("has other virtual IPs"), "{said}");
+    assert!(
+        !is_done && said.contains("configured with different VIPs"),
+        "{said}"
+    );
     cluster.stop_daemon(right)?;
     wait_until_added(cluster, wrong, began)
 }

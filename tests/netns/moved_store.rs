@@ -57,7 +57,7 @@ fn rebuilt(_: &Cluster, host: &Host) -> Tried {
         host,
         &[("VIP_DCS_TYPE", "etcd"), ("VIP_DCS_ENDPOINTS", ETCD)],
     )?;
-    daemon.log.wait_for("web2 leads", 0, LIMIT)?;
+    daemon.log.wait_for("web2 is the leader", 0, LIMIT)?;
     first.signal(Signal::SIGKILL)?;
     let _ = first.wait(LIMIT)?;
     let _second = etcd(host, "web1")?;
@@ -81,6 +81,8 @@ fn elsewhere(_: &Cluster, host: &Host) -> Tried {
     ends_with(&mut daemon, 1)?;
     daemon.log.wait_for("dcs-type: patroni", 0, LIMIT)?;
     choose(host, "web2")?;
-    follow(host, &[])?.log.wait_for("web2 leads", 0, LIMIT)?;
+    follow(host, &[])?
+        .log
+        .wait_for("web2 is the leader", 0, LIMIT)?;
     Ok(())
 }

@@ -264,8 +264,7 @@ fn conflict(cluster: &Cluster, host: &Host) -> Tried<()> {
         said.map_err(|error| error.to_string())?;
         daemon.log.read(|lines| {
             let told = |line: &vip_lab::process::Line| {
-                line.text
-                    .contains("another machine says that it has the address")
+                line.text.contains("another machine claims the VIP")
                     && line.text.contains("02:00:00:00:00:99")
             };
             lines
@@ -301,7 +300,7 @@ fn quiet(cluster: &Cluster, host: &Host, vip: &str) -> Tried<()> {
     let vip_there = format!("{vip}/{prefix}");
     let words = ["address", "add", &vip_there, "dev", "eth8", "nodad"];
     cable.neighbour.ip(&words)?;
-    let told = "another machine says that it has the address";
+    let told = "another machine claims the VIP";
     let told = daemon.log.wait_for(told, 0, LIMIT)?;
     assert!(told.text.contains(vip), "{}", told.text);
     assert!(told.text.contains("02:00:00:00:00:99"), "{}", told.text);
@@ -331,7 +330,9 @@ fn stays_and_goes(cluster: &Cluster, host: &Host) -> Tried<()> {
         Ok(said.contains("two-holders"))
     };
     change("add")?;
-    daemon.log.wait_for("another machine says", 0, LIMIT)?;
+    daemon
+        .log
+        .wait_for("another machine claims the VIP", 0, LIMIT)?;
     // The other machine never announces the VIP. The conflict must stay reported for longer than an
     // unconfirmed one would take to expire.
     for _ in 0..50 {
@@ -349,7 +350,9 @@ fn stays_and_goes(cluster: &Cluster, host: &Host) -> Tried<()> {
     )?;
     let from = daemon.log.len();
     change("add")?;
-    daemon.log.wait_for("another machine says", from, LIMIT)?;
+    daemon
+        .log
+        .wait_for("another machine claims the VIP", from, LIMIT)?;
     assert!(is_reported()?);
     Ok(())
 }
@@ -366,10 +369,10 @@ fn answers_for_all(cluster: &Cluster, host: &Host) -> Tried<()> {
         &["--listen=127.0.0.1:8548", "--log-level=debug"],
     )?;
     cable.until_has(V4)?;
-    let told = "another machine answers for this host's own address";
+    let told = "another machine responds for this host's own address";
     let told = daemon.log.wait_for(told, 0, LIMIT)?;
     assert!(told.text.contains("02:00:00:00:00:99"), "{}", told.text);
-    daemon.log.wait_for("ignoring the answer", 0, LIMIT)?;
+    daemon.log.wait_for("ignoring a reply", 0, LIMIT)?;
     assert_eq!(conflicts(host)?, 0);
     assert!(cable.has(V4)?);
     Ok(())
@@ -380,11 +383,13 @@ fn answered(cluster: &Cluster, host: &Host) -> Tried<()> {
     let cable = Cable::lay(cluster, host)?;
     cable.neighbour_takes("add", V4)?;
     let daemon = cable.start(V4, "eth9", &["--probe-before-takeover=1s"])?;
-    let said = daemon.log.wait_for("answers for 192.0.2.9", 0, LIMIT)?;
+    let said = daemon.log.wait_for("responds for 192.0.2.9", 0, LIMIT)?;
     assert!(said.text.contains("02:00:00:00:00:99"), "{}", said.text);
-    daemon
-        .log
-        .wait_for("this host cannot hold the address", 0, LIMIT)?;
+    daemon.log.wait_for(
+        "this host cannot hold the VIP, and cannot be the leader",
+        0,
+        LIMIT,
+    )?;
     assert!(!cable.has(V4)?);
     cable.neighbour_takes("delete", V4)?;
     cable.until_has(V4)
@@ -416,7 +421,7 @@ fn detected(cluster: &Cluster, host: &Host) -> Tried<()> {
     )?;
     daemon
         .log
-        .wait_for("another machine has the address", 0, LIMIT)?;
+        .wait_for("another machine has the VIP", 0, LIMIT)?;
     let announced = daemon
         .log
         .read(|lines| lines.iter().any(|line| line.text.contains("Announce")));

@@ -73,11 +73,11 @@ fn reverted(cluster: &mut Cluster, leader: &str) -> Outcome {
         Ok(())
     };
     let force = ["failover", "--force", "leader"];
-    refuses(&force, "10.77.0.201 still answers")?;
+    refuses(&force, "10.77.0.201 is still in use")?;
     ip(cluster, server, "address delete 10.77.0.201/32 dev eth0")?;
     refuses(&force[..2], "failover --force service/demo/leader")?;
     refuses(&["failover", "leader"], "nothing was changed")?;
-    until_said(cluster, leader, &["may only be rebooting", " s more"])?;
+    until_said(cluster, leader, &["may be rebooting", " s more"])?;
     until_has(cluster, leader, "0")?;
     let since = Instant::now();
     let (is_done, said) = run(cluster, leader, &force)?;
@@ -164,7 +164,12 @@ fn added(cluster: &mut Cluster, first: &str) -> Outcome {
     cluster.stop_daemon(second)?;
     ip(cluster, server, "address add 10.77.0.201/32 dev eth0")?;
     cluster.start_daemon(first)?;
-    until_says(cluster, first, "AT RISK", "has removed 10.77.0.201")?;
+    until_says(
+        cluster,
+        first,
+        "AT RISK",
+        "10.77.0.201 was removed from the group",
+    )?;
     order(cluster, first, "resume")?;
     until_says(cluster, first, "AT RISK", IS_TAKEN)?;
     until_has(cluster, first, "0")?;

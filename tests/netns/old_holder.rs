@@ -20,7 +20,7 @@ use crate::{DAEMON, site_daemon};
 /// machine whose IP the standby has never seen.
 type Test = fn(&mut Cluster, [&str; 3]) -> Outcome;
 
-const WAITS: &str = "the address is still in use";
+const WAITS: &str = "the VIP is still in use";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let with = |daemon| Setup::new().servers(1).store_apart().daemon(daemon);

@@ -178,7 +178,7 @@ fn drained_at_once(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     // already drained.
     let (is_done, said) = failover::run(cluster, "web1", &["drain", "--unless-last"])?;
     assert!(
-        !is_done && said.contains("web1 was drained before"),
+        !is_done && said.contains("web1 is already drained"),
         "{said}"
     );
     Ok(())
@@ -191,7 +191,7 @@ fn gone(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
         Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
     };
     until("every host to stand ready", LIMIT, || cluster.ready())?;
-    assert!(run(cluster, &["drain", "web3"])?.contains("other groups than these"));
+    assert!(run(cluster, &["drain", "web3"])?.contains("any other groups of that host"));
     cluster.stop_daemon("web3")?;
     run(cluster, &["drain", "web3"])?;
     std::fs::remove_file(
@@ -201,7 +201,10 @@ fn gone(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
             .join(cluster.group().file()),
     )?;
     let said = run(cluster, &["status", cluster.key()])?;
-    assert!(said.contains("runs 1 group without a file"), "{said}");
+    assert!(
+        said.contains("keeps running 1 group without a config file"),
+        "{said}"
+    );
     Ok(())
 }
 
@@ -306,7 +309,7 @@ fn drained(
 
     let said = done(cluster, third, &["resume", leader])?;
     assert!(
-        said.contains("is drained no more, and is a standby"),
+        said.contains("is no longer drained, and is a standby"),
         "{said}"
     );
     let key = format!("{}/drain/{leader}", cluster.key());
@@ -374,9 +377,11 @@ fn explained(
     let doctor = crate::alone::command(cluster.host(second)?, DAEMON, &["doctor", "--manage-vip"]);
     let output = { doctor }.output()?;
     let said = String::from_utf8(output.stdout)?;
-    let expected = format!("at risk: {leader} leads without a session");
+    let expected = format!("at risk: {leader} is still the leader, but has lost its session");
     assert!(said.contains(&expected), "{said}");
-    assert!(!said.contains("choose another virtual IP"), "{said}");
+    for advice in ["choose another VIP", "an unused IP address"] {
+        assert!(!said.contains(advice), "{said}");
+    }
     Ok(cluster.start_store(leader)?)
 }
 
@@ -390,31 +395,28 @@ fn switched_over(
     assert!(said.contains(&format!("{third} is drained")), "{said}");
     let no_candidate = "there is no standby that could lead";
     refused(cluster, idle, &["switchover"], no_candidate)?;
-    let is_drained = format!("{third} is drained; end that first with: vip-elector resume {third}");
+    let is_drained = format!("{third} is drained; first run: vip-elector resume {third}");
     refused(cluster, idle, &["switchover", third], &is_drained)?;
     // Match only the start of the host list. The list includes the stopped host only if the leader
     // has had a second to record it.
-    let unknown = format!(
-        "no host web9 takes part in {}; there are: web",
-        cluster.key()
-    );
+    let unknown = format!("no host named web9 in {}; known hosts: web", cluster.key());
     refused(cluster, idle, &["switchover", "--to=web9"], &unknown)?;
 
     done(cluster, idle, &["resume", third])?;
     let start = Instant::now();
     let said = done(cluster, idle, &["switchover"])?;
-    let asked = format!("{leader} is asked to hand over to the best standby\n");
+    let asked = format!("requested a handover from {leader} to the best standby\n");
     let passed = format!("{third} leads now, after ");
     let lines: Vec<&str> = said.split_inclusive('\n').collect();
     assert_eq!(lines.len(), 2, "{said}");
     assert!(lines[0].ends_with(&asked), "{said}");
     assert!(lines[1].contains(&passed), "{said}");
-    assert!(!lines[1].contains("nobody led"), "{said}");
+    assert!(!lines[1].contains("no leader for"), "{said}");
     let answer = cluster.wait_for_successor(start, leader, LIMIT)?;
     assert_eq!(*answer.by, *third);
 
     cluster.stop_daemon(leader)?;
     cluster.stop_daemon(third)?;
-    let nobody = "nobody leads service/demo/leader, so that nobody can hand over";
+    let nobody = "cannot switch over, because service/demo/leader has no leader";
     refused(cluster, idle, &["switchover"], nobody)
 }

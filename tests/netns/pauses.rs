@@ -222,7 +222,11 @@ fn firewall(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
         sleep(Duration::from_secs(1));
     }
     sleep(WITHOUT_VOTERS);
-    let has_deposed = |host: &Host| host.log().tail(200).contains("the leader is silent");
+    let has_deposed = |host: &Host| {
+        host.log()
+            .tail(200)
+            .contains("no heartbeat received from the leader")
+    };
     assert!(!cluster.others(leader).any(has_deposed));
     assert!(!cluster.has_lost_an_address(start..Instant::now())?);
     cluster.heal_heartbeats()?;
@@ -252,7 +256,7 @@ fn port_in_use(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
     let other = namespace.enter(|| UdpSocket::bind("0.0.0.0:8547"))??;
     let mark = log.len();
     cluster.start_daemon(&name)?;
-    log.wait_for("hosts cannot hear one another here", mark, LIMIT)?;
+    log.wait_for("cannot open the UDP port for heartbeats", mark, LIMIT)?;
     until("the leader to rely on nobody", LIMIT, || {
         match cluster.direct_lists() {
             Ok(0) => Ok(()),
@@ -260,6 +264,6 @@ fn port_in_use(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
         }
     })?;
     drop(other);
-    log.wait_for("the port is free now", mark, LIMIT)?;
+    log.wait_for("the UDP port is free now", mark, LIMIT)?;
     until_direct(cluster)
 }

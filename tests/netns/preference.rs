@@ -49,16 +49,16 @@ fn prefers(cluster: &mut Cluster, a: &str) -> Outcome {
     until_status(
         cluster,
         b,
-        &format!("{a} leads, and is not healthy: health-command"),
+        &format!("{a} is the leader, but is unhealthy: health-command"),
     )?;
 
     fs::write(&b_is_well, "")?;
-    moved(cluster, Some(a), b, "was not healthy: health-command")?;
+    moved(cluster, Some(a), b, "was unhealthy: health-command")?;
     until_status(cluster, b, "-10000 health-command")?;
     until_status(
         cluster,
         b,
-        &format!("{a} would take over, and is not healthy"),
+        &format!("{a} would take over, but is unhealthy"),
     )?;
     let said = run(cluster, b, &["switchover", a]);
     assert!(
@@ -68,12 +68,12 @@ fn prefers(cluster: &mut Cluster, a: &str) -> Outcome {
 
     fs::write(&a_is_well, "")?;
     fs::remove_file(&b_is_well)?;
-    moved(cluster, Some(b), a, "was not healthy: health-command")?;
+    moved(cluster, Some(b), a, "was unhealthy: health-command")?;
     cluster.settle(LIMIT)?;
 
     let all_fail = Instant::now();
     fs::remove_file(&a_is_well)?;
-    until_status(cluster, b, &format!("{a} leads, and is not healthy"))?;
+    until_status(cluster, b, &format!("{a} is the leader, but is unhealthy"))?;
     // Wait longer than an unhealthy leader would before handing over.
     sleep(Duration::from_secs(3));
     assert_eq!(cluster.removals(all_fail..Instant::now())?, 0);
@@ -90,8 +90,13 @@ fn reloaded(cluster: &mut Cluster, host: &str) -> Outcome {
     let file = cluster.host(host)?.directory().join(cluster.group().file());
     let plain = fs::read_to_string(&file)?;
     for (mode, status, answer, shown) in [
-        ("prefer", 1, "leads only while no other passes", "-10000"),
-        ("require", 1, "could take the address down", "-10000"),
+        (
+            "prefer",
+            1,
+            "can be the leader only while no other host is healthy",
+            "-10000",
+        ),
+        ("require", 1, "could take the VIP down", "-10000"),
         ("require", 0, "", " 0 healthy"),
     ] {
         let own = format!("vip-elector: {{health-mode: {mode}, health-command: exit {status}}}");

@@ -121,23 +121,26 @@ fn refused(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let chattier = chatty.replace('{', "{check-mode: watch, check-id: vip-http, ");
     fs::write(&file, format!("{good}{chattier}"))?;
     let mark = daemon.log.len();
-    hang_up(&daemon, "not reloaded")?;
-    let why = "this needs a restart: check-mode from session to watch, because the session was made with it";
+    hang_up(&daemon, "reload failed")?;
+    let why = "this change needs a restart: check-mode from session to watch, because the setting is fixed when the session is created";
     daemon.log.wait_for(why, mark, LIMIT)?;
     let doctor = alone::command(host, DAEMON, &["doctor", "--json"]).output()?;
     let said = String::from_utf8(doctor.stdout)?;
-    assert!(said.contains(&format!("its last reload: {why}")), "{said}");
+    assert!(
+        said.contains(&format!("rejected the last reload: {why}")),
+        "{said}"
+    );
 
     fs::write(&file, format!("{chatty}trigger-key: [\n"))?;
     fs::remove_file(host.directory().join("cert.pem"))?;
     let mark = daemon.log.len();
-    hang_up(&daemon, "not reloaded")?;
-    for why in ["is not YAML", "cert.pem"] {
+    hang_up(&daemon, "reload failed")?;
+    for why in ["is not valid YAML", "cert.pem"] {
         daemon.log.wait_for(why, mark, LIMIT)?;
     }
     // Every SIGHUP must be processed and logged, however many there are.
     for _ in 0..6 {
-        hang_up(&daemon, "not reloaded")?;
+        hang_up(&daemon, "reload failed")?;
     }
 
     still_leads(cluster, host, &daemon)?;

@@ -131,10 +131,11 @@ fn adopted(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     assert_eq!(mode & 0o777, 0o600);
     kill(&mut daemon)?;
     let next = start(host, &LONG)?;
-    next.log.wait_for("went on with the session", 0, LIMIT)?;
+    next.log
+        .wait_for("resumed the previous process's session", 0, LIMIT)?;
     next.log.wait_for("*** LOCK ACQUIRED ***", 0, LIMIT)?;
     let said = next.log.tail(100);
-    assert!(!said.contains("not to be had"), "{said}");
+    assert!(!said.contains("cannot resume the previous"), "{said}");
     assert_eq!(holder(cluster, host)?, Some(session.clone()));
     assert_eq!(sessions(host)?, [session]);
     assert_eq!(shown(host)?.len(), 1);
@@ -151,7 +152,8 @@ fn standby_adopted(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>>
     let before = sessions(host)?;
     kill(&mut daemon)?;
     let mut next = start(host, &LONG)?;
-    next.log.wait_for("went on with the session", 0, LIMIT)?;
+    next.log
+        .wait_for("resumed the previous process's session", 0, LIMIT)?;
     assert_eq!(sessions(host)?, before);
     assert_eq!(holder(cluster, host)?.as_ref(), Some(other));
     assert_eq!(shown(host)?, Vec::<String>::new());
@@ -173,7 +175,7 @@ fn dead(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     host.agent()
         .put(&format!("/v1/session/destroy/{old}"), "")?;
     let next = start(host, &SHORT)?;
-    next.log.wait_for("not to be had", 0, LIMIT)?;
+    next.log.wait_for("cannot resume the previous", 0, LIMIT)?;
     next.log.wait_for("*** LOCK ACQUIRED ***", 0, LIMIT)?;
     until_up(host, true)?;
     assert_ne!(only_session(host)?, old);
@@ -300,7 +302,7 @@ fn second(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let said = second.log.tail(20);
     let expected = format!(
         "another vip-elector (process {pid}) already runs for trigger key 'service/demo/leader' on \
-         this host; stop that one first"
+         this host; stop that daemon first"
     );
     assert!(said.contains(&expected), "{said}");
     // Another daemon must also be refused while the first is frozen, because the first may resume

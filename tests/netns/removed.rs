@@ -92,13 +92,13 @@ fn marked(cluster: &mut Cluster, first: &str) -> Outcome {
         cluster,
         first,
         "AT RISK",
-        "10.77.0.201, which this host does not add",
+        "10.77.0.201 was removed from the group, so this host does not add it",
     )?;
 
     // Once every VIP has a tombstone, no new leader is elected. Resuming or retiring a host must
     // not delete the tombstones.
     store.write(&mark(0), "")?;
-    until_says(cluster, first, "AT RISK", "which this leader still holds")?;
+    until_says(cluster, first, "AT RISK", "but this leader still holds it")?;
     store.write(&format!("service/demo/leader/hosts/{server}"), "")?;
     for command in ["resume", "retire"] {
         store.write(&format!("service/demo/leader/drain/{server}"), "")?;
@@ -111,12 +111,14 @@ fn marked(cluster: &mut Cluster, first: &str) -> Outcome {
         cluster,
         second,
         "DOWN",
-        "has removed 10.77.0.200, 10.77.0.201, so nobody leads",
+        "10.77.0.200, 10.77.0.201 was removed from the group, so there is no leader",
     )?;
     until_has(cluster, second, "")?;
     let (_, said) = run(cluster, second, &["doctor"])?;
     assert!(
-        said.contains("has removed") && !said.contains("stop what adds it"),
+        said.contains("was removed from the group")
+            && !said.contains("stop what adds it")
+            && !said.contains("stop the program that adds"),
         "{said}"
     );
 
@@ -149,11 +151,7 @@ fn restart(cluster: &mut Cluster, host: &str) -> Outcome {
     let log = cluster.host(host)?.log().clone();
     let from = log.len();
     cluster.start_daemon(host)?;
-    log.wait_for(
-        "went on with the session of the process before",
-        from,
-        LIMIT,
-    )?;
+    log.wait_for("resumed the previous process's session", from, LIMIT)?;
     until_says(cluster, host, "AT RISK", "")
 }
 

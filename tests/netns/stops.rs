@@ -92,7 +92,7 @@ fn slow_hook(host: &Host, role: Role) -> Tried {
     assert_eq!(shown(host)?, [""; 0]);
     daemon.process.signal(Signal::SIGTERM)?;
     ends_with(&mut daemon, 0)?;
-    let said = daemon.log.wait_for("left before the last hook", 0, LIMIT);
+    let said = daemon.log.wait_for("exited before the last hook", 0, LIMIT);
     assert!(said.is_ok(), "{}", daemon.log.tail(20));
     Ok(())
 }
@@ -118,6 +118,6 @@ fn told_twice(host: &Host, role: Role) -> Tried {
         }
     }
     ends_with(&mut daemon, 1)?;
-    daemon.log.wait_for("left without", 0, LIMIT)?;
+    daemon.log.wait_for("exited without", 0, LIMIT)?;
     until_up(host, false)
 }

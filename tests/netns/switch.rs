@@ -24,7 +24,7 @@ type Tried<T> = Result<T, Box<dyn Error>>;
 const DROP_PROBES: &str =
     "table arp t { chain c { type filter hook input priority 0; arp saddr ip 0.0.0.0 drop; }; }";
 
-const SILENT: &str = "the leader is silent";
+const SILENT: &str = "no heartbeat received from the leader";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let setup = || Setup::new().daemon(site_daemon());
@@ -191,8 +191,8 @@ fn no_probes(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     let said = cluster.host(&others[0])?.log().tail(200);
     if [
         SILENT,
-        "nobody answers this host",
-        "address does not answer",
+        "no machine on the VIP's network responds",
+        "the VIP on the leader does not respond",
     ]
     .iter()
     .any(|alarm| said.contains(alarm))

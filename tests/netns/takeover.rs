@@ -29,7 +29,7 @@ const DEAF: &str = "--peer-watch=off";
 const SICK: &str = "--health-command=test ! -e {directory}/sick";
 
 /// The message that a standby logs when it has received no heartbeat from the leader for too long.
-const SILENT: &str = "the leader is silent";
+const SILENT: &str = "no heartbeat received from the leader";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, &'static [&str], Test); 6] = [
@@ -165,7 +165,7 @@ fn handed_over(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
     let log = cluster.host(&leader)?.log();
     let from = log.len();
     ask_for(cluster, &leader, "nobody")?;
-    log.wait_for("nobody is no standby", from, LIMIT)?;
+    log.wait_for("nobody is not a standby", from, LIMIT)?;
     until("the request to go", LIMIT, || match agent.key(&request) {
         Ok(None) => Ok(()),
         Ok(Some(_)) => Err("it is there".to_owned()),

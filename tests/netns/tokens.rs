@@ -52,7 +52,7 @@ fn hidden_check(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let _daemon = lead(host, &[&token, &check])?;
     for (name, wanted) in [
         ("status", "healthy"),
-        ("doctor", "which this token may not read"),
+        ("doctor", "exists, but the token may not read it"),
     ] {
         let output = command(host, DAEMON, &[name, "--manage-vip", &token, &check]).output()?;
         let said = Vec::from_iter(
@@ -62,7 +62,9 @@ fn hidden_check(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         )
         .join(" ");
         assert!(
-            said.contains(wanted) && !said.contains("no check"),
+            said.contains(wanted)
+                && !said.contains("no check")
+                && !said.contains("is missing on its Consul node"),
             "{said}"
         );
     }
@@ -95,7 +97,7 @@ fn rotation_and_revocation(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn
     first.revoke(host)?;
     daemon
         .log
-        .wait_for("another consul token is in use", 0, LIMIT)?;
+        .wait_for("using the new Consul token", 0, LIMIT)?;
     let mark = daemon.log.len();
     host.agent()
         .put(&format!("/v1/kv/{}", cluster.key()), "vandal")?;
@@ -124,9 +126,9 @@ fn rotation_and_revocation(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn
     assert!(gone < Duration::from_secs(5), "it went after {gone:?}");
     let said = daemon.log.wait_for("*** LOCK LOST ***", mark, LIMIT)?.text;
     for words in [
-        "the lease ran out",
+        "the leader's lease expired",
         "403: ACL not found",
-        "consul does not know this token",
+        "Consul does not know this token",
     ] {
         assert!(said.contains(words), "{words} is not in {said}");
     }

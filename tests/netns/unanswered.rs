@@ -69,7 +69,7 @@ fn moves_once(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     let since = Instant::now();
     silence_service(cluster.host(leader)?, "add")?;
     let log = cluster.host(leader)?.log();
-    log.wait_for("no standby got an answer", 0, LIMIT)?;
+    log.wait_for("no standby could reach the VIP", 0, LIMIT)?;
     let answer = cluster.wait_for_successor(since, leader, LIMIT)?;
     let next = answer.by.to_string();
     until_standbys_say(cluster, &next, true)?;

@@ -72,7 +72,7 @@ fn refuses_moves(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResu
         let error = run(cluster, standby, &command).err().ok_or("it moved")?;
         let remedy = format!("restart vip-manager on {leader}");
         assert!(error.contains(&remedy), "{error}");
-        let is_withdrawn = error.contains("the drain was withdrawn");
+        let is_withdrawn = error.contains("the drain was cancelled");
         assert_eq!(is_withdrawn, command[0] == "drain", "{error}");
     }
     let status = output(cluster, standby, &["status", "--json"]);
@@ -103,7 +103,7 @@ fn fails(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
         until("two-holders", LIMIT, || has_verdict(cluster, host, true))?;
         let check = output(cluster, host, &["status", "--check"]);
         assert!(
-            check.contains("DOWN") && check.contains("still has"),
+            check.contains("DOWN") && check.contains("is still on this host"),
             "{check}"
         );
     }

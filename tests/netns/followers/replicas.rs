@@ -18,7 +18,7 @@ pub(super) fn stopped(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     cluster
         .host("web2")?
         .log()
-        .wait_for("it was stopped", 0, LIMIT)?;
+        .wait_for("the daemon was stopped", 0, LIMIT)?;
     until_only(cluster, "web3")
 }
 
@@ -52,7 +52,7 @@ pub(super) fn firewall(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     let from = cluster.host("web3")?.log().len();
     cluster.cut_all_heartbeats("web2")?;
     let log = cluster.host("web3")?.log();
-    log.wait_for("no follower answers on this member", from, LIMIT)?;
+    log.wait_for("no response from a follower on this member", from, LIMIT)?;
     // Wait long enough that web3 would have added the VIP if it were merely waiting out its delay.
     stays(cluster, start, LEASE + Duration::from_secs(1))?;
     until_only(cluster, "web2")
@@ -98,7 +98,7 @@ pub(super) fn busy_host(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     // waiting.
     let missed = web3
         .log()
-        .wait_for("no other one can have", from, 2 * LEASE);
+        .wait_for("no other host can still have", from, 2 * LEASE);
     assert!(missed.is_err(), "web3 has missed a reply");
     stays(cluster, start, Duration::ZERO)
 }
@@ -111,6 +111,6 @@ fn leave_only_the_ping(cluster: &mut Cluster) -> Tried {
         cluster.cut_all_heartbeats(name)?;
     }
     let log = cluster.host("web3")?.log();
-    log.wait_for("another machine still answers", from, LIMIT)?;
+    log.wait_for("another machine still responds", from, LIMIT)?;
     Ok(())
 }
