@@ -240,7 +240,10 @@ fn notes(view: &GroupView, has_table: bool, layout: Layout) -> String {
 
 /// Returns whether the table of hosts already shows `why` this host does not lead.
 fn is_in_table(view: &GroupView, why: &str) -> bool {
-    let follows = |leader: &String| why.ends_with(&format!(": {leader} leads"));
+    let follows = |leader: &String| {
+        why.ends_with(&format!(": {leader} is the leader"))
+            || why.ends_with(&format!(": {leader} leads"))
+    };
     view.leader.as_ref().is_some_and(follows)
         || view.here().is_some_and(|host| {
             let quotes_check = before_output(why)
