@@ -220,7 +220,7 @@ fn refused(site: &Site, commands: &str, words: &str) -> Outcome {
     let line = site.wait_for_line("TLS: ")?;
     let error = line
         .split_once("TLS: ")
-        .and_then(|(_, it)| it.split_once("; "));
+        .and_then(|(_, rest)| rest.split_once("; "));
     let (_, remedy) = error.ok_or("the error has no remedy")?;
     assert!(line.contains(words), "{line}");
     if words == NOT_TRUSTED {

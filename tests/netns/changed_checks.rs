@@ -90,7 +90,7 @@ fn ask(host: &Host, words: &[&str]) -> Result<(bool, String), String> {
         .command(DAEMON)
         .args(words)
         .output()
-        .map_err(|it| it.to_string())?;
+        .map_err(|error| error.to_string())?;
     let said = [output.stdout, output.stderr].concat();
     Ok((
         output.status.success(),
@@ -124,7 +124,7 @@ fn every_kind(_: &Cluster, host: &Host) -> Outcome {
             !is_done
                 && [FAILS, reason, "--force"]
                     .iter()
-                    .all(|it| said.contains(it)),
+                    .all(|part| said.contains(part)),
             "{options}: {said}"
         );
     }
@@ -176,7 +176,7 @@ fn hangs(_: &Cluster, host: &Host) -> Outcome {
     fs::remove_file(&begun)?;
     daemon.process.signal(Signal::SIGHUP)?;
     until("another try", LIMIT, || {
-        fs::metadata(&begun).map_err(|it| it.to_string())
+        fs::metadata(&begun).map_err(|error| error.to_string())
     })?;
     let since = Instant::now();
     daemon.process.signal(Signal::SIGTERM)?;
@@ -193,9 +193,12 @@ fn until_all_know_each_other(cluster: &Cluster) -> Outcome {
         LIMIT,
         || {
             for reading in vip_lab::verdict::read(cluster) {
-                let knows = reading.verdict.as_ref().is_ok_and(|it| {
-                    ["ready", "at-risk"].contains(&it.state.as_str())
-                        && it.reasons.iter().all(|it| it.code != "no-standby")
+                let knows = reading.verdict.as_ref().is_ok_and(|verdict| {
+                    ["ready", "at-risk"].contains(&verdict.state.as_str())
+                        && verdict
+                            .reasons
+                            .iter()
+                            .all(|reason| reason.code != "no-standby")
                 });
                 if !knows {
                     return Err(reading.to_string());
@@ -294,7 +297,7 @@ fn secrets_stay_in_configuration(cluster: &mut Cluster, first: &str) -> Outcome 
         variables.display()
     );
     let hooks = ["on-leader", "on-standby", "on-fault", "on-address"];
-    let hooks = hooks.map(|it| format!("{it}: '{hook}'")).join(", ");
+    let hooks = hooks.map(|name| format!("{name}: '{hook}'")).join(", ");
     let mut outputs = Vec::new();
     until_all_know_each_other(cluster)?;
     for (host, other, option, value) in [
@@ -322,7 +325,7 @@ fn secrets_stay_in_configuration(cluster: &mut Cluster, first: &str) -> Outcome 
         first.log().tail(usize::MAX),
         second.log().tail(usize::MAX),
     ]);
-    for line in outputs.iter().flat_map(|it| it.lines()) {
+    for line in outputs.iter().flat_map(|output| output.lines()) {
         assert!(!line.contains(SECRET), "{line}");
     }
     Ok(())

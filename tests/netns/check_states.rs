@@ -134,7 +134,7 @@ fn until_said(
         LIMIT,
         || {
             let said = run(cluster, host, command).unwrap_or_else(|said| said);
-            match words.iter().all(|it| said.contains(it)) {
+            match words.iter().all(|part| said.contains(part)) {
                 true => Ok(said),
                 false => Err(said),
             }

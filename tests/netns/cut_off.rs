@@ -155,7 +155,7 @@ fn asked_for(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> 
 }
 
 fn never_heard(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
-    let others = Vec::from_iter(cluster.others(leader).map(|it| it.name().to_owned()));
+    let others = Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
     for other in &others {
         cluster.stop_daemon(other)?;
     }
@@ -174,7 +174,7 @@ fn never_heard(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
 }
 
 fn pair(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
-    let others = Vec::from_iter(cluster.others(leader).map(|it| it.name().to_owned()));
+    let others = Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
     for other in &others {
         cluster.stop_daemon(other)?;
     }
@@ -192,7 +192,7 @@ fn heard_elsewhere(cluster: &mut Cluster, _: &str) -> Result<(), Box<dyn Error>>
     let hosts = cluster
         .hosts()
         .iter()
-        .map(|it| (it.name().to_owned(), it.store_address()));
+        .map(|host| (host.name().to_owned(), host.store_address()));
     for (host, address) in Vec::from_iter(hosts) {
         let listen = format!("--peer-listen={address}:8547");
         cluster.install_daemon(&host, site_daemon().args([listen]))?;

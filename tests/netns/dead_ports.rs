@@ -48,7 +48,7 @@ fn run(test: Test) -> Result<(), Failed> {
     Ok(setup.run(|cluster, _| {
         let hosts = cluster.hosts().iter();
         for (host, address) in
-            Vec::from_iter(hosts.map(|it| (it.name().to_owned(), it.store_address())))
+            Vec::from_iter(hosts.map(|host| (host.name().to_owned(), host.store_address())))
         {
             let listen = format!("--peer-listen={address}:8547");
             cluster.install_daemon(&host, program.clone().args([listen]))?;

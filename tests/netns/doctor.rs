@@ -62,7 +62,10 @@ fn is_open(host: &Host, at: Option<&str>) -> Result<(), Box<dyn Error>> {
     let (_, found) = doctor_of_file(host)?;
     match at {
         Some(at) => has(&found, "warning", "access", at),
-        None => assert!(found.iter().all(|it| it["about"] != "access"), "{found:#?}"),
+        None => assert!(
+            found.iter().all(|finding| finding["about"] != "access"),
+            "{found:#?}"
+        ),
     }
     Ok(())
 }
@@ -116,7 +119,7 @@ fn witness(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     assert!(
         found
             .iter()
-            .all(|it| subjects.iter().all(|subject| it["about"] != *subject)),
+            .all(|finding| subjects.iter().all(|subject| finding["about"] != *subject)),
         "{found:#?}"
     );
     has(&found, "ok", "witness", "this host is a witness");

@@ -66,12 +66,16 @@ fn settings(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
     let options = format!("health-url: 'http://{asked}/SECRET', health-mode: prefer");
     reload(cluster, standby, &options)?;
     let what = format!("{standby}: health-url checks the VIP itself ({asked}),");
-    until_all(cluster, |it| has_risk(it, "checks-address", &what))?;
+    until_all(cluster, |verdict| {
+        has_risk(verdict, "checks-address", &what)
+    })?;
     reload(cluster, standby, "")?;
 
     restart(cluster, standby, site_daemon().args(["--lock-delay=4s"]))?;
     let what = format!("but 4s on {standby}");
-    until_all(cluster, |it| has_risk(it, "other-lock-delay", &what))?;
+    until_all(cluster, |verdict| {
+        has_risk(verdict, "other-lock-delay", &what)
+    })?;
     restart(cluster, standby, site_daemon())?;
     until_ready(cluster)
 }
@@ -87,7 +91,7 @@ fn typo(cluster: &mut Cluster, _: &str, standby: &str) -> Tried {
             std::thread::sleep(Duration::from_millis(500));
             let (_, said) = other
                 .output(&["status", "--check"])
-                .map_err(|it| it.to_string())?;
+                .map_err(|error| error.to_string())?;
             let is_right = said.starts_with("AT RISK")
                 && said.contains(&what)
                 && said.contains("helth-command");
@@ -125,7 +129,7 @@ fn edit(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
     configure(cluster.host(standby)?, "health-command: true SECRET")?;
     assert_check(cluster, standby, 0, "READY")?;
     let what = "vip-manager.yml was changed but not applied";
-    until_all(cluster, |it| has_risk(it, "edited-file", what))?;
+    until_all(cluster, |verdict| has_risk(verdict, "edited-file", what))?;
     let (_, said) = cluster.host(standby)?.output(&["doctor"])?;
     assert!(
         said.contains(what) && said.contains("vip-elector reload"),
@@ -166,7 +170,7 @@ fn copied_name(cluster: &mut Cluster, leader: &str, copy: &str) -> Tried {
         let agree = readings.len() == 2
             && readings
                 .iter()
-                .all(|it| it.verdict.as_ref().is_ok_and(says));
+                .all(|reading| reading.verdict.as_ref().is_ok_and(says));
         agree.then_some(()).ok_or(format!("{readings:?}"))
     })?;
     Ok(())
@@ -194,11 +198,14 @@ fn assert_check(cluster: &Cluster, host: &str, status: i32, what: &str) -> Tried
 
 fn has_risk(verdict: &Verdict, code: &str, what: &str) -> bool {
     let mut reasons = verdict.reasons.iter();
-    verdict.state == "at-risk" && reasons.any(|it| it.code == code && it.what.contains(what))
+    verdict.state == "at-risk"
+        && reasons.any(|reason| reason.code == code && reason.what.contains(what))
 }
 
 fn until_ready(cluster: &Cluster) -> Tried {
-    until_all(cluster, |it| it.state == "ready" && it.notes.is_empty())
+    until_all(cluster, |verdict| {
+        verdict.state == "ready" && verdict.notes.is_empty()
+    })
 }
 
 /// Waits until, on every host, both the daemon and the `status` command give a verdict that
@@ -207,7 +214,7 @@ fn until_all(cluster: &Cluster, is_right: impl Fn(&Verdict) -> bool) -> Tried {
     Ok(until("the verdict", LIMIT, || {
         std::thread::sleep(Duration::from_millis(500));
         let mut readings = read(cluster).into_iter();
-        let wrong = readings.find(|it| !it.verdict.as_ref().is_ok_and(&is_right));
+        let wrong = readings.find(|reading| !reading.verdict.as_ref().is_ok_and(&is_right));
         wrong.map_or(Ok(()), |reading| Err(reading.to_string()))
     })?)
 }

@@ -227,8 +227,11 @@ fn proxy_arp(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
                 .args(["doctor", "--json", "--manage-vip", "--config"])
                 .arg(file);
             let (_, found) = run_doctor(&mut command)?;
-            let about_it = found.iter().filter(|it| it["about"] == "address");
-            levels.extend(about_it.map(|it| it["level"].as_str().unwrap_or_default().to_owned()));
+            let about_address = found.iter().filter(|finding| finding["about"] == "address");
+            levels.extend(
+                about_address
+                    .map(|finding| finding["level"].as_str().unwrap_or_default().to_owned()),
+            );
         }
         Ok(levels)
     };
@@ -322,7 +325,8 @@ fn replace(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
     }
     for host in hosts {
         until("status to explain the wait", LIMIT, || {
-            let (is_led, said) = run(cluster, host, &["status"]).map_err(|it| it.to_string())?;
+            let (is_led, said) =
+                run(cluster, host, &["status"]).map_err(|error| error.to_string())?;
             let is_ready = said.contains("(this host)  standby");
             let explains =
                 said.contains(COMMAND) && (said.contains(" s left") || said.contains(" s more"));

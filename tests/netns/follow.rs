@@ -58,8 +58,11 @@ fn handed_over(cluster: &mut Cluster) -> Tried {
     let cost = Scene::Switchover.play(cluster)?;
     assert_eq!(cost.overlap, Duration::ZERO);
     assert!(cost.outage < HANDED_OVER, "{cost:?}");
-    assert!(cost.reached.is_some_and(|it| it < HANDED_OVER), "{cost:?}");
-    let told = cost.clients.map(|it| it.clients - it.hanging);
+    assert!(
+        cost.reached.is_some_and(|time| time < HANDED_OVER),
+        "{cost:?}"
+    );
+    let told = cost.clients.map(|counts| counts.clients - counts.hanging);
     assert_eq!(told, Some(CLIENTS), "{cost:?}");
     Ok(())
 }
@@ -105,8 +108,8 @@ fn replica(cluster: &mut Cluster) -> Tried {
     let settled_beside = |primary: &str| {
         let first = hosts
             .iter()
-            .map(|it| it.name())
-            .find(|it| *it != primary)
+            .map(|host| host.name())
+            .find(|name| *name != primary)
             .unwrap_or_default();
         until(
             &format!("only {first} to have it"),
@@ -124,10 +127,10 @@ fn replica(cluster: &mut Cluster) -> Tried {
     let changes = addresses
         .events()?
         .into_iter()
-        .filter(|it| it.address == address);
+        .filter(|event| event.address == address);
     let mut changes = Vec::from_iter(changes);
-    changes.sort_by_key(|it| it.at);
-    let appears = changes.iter().map(|it| it.change == Change::Appeared);
+    changes.sort_by_key(|event| event.at);
+    let appears = changes.iter().map(|event| event.change == Change::Appeared);
     assert!(
         appears
             .zip([true, false].into_iter().cycle())

@@ -83,7 +83,7 @@ fn removals(addresses: &Addresses) -> Result<usize, Box<dyn Error>> {
     let (vip, events) = (VIP.parse::<IpAddr>()?, addresses.events()?);
     Ok(events
         .iter()
-        .filter(|it| it.address == vip && it.change == Change::Gone)
+        .filter(|event| event.address == vip && event.change == Change::Gone)
         .count())
 }
 
@@ -146,7 +146,7 @@ fn guards(_: &Cluster, host: &Host) -> Tried {
             )
         };
         let words = |text: String| {
-            Vec::from_iter(text.split_whitespace().filter(|it| it.contains('/'))).join(" ")
+            Vec::from_iter(text.split_whitespace().filter(|word| word.contains('/'))).join(" ")
         };
         let before = words(addresses()?);
         let mut daemon = follow(host, &[("VIP_IP", address), ("VIP_INTERFACE", "lan0")])?;
@@ -335,7 +335,7 @@ fn hetzner(_: &Cluster, host: &Host) -> Tried {
     let methods = Vec::from_iter(
         requests
             .iter()
-            .filter_map(|it| it.split(&format!(" /failover/{VIP} ")).next()),
+            .filter_map(|request| request.split(&format!(" /failover/{VIP} ")).next()),
     );
     assert_eq!(methods, ["GET", "GET", "POST", "GET", "POST", "GET"]);
     assert!(
@@ -345,7 +345,7 @@ fn hetzner(_: &Cluster, host: &Host) -> Tried {
     assert!(
         requests
             .iter()
-            .all(|it| it.contains("Basic I3dzK2E6czNcY3JldCAkeA==")),
+            .all(|request| request.contains("Basic I3dzK2E6czNcY3JldCAkeA==")),
         "{requests:?}"
     );
     daemon.process.signal(Signal::SIGTERM)?;
@@ -364,7 +364,7 @@ pub(crate) fn request(client: &TcpStream) -> std::io::Result<String> {
     while reader.read_line(&mut text)? > 2 {}
     let length = text
         .lines()
-        .find_map(|it| it.strip_prefix("Content-Length: ")?.parse().ok());
+        .find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
     reader.take(length.unwrap_or(0)).read_to_string(&mut text)?;
     Ok(text)
 }

@@ -68,12 +68,12 @@ fn answers(replica: &Host, primary: &Host, log: &Log) -> Tried {
     let until_metric = |wanted: Option<&str>| {
         until(&format!("the metric to be {wanted:?}"), LIMIT, || {
             let page = asked(replica, "/metrics")
-                .map_err(|it| it.to_string())?
+                .map_err(|error| error.to_string())?
                 .body;
             let sample = page
                 .lines()
-                .find(|it| it.starts_with("vip_elector_address_answers{"));
-            let value = sample.and_then(|it| it.rsplit(' ').next());
+                .find(|line| line.starts_with("vip_elector_address_answers{"));
+            let value = sample.and_then(|line| line.rsplit(' ').next());
             (value == wanted).then_some(()).ok_or(format!("{value:?}"))
         })
     };
@@ -117,7 +117,7 @@ fn other_port(replica: &Host, primary: &Host, _: &Log) -> Tried {
             }
         };
         until(&format!("web2 to be silent: {is_silent}"), LIMIT, || {
-            greet().map_err(|it| it.to_string())
+            greet().map_err(|error| error.to_string())
         })?;
     }
     Ok(())

@@ -83,7 +83,7 @@ fn set_password(host: &Host, password: &str) -> Tried {
 }
 
 fn start(host: &Host) -> Tried<Daemon> {
-    let [file, credentials] = ["follow.yml", "hetzner"].map(|it| host.directory().join(it));
+    let [file, credentials] = ["follow.yml", "hetzner"].map(|name| host.directory().join(name));
     fs::write(
         &file,
         "manager-type: hetzner\nvip-elector:\n  listen: 127.0.0.1:8098\n",
@@ -115,8 +115,12 @@ fn assert_shown(host: &Host, is_routed: bool) -> Tried {
     let page = String::from_utf8(page.stdout)?;
     let held = page
         .lines()
-        .find(|it| it.starts_with("vip_elector_address_held{"));
-    assert_eq!(held.map(|it| it.ends_with(" 1")), Some(is_routed), "{page}");
+        .find(|line| line.starts_with("vip_elector_address_held{"));
+    assert_eq!(
+        held.map(|line| line.ends_with(" 1")),
+        Some(is_routed),
+        "{page}"
+    );
     Ok(())
 }
 
@@ -134,7 +138,7 @@ fn refusal_shows(_: &Cluster, host: &Host) -> Tried {
 fn no_third_login(_: &Cluster, host: &Host) -> Tried {
     let robot = robot(host, OTHER)?;
     for (password, refused) in [(Some("a"), 1), (None, 1), (Some("b"), 2), (Some("c"), 2)] {
-        password.map_or(Ok(()), |it| set_password(host, it))?;
+        password.map_or(Ok(()), |password| set_password(host, password))?;
         let mut daemon = start(host)?;
         daemon.log.wait_for("again_in_s", 0, LIMIT)?;
         daemon.process.signal(Signal::SIGTERM)?;

@@ -91,12 +91,14 @@ pub(crate) fn moved(
     Ok(until(cause, LIMIT, || {
         let said = run(cluster, to, &["history", "--json"])?;
         let json: Value = serde_json::from_str(&said).map_err(|_| said.clone())?;
-        let is_it = |it: &Value| {
-            it["from"].as_str() == from && it["to"] == to && it["cause"].to_string().contains(cause)
+        let is_expected = |entry: &Value| {
+            entry["from"].as_str() == from
+                && entry["to"] == to
+                && entry["cause"].to_string().contains(cause)
         };
         let moves = json["groups"][0]["moves"].as_array();
         moves
-            .filter(|all| all.last().is_some_and(is_it))
+            .filter(|all| all.last().is_some_and(is_expected))
             .cloned()
             .ok_or(said)
     })?)
@@ -158,7 +160,7 @@ fn outlasts(cluster: &mut Cluster, a: &str) -> Tried {
     let said = run(cluster, b, &["history"]);
     assert!(
         said.as_ref()
-            .is_err_and(|it| it.contains("contains no valid history")),
+            .is_err_and(|error| error.contains("contains no valid history")),
         "{said:?}"
     );
     run(cluster, a, &["switchover", b])?;

@@ -47,11 +47,11 @@ fn migrate(cluster: &mut Cluster) -> Outcome {
     set_address(cluster, "web1", "del")?;
     // Every lock-delay wait takes at least 3 s, so this timeout shows that the daemon did not wait.
     until("the address", Duration::from_millis(2_900), || {
-        let host = cluster.host("web1").map_err(|it| it.to_string())?;
+        let host = cluster.host("web1").map_err(|error| error.to_string())?;
         let shown = host
             .namespace()
             .ip(&["address"])
-            .map_err(|it| it.to_string())?;
+            .map_err(|error| error.to_string())?;
         shown
             .contains(&format!(" {}/", cluster.vip()))
             .then_some(())
@@ -60,7 +60,7 @@ fn migrate(cluster: &mut Cluster) -> Outcome {
     assert_eq!(cluster.overlap(began..Instant::now())?, Duration::ZERO);
     let said = run(cluster, "web1", &["switchover", "web1"]);
     assert!(
-        said.as_ref().is_err_and(|it| it.contains("already")),
+        said.as_ref().is_err_and(|error| error.contains("already")),
         "{said:?}"
     );
     Ok(())

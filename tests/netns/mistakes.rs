@@ -57,7 +57,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, setup, test): (&str, Setup, Test)| {
         Trial::test(name, move || {
             Ok(setup.run(|cluster, leader| {
-                let others = Vec::from_iter(cluster.others(leader).map(|it| it.name().to_owned()));
+                let others =
+                    Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
                 cluster.stop_daemon(&others[0])?;
                 test(cluster, [leader, &others[0], &others[1]])
             })?)

@@ -91,10 +91,10 @@ fn reverted(cluster: &mut Cluster, leader: &str) -> Outcome {
 
 pub(crate) fn until_said(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome {
     Ok(until(&format!("{words:?}"), LIMIT, || {
-        let (_, said) = run(cluster, host, &["status"]).map_err(|it| it.to_string())?;
+        let (_, said) = run(cluster, host, &["status"]).map_err(|error| error.to_string())?;
         words
             .iter()
-            .all(|it| said.contains(it))
+            .all(|part| said.contains(part))
             .then_some(())
             .ok_or(said)
     })?)

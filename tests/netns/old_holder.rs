@@ -56,7 +56,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, setup, test): (&str, Setup, Test)| {
         Trial::test(name, move || {
             Ok(setup.run(|cluster, leader| {
-                let others = Vec::from_iter(cluster.others(leader).map(|it| it.name().to_owned()));
+                let others =
+                    Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
                 cluster.stop_daemon(&others[1])?;
                 cluster.renumber(&others[1], [10, 77, 0, 77].into())?;
                 until_voter(cluster, &others[0])?;

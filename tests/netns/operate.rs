@@ -336,8 +336,9 @@ fn moved(
 
 /// Succeeds if `status` on the host `on` finds at least one voter for the leader in Consul.
 fn is_vouched(cluster: &Cluster, on: &str) -> Result<(), String> {
-    let output = command(cluster, on, &["status", "--json"]).map_err(|it| it.to_string())?;
-    let survey: Value = serde_json::from_slice(&output.stdout).map_err(|it| it.to_string())?;
+    let output = command(cluster, on, &["status", "--json"]).map_err(|error| error.to_string())?;
+    let survey: Value =
+        serde_json::from_slice(&output.stdout).map_err(|error| error.to_string())?;
     let voters = survey["groups"][0]["voters"].as_array().map_or(0, Vec::len);
     (voters > 0).then_some(()).ok_or_else(|| survey.to_string())
 }
@@ -350,8 +351,10 @@ fn explained(
     [second, _]: [&str; 2],
 ) -> Result<(), Box<dyn Error>> {
     let group = |cluster: &Cluster, on: &str| -> Result<Value, String> {
-        let output = command(cluster, on, &["status", "--json"]).map_err(|it| it.to_string())?;
-        let survey: Value = serde_json::from_slice(&output.stdout).map_err(|it| it.to_string())?;
+        let output =
+            command(cluster, on, &["status", "--json"]).map_err(|error| error.to_string())?;
+        let survey: Value =
+            serde_json::from_slice(&output.stdout).map_err(|error| error.to_string())?;
         Ok(survey["groups"][0].clone())
     };
     until("the others to vouch", LIMIT, || {

@@ -70,7 +70,7 @@ impl Postgres {
     fn serve(&self, host: &Host) -> Result<Process, Box<dyn Error>> {
         let data = host.directory().join("postgres");
         let made = self
-            .command("initdb", |it| as_nobody(host, it))
+            .command("initdb", |program| as_nobody(host, program))
             .args([
                 "--auth=trust",
                 "--username=postgres",
@@ -84,7 +84,7 @@ impl Postgres {
         }
         let anybody = "host all all all trust\n";
         std::fs::write(data.join("pg_hba.conf"), anybody)?;
-        let mut server = self.command("postgres", |it| as_nobody(host, it));
+        let mut server = self.command("postgres", |program| as_nobody(host, program));
         server.arg("-D").arg(&data).args([
             "-clisten_addresses=*",
             "-cunix_socket_directories=",

@@ -62,7 +62,8 @@ fn prefers(cluster: &mut Cluster, a: &str) -> Outcome {
     )?;
     let said = run(cluster, b, &["switchover", a]);
     assert!(
-        said.as_ref().is_err_and(|it| it.contains("cannot lead")),
+        said.as_ref()
+            .is_err_and(|error| error.contains("cannot lead")),
         "{said:?}"
     );
 

@@ -65,7 +65,9 @@ fn restore(cluster: &mut Cluster, first: &str) -> Tried {
         Store::Etcd => restore_members(cluster, &restore)?,
     }
     cluster.wait_for_store(LIMIT)?;
-    let deletions = MANUAL.lines().filter_map(|it| it.trim().strip_prefix(tool));
+    let deletions = MANUAL
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix(tool));
     for deletion in deletions {
         run(
             cluster.host(first)?,
@@ -92,7 +94,7 @@ fn restore_members(cluster: &mut Cluster, restore: &str) -> Tried {
     let all = cluster
         .hosts()
         .iter()
-        .map(|it| format!("{}={}", it.name(), url(it)));
+        .map(|host| format!("{}={}", host.name(), url(host)));
     let all = Vec::from_iter(all).join(",");
     for host in cluster.hosts() {
         let data = host.directory().join("etcd");
@@ -146,7 +148,7 @@ fn move_to_etcd(cluster: &mut Cluster, leader: &str) -> Tried {
 }
 
 fn stop_all(cluster: &mut Cluster, leader: &str) -> Tried {
-    for name in names(cluster).iter().filter(|it| *it != leader) {
+    for name in names(cluster).iter().filter(|name| *name != leader) {
         cluster.stop_daemon(name)?;
     }
     cluster.stop_daemon(leader)?;
@@ -167,7 +169,7 @@ fn start_all(cluster: &mut Cluster) -> Tried {
 }
 
 fn names(cluster: &Cluster) -> Vec<String> {
-    Vec::from_iter(cluster.hosts().iter().map(|it| it.name().to_owned()))
+    Vec::from_iter(cluster.hosts().iter().map(|host| host.name().to_owned()))
 }
 
 fn run(host: &Host, tool: Part, arguments: &str) -> Tried {

@@ -95,7 +95,7 @@ fn missing(cluster: &mut Cluster, leader: &str) -> Tried {
         assert!(
             refused
                 .as_ref()
-                .is_err_and(|it| it.contains("still appears to be running")),
+                .is_err_and(|error| error.contains("still appears to be running")),
             "{refused:?}"
         );
         // Give the leader time to record the host; it checks for new hosts once a second.

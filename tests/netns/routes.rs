@@ -65,7 +65,7 @@ fn attributes(_: &Cluster, host: &Host) -> Tried {
         until(&format!("{count} routes with {parts:?}"), LIMIT, || {
             let all = ip("route show table all").unwrap_or_default();
             let found = all.matches("198.51.").count() + all.matches("fd99::").count();
-            (found == count && parts.iter().all(|it| all.contains(it)))
+            (found == count && parts.iter().all(|part| all.contains(part)))
                 .then_some(())
                 .ok_or(all)
         })
@@ -119,8 +119,9 @@ fn routes(_: &Cluster, host: &Host) -> Tried {
     let start = |more: &[&str]| start_with(host, FILE, more);
     let until_there = |count: usize| {
         until(&format!("{count} routes"), LIMIT, || {
-            let shown = ["-4", "-6"]
-                .map(|it| ip(&format!("{it} route show table all proto 118")).unwrap_or_default());
+            let shown = ["-4", "-6"].map(|family| {
+                ip(&format!("{family} route show table all proto 118")).unwrap_or_default()
+            });
             let shown = shown.concat();
             (shown.matches(" via ").count() == count)
                 .then(|| shown.clone())

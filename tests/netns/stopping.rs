@@ -34,7 +34,7 @@ fn together(cluster: &mut Cluster, _: &str) -> Outcome {
     cluster.settle(SETTLE_LIMIT)?;
     let handed = |cluster: &Cluster| -> Outcome<usize> {
         let logs = [cluster.host("web1")?, cluster.host("web2")?]
-            .map(|it| it.log().tail(1000))
+            .map(|host| host.log().tail(1000))
             .join("\n");
         Ok(logs
             .lines()

@@ -45,7 +45,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 /// Starts a daemon, and waits until it has the VIP. Returns the daemon, and the socket that
 /// receives its systemd notifications.
 fn holder(host: &Host, role: Role, options: &str) -> Tried<(Daemon, UnixDatagram)> {
-    let [file, socket] = ["stops.yml", "notify"].map(|it| host.directory().join(it));
+    let [file, socket] = ["stops.yml", "notify"].map(|name| host.directory().join(name));
     let group = "ip: 10.77.0.200/24\ninterface: eth0\ndcs-type: consul\ndcs-endpoints: [http://127.0.0.1:8500]\n\
                  trigger-key: service/demo/leader\ntrigger-value: web1";
     fs::write(&file, format!("{group}\nvip-elector: {{{options}}}\n"))?;
@@ -76,7 +76,7 @@ fn holder(host: &Host, role: Role, options: &str) -> Tried<(Daemon, UnixDatagram
 fn until_told(systemd: &UnixDatagram, text: &str) -> Tried {
     Ok(until(text, LIMIT, || {
         let mut said = [0; 1024];
-        let length = systemd.recv(&mut said).map_err(|it| it.to_string())?;
+        let length = systemd.recv(&mut said).map_err(|error| error.to_string())?;
         let said = String::from_utf8_lossy(&said[..length]).into_owned();
         said.contains(text).then_some(()).ok_or(said)
     })?)

@@ -182,8 +182,11 @@ fn no_probes(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     let since = Instant::now();
     let standby = cluster.host(&others[0])?;
     let (_, findings) = doctor(standby)?;
-    let mut about_it = findings.iter().filter(|one| one["about"] == "address");
-    assert!(about_it.all(|one| one["level"] == "ok"), "{findings:?}");
+    let mut about_address = findings.iter().filter(|one| one["about"] == "address");
+    assert!(
+        about_address.all(|one| one["level"] == "ok"),
+        "{findings:?}"
+    );
     cluster.cut_all_heartbeats(leader)?;
     sleep(Duration::from_secs(3));
     cluster.heal_heartbeats()?;

@@ -84,7 +84,7 @@ fn moves_once(cluster: &mut Cluster, leader: &str) -> Tried<()> {
         let report = report(host, &key).map_err(|error| error.to_string())?;
         let group = report.groups.first().ok_or("no group")?;
         let unanswered = group.unanswered.as_ref();
-        match unanswered.map(|it| (it.silent, it.asking)) {
+        match unanswered.map(|counts| (counts.silent, counts.asking)) {
             Some((Some(2), Some(2))) => Ok(()),
             other => Err(format!("{other:?}")),
         }

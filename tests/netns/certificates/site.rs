@@ -197,7 +197,7 @@ impl Site {
             .wait(&format!("a warning about {text}"), LIMIT, |lines| {
                 lines
                     .iter()
-                    .any(|it| it.text.contains("WARN") && it.text.contains(text))
+                    .any(|line| line.text.contains("WARN") && line.text.contains(text))
                     .then_some(())
             })?)
     }

@@ -77,7 +77,7 @@ impl Site {
         // Map the host's own name to 127.0.1.1, as Debian's `/etc/hosts` does.
         let others = cluster
             .others(host.name())
-            .map(|it| format!("{} {}\n", it.address(), it.name()));
+            .map(|other| format!("{} {}\n", other.address(), other.name()));
         let names = format!(
             "127.0.0.1 localhost\n127.0.1.1 {}\n{}",
             host.name(),

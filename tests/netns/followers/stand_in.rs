@@ -105,7 +105,10 @@ impl Patroni {
         self.close_api(name);
         self.set_key(&format!("members/{name}"), None)?;
         lock(&self.state).members.remove(name);
-        let has_led = lock(&self.state).leaders.pop_if(|it| it == name).is_some();
+        let has_led = lock(&self.state)
+            .leaders
+            .pop_if(|leader| leader == name)
+            .is_some();
         if has_led {
             self.set_key("leader", None)?;
         }
@@ -141,14 +144,14 @@ impl State {
 
     fn cluster(&self) -> Value {
         let mut members = self.members.clone();
-        if let Some(leader) = self.leaders.last().and_then(|it| members.get_mut(it)) {
+        if let Some(leader) = self.leaders.last().and_then(|name| members.get_mut(name)) {
             leader["role"] = "leader".into();
         }
         json!({ "members": Vec::from_iter(members.values()), "pause": self.settings.is_paused })
     }
 
     fn answer(&self, name: &str, path: &str) -> (u16, Value) {
-        let leads = self.leaders.iter().any(|it| it == name);
+        let leads = self.leaders.iter().any(|leader| leader == name);
         let status = json!({
             "state": "running",
             "role": if leads { "primary" } else { "replica" },
