@@ -46,7 +46,7 @@ impl Daemon {
             host: "web3".to_owned(),
             group: "web".to_owned(),
             is_alive: true,
-            why: Some("http://127.0.0.1/health answered 500".to_owned()),
+            why: Some("http://127.0.0.1/health returned HTTP 500".to_owned()),
         };
         board.words().hear(Some([said].into_iter().collect()));
         let (listen, listened) = watch::channel(Some(address));
@@ -107,7 +107,7 @@ fn three_hosts(group: &str) -> Told {
                 0,
                 "web3",
                 "web2",
-                "web3 was not healthy: http://127.0.0.1/health answered 500",
+                "web3 was unhealthy: http://127.0.0.1/health returned HTTP 500",
             ),
         ])
 }
@@ -129,17 +129,20 @@ fn servers(is_last_up: bool) -> Servers {
 fn page_shows_verdict_with_remedy() {
     let daemon = Daemon::start([three_hosts("web/vip")]);
     let mut browser = Browser::start();
-    browser.open(&daemon.page(), "document.title.startsWith('✓ web2 leads')");
+    browser.open(
+        &daemon.page(),
+        "document.title.startsWith('✓ web2 is the leader')",
+    );
     assert!(
         browser
             .text("#problems li")
-            .contains("ready: if any one machine is lost, the address is served within 5 s")
+            .contains("ready: if any one machine fails, the VIP is served again within 5 s")
     );
     daemon.board.hear_of_servers(Ok(servers(false)));
     browser.wait("document.title.startsWith('! Consul has 3 servers, and is down on store3')");
     let shown = browser.text("#problems li");
     assert!(
-        shown.contains("at risk: ") && shown.contains("switch on store3"),
+        shown.contains("at risk: ") && shown.contains("power on store3"),
         "{shown}"
     );
     daemon.board.hear_of_servers(Err(EVIL.to_owned()));
@@ -193,7 +196,7 @@ fn page_shows_leader_and_updates_live() {
     let daemon = Daemon::start([three_hosts("web/vip")]);
     let mut browser = Browser::start();
     browser.open(&daemon.page(), "document.title.includes('web/vip')");
-    assert_eq!(browser.text("#title"), "web2 leads");
+    assert_eq!(browser.text("#title"), "web2 is the leader");
     assert!(
         browser
             .text("#below")
@@ -202,14 +205,14 @@ fn page_shows_leader_and_updates_live() {
     assert!(
         browser
             .text("#problems")
-            .contains("web3 cannot lead: http://127.0.0.1/health answered 500")
+            .contains("web3 cannot lead: http://127.0.0.1/health returned HTTP 500")
     );
     let web3 = browser.text("#hosts > li:nth-child(3)");
     for what in [
         "unfit",
-        "began to lead",
+        "became the leader",
         "stopped leading: the lock became free",
-        "was a standby already",
+        "first seen as a standby",
     ] {
         assert!(web3.contains(what), "{what}: {web3}");
     }
@@ -220,7 +223,7 @@ fn page_shows_leader_and_updates_live() {
         .with(&[], &[])
         .health(ill);
     daemon.groups.send_replace(published([later]));
-    browser.wait("document.title.startsWith('✕ Nobody leads')");
+    browser.wait("document.title.startsWith('✕ No leader')");
     assert!(
         browser
             .text("#problems")
@@ -239,8 +242,8 @@ fn page_escapes_html_in_host_and_group_names() {
     let mut browser = Browser::start();
     browser.open(&daemon.page(), "document.querySelector('#rows a')");
     browser.value("[...document.querySelectorAll('#rows a')].find((link) => link.textContent !== 'other').click()");
-    browser.wait("document.title.includes('leads')");
-    assert_eq!(browser.text("#title"), format!("{EVIL} leads"));
+    browser.wait("document.querySelector('#title').textContent.endsWith('is the leader')");
+    assert_eq!(browser.text("#title"), format!("{EVIL} is the leader"));
     assert_eq!(browser.text("#above"), format!("All 2 groups / {EVIL}"));
     assert_eq!(browser.value("document.images.length"), 0);
     assert_quiet(&browser, &daemon);
@@ -261,7 +264,7 @@ fn group_among_thousand_is_found_by_keyboard() {
     assert_eq!(browser.text("#found"), "4 of 1,000");
     browser.press("Tab", 9);
     browser.press("Enter", 13);
-    browser.wait("document.querySelector('#title').textContent === 'web3 leads'");
+    browser.wait("document.querySelector('#title').textContent === 'web3 is the leader'");
     assert!(browser.text("#above").contains("service/shop-830/lock"));
     assert_quiet(&browser, &daemon);
 }
@@ -276,10 +279,10 @@ fn page_reports_unreachable_daemon() {
         true
     );
     daemon.listen.send_replace(None);
-    browser.wait("document.title.includes('no answer')");
+    browser.wait("document.title.includes('no response')");
     let silent = browser.text("#silent");
     assert!(
-        silent.starts_with("The daemon does not answer. Below is what it said "),
+        silent.starts_with("The daemon is not responding. The data below is from "),
         "{silent}"
     );
     daemon.listen.send_replace(Some(daemon.address));

@@ -59,7 +59,7 @@ async fn plainly() {
     let nobody = std::fs::Permissions::from_mode(0o000);
     std::fs::set_permissions(socket.trim_start_matches("unix://"), nobody).unwrap();
     refused(&at("closed", &socket), "may not write to the socket");
-    refused(&at("absent", "unix:///none/s"), "no socket is there");
+    refused(&at("absent", "unix:///none/s"), "the socket does not exist");
 }
 
 async fn private_ca() {
@@ -97,7 +97,7 @@ async fn private_ca() {
             .option("tls-server-name", "server.dc1.consul"),
     ] {
         let said = goes(&agent, "", &way);
-        assert!(!said.contains("unverified"), "{said}");
+        assert!(!said.contains("disables verification"), "{said}");
     }
     // Here neither the CA nor the name is verified, and every start must warn about it.
     for way in [
@@ -110,7 +110,7 @@ async fn private_ca() {
             let warnings = warnings(&said);
             assert_eq!(warnings.len(), 1, "{said}");
             assert!(
-                warnings[0].contains("leaves Consul's certificate unverified"),
+                warnings[0].contains("disables verification of Consul's certificate"),
                 "{said}"
             );
         }
@@ -142,7 +142,7 @@ async fn certificate() {
     ] {
         goes(&agent, "", &way);
     }
-    refused(&at("without"), "consul wants a client certificate");
+    refused(&at("without"), "Consul requires a client certificate");
 }
 
 async fn password() {
@@ -169,7 +169,7 @@ async fn password() {
         assert!(!said.contains("s3cret"), "{said}");
     }
     for way in [at("without"), at("wrong").flag("http-auth-file", &wrong)] {
-        refused(&way, "wants a user and a password that it knows");
+        refused(&way, "requires a valid user and password");
     }
 }
 

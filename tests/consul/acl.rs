@@ -54,9 +54,9 @@ async fn patroni_mode_needs_only_read_permission() {
     site().start().says(LACKS, 1);
     let site = site().more(&format!("consul-token: {token}\n"));
     let daemon = site.start();
-    daemon.says("takes the address", 1);
+    daemon.says("adding the VIP", 1);
     choose("db2");
-    daemon.says("db2 leads", 1);
+    daemon.says("db2 is the leader", 1);
     let said = daemon.stop();
     assert!(!said.contains(&token) && !said.contains(LACKS), "{said}");
 }
@@ -131,7 +131,7 @@ async fn printed_policy_is_enough() {
     check("pass/c2");
     stands("host2");
     request("nobody");
-    one.says("the switchover that was asked for is not possible", 1);
+    one.says("the requested switchover is not possible", 1);
     request_is_gone();
     request("host2");
     leads(&two, 2);
@@ -153,7 +153,16 @@ async fn printed_policy_is_enough() {
         }
     });
     for said in [two.stop(), one.stop()] {
-        for words in [LACKS, "going on without", "not noticed"] {
+        for words in [
+            LACKS,
+            "cannot register",
+            "cannot end the session",
+            "cannot write the voter list",
+            "cannot open the UDP port",
+            "continuing without",
+            "is not detected",
+            "whether this whole host is drained",
+        ] {
             assert!(!said.contains(words), "{words}:\n{said}");
         }
     }
@@ -213,12 +222,12 @@ async fn each_missing_acl_rule_is_reported() {
             continue;
         };
         let costs = match resource(rule) {
-            "key" => "consul does not answer as it should",
-            "key_prefix" => "cannot register as a standby, going on",
+            "key" => "request failed; retrying",
+            "key_prefix" => "cannot register as a standby, so",
             "session_prefix" => "Failed to create session",
             "service" => "cannot register the liveness check",
-            "service_prefix" | "node_prefix" => "maintenance may not be noticed",
-            "agent_prefix" => "maintenance is not noticed",
+            "service_prefix" | "node_prefix" => "maintenance mode may not be detected",
+            "agent_prefix" => "maintenance mode is not detected",
             other => panic!("{other} is a new kind of rule"),
         };
         // The policy grants sessions on all nodes, but the error message names only the node on

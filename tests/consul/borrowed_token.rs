@@ -12,7 +12,7 @@ use crate::doctor::Found;
 use crate::security::acl_agent;
 use crate::trial;
 
-const WITHOUT: &str = "goes on without a token";
+const WITHOUT: &str = "continues without a token";
 const LEADS: &str = "LOCK ACQUIRED";
 const READS: &str = r#"key "t/lock" { policy = "read" }"#;
 const WRITES: &str = r#"key "t/lock" { policy = "write" }"#;
@@ -67,7 +67,7 @@ fn left_out(rules: String) {
         .flag("--liveness-ttl=60s");
     site.start().says(LEADS, 1);
     let daemon = site.start();
-    daemon.says("went on with the session", 1);
+    daemon.says("resumed the previous process's session", 1);
     daemon.says(LEADS, 1);
     daemon.signal(Signal::SIGHUP);
     daemon.says("was reloaded", 1);

@@ -109,12 +109,12 @@ async fn rights() {
             found.findings
         );
     }
-    found.has("ok", "token", "knows the token");
+    found.has("ok", "token", "the token is valid");
     // The printed policy does not allow reading the agent's configuration.
     found.has("unknown", "agent", "Permission denied");
-    found.has("unknown", "agent", "from consul 1.15 on");
+    found.has("unknown", "agent", "Consul 1.15 and later");
     assert!(printed.contains("acl.tokens.agent"), "{printed}");
-    found.has("ok", "ttl", "take 10s to 24h");
+    found.has("ok", "ttl", "range of 10s to 24h");
     for (number, missing) in rules.iter().enumerate() {
         let rest: Vec<_> = rules
             .iter()
@@ -150,11 +150,11 @@ async fn consul() {
     let before = state(&agent, root);
     let found = Found::by(&site(&agent));
     found.has("ok", "consul", "the raft leader is");
-    found.has("ok", "token", "no ACL");
+    found.has("ok", "token", "ACLs are disabled");
     found.has("warning", "servers", "has only one server");
-    found.has("ok", "agent", "node n1, consul 1.");
-    found.has("ok", "lock", "is not there yet");
-    found.has("warning", "rivals", "nobody moves the address");
+    found.has("ok", "agent", "node n1, Consul 1.");
+    found.has("ok", "lock", "is not created yet");
+    found.has("warning", "rivals", "nothing manages the VIP");
     assert_eq!(found.code, Some(0), "{:#?}", found.findings);
 
     let missing = Found::by(&site(&agent).flag("--check-id=nosuch"));

@@ -99,7 +99,7 @@ fn everything_is_refused(agent: &Agent, key: &str, words: &str) {
     ] {
         let output = site.output(&command.split(' ').collect::<Vec<_>>());
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        let explains = said.contains(words) || said.contains("`vip-elector status` says");
+        let explains = said.contains(words) || said.contains("run `vip-elector status`");
         assert!(!output.status.success() && explains, "{command}: {said}");
     }
     Found::by(&site).has("problem", "lock", words);
@@ -239,7 +239,11 @@ async fn hidden() {
         "consul-token: \"{}\"\n",
         token_of(&agent, &root, "p")
     ));
-    Found::by(&site).has("unknown", "lock", "could not look");
+    Found::by(&site).has(
+        "unknown",
+        "lock",
+        "belongs to Patroni, because the token may not read",
+    );
     let daemon = site.start();
     daemon.says(LEADS, 1);
     let said = daemon.stop();

@@ -93,7 +93,7 @@ async fn what_it_refuses_is_refused_in_its_words() {
         ),
         (
             &["--ttl=0s"],
-            &["failed to parse flags: invalid --ttl", "write 10s"],
+            &["failed to parse flags: invalid --ttl", "use 10s"],
         ),
         (
             &["--vip-manager-config=/no/such.yml"],

@@ -23,7 +23,7 @@ const THERE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const PACE: Duration = Duration::from_secs(1);
 
 /// Text that appears in an error message if DNS, not Consul, has failed.
-const DNS: &str = "DNS does not say where consul.test is";
+const DNS: &str = "cannot resolve consul.test";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![

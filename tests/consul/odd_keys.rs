@@ -57,7 +57,8 @@ fn works(key: &str) {
     assert_eq!(group["hosts"].as_array().unwrap().len(), 2, "{status}");
     Found::by(&a).has("ok", "lock", "is held by a");
     for said in [second.stop(), first.stop()] {
-        assert!(!said.contains("cannot"), "{said}");
+        let without_drain = said.replace("is drained, and cannot become the leader", "");
+        assert!(!without_drain.contains("cannot"), "{said}");
     }
     assert_eq!(
         agent.ask_as(&root, "GET", "agent/services", "").trim(),

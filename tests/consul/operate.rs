@@ -118,10 +118,10 @@ async fn a_group_is_operated_from_elsewhere() {
     assert_eq!(nobody.status.code(), Some(1), "{nobody:?}");
     let shown = text(&nobody.stdout);
     assert!(
-        shown.contains("nobody leads: nobody has led yet"),
+        shown.contains("no leader: the trigger key does not exist"),
         "{shown}"
     );
-    refused(&run(&["switchover"]), "nobody leads service/op/leader");
+    refused(&run(&["switchover"]), "service/op/leader has no leader");
 
     let first = one.start();
     first.says("LOCK ACQUIRED", 1);
@@ -148,15 +148,15 @@ async fn a_group_is_operated_from_elsewhere() {
 
     refused(
         &run(&["switchover", "host1"]),
-        "host1 leads service/op/leader already",
+        "host1 already leads service/op/leader",
     );
     refused(
         &run(&["switchover", "--to=host9"]),
-        "there are: host1, host2",
+        "known hosts: host1, host2",
     );
     let said = done(&run(&["switchover", "--to=host2"]));
     assert!(said.contains("host2 leads now, after"), "{said}");
-    assert!(!said.contains("nobody led"), "{said}");
+    assert!(!said.contains("no leader for"), "{said}");
     assert_eq!(place.holder(), "host2");
     second.says("LOCK ACQUIRED", 1);
     assert_eq!(place.get(&format!("kv/{KEY}/switchover")), "");
@@ -173,19 +173,19 @@ async fn a_group_is_operated_from_elsewhere() {
     let second = two.start();
     second.says("this host is drained", 1);
     let said = done(&two.output(&["drain"]));
-    assert!(said.contains("host2 was drained before"), "{said}");
+    assert!(said.contains("host2 is already drained"), "{said}");
     first.stop();
     eventually("the lock to be free", || match place.holder() {
         free if free.is_empty() => Ok(()),
         held => Err(held),
     });
     let shown = text(&run(&["status"]).stdout);
-    assert!(shown.contains("nobody leads"), "{shown}");
+    assert!(shown.contains("no leader"), "{shown}");
     assert!(shown.contains("drained by"), "{shown}");
 
     let said = done(&run(&["resume", "host2"]));
     assert!(
-        said.contains("host2 is drained no more, and is a standby"),
+        said.contains("host2 is no longer drained, and is a standby"),
         "{said}"
     );
     second.says("LOCK ACQUIRED", 1);
@@ -195,8 +195,11 @@ async fn a_group_is_operated_from_elsewhere() {
     // A drained leader releases the lock even if there is no other host.
     refused(&two.output(&["drain", "--unless-last"]), "was not drained");
     let said = done(&two.output(&["drain"]));
-    assert!(said.contains("nobody else is fit to lead"), "{said}");
-    assert!(said.contains("nobody leads now"), "{said}");
+    assert!(
+        said.contains("no other host can become the leader"),
+        "{said}"
+    );
+    assert!(said.contains("no leader now"), "{said}");
     assert_eq!(place.holder(), "");
     second.stop();
 }
@@ -272,7 +275,7 @@ async fn without_the_right_it_is_named() {
         .variable("CONSUL_HTTP_TOKEN", &token);
     let shown = done(&reader.output(&["status"]));
     assert!(shown.contains("host1 leads"), "{shown}");
-    assert!(shown.contains("not seen:"), "{shown}");
+    assert!(shown.contains("incomplete report:"), "{shown}");
     let right = r#"the token needs key_prefix "service/op/leader/" { policy = "write" }"#;
     refused(&reader.output(&["drain", "host1"]), right);
     assert_eq!(place.get(&format!("kv/{KEY}/drain/host1")), "");
@@ -316,10 +319,10 @@ async fn commands_operate_on_several_groups_at_once() {
     assert_eq!((led_by("host1"), led_by("host2")), (1, 1));
     stands("host1");
     let said = done(&one.output(&["rebalance"]));
-    assert!(said.contains("no group has to move"), "{said}");
+    assert!(said.contains("nothing to move"), "{said}");
 
     let said = done(&one.output(&["switchover", "host2"]));
-    assert!(said.contains("host2 leads 1 group already"), "{said}");
+    assert!(said.contains("host2 already leads 1 group"), "{said}");
     assert!(said.contains("host1 -> host2  1 group"), "{said}");
     assert_eq!(led_by("host2"), 2);
     stands("host1");

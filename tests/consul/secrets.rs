@@ -62,7 +62,7 @@ async fn no_secret_is_written() {
     let secure = agent.url().replace("http:", "https:");
     let site_of = |name: &str| site(&agent, name).variable("CONSUL_HTTP_TOKEN", TOKEN);
     let refused = site_of("refused").flag(&format!("--addr={secure}"));
-    running.push((refused.start(), "write http:// in front of it", refused));
+    running.push((refused.start(), "start the URL with http://", refused));
     for (daemon, until, site) in running {
         daemon.says(until, 1);
         written += &daemon.stop();

@@ -243,11 +243,11 @@ async fn a_frozen_daemon_is_missed() {
     // the response.
     daemon.says("registering the liveness check", 4);
     site.file("token", Tokens::BOTH[1][1]);
-    daemon.says("another consul token is in use", 1);
+    daemon.says("using the new Consul token", 1);
     tokens.revoke_the_first();
     // Wait for two more updates of the check, each of which logs a request and a response. The
     // second is certain to use the new token.
-    let passes = "passing the liveness check";
+    let passes = "refreshing the liveness check";
     let before = daemon.said().matches(passes).count();
     daemon.says(passes, before + 4);
 

@@ -46,7 +46,7 @@ async fn unheard() {
     kill(Pid::from_raw(daemon.id().cast_signed()), Signal::SIGTERM).unwrap();
     let mut said = String::new();
     reader.read_to_string(&mut said).unwrap();
-    for line in ["taking part in the election", "LOCK ACQUIRED", "stopping"] {
+    for line in ["joining the election", "LOCK ACQUIRED", "stopping"] {
         assert!(said.contains(line), "{line}: {said}");
     }
     assert!(daemon.wait().unwrap().success());

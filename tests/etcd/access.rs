@@ -117,27 +117,30 @@ fn errors_name_each_missing_tls_or_auth_setting(part: Part) {
     for (site, named) in [
         (
             without(&["--etcd-endpoints"]).flag(&plain),
-            "write https:// in front",
+            "start the endpoint with https://",
         ),
-        (without(&["--etcd-ca"]), "name it with --etcd-ca-file"),
+        (
+            without(&["--etcd-ca"]),
+            "pass the CA file with --etcd-ca-file",
+        ),
         (
             without(&["--etcd-cert", "--etcd-key"]),
-            "give one with --etcd-cert-file",
+            "provide it with --etcd-cert-file",
         ),
         (
             without(&["--etcd-cert", "--etcd-key"])
                 .flag(&stranger[0])
                 .flag(&stranger[1]),
-            "does not take this host's client certificate",
+            "rejects this host's client certificate",
         ),
-        (without(&USER), "the common name of the client certificate"),
+        (without(&USER), "the client certificate's common name"),
         (
             without(&["--etcd-password"]).variable("ETCDCTL_PASSWORD", "wrong"),
             "check --etcd-user and its password",
         ),
         (
             without(&["--etcd-user"]).flag("--etcd-user=nobody"),
-            "the role that vip-elector acl-policy prints",
+            "the role that `vip-elector acl-policy` prints",
         ),
     ] {
         for command in ["status", "doctor"] {
@@ -180,12 +183,12 @@ fn patroni_mode_needs_only_read_permission(part: Part) {
         member.url
     ));
     let daemon = site.start();
-    daemon.says("takes the address", 1);
+    daemon.says("adding the VIP", 1);
     member.ctl(&["put", key, "db2"]);
-    daemon.says("db2 leads", 1);
+    daemon.says("db2 is the leader", 1);
     let said = daemon.stop();
     assert!(
-        !said.contains("sesame") && !said.contains("cannot tell"),
+        !said.contains("sesame") && !said.contains("cannot determine the leader"),
         "{said}"
     );
 }

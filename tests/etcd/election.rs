@@ -78,7 +78,10 @@ fn operator_commands_show_group_and_move_leader() {
         &["status"],
     );
     assert!(
-        code == 0 && said.contains("web1") && said.contains("web2") && !said.contains("not seen"),
+        code == 0
+            && said.contains("web1")
+            && said.contains("web2")
+            && !said.contains("incomplete report"),
         "{said}"
     );
 
@@ -156,7 +159,7 @@ fn dead_or_frozen_etcd_members_are_skipped() {
     second.says(LEADS, 1);
     let (_, said) = run(&sites[1], &["doctor"]);
     assert_eq!(
-        said.matches("is no help when the others fail").count(),
+        said.matches("or remove it from the endpoints").count(),
         2,
         "{said}"
     );
@@ -190,7 +193,7 @@ fn leader_keeps_lock_when_etcd_is_out_of_space(part: Part) {
     for command in ["switchover", "drain"] {
         let (code, said) = run(&sites[0], &[command]);
         assert!(
-            code != 0 && said.contains("make room as vip-elector status says"),
+            code != 0 && said.contains("until etcd has free space"),
             "{said}"
         );
     }
@@ -210,7 +213,10 @@ fn endpoint_of_other_cluster_does_not_cause_second_leader() {
     let [_first, second] = pair(&member, &sites);
     stranger.signal(Signal::SIGCONT);
     let (code, said) = run(&sites[1], &["doctor"]);
-    assert!(code != 0 && said.contains("one cluster only"), "{said}");
+    assert!(
+        code != 0 && said.contains("only one etcd cluster"),
+        "{said}"
+    );
     member.signal(Signal::SIGSTOP);
     second.says("belongs to another cluster", 1);
     assert!(!second.said().contains(LEADS), "{}", second.said());

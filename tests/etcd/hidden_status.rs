@@ -101,7 +101,10 @@ fn doctor_reports_missing_metrics_if_status_is_denied() {
     let mut member = Member::start(Part::Etcd3530, &[&apart]);
     member.add_user("secret");
     let (code, said) = doctor(&member);
-    assert!(code == 0 && said.contains("serves no /metrics"), "{said}");
+    assert!(
+        code == 0 && said.contains("does not serve /metrics"),
+        "{said}"
+    );
 }
 
 fn doctor(member: &Member) -> (i32, String) {

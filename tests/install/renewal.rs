@@ -113,7 +113,7 @@ fn refuses_what_would_not_work(site: &Site) -> Outcome<()> {
         for unit in units {
             let before = site.process(unit)?;
             let said = site.run(&format!("vip-elector-renew {unit} 2>&1 || echo status $?"))?;
-            for words in ["goes on with its old credentials", cause, "status 1"] {
+            for words in ["is still using its old credentials", cause, "status 1"] {
                 assert!(
                     said.contains(words),
                     "{mistake}: {words:?} is missing: {said}"
@@ -124,7 +124,11 @@ fn refuses_what_would_not_work(site: &Site) -> Outcome<()> {
         run(site, "cp -a /root/good/. .")?;
     }
     let said = site.run("! vip-elector-renew vip-elector@typo etcd-old 2>&1")?;
-    assert_eq!(said.matches("is no running unit").count(), 2, "{said}");
+    assert_eq!(
+        said.matches("is not a running vip-elector unit").count(),
+        2,
+        "{said}"
+    );
     Ok(())
 }
 

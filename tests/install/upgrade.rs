@@ -95,7 +95,7 @@ fn upgrade(site: &Site, rpm_script: &str) -> Outcome<()> {
         ))?;
         let said = site.run(upgrade)?;
         for words in [
-            &format!("{HOLDER} goes on with the old version"),
+            &format!("{HOLDER} is still running the old version"),
             &format!("systemctl restart '{HOLDER}'"),
             FILE,
         ] {
@@ -109,7 +109,7 @@ fn upgrade(site: &Site, rpm_script: &str) -> Outcome<()> {
 
         site.run(&format!("cp /root/good.yml {FILE}"))?;
         let said = site.run(upgrade)?;
-        assert!(!said.contains("goes on with"), "{said}");
+        assert!(!said.contains("is still running the old version"), "{said}");
         site.wait_for_another(HOLDER, &holder)?;
         assert!(site.has(VIP)?);
         site.wait_for_leader(HOLDER)?;

@@ -30,7 +30,12 @@ pub(crate) fn most_endpoints_count(ours: [&str; 2], stranger: &str) {
     until_says(&sites[1], "status", true, "web1 leads");
     let second = sites[1].start();
     second.says(DIFFER, 1);
-    let said = until_says(&sites[1], "doctor", false, "one cluster only");
+    let said = until_says(
+        &sites[1],
+        "doctor",
+        false,
+        "each cluster would elect its own leader",
+    );
     assert_names(&said, [ours[0], stranger]);
     assert_names(&second.said(), [ours[0], stranger]);
     assert!(!second.said().contains(LEADS), "{}", second.said());
@@ -45,7 +50,7 @@ pub(crate) fn none_counts_in_a_tie(endpoints: [&str; 2]) {
     let said = until_says(&site, "status", false, DIFFER);
     assert_names(&said, endpoints);
     let daemon = site.start();
-    daemon.says("none of them is used", 2);
+    daemon.says("no endpoint is used", 2);
     assert!(!daemon.said().contains(LEADS), "{}", daemon.said());
 }
 

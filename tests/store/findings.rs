@@ -16,8 +16,10 @@ pub(crate) fn doctor_reports_slow_store_and_suggests_lock_delay(url: &str) {
     assert!(said.contains("too slow for a lock-delay of 3s"), "{said}");
     let fitting = said.split(' ').find(|it| it.starts_with("--lock-delay="));
     let said = doctor(&site.flag(fitting.expect(&said)));
+    // Other findings say that a failover is "slower", which is not about the store.
     assert!(
-        said.contains("proves a lock within") && !said.contains("slow"),
+        said.contains("confirms lock ownership within")
+            && !said.replace("slower", "").contains("slow"),
         "{said}"
     );
 }
@@ -28,9 +30,13 @@ pub(crate) fn doctor_explains_tls_error_only_once(url: &str) {
     let said = doctor(&site(&format!(
         "https://127.0.0.1:{port}, https://localhost:{port}"
     )));
-    assert_eq!(said.matches("http:// ").count(), 1, "{said}");
+    assert_eq!(
+        said.matches("start the URL with http://").count(),
+        1,
+        "{said}"
+    );
     assert!(
-        said.contains("https://localhost") && !said.contains("name the right address"),
+        said.contains("https://localhost") && !said.contains("or correct --"),
         "{said}"
     );
 }

@@ -118,7 +118,7 @@ fn closed_key(hosts: &mut Hosts) -> Outcome {
     hosts.run("web2", &close)?;
     // Retry, because the unit keeps restarting and `doctor` cannot read the permissions of a
     // process that has just exited.
-    let ask = "for _ in 1 2 3 4 5; do vip-elector doctor >said 2>&1 && exit 1; grep -q 'not known' said || break; done; cat said";
+    let ask = "for _ in 1 2 3 4 5; do vip-elector doctor >said 2>&1 && exit 1; grep -q 'cannot check whether' said || break; done; cat said";
     let said = hosts.run("web2", ask)?;
     if said.contains("secrets.conf") {
         return Err(format!("doctor gives the key another group:\n{said}").into());

@@ -139,7 +139,7 @@ fn follow_the_page(hosts: &mut Hosts) -> Outcome {
     let steps = blocks[2].trim_start_matches("console\n");
     let (first, others) = steps.split_at(steps.find("lb1$").ok_or("no step for lb1")?);
     hosts.session(&format!(
-        "{}Not done yet: join lb1 and arb...",
+        "{}Not done yet: also run join on lb1 and arb...",
         first.trim_end()
     ))?;
     for name in NAMES {
@@ -213,7 +213,7 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
 
     for (mistake, why) in [
         ("192.168.227.1", "is in use on the machine"),
-        ("192.169.227.9", "in no network of eth0"),
+        ("192.169.227.9", "not in any subnet of eth0"),
     ] {
         stray_file(
             hosts,
@@ -231,7 +231,7 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
         "vip-elector join stray.join; vip-elector leave --force",
     )?;
     block_writes(hosts, "ACTIVATE")?;
-    is_refused(hosts, "lb2", "lb2.join", &["an earlier lb2"])?;
+    is_refused(hosts, "lb2", "lb2.join", &["the previous lb2"])?;
     block_writes(hosts, "DEACTIVATE")?;
     hosts.run("lb2", "vip-elector join lb2.join")?;
 
@@ -240,7 +240,12 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
     update(hosts, "--remove-ip 192.168.227.201")?;
     join_with_interruptions(hosts, "lb1")?;
     stray_file(hosts, "lb2", "--remove-ip 192.168.227.200")?;
-    is_refused(hosts, "lb2", "stray.join", &["a change that lb1 has made"])?;
+    is_refused(
+        hosts,
+        "lb2",
+        "stray.join",
+        &["a change that lb1 has already applied"],
+    )?;
     update(hosts, "--name web --ip 192.168.227.201/24")?;
     is_refused(hosts, "lb1", "lb1.join", &["lb2 may still hold it"])?;
     for name in ["lb2", "lb1", "arb"] {
@@ -250,10 +255,20 @@ fn obstacles(hosts: &mut Hosts) -> Outcome {
     assert_eq!(holders(hosts, 201)?, 1);
 
     update(hosts, "--host lb2=192.168.227.22")?;
-    is_refused(hosts, "lb1", "lb1.join", &["join lb2 first"])?;
+    is_refused(
+        hosts,
+        "lb1",
+        "lb1.join",
+        &["IP address of lb2, run join there first"],
+    )?;
     hosts.run("arb", "systemctl stop vip-elector-etcd")?;
     renumber(hosts, "lb2", 22)?;
-    is_refused(hosts, "lb2", "lb2.join", &["etcd works on all others"])?;
+    is_refused(
+        hosts,
+        "lb2",
+        "lb2.join",
+        &["needs etcd on all other machines"],
+    )?;
     hosts.run("arb", "systemctl start vip-elector-etcd")?;
     join_with_interruptions(hosts, "lb2")?;
     hosts.everywhere("vip-elector join $(hostname).join")?;

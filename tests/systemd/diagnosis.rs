@@ -17,7 +17,7 @@ const CHECK: &str = "timeout 5 vip-elector status --check || true";
 
 /// Phrases that advise bringing the other machines back when etcd has no quorum. They must not
 /// appear while the VIP is added manually, because following them would cause a split brain.
-const BRING_BACK: [&str; 2] = ["switch on ", "which machines are missing"];
+const BRING_BACK: [&str; 2] = ["power on ", "which machines are down"];
 
 /// A script that drops all pings except those from the test harness. Without that exception, the
 /// harness would consider every leader muted and could miss a split brain.
@@ -92,7 +92,7 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     hosts.run("arb", &signal("STOP"))?;
     offers_nothing(hosts, "lb2")?;
     hosts.machines[0].power_off();
-    hosts.shows("arb", STATUS, "...this host, is a witness...")?;
+    hosts.shows("arb", STATUS, "...(this host) is a witness...")?;
     offers_nothing(hosts, "arb")?;
     hosts.machines[2].power_off();
     hosts.shows("lb2", STATUS, "...powered off...sudo ip address add...")?;
@@ -113,7 +113,7 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     let (addresses, since) = (watch(hosts)?, Instant::now());
     let network = "ip -brief address; ip route; ip -6 route";
     let (before, said) = (hosts.run("lb2", network)?, hosts.run("lb2", STATUS)?);
-    let (serve, back) = said.split_once("The way back").ok_or("no way back")?;
+    let (serve, back) = said.split_once("To undo:").ok_or("no way back")?;
     assert_eq!(
         hosts.run("lb2", &commands(serve))?,
         "it's leader of 192.168.227.200\n"
@@ -138,11 +138,11 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
         "lb2",
         "cp /bin/sleep /opt/keepalived; systemd-run --unit=lvs /opt/keepalived 60",
     )?;
-    hosts.shows("lb2", CHECK, "AT RISK: ...added by hand...BEFORE...")?;
+    hosts.shows("lb2", CHECK, "AT RISK: ...added manually...BEFORE...")?;
     assert_eq!(commands(&hosts.run("lb2", STATUS)?), commands(back));
     hosts.run("lb2", "systemctl stop lvs")?;
     let said = hosts.run("lb2", "vip-elector doctor || true")?;
-    assert!(!said.contains("stop what adds it"), "{said}");
+    assert!(!said.contains("stop the program that adds"), "{said}");
     assert!(
         said.contains("BEFORE") && !BRING_BACK.iter().any(|it| said.contains(it)),
         "{said}"
@@ -154,7 +154,7 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     // Add the VIP manually again, and this time bring the witness back before undoing that.
     hosts.run("lb2", &commands(serve))?;
     hosts.machines[2].power_on()?;
-    hosts.shows("lb2", STATUS, "...arb witness...The way back...")?;
+    hosts.shows("lb2", STATUS, "...arb witness...To undo:...")?;
     hosts.run("lb2", &commands(back))?;
     hosts.shows("lb2", STATUS, "...lb2 leads...")?;
     hosts.machines[0].power_on()?;
@@ -217,7 +217,7 @@ fn faults(hosts: &mut Hosts) -> Outcome {
     )?;
     advice(
         hosts,
-        "this machine reaches 192.168.227.11 from 192.168.227.92",
+        "this machine connects to 192.168.227.11 from 192.168.227.92",
     )?;
     hosts.run(
         "lb2",
@@ -226,7 +226,7 @@ fn faults(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb2",
         "! vip-elector doctor --health-unit haproxi",
-        "...there is no unit haproxi.service...",
+        "...unit haproxi.service does not exist...",
     )?;
 
     // Restart the member so that it catches up under the current raft leader. Only a leader that
@@ -244,7 +244,7 @@ fn faults(hosts: &mut Hosts) -> Outcome {
             format!("{restore}; {garble} of=$(ls member/wal/*.wal) bs=512 seek=6 count=1"),
             "is damaged",
         ),
-        ("rm -r member".to_owned(), "is gone"),
+        ("rm -r member".to_owned(), "is missing"),
     ] {
         with_data(&fault)?;
         let command = advice(hosts, &format!("etcd's data on this machine {cause}"))?;
@@ -253,7 +253,7 @@ fn faults(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb1",
         CHECK,
-        "...down on lb2...run there: sudo vip-elector doctor...",
+        "...down on lb2...run `sudo vip-elector doctor` there...",
     )?;
     with_data(&format!("{restore}; chown -R root member"))?;
     hosts.run(
@@ -266,7 +266,8 @@ fn faults(hosts: &mut Hosts) -> Outcome {
         "lb2",
         "systemctl stop vip-elector-etcd; rm /etc/vip-elector/etcd/etcd.env",
     )?;
-    assert!(advice(hosts, "etcd's settings on this machine are gone")?.ends_with("join FILE"));
+    let remedy = advice(hosts, "etcd's settings file on this machine is missing")?;
+    assert!(remedy.contains("`sudo vip-elector join FILE`"), "{remedy}");
     hosts.shows("lb2", "vip-elector join lb2.join", "...READY...")?;
 
     with_data(restore)?;
@@ -283,7 +284,7 @@ fn faults(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb1",
         CHECK,
-        "AT RISK: vip/vip: lb2: its disk is full or nearly so...",
+        "AT RISK: vip/vip: lb2: its disk is full or nearly full...",
     )?;
     advice(hosts, "this machine's disk is nearly full").map(drop)
 }

@@ -77,11 +77,11 @@ fn unfit_ca(hosts: &Hosts) -> Outcome {
         )
     };
     let before = hosts.run("lb2", DAEMON)?;
-    for (days, is_ca, words) in [(9, false, "lacks CA:TRUE"), (0, true, "has expired")] {
+    for (days, is_ca, words) in [(9, false, "lacks CA:TRUE"), (0, true, "expired")] {
         reissue(days, is_ca)?;
         let said = hosts.run("lb2", UPGRADE)?;
         assert!(
-            said.contains("goes on with the old version") && said.contains(words),
+            said.contains("is still running the old version") && said.contains(words),
             "{said}"
         );
         assert_eq!(hosts.run("lb2", DAEMON)?, before);

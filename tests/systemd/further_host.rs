@@ -50,7 +50,12 @@ fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
     hosts.shows("lb3", "vip-elector join lb3.join", "...READY: ...")?;
     is_refused(hosts, "lb3", "--repair", &["runs no private etcd"])?;
     hosts.run("client", "vip-elector init --ip 192.168.227.201/24 --host lb3=192.168.227.14 --output other; scp other/lb3.join lb3:other.join")?;
-    is_refused(hosts, "lb3", "other.join", &["another init"])?;
+    is_refused(
+        hosts,
+        "lb3",
+        "other.join",
+        &["already joined with a different site"],
+    )?;
 
     // lb3 leaves twice: first as the leader, and then while it is drained and unhealthy.
     lead(hosts, "lb3")?;

@@ -160,7 +160,7 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "web1",
         VERDICT,
-        "DOWN: ...first leader waits...grant service write on vip-elector...",
+        "DOWN: ...the first election takes twice the ttl...grant service write on vip-elector...",
     )?;
     hosts.run("web1", "chmod 644 /etc/vip-manager.yml")?;
     until_only_on(hosts, "web1")?;
@@ -168,9 +168,8 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
     hosts.run("web2", "systemctl enable --now vip-elector vip-manager")?;
     until_standby(hosts, "web2")?;
     for unit in ["vip-elector", "vip-manager"] {
-        let said = format!(
-            "...{unit}.service has Requires=consul.service...write Wants=consul.service..."
-        );
+        let said =
+            format!("...{unit}.service has Requires=consul.service...use Wants=consul.service...");
         hosts.shows("web2", DOCTOR, &said)?;
     }
     // This ACL rule is needed for `--check-id`, which `acl-policy` can only find in the unit's
@@ -190,12 +189,12 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "web1",
         STATUS,
-        "...web2 missing ...its check fails, or it is off; ...service write...",
+        "...web2 missing ...down, or its health check fails; ...service write...",
     )?;
     hosts.shows(
         "web1",
         VERDICT,
-        "AT RISK: ...web2 fails its check, or is missing...service write...",
+        "AT RISK: ...web2 is failing its health check, or is missing...service write...",
     )?;
     let said = hosts.run(
         "web1",
@@ -205,7 +204,7 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "web2",
         DOCTOR,
-        "...check 'vip-http' is critical: this token may not read...",
+        "...check 'vip-http' is critical: the token may not read...",
     )?;
 
     // When a unit's sandbox forbids netlink, `check-config` must not claim that the interface does
@@ -218,7 +217,9 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
         "systemctl daemon-reload; systemctl start forbidden || true; cat /root/said",
     )?;
     assert!(
-        said.contains("net/vip/lock") && !said.contains("not exist"),
+        said.contains("net/vip/lock")
+            && !said.contains("not exist")
+            && !said.contains("no longer exists"),
         "{said}"
     );
     Ok(())

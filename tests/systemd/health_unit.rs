@@ -82,7 +82,7 @@ fn through_all_states(site: &Site) -> Outcome {
         site.wait_for_address(VIP, leads)
             .map_err(|error| format!("while the service is {state}: {error}"))?;
     }
-    site.wait_for_entry(TEMPLATE, "db.service does not run (deactivating)", 1)?;
+    site.wait_for_entry(TEMPLATE, "db.service is not running (deactivating)", 1)?;
     Ok(())
 }
 
@@ -102,7 +102,7 @@ fn names(site: &Site) -> Outcome {
         site.wait_for_entry(UNIT, "LOCK ACQUIRED", count)?;
         site.systemctl(&["stop", unit])?;
         site.wait_for_entry(UNIT, "LOCK LOST", count)?;
-        site.wait_for_status(UNIT, "does not run")?;
+        site.wait_for_status(UNIT, "is not running")?;
         site.systemctl(&["start", unit])?;
     }
     Ok(())

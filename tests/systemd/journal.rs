@@ -42,7 +42,7 @@ fn fields(site: &Site) -> Outcome {
     let lost = site.wait_for_entry(UNIT, "*** LOCK LOST ***", 1)?;
     assert_eq!(lost["PRIORITY"], "4", "{lost}");
     let reason = lost["VIP_ELECTOR_REASON"].as_str().unwrap_or_default();
-    assert!(reason.starts_with("the trigger key is gone"), "{lost}");
+    assert!(reason.starts_with("the trigger key was deleted"), "{lost}");
     Ok(())
 }
 

@@ -85,7 +85,7 @@ fn without_a_store(hosts: &mut Hosts) -> Outcome {
 
 fn fail_over_and_back(hosts: &Hosts) -> Outcome {
     hosts.fail_over("haproxy")?;
-    let unfit = "...web1 unfit ... health-unit haproxy.service does not run...";
+    let unfit = "...web1 unfit ... health-unit haproxy.service is not running...";
     hosts.shows("web2", "vip-elector status", unfit)?;
     hosts.run("web1", "systemctl start haproxy")?;
     hosts.shows(
@@ -105,7 +105,7 @@ fn master_first(hosts: &Hosts) -> Outcome {
     let second = steps.find("web2$ sudo vip-elector join");
     let (first, rest) = steps.split_at(second.ok_or("no join of web2")?);
     hosts.session(first)?;
-    let left = "AT RISK: ...leave keepalived running, and join the other machines...";
+    let left = "AT RISK: ...leave keepalived running, and run `sudo vip-elector join FILE` on the other hosts...";
     hosts.shows("web1", "vip-elector status --check || true", left)?;
     hosts.session(rest)?;
     hosts.session(blocks[2].trim_start_matches("console\n"))
@@ -121,14 +121,14 @@ fn master_last(hosts: &Hosts) -> Outcome {
     hosts.run("arb", "vip-elector join arb.join")?;
     let check = "vip-elector status --check || true";
     for host in ["web2", "arb"] {
-        hosts.shows(host, check, "UNKNOWN: ...join web1...")?;
+        hosts.shows(host, check, "UNKNOWN: ...join FILE` on web1...")?;
     }
     hosts.shows("web1", "vip-elector join web1.join", "...stop it here: ...")?;
     for host in ["web1", "web2", "arb"] {
-        let left = "...keepalived still has the address on web1...disable --now keepalived...";
+        let left = "...keepalived still has the VIP on web1...disable --now keepalived...";
         hosts.shows(host, check, &format!("AT RISK: {left}"))?;
         let said = hosts.run(host, "vip-elector doctor || true")?;
-        assert!(!said.contains("stop what adds it"), "{said}");
+        assert!(!said.contains("stop the program that adds"), "{said}");
     }
     hosts.run("web1", "systemctl disable --now keepalived")?;
     hosts.shows("arb", check, "READY: ...")
@@ -138,12 +138,12 @@ fn carried_over(hosts: &Hosts) -> Outcome {
     hosts.everywhere(BEFORE)?;
     start_keepalived(hosts)?;
     hosts.follow("Write the file")?;
-    let without_daemon = "vip-elector: no vip-elector runs on this host; using /etc/vip-elector/vip.yml ...nobody leads...";
+    let without_daemon = "vip-elector: vip-elector is not running on this host; using /etc/vip-elector/vip.yml ...no leader...";
     hosts.shows("web1", "vip-elector status || true", without_daemon)?;
 
     hosts.stay_connected("Replace keepalived without an outage")?;
     let without_sudo =
-        "vip-elector: only root may ask the vip-elector of this host: sudo vip-elector status";
+        "vip-elector: only root can query the local daemon; run: sudo vip-elector status";
     hosts.shows(
         "web1",
         "setpriv --reuid=1000 --regid=1000 --clear-groups vip-elector status || true",
@@ -209,5 +209,5 @@ fn sandbox_is_lifted(hosts: &Hosts) -> Outcome {
     hosts.shows("web1", "vip-elector drain", "...web1...drained...")?;
     hosts.shows("web1", "cat /run/vip.state", "standby")?;
     hosts.shows("web2", "cat /run/vip.state", "leader")?;
-    hosts.shows("web1", "vip-elector resume", "...drained no more...")
+    hosts.shows("web1", "vip-elector resume", "...is no longer drained...")
 }

@@ -54,19 +54,19 @@ fn works(site: &Site) -> Outcome {
     site.systemctl(&["daemon-reload"])?;
     site.systemctl(&["start", UNIT])?;
 
-    site.wait_for_entry(UNIT, "another machine still answers", 1)?;
+    site.wait_for_entry(UNIT, "another machine still responds", 1)?;
     sh("nsenter -n -t $(systemctl show -P MainPID host2) ip address del 10.77.0.200/24 dev vip1")?;
     site.wait_for_address(VIP, true)?;
     let journal = sh(&format!("journalctl --unit={UNIT}"))?;
     assert!(
-        !journal.contains("cannot mute") && !journal.contains("not permitted"),
+        !journal.contains("fence is unavailable") && !journal.contains("not permitted"),
         "{journal}"
     );
     sh("nft list tables | grep vip-elector")?;
 
     site.systemctl(&["reload", UNIT])?;
     // Ignore the exit status: both commands report a problem because no Patroni is running.
-    for (command, wanted) in [("status", "has the address"), ("doctor --verbose", "host1")] {
+    for (command, wanted) in [("status", "has the VIP"), ("doctor --verbose", "host1")] {
         let said = sh(&format!("vip-elector {command} 2>&1 || true"))?;
         assert!(
             said.contains(wanted) && !said.contains("denied") && !said.contains("not read"),

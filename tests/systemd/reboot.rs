@@ -11,9 +11,9 @@ use crate::setup::{HAPROXY, NAMES, lead, trial, until_ready, watch};
 use crate::site::Outcome;
 
 const VERDICT: &str = "vip-elector status --check || true";
-const ALONE: &str = "AT RISK: ...leads alone...the others wait for 10 minutes...";
-const WAITS: &str =
-    "...switch the leader off first, and then run `vip-elector failover --force`...";
+const ALONE: &str =
+    "AT RISK: ...has no voters and releases the VIP...the other hosts wait 10 minutes...";
+const WAITS: &str = "...power it off first and then run `vip-elector failover --force`...";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let name = "leader_keeps_vip_after_shutdown_breaks_quorum_and_peers_wait";
@@ -39,13 +39,13 @@ fn reboots(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb1",
         "vip-elector status || true",
-        "...it gives the address up...",
+        "...this host releases the VIP...",
     )?;
     hosts.run("lb2", "systemctl start vip-elector@vip")?;
     hosts.shows(
         "lb1",
         "vip-elector status || true",
-        "...lb2 vouches for it...",
+        "...this host keeps the VIP with the support of lb2...",
     )?;
 
     // Shut the standby down, so that the leader leads alone. The other two machines then boot, but
@@ -57,7 +57,11 @@ fn reboots(hosts: &mut Hosts) -> Outcome {
     hosts.machines[2].power_on()?;
     // lb2 waits, and sees that the leader still serves the VIP.
     let status = "vip-elector status || true";
-    hosts.shows("lb2", status, "...lb1 leads without a session...")?;
+    hosts.shows(
+        "lb2",
+        status,
+        "...lb1 is still the leader, but has lost its session...",
+    )?;
     hosts.shows("lb2", VERDICT, "AT RISK: ...")?;
     hosts.run("lb1", "ip route del blackhole 192.168.227.12/31")?;
     until_ready(hosts)?;

@@ -14,7 +14,7 @@ use crate::site::Outcome;
 
 const JOIN: &str = "vip-elector join $(hostname).join";
 pub(crate) const VERDICT: &str = "vip-elector status --check --daemon=vip/api || true";
-const WAITS: &str = "...nobody leads: ...the machine with the MAC...";
+const WAITS: &str = "...no leader: ...the machine with the MAC...";
 
 pub(crate) fn trials() -> Vec<Trial> {
     let of = |name, etcd, test| trial(name, ("setup.md", NAMES), etcd, HAPROXY, test);
@@ -67,14 +67,13 @@ fn missed_changes(hosts: &mut Hosts) -> Outcome {
         hosts,
         "--change-ip 192.168.227.201=192.168.227.204 --remove-ip 192.168.227.202",
     )?;
-    let cost = "...warning: this host leads api, and no standby is ready with 192.168.227.204...";
+    let cost = "...warning: this host is the leader of api, and no standby is ready for 192.168.227.204...";
     hosts.shows("lb1", JOIN, cost)?;
     until_has(hosts, "lb1", "34")?;
     hosts.machines[1].power_on()?;
     hosts.run("lb1", "systemctl stop vip-elector@api")?;
     until_has(hosts, "lb2", "3")?;
-    let why =
-        "AT RISK: ...has removed 192.168.227.201, 192.168.227.202...vip-elector join lb2.join...";
+    let why = "AT RISK: ...192.168.227.201, 192.168.227.202 ...removed from the group...vip-elector join lb2.join...";
     hosts.shows("lb2", VERDICT, why)?;
     hosts.run("lb1", "systemctl start vip-elector@api")?;
     hosts.run("lb2", "systemctl stop vip-elector@api")?;

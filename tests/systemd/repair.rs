@@ -66,7 +66,7 @@ fn interrupted(hosts: &mut Hosts) -> Outcome {
         "echo '  health-fall: 4' >>/etc/vip-elector/vip.yml; systemctl reload vip-elector@vip
         systemctl stop vip-elector-etcd",
     )?;
-    hosts.shows("lb2", REPAIR, "...keeps its data READY: ...")?;
+    hosts.shows("lb2", REPAIR, "...its data was kept READY: ...")?;
     hosts.run("lb2", DAMAGE)?;
     is_refused(hosts, "lb2", "lb2.join", &[REPAIR])?;
     assert_eq!(id()?, old_id);
@@ -106,7 +106,7 @@ fn interrupted(hosts: &mut Hosts) -> Outcome {
         hosts.run(name, DAMAGE)?;
     }
     for said in repair_on(hosts, &NAMES)? {
-        assert!(said.contains("the data stays as it is"), "{said}");
+        assert!(said.contains("etcd's data was kept, because"), "{said}");
     }
     hosts.run("lb1", "systemctl is-active vip-elector-etcd")?;
     hosts.everywhere("ls /var/lib/vip-elector-etcd/member/wal; vip-elector leave --force; test ! -e /var/lib/vip-elector-etcd")
@@ -117,11 +117,16 @@ fn at_once(hosts: &mut Hosts) -> Outcome {
     hosts.follow("Three machines")?;
     hosts.run("lb2", DAMAGE)?;
     hosts.run("lb2", "printf '#!/bin/sh\\necho etcd Version: 3.4.23' | install -D /dev/stdin /usr/local/sbin/etcd")?;
-    is_refused(hosts, "lb2", "--repair", &["3.4.23", "would not accept"])?;
+    is_refused(
+        hosts,
+        "lb2",
+        "--repair",
+        &["3.4.23", "too old for the other members"],
+    )?;
     hosts.run("lb2", &format!("rm /usr/local/sbin/etcd; {TOOLS}id lb2"))?;
 
     let said = repair_on(hosts, &["lb1", "lb2", "lb2"])?.concat();
-    for words in ["keeps its data", "another join", "set-aside-1"] {
+    for words in ["its data was kept", "another join", "set-aside-1"] {
         assert_eq!(said.matches(words).count(), 1, "{said}");
     }
     until_ready(hosts)?;
@@ -134,7 +139,11 @@ fn at_once(hosts: &mut Hosts) -> Outcome {
     }
     is_refused(hosts, "lb2", "lb2.join", &[REPAIR])?;
     let said = repair_on(hosts, &both)?.concat();
-    assert_eq!(said.matches("the data stays as it is").count(), 1, "{said}");
+    assert_eq!(
+        said.matches("etcd's data was kept, because").count(),
+        1,
+        "{said}"
+    );
     for name in both {
         hosts.shows(name, REPAIR, "...READY: ...")?;
     }
@@ -152,11 +161,11 @@ fn at_once(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb1",
         REPAIR,
-        "...old revisions etcd takes writes again...keeps its data READY: ...",
+        "...compacting it etcd accepts writes again...its data was kept READY: ...",
     )?;
     raise("CORRUPT")?;
     is_refused(hosts, "lb1", "--repair", &["damaged data on arb"])?;
-    hosts.shows("arb", REPAIR, "...removed the earlier arb...READY: ...")
+    hosts.shows("arb", REPAIR, "...removed the old member arb...READY: ...")
 }
 
 /// Runs `join --repair` on all of `names` concurrently, and returns the output of each.

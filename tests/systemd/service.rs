@@ -115,15 +115,22 @@ fn reloads(site: &Site) -> Outcome {
         "vip-elector: {peer-interval: 1s}\n",
     )?;
     assert!(site.systemctl(&["reload", UNIT]).is_err());
-    site.wait_for_status(UNIT, "not reloaded: this needs a restart: peer-interval")?;
-    let refused = site.wait_for_entry(UNIT, "not reloaded; nothing has changed", 1)?;
+    site.wait_for_status(
+        UNIT,
+        "not reloaded: this change needs a restart: peer-interval",
+    )?;
+    let refused = site.wait_for_entry(
+        UNIT,
+        "reload failed, and the previous configuration stays active",
+        1,
+    )?;
     assert_eq!(refused["PRIORITY"], "3");
     site.wait_for(UNIT, "ActiveState", |state| state == "active")?;
     let why = site.journal(UNIT)?;
     let why = why
         .iter()
         .map(message)
-        .find(|said| said.contains("this needs a restart"));
+        .find(|said| said.contains("this change needs a restart"));
     assert!(
         why.is_some_and(|why| why.contains("peer-interval from 50ms to 1s")),
         "{why:?}"
@@ -135,7 +142,7 @@ fn reloads(site: &Site) -> Outcome {
 
     site.write("/etc/vip-manager.yml", "trigger-key: [\n")?;
     assert!(site.systemctl(&["reload", UNIT]).is_err());
-    site.wait_for_status(UNIT, "is not YAML")?;
+    site.wait_for_status(UNIT, "is not valid YAML")?;
     site.run(&["vip-elector", "drain"])?;
     site.wait_for_address(VIP, false)?;
     site.run(&[

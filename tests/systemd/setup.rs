@@ -200,7 +200,7 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb1",
         "vip-elector join lb1.join",
-        "...the others also run \"api\"...",
+        "...other machines also run the group \"api\"...",
     )?;
     taken_out(hosts)?;
 
@@ -252,11 +252,11 @@ fn taken_out(hosts: &Hosts) -> Outcome {
         let said = hosts.run(host, &join)?;
         assert_eq!(hosts.run(host, &state)?, before, "{change}: {said}");
         assert!(
-            said.contains(&format!("does not start the address {name}")),
+            said.contains(&format!("does not start the group {name}")),
             "{said}"
         );
         hosts.run(host, said.split('`').nth(1).ok_or("no advice")?)?;
-        if said.contains("repeat this command") {
+        if said.contains("rerun this command") {
             hosts.run(host, &join)?;
         }
         hosts.run(host, &format!("systemctl is-enabled {unit}; systemctl is-active {unit}; ls /etc/vip-elector/{name}.yml"))?;
@@ -289,12 +289,17 @@ fn one_cluster(hosts: &mut Hosts) -> Outcome {
     // original join file and while no other member is reachable.
     hosts.everywhere("systemctl stop vip-elector-etcd")?;
     hosts.run("lb2", LOSE_DATA)?;
-    is_refused(hosts, "lb2", "lb2.join", &["no new one is begun"])?;
+    is_refused(
+        hosts,
+        "lb2",
+        "lb2.join",
+        &["not creating a new etcd cluster"],
+    )?;
     hosts.everywhere("systemctl start vip-elector-etcd || true")?;
     hosts.shows(
         "lb2",
         "vip-elector join lb2.join",
-        "...removed the earlier lb2...",
+        "...removed the old member lb2...",
     )?;
     until_ready(hosts)?;
 
@@ -337,7 +342,12 @@ fn refusals(hosts: &mut Hosts) -> Outcome {
     hosts.run("client", "scp lb2.join lb1:; vip-elector init --ip 192.168.227.201/24 --host one=192.168.227.12 --output one; scp one/one.join lb2:")?;
     is_refused(hosts, "lb1", "lb2.join", &["use lb1.join here"])?;
     hosts.run("lb1", "sed s/haproxy/haproxi/ lb1.join >typo.join")?;
-    is_refused(hosts, "lb1", "typo.join", &["there is no unit haproxi"])?;
+    is_refused(
+        hosts,
+        "lb1",
+        "typo.join",
+        &["the unit haproxi", "for the health check does not exist"],
+    )?;
     let _taken = hosts.machines[0]
         .network()
         .enter(|| std::net::TcpListener::bind("0.0.0.0:8580"))??;
@@ -378,6 +388,6 @@ exec /usr/bin/systemctl \"$@\"";
         hosts,
         "lb2",
         "lb2.join",
-        &["another init", "never discards"],
+        &["already joined with a different site", "never deletes"],
     )
 }

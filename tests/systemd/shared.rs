@@ -56,7 +56,7 @@ fn page(hosts: &mut Hosts) -> Outcome {
     // `doctor` must report two daemons that are configured with the same metrics port.
     let listen = "cd /etc/vip-elector; echo '  listen: 8548' | tee -a vip.yml api.yml; systemctl reload 'vip-elector@*'";
     hosts.run("arb", listen)?;
-    let unserved = "vip-elector doctor | grep -c 'does not listen on TCP' || true";
+    let unserved = "vip-elector doctor | grep -c 'is not listening on TCP' || true";
     hosts.shows("arb", unserved, "1")?;
     let mend = "sed -i 's/listen: 8548/listen: 8550/' /etc/vip-elector/api.yml; systemctl reload 'vip-elector@*'";
     hosts.run("arb", mend)?;
@@ -102,13 +102,13 @@ fn copies(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb2",
         copy,
-        "...warning: ...old.yml too...warning: nothing reads ...local/vip.yaml...",
+        "...warning: ...old.yml too...warning: ...local/vip.yaml is ignored...",
     )?;
     let check = "vip-elector status --check || true";
     hosts.shows(
         "lb1",
         check,
-        "READY...lb2: nothing reads /etc/vip-elector/local/vip.yaml...",
+        "READY...lb2: /etc/vip-elector/local/vip.yaml is ignored...",
     )?;
     hosts.shows("lb2", "systemctl disable vip-elector@vip; ! systemctl start vip-elector@old; systemctl stop vip-elector@old
         systemctl enable vip-elector@vip; journalctl -u vip-elector@old", "...old.yml...vip.yml too...")?;
@@ -120,7 +120,7 @@ fn copies(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb1",
         check,
-        "AT RISK: ...lb2: the daemon would not start again...vip.yml...old.yml...",
+        "AT RISK: ...lb2: the configuration is invalid, so the daemon would fail to restart...vip.yml...old.yml...",
     )?;
     hosts.run("lb2", "systemctl disable vip-elector@old")?;
     is_ready(hosts)?;
@@ -130,7 +130,7 @@ fn copies(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb1",
         check,
-        "AT RISK: ...lb2: ...other settings...sudo systemctl restart vip-elector@vip.service...",
+        "AT RISK: ...lb2: ...was changed but not applied...sudo systemctl restart vip-elector@vip.service...",
     )?;
     hosts.run("lb2", "systemctl restart vip-elector@vip.service")?;
     is_ready(hosts)
@@ -167,7 +167,7 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb2",
         status,
-        "...address 192.168.227.202 in this host's file...192.168.227.202 is new to the group, and the machine...",
+        "...VIP 192.168.227.202 (from this host's config file)...192.168.227.202 is new to the group, ... the machine...",
     )?;
     let said = hosts.run("lb2", VERDICT)?;
     assert!(!said.contains("the leader last"), "{said}");
@@ -179,23 +179,23 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     // The leader refuses the reload, but a restart applies the file.
     hosts.run("lb1", &(edit("s/227.201/227.202/") + " || true"))?;
     let log = "journalctl -u vip-elector@api";
-    hosts.shows("lb1", log, "...would give up 192.168.227.201...")?;
+    hosts.shows("lb1", log, "...would drop 192.168.227.201...")?;
     until_has(hosts, "lb1", "1")?;
     hosts.run("lb1", "systemctl restart vip-elector@api")?;
-    let is_taken = "DOWN: ...192.168.227.202 is new to the group, and the machine with the MAC...";
+    let is_taken = "DOWN: ...192.168.227.202 is new to the group, ... the machine with the MAC...";
     hosts.shows("lb1", VERDICT, is_taken)?;
     until_has(hosts, "lb1", "")?;
     change(hosts, "227.202", "227.203")?;
     until_has(hosts, "lb1", "3")?;
     let retire = "vip-elector retire --ip 192.168.227.201/24";
-    hosts.shows(
-        "lb1",
-        retire,
-        "...is removed, and no host adds it any more...",
-    )?;
+    hosts.shows("lb1", retire, "...is removed; no host will add it again...")?;
     other_server(hosts, "add", 1)?;
     hosts.machines[1].power_on()?;
-    hosts.shows("lb2", VERDICT, "AT RISK: ...has removed 192.168.227.201...")?;
+    hosts.shows(
+        "lb2",
+        VERDICT,
+        "AT RISK: ...192.168.227.201 was removed from the group...",
+    )?;
 
     // Replace lb2, using a join file from a `ca` directory that knows of neither VIP change.
     hosts.machines[1].power_off();
@@ -209,13 +209,13 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
     hosts.shows(
         "lb2",
         join,
-        "...does not start the address api here, because 192.168.227.201 was removed...api.yml...",
+        "...does not start the group api here, because 192.168.227.201 was removed...api.yml...",
     )?;
     hosts.run("lb1", "vip-elector resume --ip 192.168.227.201")?;
     hosts.shows(
         "lb2",
         join,
-        "...does not start the address api here, because it has 192.168.227.203 by now...",
+        "...does not start the group api here, because the group now has 192.168.227.203...",
     )?;
     copy_file(hosts, "api", "lb2")?;
     hosts.run("lb2", "systemctl enable --now vip-elector@api")?;

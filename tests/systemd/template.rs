@@ -275,7 +275,7 @@ fn side_by_side(site: &Site) -> Outcome {
         site.systemctl(&[verb, WEB])?;
         for command in ["status", "status --check", "doctor"] {
             let said = site.run(&["sh", "-c", &format!("vip-elector {command} || true")])?;
-            let names_it = said.contains(&format!("{WEB} is not started"));
+            let names_it = said.contains(&format!("{WEB} is not running"));
             assert_eq!(names_it, is_missed, "{command}: {said}");
         }
     }

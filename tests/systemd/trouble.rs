@@ -41,11 +41,7 @@ fn killed(site: &Site) -> Outcome {
     for round in 1..=ROUNDS {
         let process = site.property(UNIT, "MainPID")?;
         site.systemctl(&["kill", "--signal=SIGKILL", UNIT])?;
-        site.wait_for_entry(
-            UNIT,
-            "went on with the session of the process before",
-            round,
-        )?;
+        site.wait_for_entry(UNIT, "resumed the previous process's session", round)?;
         site.wait_for_entry(UNIT, "*** LOCK ACQUIRED ***", round + 1)?;
         let took = took(site, round)?;
         let _ = writeln!(

@@ -20,11 +20,11 @@ pub(super) fn trials() -> Vec<Trial> {
     ]
 }
 
-const UNTRUSTED: &str = "the CA that signed consul's certificate is not trusted";
-const EXPIRED: &str = "consul's certificate has expired";
-const ANOTHER_NAME: &str = "consul's certificate is for another name";
-const WANTED: &str = "consul wants a client certificate";
-const NOT_TAKEN: &str = "consul does not take this host's client certificate";
+const UNTRUSTED: &str = "the CA that signed Consul's certificate is not trusted";
+const EXPIRED: &str = "Consul's certificate has expired";
+const ANOTHER_NAME: &str = "Consul's certificate is for another name";
+const WANTED: &str = "Consul requires a client certificate";
+const NOT_TAKEN: &str = "Consul rejects this host's client certificate";
 /// The part of the message that is common to both errors for an expired client certificate. Newer
 /// Consul versions report it as expired, older ones only as bad.
 const OURS: &str = "this host's client certificate";
@@ -93,14 +93,14 @@ async fn mixed_up() {
         &agent,
         &|access| access.endpoints = at("http", "127.0.0.1", tls),
         FailureKind::Refused,
-        "this port speaks TLS: write https:// in front of it",
+        "this port uses TLS, so start the endpoint with https://",
     )
     .await;
     fails(
         &agent,
         &|access| access.endpoints = at("https", "127.0.0.1", plain),
         FailureKind::Unavailable,
-        "this port does not speak TLS: write http:// in front of it",
+        "this port does not use TLS: start the URL with http://",
     )
     .await;
 }

@@ -122,7 +122,7 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
     )?;
     fails(
         "mv addresses kept",
-        "vip-elector@api.service goes on with the old version",
+        "vip-elector@api.service is still running the old version",
     )?;
 
     // Simulate an earlier run that was interrupted on lb1 after copying the file but before
@@ -153,8 +153,8 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
         ),
     )?;
     for words in [
-        "api.yml is not in your folder",
-        "has removed 192.168.227.209",
+        "api.yml is not in address_folder",
+        "192.168.227.209 was removed from the group",
     ] {
         assert!(said.contains(words), "{said}");
     }
@@ -306,7 +306,7 @@ fn are_equal(hosts: &Hosts) -> Outcome {
 fn traces(hosts: &Hosts, name: &str) -> Result<String, Box<dyn Error>> {
     let unit = format!("vip-elector@{name}");
     let ask = format!(
-        "systemctl show -p MainPID {unit}; journalctl -u {unit} | grep -c 'configuration again' || true"
+        "systemctl show -p MainPID {unit}; journalctl -u {unit} | grep -c 'reloading the configuration' || true"
     );
     NAMES.iter().map(|host| hosts.run(host, &ask)).collect()
 }
