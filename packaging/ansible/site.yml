@@ -342,8 +342,8 @@
               case $said in *'needs a restart'*) systemctl restart "$unit" ;; *) fail "$said" ;; esac
             fi
             # Fail early on this warning, because the role of the host changes only after several
-            # attempts.
-            case $said in *'cannot lead until'*) fail "$1: $said" ;; esac
+            # attempts. The first pattern is the wording of 0.8.
+            case $said in *'cannot lead until'* | *'cannot become the leader until'*) fail "$1: $said" ;; esac
             await takes_part "$1" "with the new $1.yml, this host cannot become the leader"
           }
 
