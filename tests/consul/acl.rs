@@ -171,7 +171,7 @@ async fn printed_policy_is_enough() {
     keys.retain(|key| {
         !["hosts/", "reports/", "history"]
             .iter()
-            .any(|it| key.starts_with(&format!("{KEY}/{it}")))
+            .any(|folder| key.starts_with(&format!("{KEY}/{folder}")))
     });
     assert_eq!(keys, [KEY]);
     let services = get(&agent, &root, "agent/services");

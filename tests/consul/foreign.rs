@@ -190,7 +190,7 @@ fn assert_given_back(agent: &Agent) {
     left.retain(|key| {
         !["/hosts/", "/reports/", "/history"]
             .iter()
-            .any(|it| key["Key"].as_str().unwrap().contains(it))
+            .any(|part| key["Key"].as_str().unwrap().contains(part))
     });
     let is_free = |key: &Value| key["Session"].is_null() && key["Value"].is_null();
     assert!(matches!(&left[..], [key] if is_free(key)), "{left:?}");

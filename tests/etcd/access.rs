@@ -76,7 +76,7 @@ fn site(member: &Member, value: &str, missing: &[&str]) -> Site {
     ];
     let given = flags
         .iter()
-        .filter(|flag| !missing.iter().any(|it| flag.starts_with(it)));
+        .filter(|flag| !missing.iter().any(|prefix| flag.starts_with(prefix)));
     given.fold(site, |site, flag| site.flag(flag))
 }
 

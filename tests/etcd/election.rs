@@ -42,7 +42,7 @@ pub(crate) fn pair(member: &Member, sites: &[Site; 2]) -> [Daemon; 2] {
     let entry = format!("{KEY}/candidates/web2");
     let stands = || {
         Some(member.value(&entry))
-            .filter(|it| !it.is_empty())
+            .filter(|value| !value.is_empty())
             .ok_or_else(|| second.said())
     };
     vip_lab::time::until("the second candidate", crate::GENEROUS, stands).unwrap();
@@ -93,7 +93,7 @@ fn operator_commands_show_group_and_move_leader() {
     let left = ["holder", "hosts/web1", "hosts/web2"].map(|name| format!("{KEY}/{name}"));
     let keys = keys
         .split_whitespace()
-        .filter(|it| !it.contains("/reports/") && !it.ends_with("/history"))
+        .filter(|key| !key.contains("/reports/") && !key.ends_with("/history"))
         .filter(|key| !key.ends_with("/switchover-by"));
     assert_eq!(Vec::from_iter(keys), left);
     assert_eq!(member.value(&left[0]), r#"{"value":""}"#);
@@ -108,7 +108,7 @@ fn killed_leader_keeps_session_if_restarted_and_fails_over_otherwise() {
     let lease = |fields: String| {
         fields
             .lines()
-            .find(|it| it.contains("Lease"))
+            .find(|line| line.contains("Lease"))
             .map(str::to_owned)
     };
     let before = lease(lock());
@@ -172,7 +172,7 @@ fn write_avoids_frozen_etcd_member() {
     members[0].signal(Signal::SIGSTOP);
     let endpoints = members
         .iter()
-        .map(|it| Endpoint::Http(it.url.parse().unwrap()));
+        .map(|member| Endpoint::Http(member.url.parse().unwrap()));
     let transport = Transport::new(&Access::plain(endpoints.collect()), &Renewal::default());
     let client = Client::new(transport.unwrap(), None);
     crate::block_on(async {

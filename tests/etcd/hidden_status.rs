@@ -35,7 +35,7 @@ fn non_root_user_finds_raft_leader_through_metrics() {
     let connect = |members: &[Member]| {
         let endpoints = members
             .iter()
-            .map(|it| Endpoint::Http(it.url.parse().unwrap()));
+            .map(|member| Endpoint::Http(member.url.parse().unwrap()));
         let mut access = Access::plain(endpoints.collect());
         access.http_auth = Some(USER.into());
         EtcdConnection::new(Client::new(
@@ -53,8 +53,9 @@ fn non_root_user_finds_raft_leader_through_metrics() {
         until(&format!("the leader at {address}"), GENEROUS, is_found).unwrap();
     };
     let leader_but = |not: Option<usize>| {
-        let leads =
-            |it: &usize| Some(*it) != not && members[*it].metric("etcd_server_is_leader") == 1;
+        let leads = |number: &usize| {
+            Some(*number) != not && members[*number].metric("etcd_server_is_leader") == 1
+        };
         until("a leader", GENEROUS, || {
             (0..3).find(leads).ok_or_else(String::new)
         })

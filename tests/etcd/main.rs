@@ -90,7 +90,7 @@ fn lock_confirmation_goes_through_raft_log(part: Part) {
     let status = || {
         let status = member.ctl(&["endpoint", "status", "--write-out=json"]);
         let status = &serde_json::from_str::<serde_json::Value>(&status).unwrap()[0]["Status"];
-        [&status["raftIndex"], &status["header"]["revision"]].map(|it| it.as_u64().unwrap())
+        [&status["raftIndex"], &status["header"]["revision"]].map(|number| number.as_u64().unwrap())
     };
     let [entries, revision] = status();
     let group = store::Host::on(EtcdConnection::new(member.client()), "web1").group(KEY);

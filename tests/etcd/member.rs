@@ -240,7 +240,7 @@ impl Member {
     pub(crate) fn names(&self, leader: &str) {
         let is_named = || {
             Some(self.value(KEY))
-                .filter(|it| it == leader)
+                .filter(|value| value == leader)
                 .ok_or_else(String::new)
         };
         until(&format!("{leader} in the key"), GENEROUS, is_named).unwrap();

@@ -45,7 +45,7 @@ pub(crate) async fn simulation_model_matches_real_etcd(client: &Client) {
     }
     let refusals = [Refusal::NoLease, Refusal::LeaseExists, Refusal::KeyTwice];
     for outcome in [Ok(true), Ok(false)].into_iter().chain(refusals.map(Err)) {
-        let count = outcomes.iter().filter(|it| **it == outcome).count();
+        let count = outcomes.iter().filter(|seen| **seen == outcome).count();
         assert!(count >= 5, "{outcome:?} only {count} times");
     }
 }
@@ -87,7 +87,8 @@ impl<'a> Pair<'a> {
                 self.history += &format!("\ngrant {lease}");
                 let expected = self.model.grant(lease, TTL);
                 let real = self.client.grant(lease, TTL, TIMEOUT).await;
-                let exists = real.map_err(|it| it.message.contains("lease already exists"));
+                let exists =
+                    real.map_err(|failure| failure.message.contains("lease already exists"));
                 assert_eq!(exists, expected.map_err(|_| true), "{}", self.history);
                 expected.map(|()| true)
             }
@@ -140,8 +141,8 @@ impl<'a> Pair<'a> {
         };
         let keys: Vec<KeyValue> = self.model.range("").map(real).collect();
         let is_so = |name: String| {
-            let key = keys.iter().find(|it| it.key == name);
-            let (changed, lease) = key.map_or((0, NO_LEASE), |it| (it.changed, it.lease));
+            let key = keys.iter().find(|entry| entry.key == name);
+            let (changed, lease) = key.map_or((0, NO_LEASE), |entry| (entry.changed, entry.lease));
             [
                 Compare::ChangedAt(name.clone(), changed),
                 Compare::Lease(name, lease),
@@ -160,7 +161,7 @@ impl<'a> Pair<'a> {
             .client
             .read_lock(trigger, Freshness::Confirmed, TIMEOUT);
         let expected = LockKeys::among(&self.names, &keys).read(1).state;
-        let shown = read.await.map(|it| it.lock);
+        let shown = read.await.map(|keys| keys.lock);
         assert_eq!(shown, Ok(expected), "{}", self.history);
     }
 
@@ -205,7 +206,7 @@ impl<'a> Pair<'a> {
         let key = self.key();
         let (revision, lease) = if self.draw.bool() {
             let now = self.model.get(&key);
-            now.map_or((0, NO_LEASE), |it| (it.changed, it.lease))
+            now.map_or((0, NO_LEASE), |entry| (entry.changed, entry.lease))
         } else {
             let recent: Vec<u64> = self.revisions.keys().rev().take(4).copied().collect();
             (recent[self.draw.usize(..recent.len())], self.lease())

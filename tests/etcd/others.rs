@@ -80,7 +80,7 @@ fn daemon_waits_for_go_implementation_leader_and_lock_delay() {
         let entry = format!("{KEY}/candidates/web1");
         let stands = || {
             Some(member.value(&entry))
-                .filter(|it| !it.is_empty())
+                .filter(|value| !value.is_empty())
                 .ok_or_else(|| daemon.said())
         };
         vip_lab::time::until("the candidate", crate::GENEROUS, stands).unwrap();
@@ -120,7 +120,10 @@ fn go_log_format_reports_leases_instead_of_sessions() {
     daemon.says(LEADS, 1);
     let field = |message: &str, name: &str| {
         let said = daemon.said();
-        let line = said.lines().find(|it| it.contains(message)).expect(message);
+        let line = said
+            .lines()
+            .find(|line| line.contains(message))
+            .expect(message);
         let line = &line[line.find('{').unwrap()..];
         serde_json::from_str::<serde_json::Value>(line).unwrap()[name].take()
     };

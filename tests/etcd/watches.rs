@@ -47,7 +47,7 @@ async fn groups_share_one_watch_stream_and_batch_reads(part: Part) {
     let groups = Vec::from_iter((0..GROUPS).map(|number| host.group(&format!("vip/{number}"))));
     let index = join_all(groups.iter().map(read)).await[0].index;
     let before = metric(&member, READS).await;
-    let watches = join_all(groups.iter().map(|it| ask(it, Call::Watch { index })));
+    let watches = join_all(groups.iter().map(|group| ask(group, Call::Watch { index })));
     let counts = async {
         until_at_least(&member, RANGES, 2 * GROUPS).await;
         assert_eq!(metric(&member, STREAMS).await, 1);

@@ -81,7 +81,10 @@ fn renew(site: &Site) -> Outcome<()> {
     let gone = addresses
         .history()
         .wait("a lost address", LOCK_DELAY, |events| {
-            events.iter().find(|it| it.change == Change::Gone).cloned()
+            events
+                .iter()
+                .find(|event| event.change == Change::Gone)
+                .cloned()
         });
     if let Ok(event) = gone {
         return Err(format!("{} was lost", event.address));

@@ -55,7 +55,9 @@ pub(crate) fn none_counts_in_a_tie(endpoints: [&str; 2]) {
 }
 
 fn assert_names(said: &str, endpoints: [&str; 2]) {
-    let names = |line: &str| line.contains(DIFFER) && endpoints.iter().all(|it| line.contains(it));
+    let names = |line: &str| {
+        line.contains(DIFFER) && endpoints.iter().all(|endpoint| line.contains(endpoint))
+    };
     assert!(said.lines().any(names), "{said}");
 }
 

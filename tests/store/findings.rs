@@ -14,7 +14,9 @@ pub(crate) fn doctor_reports_slow_store_and_suggests_lock_delay(url: &str) {
         .flag("--manage-vip");
     let said = doctor(&site);
     assert!(said.contains("too slow for a lock-delay of 3s"), "{said}");
-    let fitting = said.split(' ').find(|it| it.starts_with("--lock-delay="));
+    let fitting = said
+        .split(' ')
+        .find(|word| word.starts_with("--lock-delay="));
     let said = doctor(&site.flag(fitting.expect(&said)));
     // Other findings say that a failover is "slower", which is not about the store.
     assert!(

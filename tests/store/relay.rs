@@ -76,7 +76,7 @@ fn connect(state: &Arc<Mutex<State>>, client: &TcpStream, delay: Duration) {
             }
             !lost
                 .as_ref()
-                .is_some_and(|it| String::from_utf8_lossy(&sent[number]).contains(it))
+                .is_some_and(|name| String::from_utf8_lossy(&sent[number]).contains(name))
         }
     };
     copy(client, &server, Duration::ZERO, passes(true));
@@ -89,7 +89,7 @@ fn copy(
     delay: Duration,
     passes: impl Fn(&[u8]) -> bool + Send + 'static,
 ) {
-    let [mut from, mut to] = [from, to].map(|it| it.try_clone().unwrap());
+    let [mut from, mut to] = [from, to].map(|stream| stream.try_clone().unwrap());
     let _ = to.set_nodelay(true);
     let (line, arrivals) = mpsc::channel();
     spawn(move || {

@@ -22,7 +22,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             recipes(hosts)?;
             hosts.everywhere("systemctl stop vip-elector@vip")?;
             let outcomes = [key_that_is_no_lock, role, closed_key].map(|step| step(hosts));
-            let failures = outcomes.iter().filter_map(|it| it.as_ref().err());
+            let failures = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
             let failures = Vec::from_iter(failures.map(ToString::to_string));
             assert!(failures.is_empty(), "{}", failures.join("\n\n"));
             Ok(())
@@ -75,7 +75,7 @@ fn first_block(
     section: &str,
 ) -> Result<String, Box<dyn std::error::Error>> {
     let blocks = crate::recipes::blocks(page, section)?;
-    let script = blocks.into_iter().find(|it| it.starts_with("sh\n"));
+    let script = blocks.into_iter().find(|block| block.starts_with("sh\n"));
     let said = hosts.run("web1", &script.ok_or("no script")?["sh".len()..])?;
     hosts.run("web1", IS_KEPT)?;
     Ok(said)
@@ -123,7 +123,7 @@ fn closed_key(hosts: &mut Hosts) -> Outcome {
     if said.contains("secrets.conf") {
         return Err(format!("doctor gives the key another group:\n{said}").into());
     }
-    let command = said.split('`').find(|it| it.contains("chgrp"));
+    let command = said.split('`').find(|part| part.contains("chgrp"));
     hosts.run("web2", command.ok_or(&*said)?)?;
     hosts.shows(
         "web2",
@@ -159,8 +159,10 @@ etcdctl --endpoints=192.168.227.11:8579 --cacert=ca.pem --cert=cert.pem --key=ke
     for ask in [logged, "vip-elector status", "vip-elector doctor"] {
         hosts.run("web1", put)?;
         let said = hosts.run("web1", &format!("! {ask}"))?;
-        let command = said.split(['`', '>', '\n']).find(|it| it.contains(" del "));
-        let command = command.and_then(|it| it.split(", ").next());
+        let command = said
+            .split(['`', '>', '\n'])
+            .find(|part| part.contains(" del "));
+        let command = command.and_then(|part| part.split(", ").next());
         let deleted = hosts.run("web1", command.ok_or(&*said)?)?;
         assert_eq!(deleted.trim(), "1", "{said}");
     }

@@ -144,7 +144,7 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     let said = hosts.run("lb2", "vip-elector doctor || true")?;
     assert!(!said.contains("stop the program that adds"), "{said}");
     assert!(
-        said.contains("BEFORE") && !BRING_BACK.iter().any(|it| said.contains(it)),
+        said.contains("BEFORE") && !BRING_BACK.iter().any(|phrase| said.contains(phrase)),
         "{said}"
     );
 

@@ -99,7 +99,12 @@ fn start(hosts: &Hosts) -> Outcome {
 }
 
 fn there_and_back(hosts: &mut Hosts) -> Outcome {
-    let networks = Vec::from_iter(hosts.machines.iter().map(|it| it.network().clone()));
+    let networks = Vec::from_iter(
+        hosts
+            .machines
+            .iter()
+            .map(|machine| machine.network().clone()),
+    );
     let addresses = Addresses::watch(&networks)?;
     start(hosts)?;
     // The longest outages allowed: one lock-delay plus vip-manager's polling interval, with slack
@@ -229,7 +234,9 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
 /// empty, returns those before the first subheading.
 fn blocks(section: &str, part: &str) -> Result<Vec<String>, Box<dyn Error>> {
     let text = text_of(PAGE, section)?;
-    let text = text.split("\n### ").find(|it| it.starts_with(part));
+    let text = text
+        .split("\n### ")
+        .find(|subsection| subsection.starts_with(part));
     let blocks = blocks_in(text.unwrap_or_default());
     assert!(!blocks.is_empty(), "{section} {part}");
     Ok(blocks)
@@ -257,6 +264,6 @@ fn until_standby(hosts: &Hosts, host: &str) -> Outcome {
 fn until_only_on(hosts: &Hosts, holder: &str) -> Outcome {
     let count = format!("ip -oneline address show to {VIP} | wc -l");
     hosts.shows(holder, &count, "1")?;
-    let mut others = hosts.names.iter().filter(|it| **it != holder);
+    let mut others = hosts.names.iter().filter(|name| **name != holder);
     others.try_for_each(|other| hosts.shows(other, &count, "0"))
 }

@@ -77,7 +77,7 @@ fn through_all_states(site: &Site) -> Outcome {
         ("systemctl kill -s KILL db", "failed", false),
     ] {
         shell(site, script)?;
-        site.wait_for("db", "ActiveState", |it| it == state)?;
+        site.wait_for("db", "ActiveState", |current| current == state)?;
         await_tries(site)?;
         site.wait_for_address(VIP, leads)
             .map_err(|error| format!("while the service is {state}: {error}"))?;
@@ -154,11 +154,11 @@ fn released(site: &Site) -> Outcome {
 
     // Simulate a package upgrade: install the new unit and send SIGUSR2.
     let lock = site.key(KEY)?;
-    let session = lock.lines().find(|it| it.starts_with("Session"));
+    let session = lock.lines().find(|line| line.starts_with("Session"));
     site.install("vip-elector@.service", "vip-elector@.service")?;
     site.systemctl(&["daemon-reload"])?;
     site.systemctl(&["kill", "--kill-who=main", "--signal=USR2", TEMPLATE])?;
-    site.wait_for(SOCKET, "NConnections", |it| it == "1")?;
+    site.wait_for(SOCKET, "NConnections", |count| count == "1")?;
     await_tries(site)?;
     assert!(site.key(KEY)?.contains(session.ok_or("no session")?));
     assert!(site.has(VIP)?);

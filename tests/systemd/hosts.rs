@@ -156,7 +156,12 @@ impl Hosts {
             off.chain(provoked.map(|(_, span)| span)).cloned().collect()
         });
         let errors = [outcome.err(), promise.err().map(Into::into)];
-        let errors = Vec::from_iter(errors.iter().flatten().map(|it| vip_lab::chain(&**it)));
+        let errors = Vec::from_iter(
+            errors
+                .iter()
+                .flatten()
+                .map(|error| vip_lab::chain(&**error)),
+        );
         if errors.is_empty() {
             return Ok(());
         }
@@ -181,7 +186,10 @@ impl Hosts {
 
     /// Returns a host by its name.
     pub(crate) fn machine(&self, name: &str) -> Result<&Machine, String> {
-        let found = self.machines.iter().find(|it| it.network().name() == name);
+        let found = self
+            .machines
+            .iter()
+            .find(|machine| machine.network().name() == name);
         found.ok_or_else(|| format!("there is no host {name}"))
     }
 

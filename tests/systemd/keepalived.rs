@@ -54,7 +54,7 @@ fn start_both(hosts: &Hosts) -> Outcome {
     let blocks = hosts.blocks("The example")?;
     let file = blocks
         .iter()
-        .find_map(|it| it.strip_prefix("text\n"))
+        .find_map(|block| block.strip_prefix("text\n"))
         .ok_or("no file of keepalived")?;
     for (host, file) in [
         ("web1", file),

@@ -47,7 +47,7 @@ fn closed_copy(hosts: &mut Hosts) -> Outcome {
     let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/setup.md"))?;
     let keep = page
         .split('`')
-        .find(|it| it.contains(" /usr/bin/etcd /usr/local/bin"));
+        .find(|part| part.contains(" /usr/bin/etcd /usr/local/bin"));
     hosts.run("arb", "install /etcd /usr/bin; rm /usr/local/bin/etcd")?;
     hosts.run("arb", keep.ok_or("the manual keeps no etcd")?)?;
     // The unit must use the copy if it is executable by everyone, and also if it is executable only

@@ -32,7 +32,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             assert!(
                 site.process_field(UNIT, "Uid")?
                     .split('\t')
-                    .all(|it| it != "0")
+                    .all(|uid| uid != "0")
             );
             assert_eq!(site.process_field(UNIT, "CapPrm")?, "0000000000003000");
             site.wait_for_entry(UNIT, "Permission denied", 1)?;

@@ -166,7 +166,7 @@ fn ends_at_a_wrong_file(hosts: &Hosts) -> Outcome {
     let blocks = hosts.blocks("Replace vip-manager")?;
     let recipe = blocks
         .iter()
-        .find_map(|it| it.strip_prefix("sh\n"))
+        .find_map(|block| block.strip_prefix("sh\n"))
         .ok_or("no recipe")?;
     hosts.everywhere(&format!(
         "sed -i s,/service/,/other/, /etc/default/vip-manager.yml

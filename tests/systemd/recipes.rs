@@ -219,7 +219,7 @@ impl Hosts {
         let networks: Vec<_> = self
             .machines
             .iter()
-            .map(|it| it.network().clone())
+            .map(|machine| machine.network().clone())
             .collect();
         let addresses = Addresses::watch(&networks)?;
         let greeters = networks.iter().map(Greeter::start);
@@ -328,12 +328,12 @@ impl Hosts {
                 .names
                 .iter()
                 .take(2)
-                .try_for_each(|it| self.run(it, script).map(drop)),
+                .try_for_each(|host| self.run(host, script).map(drop)),
             Some("# on each host" | "# on each machine") => self
                 .names
                 .iter()
                 .rev()
-                .try_for_each(|it| self.run(it, script).map(drop)),
+                .try_for_each(|host| self.run(host, script).map(drop)),
             Some("# on your workstation") => self.run("client", script).map(drop),
             Some("# on web1") => self.run("web1", script).map(drop),
             Some("# on web2") => self.run("web2", script).map(drop),

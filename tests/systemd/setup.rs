@@ -63,7 +63,9 @@ pub(crate) fn trial<const N: usize>(
     needs: &str,
     test: fn(&mut Hosts) -> Outcome,
 ) -> Trial {
-    let is_there = [HAPROXY, needs].iter().all(|it| Path::new(it).exists());
+    let is_there = [HAPROXY, needs]
+        .iter()
+        .all(|program| Path::new(program).exists());
     Trial::test(name, move || run(site, etcd, test))
         .with_kind(format!("needs {needs}"))
         .with_ignored_flag(!is_there)
@@ -109,9 +111,9 @@ pub(crate) fn init(hosts: &Hosts) -> Outcome {
 }
 
 pub(crate) fn until_ready(hosts: &Hosts) -> Outcome {
-    NAMES.iter().try_for_each(|it| {
+    NAMES.iter().try_for_each(|name| {
         hosts.shows(
-            it,
+            name,
             "vip-elector status --check",
             "READY: ...within 3.3 s...",
         )
@@ -128,7 +130,10 @@ pub(crate) fn lead(hosts: &Hosts, name: &str) -> Outcome {
 
 pub(crate) fn watch(hosts: &Hosts) -> Result<Addresses, Box<dyn Error>> {
     Ok(Addresses::watch(&Vec::from_iter(
-        hosts.machines.iter().map(|it| it.network().clone()),
+        hosts
+            .machines
+            .iter()
+            .map(|machine| machine.network().clone()),
     ))?)
 }
 
@@ -182,7 +187,10 @@ fn whole_life(hosts: &mut Hosts) -> Outcome {
 
     // All machines lose power, and the leader boots last.
     lead(hosts, "lb2")?;
-    hosts.machines.iter_mut().for_each(|it| it.power_off());
+    hosts
+        .machines
+        .iter_mut()
+        .for_each(|machine| machine.power_off());
     hosts.machines[0].power_on()?;
     hosts.machines[2].power_on()?;
     hosts.shows("lb1", "ip -brief address", "...192.168.227.200...")?;
@@ -270,7 +278,7 @@ pub(crate) fn is_refused(hosts: &Hosts, host: &str, file: &str, words: &[&str]) 
     let state = format!("{STATE} | grep -v member/");
     let before = hosts.run(host, &state)?;
     let said = hosts.run(host, &format!("! vip-elector join {file}"))?;
-    assert!(words.iter().all(|it| said.contains(it)), "{said}");
+    assert!(words.iter().all(|word| said.contains(word)), "{said}");
     assert_eq!(hosts.run(host, &state)?, before);
     Ok(())
 }
@@ -314,7 +322,7 @@ fn one_cluster(hosts: &mut Hosts) -> Outcome {
         "...this member has no data... 0",
     )?;
     hosts.run("arb", "vip-elector leave --force; ip address del 192.168.227.13/24 dev eth0; ip address add 192.168.227.14/24 dev eth0")?;
-    hosts.run("client", "vip-elector init --update ca --witness arb=192.168.227.14 --output new; cd new; for it in lb1 lb2 arb; do scp $it.join $it:; done")?;
+    hosts.run("client", "vip-elector init --update ca --witness arb=192.168.227.14 --output new; cd new; for machine in lb1 lb2 arb; do scp $machine.join $machine:; done")?;
     for name in NAMES.iter().rev() {
         hosts.run(
             name,

@@ -109,7 +109,7 @@ fn secrets_of_a_group(site: &Site) -> Outcome {
     until("a problem of the service", Duration::from_secs(30), || {
         let said = failing(site, "vip-elector doctor").map_err(|error| error.to_string())?;
         said.lines()
-            .any(|it| it.starts_with("problem  service") && it.contains("could not start"))
+            .any(|line| line.starts_with("problem  service") && line.contains("could not start"))
             .then_some(())
             .ok_or(said)
     })?;

@@ -319,7 +319,7 @@ fn tenures(addresses: &Addresses, last: u8) -> Result<Vec<Span>, Box<dyn Error>>
 
 fn holders(addresses: &Addresses, last: u8) -> Result<Vec<String>, Box<dyn Error>> {
     let all = tenures(addresses, last)?;
-    Ok(all.iter().map(|it| it.host.to_string()).collect())
+    Ok(all.iter().map(|tenure| tenure.host.to_string()).collect())
 }
 
 /// Returns whether the VIP whose last octet is `last` is up, and has never moved or been removed.
