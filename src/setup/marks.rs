@@ -185,6 +185,11 @@ async fn carry_out(etcd: &Etcd<'_>, operations: &[Value]) -> anyhow::Result<()> 
 pub(super) struct GroupKeys(BTreeMap<String, Value>);
 
 impl GroupKeys {
+    #[cfg(test)]
+    pub(super) fn of(entries: impl IntoIterator<Item = (String, Value)>) -> Self {
+        Self(entries.into_iter().collect())
+    }
+
     pub(super) async fn read(etcd: &Etcd<'_>, name: &str) -> anyhow::Result<Self> {
         let key = trigger_key(name);
         let answer = etcd.post("kv/range", folder(&key)).await?;
@@ -209,7 +214,7 @@ impl GroupKeys {
     }
 
     /// Returns whether a leader has recorded any VIP under `held/` as served by this group.
-    pub(super) fn has_records(&self) -> bool {
+    fn has_records(&self) -> bool {
         self.0.keys().any(|name| name.starts_with(HELD))
     }
 

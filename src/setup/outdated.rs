@@ -63,7 +63,7 @@ pub(super) async fn find(
             None => retry_briefly(async || GroupKeys::read(etcd, &group.name).await).await,
         };
         let why = match keys {
-            Ok(keys) => in_store(join, group, &keys, &progress),
+            Ok(keys) => in_store(join, installed, group, &keys, &progress),
             Err(why) => {
                 let why = failure.insert(why);
                 (join.site.shares_files && join.has_cluster)
@@ -89,8 +89,10 @@ fn repeated(own: &Group, config: &Config) -> Option<&'static str> {
     }
 }
 
+/// Returns why `group` is outdated according to its `keys` in etcd, if it is.
 fn in_store(
     join: &JoinFile,
+    installed: &BTreeMap<String, String>,
     group: &Group,
     keys: &GroupKeys,
     progress: &Progress<'_>,
@@ -124,11 +126,62 @@ fn in_store(
     let mut theirs = keys.named_addresses(marks::last_removal(join, &group.name).is_none());
     theirs.retain(|address| own.contains(address) || !keys.is_removed(*address));
     let has_changed = !theirs.is_empty() && theirs != own && !is_under_way;
-    (has_changed && (join.site.shares_files || keys.has_records())).then(|| {
+    // Without shared files, the operator repeats manual edits in the file that `join` installs,
+    // and must not copy another host's file. The `.join` file does not show that a site has been
+    // converted to shared files, nor do the VIP records, which hosts write on any site.
+    let shares_files =
+        join.site.shares_files || installed.values().any(|text| files::is_shared(text));
+    (has_changed && shares_files).then(|| {
         format!(
             "the group now has {}, but this .join file has {}",
             list(&theirs),
             list(&own)
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const UNCHANGED: &[&str] = &["10.77.0.100", "10.77.0.101"];
+    const EDITED: &[&str] = &["10.77.0.100", "10.77.0.102"];
+    const SHARED: &str = "vip-elector:\n  machine-file: /etc/vip-elector/etcd/machine.yml\n";
+    const PER_MACHINE: &str = "vip-elector:\n  etcd-ca-file: /etc/vip-elector/etcd/ca.pem\n";
+
+    /// Returns a `.join` file from before shared config files existed.
+    fn older_site() -> JoinFile {
+        serde_json::from_str(include_str!("../../tests/released/597231f5/setup/lb1.join")).unwrap()
+    }
+
+    /// Returns whether `join` skips its first group, if another host serves `vips` there and
+    /// has recorded the first. `other_file` is the config of another group on this machine.
+    fn is_skipped(join: &JoinFile, other_file: Option<&str>, vips: &[&str]) -> bool {
+        let installed = other_file.map(|text| ("other".to_owned(), text.to_owned()));
+        let keys = GroupKeys::of([
+            ("candidates/lb2".to_owned(), json!({"vips": vips})),
+            (format!("held/{}", vips[0]), json!(true)),
+        ]);
+        let (group, progress) = (&join.machine.groups[0], Progress::none(join));
+        let installed = BTreeMap::from_iter(installed);
+        in_store(join, &installed, group, &keys, &progress).is_some()
+    }
+
+    #[test]
+    fn group_with_edited_vip_is_installed_on_site_without_shared_files() {
+        assert!(!is_skipped(&older_site(), None, EDITED));
+        assert!(!is_skipped(&older_site(), Some(PER_MACHINE), EDITED));
+    }
+
+    #[test]
+    fn group_is_skipped_on_site_with_shared_files_only_if_vip_was_edited() {
+        let (converted, mut newer) = (older_site(), older_site());
+        newer.site.shares_files = true;
+        for (join, other_file) in [(&newer, None), (&converted, Some(SHARED))] {
+            assert!(is_skipped(join, other_file, EDITED));
+            assert!(!is_skipped(join, other_file, UNCHANGED));
+        }
+    }
 }

@@ -29,6 +29,13 @@ pub(super) struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
+    /// Returns the progress of a site on which no machine has applied a change.
+    #[cfg(test)]
+    pub(super) const fn none(join: &'a JoinFile) -> Self {
+        let made = BTreeMap::new();
+        Self { join, made }
+    }
+
     /// Reads from etcd which changes each machine has applied. A failure is only a warning, because
     /// this `join` may be needed to restore etcd's quorum.
     pub(super) async fn read(join: &'a JoinFile, etcd: &Etcd<'_>) -> Self {
