@@ -96,5 +96,5 @@ fn look(agent: &Agent, choice: u8) {
 fn assert_failure(failure: &Failure) {
     assert_line(&failure.message, 1100);
     let absent = [FailureKind::Held, FailureKind::LockDelayed].contains(&failure.kind);
-    assert!(!absent || failure.message.contains("rolled it back"));
+    assert!(!absent || failure.message.contains("rolled back the transaction"));
 }

@@ -7,44 +7,44 @@
 /// Clauses that are always acceptable, mostly because they only advise waiting or looking up
 /// details.
 const HARMLESS: &[&str] = &[
-    "that is normal for some seconds after a move or a start, so ask again",
-    "a standby takes over by itself",
-    "if none does, its log says why",
-    "if that lasts, its log says why",
-    "this may pass by itself, so ask again in some seconds",
-    "if it stays, vip-elector doctor says what to do",
-    "if that lasts, see its log",
-    "HOST is this machine: see etcd's log here",
-    "vip-elector status on HOST says whom it does not hear",
-    "if all its voters are lost, hosts wait for 10 minutes",
-    "new connections pass, and the old ones recover within two minutes, so ask again",
-    "see vip-elector status on those machines",
-    "see its log",
-    "see vip-elector status",
-    "vip-elector status says why",
-    "vip-elector status on HOST says why",
-    "vip-elector switchover moves the address",
-    "run there: sudo vip-elector doctor",
-    "HOST is on, so run there: sudo vip-elector doctor",
+    "this is normal just after a start or a leader change",
+    "check again in a few seconds",
+    "wait for a standby to take over",
+    "if none does, check the standbys' logs",
+    "check the leader's log, or move the VIP with `vip-elector switchover`",
+    "this may be temporary",
+    "check again in a few seconds, and run `vip-elector doctor` if it persists",
+    "check the daemon's log if this persists",
+    "HOST is this machine, so check the etcd log here",
+    "run `vip-elector status` on HOST to see which hosts do not respond",
+    "if all its voters are down, the other hosts wait 10 minutes",
+    "the port is open again, and existing connections recover within two minutes",
+    "check again then",
+    "run `vip-elector status` on those machines",
+    "run `vip-elector status`",
+    "run `vip-elector status` to see why",
+    "run `vip-elector status` on HOST to see why",
+    "run `sudo vip-elector doctor` there",
+    "HOST is up, so run `sudo vip-elector doctor` there",
     "do not stop any vip-elector meanwhile",
 ];
 
 /// Clauses that are acceptable if a daemon was stopped, alone or with its machine.
 const IF_STOPPED: &[&str] = &[
-    "AWAY is on, so start vip-elector there",
-    "if it runs, see vip-elector status there",
-    "if it is not to return: vip-elector retire AWAY",
-    "if it is gone for good: vip-elector retire AWAY",
+    "AWAY is up, so start vip-elector there, or run `vip-elector status` there if it is already \
+     running",
+    "if the host has left permanently, run `vip-elector retire AWAY`",
+    "if the host is gone permanently, run `vip-elector retire AWAY`",
 ];
 
 /// Clauses that are acceptable only on the machine whose daemon was stopped.
-const IF_STOPPED_HERE: &[&str] = &["start vip-elector on this host, or see its log"];
+const IF_STOPPED_HERE: &[&str] = &["start vip-elector on this host, or check its log"];
 
 /// Clauses that are acceptable on the other machines if a machine was off or paused.
 const IF_OFF: &[&str] = &[
-    "switch on AWAY",
-    "switch on AWAY, or start vip-elector there",
-    "if it is on, check the network to it, or run there: sudo vip-elector doctor",
+    "power on AWAY",
+    "power on AWAY, or start vip-elector there",
+    "if already on, check the network, or run `sudo vip-elector doctor` there",
 ];
 
 /// A machine whose daemon is down, or was down a moment ago.

@@ -12,7 +12,7 @@ use crate::private::Role;
 
 const TIME: Duration = Duration::from_secs(2);
 const PAUSE: Event = Event::Pause(Role::Standby, TIME);
-const WAIT: &str = "see its log";
+const WAIT: &str = "check again then";
 
 fn at(milliseconds: u64) -> Instant {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -152,16 +152,29 @@ fn ready_is_required_after_grace_period_and_during_packet_loss() {
 #[test]
 fn advice_must_be_allowlisted_and_match_event() {
     let restart = Event::Restart(Role::Standby);
-    let start = "lb2 is on, so start vip-elector there";
+    let start = "lb2 is up, so start vip-elector there, or run `vip-elector status` there if it \
+                 is already running";
     for (event, reader, remedy, asked, is_wrong) in [
-        (PAUSE, "lb1", "see its log; open the port", 11_000, true),
-        (PAUSE, "lb1", "see its log and its cable", 11_000, true),
-        (PAUSE, "lb1", "switch on lb2; see its log", 16_999, false),
-        (PAUSE, "lb1", "switch on lb2", 17_000, true),
-        (PAUSE, "lb1", "switch on arb", 11_000, true),
-        (PAUSE, "lb2", "switch on lb2", 12_000, true),
-        (Event::Blink(TIME), "lb1", "switch on lb2", 11_000, true),
-        (restart, "lb1", "switch on lb2", 11_000, true),
+        (
+            PAUSE,
+            "lb1",
+            "check again then; open the port",
+            11_000,
+            true,
+        ),
+        (PAUSE, "lb1", "check again then and reboot", 11_000, true),
+        (
+            PAUSE,
+            "lb1",
+            "power on lb2; check again then",
+            16_999,
+            false,
+        ),
+        (PAUSE, "lb1", "power on lb2", 17_000, true),
+        (PAUSE, "lb1", "power on arb", 11_000, true),
+        (PAUSE, "lb2", "power on lb2", 12_000, true),
+        (Event::Blink(TIME), "lb1", "power on lb2", 11_000, true),
+        (restart, "lb1", "power on lb2", 11_000, true),
         (restart, "lb1", start, 11_000, false),
         (Event::Switchover, "lb1", start, 11_000, true),
     ] {
