@@ -123,6 +123,7 @@ fn load(
 fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
     refuse_expired_ca(config)?;
     let mut text = config.describe();
+    text.extend(port_clash(cli, config).map(|clash| format!("warning: {clash}\n")));
     if cli.follows() {
         return Ok(text + &of_kernel(config));
     }
@@ -145,6 +146,24 @@ fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
         ));
     }
     Ok(text)
+}
+
+/// Returns a warning if another installed config file uses the same heartbeat port as `config`.
+///
+/// A file outside `/etc` may be meant for another host, so it is not compared. Nor is a daemon that
+/// gets its port from a flag, because the other daemons probably do too.
+fn port_clash(cli: &Cli, config: &Config) -> Option<String> {
+    let file = std::path::absolute(&config.groups.first()?.file).ok()?;
+    if !file.starts_with("/etc") || cli.flags.get(config::options::PEER_LISTEN.name).is_some() {
+        return None;
+    }
+    let (read, networks) = (|path: &Path| file::read(path), config::networks());
+    let sources = Sources {
+        list: &config::list_directory,
+        networks: &networks,
+        ..Sources::of_files(&read)
+    };
+    config::port_clash(config, &sources)
 }
 
 /// Fails if every certificate in the store's CA file has expired. The daemon itself would still
