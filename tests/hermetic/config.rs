@@ -198,15 +198,15 @@ fn check_config_reports_expected_failover_time() {
     for (flag, end) in [
         (
             "--ttl=20s",
-            "(by default 0.85 s) while other hosts vouch for it, if its kernel can mute an address",
+            "(0.85 s by default), provided that it has voters and its kernel supports the nftables fence",
         ),
         (
             "--lock-delay=3s",
-            "wait for 3s: --lock-delay is longer than 2s",
+            "3s after the leader's failure is detected; no fast takeover: --lock-delay is longer than 2s",
         ),
         (
             "--peer-watch=off",
-            "wait for 3s: the hosts do not vouch for one another",
+            "3s after the leader's failure is detected; no fast takeover: vouching between the hosts is disabled",
         ),
     ] {
         let said = said_with(&["--manage-vip", flag]).unwrap();

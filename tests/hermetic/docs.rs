@@ -98,7 +98,7 @@ fn pages_cited_by_released_versions_still_exist() {
 fn options_of_the_file() -> Vec<String> {
     let text = "dcs-type: consul\ntrigger-key: a/b\nvip-elector: {nosuch: 1}\n";
     let refusal = Host::with_file(text).refusal();
-    let (_, options) = refusal.split_once("they are ").unwrap();
+    let (_, options) = refusal.split_once("the options are ").unwrap();
     let options = options.split([';', '\n']).next().unwrap();
     let options: Vec<_> = options.split([',', ' ']).map(str::to_owned).collect();
     let is_option = |word: &String| !word.is_empty() && word != "and";

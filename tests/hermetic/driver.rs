@@ -375,7 +375,7 @@ async fn status_snapshot_tracks_role_term_and_counters() {
         (Some("web1"), Some("web1"))
     );
     assert_eq!(leader.why(), None);
-    assert_eq!(standby.why().as_deref(), Some("web1 leads"));
+    assert_eq!(standby.why().as_deref(), Some("web1 is the leader"));
     assert!(leader.held && !standby.held);
     // The term is the lock's Consul index: the released key has index 5, the session 6, and the
     // acquired lock 7.

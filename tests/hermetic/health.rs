@@ -128,12 +128,12 @@ async fn health_follows_http_status_of_url() {
     host.is_good().await;
     web.show(503, "not now");
     let name = "health-url";
-    let unwell = format!("{name} answered 503, 2 times in a row");
+    let unwell = format!("{name} returned HTTP 503, 2 times in a row");
     host.is_bad(&unwell).await;
     web.show(204, "");
     host.is_good().await;
     web.show(302, "");
-    let elsewhere = format!("{name} answered 302, 2 times in a row");
+    let elsewhere = format!("{name} returned HTTP 302, 2 times in a row");
     host.is_bad(&elsewhere).await;
     assert_eq!(web.connections(), 1, "one connection serves all tries");
     drop(capturing);
@@ -143,11 +143,11 @@ async fn health_follows_http_status_of_url() {
         [
             format!("INFO this host is healthy {group}"),
             format!(
-                "WARN this host is not healthy, and does not lead until it is {group} reason={unwell:?}"
+                "WARN this host is not healthy, and cannot be the leader until it recovers {group} reason={unwell:?}"
             ),
             format!("INFO this host is healthy {group}"),
             format!(
-                "WARN this host is not healthy, and does not lead until it is {group} reason={elsewhere:?}"
+                "WARN this host is not healthy, and cannot be the leader until it recovers {group} reason={elsewhere:?}"
             ),
         ]
     );
@@ -160,7 +160,7 @@ async fn unreachable_health_url_makes_host_unhealthy() {
         timeout: Duration::from_millis(50),
         ..url(&silent)
     };
-    let reason = format!("{} did not answer within 50ms", hurried.what);
+    let reason = format!("{} did not respond within 50ms", hurried.what);
     Host::start(Some(hurried), None, &consul)
         .is_bad(&reason)
         .await;
@@ -169,15 +169,15 @@ async fn unreachable_health_url_makes_host_unhealthy() {
     let address = nobody.local_addr().unwrap();
     drop(nobody);
     let what = ProbeTarget::Url(format!("http://{address}/").parse().unwrap());
-    let reason = format!("{what} gave no answer: Connection refused (os error 111)");
+    let reason = format!("{what} did not respond: Connection refused (os error 111)");
     let mut host = Host::start(Some(probe(what)), None, &consul);
     host.is_bad(&reason).await;
 
     let plain = Server::of_one_page();
     let what = ProbeTarget::Url(format!("https://{}/", plain.address).parse().unwrap());
     let reason = format!(
-        "{what} gave no answer: TLS: received corrupt message of type InvalidContentType; this port does not speak TLS: \
-         write http:// in front of it"
+        "{what} did not respond: TLS: received corrupt message of type InvalidContentType; this port does not use TLS: \
+         start the URL with http://"
     );
     let mut host = Host::start(Some(probe(what)), None, &consul);
     host.is_bad(&reason).await;
@@ -246,7 +246,7 @@ async fn timed_out_health_command_is_killed_with_its_children() {
         timeout: Duration::from_millis(300),
         ..holding(&pipe)
     };
-    let reason = format!("{} did not answer within 300ms", hurried.what);
+    let reason = format!("{} did not respond within 300ms", hurried.what);
     let (_, ended) = ends_of(&pipe);
     let mut host = Host::start(Some(hurried), None, &consul);
     host.is_bad(&reason).await;
@@ -335,7 +335,7 @@ async fn health_follows_watched_consul_check_and_maintenance_mode() {
     let show = |checks: &[String]| consul.show(200, &format!("[{}]", checks.join(",")));
     let mut host = Host::start(None, Some("web-http"), &consul);
     host.is_bad(
-        "check 'web-http' is not visible: register it with this host's agent, or, if it is, the token \
+        "check 'web-http' is not visible: register it with this host's agent; if it is registered, the token \
                  needs node_prefix \"\" { policy = \"read\" } and service_prefix \"\" { policy = \"read\" }",
     )
     .await;
@@ -396,10 +396,11 @@ async fn denied_check_read_makes_host_unhealthy_only_in_watch_mode() {
         .is_good()
         .await;
     Host::of(sources(CheckMode::Watch), &consul)
-        .is_bad("check 'web' cannot be read: consul refuses it")
+        .is_bad("check 'web' cannot be read: Consul denies access")
         .await;
     drop(capturing);
-    let warned = |line: &&String| line.contains("consul does not show the checks of this host");
+    let warned =
+        |line: &&String| line.contains("cannot read this host's Consul checks, so maintenance");
     assert_eq!(
         lines.all().iter().filter(warned).count(),
         2,
@@ -464,7 +465,8 @@ async fn host_is_healthy_only_if_all_checks_pass() {
     std::fs::remove_file(&broken).unwrap();
     host.is_good().await;
     drop(listener);
-    let refused = "accepts no connection: Connection refused (os error 111), 2 times in a row";
+    let refused =
+        "does not accept connections: Connection refused (os error 111), 2 times in a row";
     host.is_bad(&format!("health-port {port} {refused}")).await;
 
     let missing = probe(ProbeTarget::Interface("missing0".to_owned()));

@@ -143,7 +143,8 @@ async fn hook_gets_all_variables_and_its_output_is_logged() {
     drop(capturing);
     assert_eq!(counted(&runs, HookKind::Leader), (0, 1));
     let log = lines.all();
-    let says = |text: &str| format!("INFO hook says group=\"g\" hook=\"on-leader\" line={text:?}");
+    let says =
+        |text: &str| format!("INFO hook output group=\"g\" hook=\"on-leader\" line={text:?}");
     for text in [
         "VIP_ELECTOR_ADDRESS=192.0.2.7",
         "VIP_ELECTOR_ADDRESSES=192.0.2.7 2001:db8::7",
@@ -159,7 +160,7 @@ async fn hook_gets_all_variables_and_its_output_is_logged() {
     assert!(all.contains(r"no\u{1b}[end"), "{all}");
     assert!(!all.contains("exit 3"), "the command is logged: {all}");
     assert!(
-        all.contains("WARN hook failed, going on without") && all.contains("status 3"),
+        all.contains("WARN hook failed, and will not be retried") && all.contains("status 3"),
         "{all}"
     );
 }
@@ -241,7 +242,7 @@ async fn hanging_hook_is_killed_with_its_descendants() {
     drop(capturing);
     let log = lines.all().join("\n");
     assert!(
-        log.contains("did not end within 1s, and was killed"),
+        log.contains("did not finish within 1s, and was killed"),
         "{log}"
     );
     assert_eq!(counted(&runs, HookKind::Leader), (0, 1));

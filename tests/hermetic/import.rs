@@ -98,7 +98,7 @@ vip-elector:
         &[
             "scripts.conf",
             "[root] k:42: notify_master",
-            "`brd 192.0.2.255` is left out",
+            "`brd 192.0.2.255` is not imported",
         ],
     );
 }
@@ -183,7 +183,7 @@ fn imported_hook_receives_same_arguments_as_under_keepalived() {
     let command: String = serde_json::from_str(command).unwrap();
     let (_, said, _) = output(Command::new("/bin/sh").args(["-c", &command]));
     assert_eq!(said, "[a b][$HOME][|][`id`][*][1.2][#!]");
-    has(&text, &["uses no shell"]);
+    has(&text, &["runs commands without a shell"]);
 }
 
 #[test]
@@ -277,7 +277,7 @@ fn includes_are_read_in_order_relative_to_including_file() {
         &run_in(folder.path(), &["import", "k"]).unwrap(),
         &[
             "priority: 2",
-            "d/1.conf:1: priority: left out",
+            "d/1.conf:1: priority: not imported",
             "k:4: include: no file",
         ],
     );
@@ -289,20 +289,20 @@ fn malformed_or_unbounded_keepalived_config_is_rejected() {
         ("", "no `vrrp_instance`"),
         ("vrrp_instance a {\n", "k:1: this `{` is never closed"),
         ("\n}", "k:2: this `}`"),
-        ("vrrp_instance a { }", "needs an address"),
+        ("vrrp_instance a { }", "needs a VIP"),
         (&instance("").repeat(2), "twice"),
         (&instance("").replace(".10", ".10/33"), "k:1: vrrp_instance"),
         (
             &instance(r#"notify "sh -c \"a b\"""#),
-            "k:3: notify: it has an open quote, or a backslash",
+            "k:3: notify: the command has an unclosed quote, or a backslash",
         ),
         ("include k", "contains itself"),
         ("$A=x $A\n$A", "contains itself"),
         (&"a {\n".repeat(100), "too deeply"),
         (&"#\n".repeat(600_000), "too large"),
         ("include missing", "cannot read missing"),
-        ("include pipe", "no regular file"),
-        ("include /dev/zero", "no regular file"),
+        ("include pipe", "not a regular file"),
+        ("include /dev/zero", "not a regular file"),
         (&format!("include {}x", "*/".repeat(30)), "too many files"),
     ] {
         let folder = folder_with(file);
@@ -356,7 +356,7 @@ fn init_evaluates_keepalived_config_separately_for_each_host() {
             serde_json::from_slice(&fs::read(folder.path().join(path)).unwrap()).unwrap();
         file["machine"]["groups"].to_string()
     };
-    has(&init("--from k").unwrap(), &["no --host is called c"]);
+    has(&init("--from k").unwrap(), &["no --host is named c"]);
     has(&groups("a.join"), &["\"priority\",7"]);
     has(&groups("b.join"), &["\"priority\",9"]);
 
@@ -390,7 +390,7 @@ fn init_and_join_print_only_notes_about_behaviour_changes() {
     ];
     has(&said[0], &["no health check"]);
     for said in said {
-        has(&said, &["[lost] k:4: track_file", "without its sandbox"]);
+        has(&said, &["[lost] k:4: track_file", "without a sandbox"]);
         assert!(!said.contains("advert_int"), "{said}");
     }
 }

@@ -29,7 +29,7 @@ fn effective_weight_combined_with_another_check_is_rejected() {
         assert_eq!(result.is_err(), is_refused, "{tracked} {more}");
         match result {
             Ok(text) => assert!(!text.contains("health-mode"), "{text}"),
-            Err(why) => has(&why, &["track_script: it has a weight"]),
+            Err(why) => has(&why, &["track_script: a weighted check cannot be combined"]),
         }
     }
 }
@@ -163,7 +163,7 @@ fn import_reports_pgrep_matching_daemon_and_hook_stopping_keepalived() {
     has(
         &import(file).unwrap(),
         &[
-            "it finds VI_nginx.yml",
+            "it matches VI_nginx.yml",
             "[script] k:8: notify_fault: the command stops keepalived",
         ],
     );

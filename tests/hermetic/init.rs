@@ -51,7 +51,7 @@ fn each_machine_gets_private_join_file_with_only_its_key() {
     assert!(
         run(folder.path(), THREE)
             .unwrap_err()
-            .contains("overwrites nothing")
+            .contains("never overwrites files")
     );
     assert_eq!(read(), texts);
 }
@@ -84,7 +84,7 @@ fn shared_vip_config_is_written_once_and_never_overwritten() {
     assert!(
         run(folder.path(), alone)
             .unwrap()
-            .contains("stays as it is")
+            .contains("already exists and was kept")
     );
     assert_eq!(read("addresses/vip.yml").unwrap(), shared);
 }
@@ -94,7 +94,11 @@ fn update_without_changes_prints_renewal_and_replacement_steps() {
     let folder = tempfile::tempdir().unwrap();
     run(folder.path(), THREE).unwrap();
     let said = run(folder.path(), "init --update ca --output new").unwrap();
-    for words in ["To renew", "only that one", "your folder addresses"] {
+    for words in [
+        "To renew",
+        "only that machine's file",
+        "your addresses directory",
+    ] {
         assert!(said.contains(words), "{said}");
     }
 }
@@ -145,7 +149,7 @@ fn comma_separated_vip_list_is_rejected() {
             folder.path(),
             &format!("init --update ca --output new {flag}"),
         );
-        assert!(said.expect_err(flag).contains("nothing has changed"));
+        assert!(said.expect_err(flag).contains("nothing was changed"));
     }
 }
 
@@ -212,7 +216,7 @@ fn join_installs_config_from_format_1_file() {
     fs::write(&path, format!("{{\"machine\": {}}}", made["key"])).unwrap();
     let said = run(folder.path(), "join one.join --output root").unwrap_err();
     assert!(
-        said.contains("copy it again") && !said.contains("PRIVATE"),
+        said.contains("copy the file again") && !said.contains("PRIVATE"),
         "{said}"
     );
 }
@@ -345,9 +349,9 @@ fn invalid_or_oversized_join_file_is_rejected_with_short_error() {
             "at most 255",
         ),
         ("/key", json!(" ".repeat(4 << 20)), "larger than 4 MiB"),
-        ("/machine/name", json!("lb9"), "not one of its site"),
+        ("/machine/name", json!("lb9"), "its site does not list"),
         ("/site/ca", json!(expired), "clock"),
-        ("/site/ca", good["certificate"].clone(), "another CA"),
+        ("/site/ca", good["certificate"].clone(), "a different CA"),
     ] {
         let mut bad = good.clone();
         *bad.pointer_mut(place).unwrap() = value;

@@ -47,7 +47,10 @@ fn status_check_times_out_as_unknown_if_config_read_hangs() {
     let file = folder.path().join("vip.yml");
     nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
     let began = Instant::now();
-    is_unknown(&["--config", file.to_str().unwrap()], "within 4.5s");
+    is_unknown(
+        &["--config", file.to_str().unwrap()],
+        "timed out after 4.5s",
+    );
     // Allow more than the 4.5 s limit, because a busy machine can take seconds to start the
     // program.
     assert!(began.elapsed() < Duration::from_secs(10));

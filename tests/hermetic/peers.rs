@@ -234,7 +234,7 @@ async fn bind_error_names_address_in_use() {
     let error = PeerSocket::bind(taken).await.unwrap_err();
     assert_eq!(
         error.to_string(),
-        format!("listening for other hosts on udp {taken}")
+        format!("cannot listen for other hosts on UDP {taken}")
     );
 }
 

@@ -59,11 +59,14 @@ fn listen_and_health_options_accept_bare_port() {
     all_are(
         Verdict::Refused,
         &[
-            ("peer-listen: 0", "is no address"),
-            ("peer-listen: localhost:8549", "is no address"),
-            ("listen: 65536", "is no address"),
-            ("health-port: localhost:0", "is no port"),
-            ("health-port: db1:5432", "an IP address"),
+            ("peer-listen: 0", "is not a valid listen address"),
+            (
+                "peer-listen: localhost:8549",
+                "is not a valid listen address",
+            ),
+            ("listen: 65536", "is not a valid listen address"),
+            ("health-port: localhost:0", "is not a valid port"),
+            ("health-port: db1:5432", "localhost:443 or 192.0.2.11:443"),
         ],
     );
 }
@@ -111,10 +114,10 @@ fn invalid_route_is_rejected_with_reason() {
                 "routes: default table isp",
                 "main, default, local or a number",
             ),
-            ("routes: default mtu 65521", "from 68 to 65520"),
-            ("routes: fd00::/8 mtu 1279", "from 1280"),
+            ("routes: default mtu 65521", "range 68 to 65520"),
+            ("routes: fd00::/8 mtu 1279", "range 1280"),
             ("routes: default mtu lock", "nothing after `mtu`"),
-            ("routes: default proto 0", "from 1 to 255"),
+            ("routes: default proto 0", "range 1 to 255"),
         ],
     );
 }
@@ -124,10 +127,10 @@ fn route_without_prefix_length_warns_and_becomes_host_route() {
     all_are(
         Verdict::Warned,
         &[
-            ("routes: 0.0.0.0 via 192.0.2.1", "write `default`"),
+            ("routes: 0.0.0.0 via 192.0.2.1", "use `default`"),
             ("routes: 0.0.0.0 via 192.0.2.1", "route: 0.0.0.0/32 via"),
-            ("routes: ':: via fe80::1'", "write `default`"),
-            ("routes: 10.2.0.0 via 192.0.2.1", "write the prefix length"),
+            ("routes: ':: via fe80::1'", "use `default`"),
+            ("routes: 10.2.0.0 via 192.0.2.1", "use a prefix length"),
         ],
     );
     all_are(
@@ -145,7 +148,7 @@ fn route_indistinguishable_from_system_route_causes_warning() {
         Verdict::Warned,
         &[(
             "routes: fd00::/8 proto static metric 1024",
-            "would be removed",
+            "could remove an identical route",
         )],
     );
     all_are(
@@ -164,10 +167,16 @@ fn keepalived_weight_in_health_check_is_ignored_with_warning() {
         &[
             (
                 "health-interface: eth1 weight -20",
-                "keepalived's, and ignored",
+                "keepalived syntax and is ignored",
             ),
-            ("health-unit: haproxy weight 2", "keepalived's, and ignored"),
-            ("health-interface: eth1 weight 0 reverse", "never leads"),
+            (
+                "health-unit: haproxy weight 2",
+                "keepalived syntax and is ignored",
+            ),
+            (
+                "health-interface: eth1 weight 0 reverse",
+                "can never be the leader",
+            ),
         ],
     );
     let (_, said) = check(
@@ -182,7 +191,7 @@ fn keepalived_weight_in_health_check_is_ignored_with_warning() {
 
 #[test]
 fn unquoted_brackets_are_rejected_with_quoting_hint() {
-    let advice = "the whole command in quotes";
+    let advice = "quote the whole command";
     all_are(
         Verdict::Refused,
         &[
@@ -191,7 +200,7 @@ fn unquoted_brackets_are_rejected_with_quoting_hint() {
             ("health-command: [ ! -f x ]", advice),
             ("health-command: [ \"$(a)\" = b ]", advice),
             ("on-leader: [ -f x ] && y", advice),
-            ("peer-listen: [::]:8547", "the address in quotes"),
+            ("peer-listen: [::]:8547", "quote the address"),
         ],
     );
 }
@@ -203,7 +212,7 @@ fn ip_command_syntax_in_vip_is_rejected_with_yaml_hint() {
         &[
             (
                 "addresses: [10.0.0.1/24 dev eth1]",
-                "`ip: 10.0.0.1/24` alone, and `interface: eth1`",
+                "only `ip: 10.0.0.1/24`, and `interface: eth1`",
             ),
             (
                 "addresses: 10.0.0.1 dev eth1 label eth1:1",
@@ -222,7 +231,7 @@ fn ip_command_syntax_in_vip_is_rejected_with_yaml_hint() {
 
 #[test]
 fn keepalived_directive_in_config_gets_migration_hint() {
-    let stays = "the address stays where it is";
+    let stays = "the VIP does not move back";
     all_are(
         Verdict::Refused,
         &[

@@ -12,7 +12,7 @@ use super::Host;
 fn taken(option: &str) -> Option<BTreeSet<String>> {
     let host = Host::minimal("").argument(format!("--{option}=?"));
     let refusal = host.load().err()?.to_string();
-    let begin = format!("{option} \"?\" (flag --{option}) is not known; write ");
+    let begin = format!("{option} \"?\" (flag --{option}) is invalid; use ");
     let listed = refusal.lines().find_map(|line| line.strip_prefix(&begin))?;
     let words = listed.split(", ").flat_map(|part| part.split(" or "));
     Some(words.map(str::to_owned).collect())
@@ -50,15 +50,15 @@ fn misspelled_option_or_keyword_gets_suggestion() {
     for (text, expected) in [
         (
             "vip-elector: {check_id: web}",
-            "check_id (/etc/vip-manager.yml line 3, key `vip-elector.check_id`) is not known; did you mean check-id?",
+            "check_id (/etc/vip-manager.yml line 3, key `vip-elector.check_id`) is unknown; did you mean check-id?",
         ),
         (
             "vip-elector: {check-id: web, check-mode: wach}",
-            "check-mode \"wach\" (/etc/vip-manager.yml line 3, key `vip-elector.check-mode`) is not known; did you mean watch?",
+            "check-mode \"wach\" (/etc/vip-manager.yml line 3, key `vip-elector.check-mode`) is unknown; did you mean watch?",
         ),
         (
             "trigger_value: web1\nip: x",
-            "trigger_value (/etc/vip-manager.yml line 3, key `trigger_value`) is not known; did you mean trigger-value?",
+            "trigger_value (/etc/vip-manager.yml line 3, key `trigger_value`) is unknown; did you mean trigger-value?",
         ),
     ] {
         let host = Host::minimal(text).argument("--manage-vip");
@@ -69,7 +69,7 @@ fn misspelled_option_or_keyword_gets_suggestion() {
     assert!(
         config
             .describe()
-            .contains("did you mean check-id, indented below `vip-elector:`?"),
+            .contains("did you mean check-id, indented under `vip-elector:`?"),
         "{}",
         config.describe()
     );

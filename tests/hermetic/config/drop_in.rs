@@ -191,7 +191,7 @@ fn unquoted_value_that_vip_manager_would_convert_is_rejected() {
         ("2024-01-31", "a date"),
     ] {
         let refusal = Host::minimal(&format!("trigger-value: {written}\n")).refusal();
-        let why = format!("is without quotes, and vip-manager takes it for {read}; ");
+        let why = format!("is unquoted, so vip-manager reads it as {read}; ");
         assert!(refusal.contains(&why), "{refusal}");
         let config = Host::minimal(&format!("trigger-value: '{written}'\n")).good();
         assert_eq!(config.groups[0].trigger_value, written);

@@ -42,9 +42,9 @@ fn valid_consul_addresses_are_normalised_to_urls() {
 
 #[test]
 fn invalid_consul_address_is_rejected_with_advice() {
-    let decimal = "write its four numbers in decimal, without leading zeros, like 10.20.30.40";
-    let forms = "write host:port, http://host:port, https://host:port or unix:///path";
-    let brackets = "write it in brackets, like http://[2001:db8::1]:8500";
+    let decimal = "use four decimal numbers without leading zeros, like 10.20.30.40";
+    let forms = "use host:port, http://host:port, https://host:port or unix:///path";
+    let brackets = "without brackets; write it like http://[2001:db8::1]:8500";
     for (text, advice) in [
         ("http://010.020.030.040:8500", decimal),
         ("127.1:8500", decimal),
@@ -52,19 +52,19 @@ fn invalid_consul_address_is_rejected_with_advice() {
         ("http://2130706433", decimal),
         ("http://%31%32%37.0.0.1", decimal),
         ("10.0.0.256:8500", forms),
-        ("8500", "write http://127.0.0.1:8500"),
-        (":8500", "write http://127.0.0.1:8500"),
-        ("https://:8501", "write https://127.0.0.1:8501"),
-        ("/var/run/consul.sock", "write unix:///var/run/consul.sock"),
-        ("unix:/run/consul.sock", "write unix:///run/consul.sock"),
-        ("unix://run/consul.sock", "write unix:///path/to/socket"),
-        ("http//consul:8500", "write http://consul:8500"),
-        ("https:/consul:8501", "write https://consul:8501"),
-        ("http://http://consul:8500", "write http://consul:8500"),
-        ("http://https://consul:8501", "write https://consul:8501"),
+        ("8500", "use http://127.0.0.1:8500"),
+        (":8500", "use http://127.0.0.1:8500"),
+        ("https://:8501", "use https://127.0.0.1:8501"),
+        ("/var/run/consul.sock", "use unix:///var/run/consul.sock"),
+        ("unix:/run/consul.sock", "use unix:///run/consul.sock"),
+        ("unix://run/consul.sock", "use unix:///path/to/socket"),
+        ("http//consul:8500", "use http://consul:8500"),
+        ("https:/consul:8501", "use https://consul:8501"),
+        ("http://http://consul:8500", "use http://consul:8500"),
+        ("http://https://consul:8501", "use https://consul:8501"),
         (
             "http://unix:///run/consul.sock",
-            "write unix:///run/consul.sock",
+            "use unix:///run/consul.sock",
         ),
         ("http:///consul:8500", forms),
         ("//consul:8500", forms),
@@ -76,7 +76,7 @@ fn invalid_consul_address_is_rejected_with_advice() {
         ("http://consul:0", forms),
         ("::1", brackets),
         ("http://2001:db8::1:8500", brackets),
-        ("http://{{consul}}:8500", "write the value"),
+        ("http://{{consul}}:8500", "replace it with the value"),
     ] {
         for host in told(text) {
             let refusal = host.refusal();
@@ -97,7 +97,7 @@ fn url_path_is_ignored_only_in_dcs_endpoints() {
         assert_eq!(address(&host), plain);
         let warnings = super::warnings(&host.good());
         assert!(
-            warnings.contains("`addr` below `vip-elector:`"),
+            warnings.contains("`addr` under `vip-elector:`"),
             "{warnings}"
         );
     }

@@ -66,7 +66,7 @@ fn missing_dcs_type_means_etcd_unless_endpoint_has_consul_port() {
     let with = |endpoint| Host::with_file(format!("trigger-key: a\ndcs-endpoints: {endpoint}\n"));
     let config = with("http://10.0.0.1:2379").good();
     assert_eq!(config.store, StoreKind::Etcd);
-    assert!(warnings(&config).contains("which means etcd"));
+    assert!(warnings(&config).contains("so etcd is assumed"));
     assert!(
         with("http://10.0.0.1:8500")
             .refusal()
@@ -80,11 +80,11 @@ fn store_type_cannot_be_mixed_or_changed_by_reload() {
         "{dcs-type: etcd, trigger-key: a}",
         "{dcs-type: consul, trigger-key: b}",
     );
-    assert!(mixed.refusal().contains("one process has one value"));
+    assert!(mixed.refusal().contains("applies to the whole daemon"));
     let changes = Host::minimal("").good().restart_for(&etcd("").good());
     assert_eq!(
         Vec::from_iter(changes.iter().map(ToString::to_string)),
-        ["dcs-type from consul to etcd, because the sessions and the keys are there"]
+        ["dcs-type from consul to etcd, because the daemon's sessions and keys are stored there"]
     );
 }
 
@@ -95,7 +95,10 @@ fn etcd_ttl_below_10s_is_raised_with_warning() {
     for (ttl, is_raised) in [("1s", true), ("9s", true), ("10s", false)] {
         let config = etcd("").argument(format!("--ttl={ttl}")).good();
         assert_eq!(config.groups[0].session.ttl.as_secs(), 10);
-        assert_eq!(warnings(&config).contains("is raised to 10s"), is_raised);
+        assert_eq!(
+            warnings(&config).contains("is raised to the minimum of 10s"),
+            is_raised
+        );
     }
 }
 
@@ -109,7 +112,11 @@ fn etcd_trigger_key_is_not_normalised() {
         assert!(with(key).refusal().starts_with("trigger-key"), "{key}");
     }
     let nested = two_files("trigger-key: /a/lock", "trigger-key: /a").argument("--dcs-type=etcd");
-    assert!(nested.refusal().contains("a part of the lock of /d/b.yml"));
+    assert!(
+        nested
+            .refusal()
+            .contains("collides with the lock keys of /d/b.yml")
+    );
 }
 
 #[test]

@@ -136,11 +136,11 @@ fn legacy_names_work_and_warnings_give_current_names() {
     );
     let said = warnings(&host.good());
     for words in [
-        "write netmask",
-        "write interface",
-        "write dcs-type",
-        "write trigger-key",
-        "the address's class",
+        "rename it to netmask",
+        "rename it to interface",
+        "rename it to dcs-type",
+        "rename it to trigger-key",
+        "the address class",
     ] {
         assert!(said.contains(words), "{words} in {said}");
     }

@@ -95,7 +95,7 @@ fn lock_delay_scaled_for_many_groups_is_labelled_as_such() {
     };
     assert_eq!(
         origin(" lock-delay: 5s"),
-        Some("longer for this many addresses")
+        Some("default, raised for this many VIPs")
     );
     assert_eq!(origin(" ttl: 10s"), Some("default"));
 }
@@ -124,8 +124,8 @@ fn group_accepts_several_ipv4_and_ipv6_vips() {
     assert_eq!(unmanaged.groups[0].vips, []);
     assert_eq!(
         warnings(&unmanaged),
-        "addresses (/etc/vip-elector/groups/a.yml line 9, key `vip-elector.addresses`) means nothing without manage-vip; \
-         add that, or leave this out\n"
+        "addresses (/etc/vip-elector/groups/a.yml line 9, key `vip-elector.addresses`) has no effect without manage-vip; \
+         add that, or remove this setting\n"
     );
 }
 
@@ -199,7 +199,7 @@ fn too_many_groups_are_rejected_except_by_operator_commands() {
     let host = with_keys(&keys);
     let refusal = host.load().err().unwrap().to_string();
     assert!(
-        refusal.starts_with("config-dir has 10001 groups, and a process runs 10000 at most;"),
+        refusal.starts_with("config-dir has 10001 groups, but the limit is 10000;"),
         "{refusal}"
     );
     let (config, problems) = host.usable().unwrap();
@@ -213,8 +213,8 @@ fn more_than_2000_groups_cause_warning() {
     assert_eq!(warnings_of(&keys[1..]), "");
     assert_eq!(
         warnings_of(&keys),
-        "trigger-key is set for 2001 groups; with more than 2000, hosts do not vouch for a leader while consul is silent, \
-         and a lock-delay that is not set is 10s\n"
+        "trigger-key is set for 2001 groups; with more than 2000, leaders lose their VIPs while Consul is unreachable, \
+         and the default lock-delay is 10s\n"
     );
 }
 
@@ -235,8 +235,8 @@ fn more_than_500_ipv6_vips_cause_warning() {
     assert_eq!(said(&files[1..]), "");
     assert_eq!(
         said(&files),
-        "ip is an IPv6 address 501 times; with more than 500, Linux needs so long to prolong them that a lock-delay \
-         that is not set is 10s; one host has held 2000\n"
+        "ip is set to 501 IPv6 VIPs; Linux is slow to refresh more than 500, so the default \
+         lock-delay is 10s (tested with up to 2000 on one host)\n"
     );
 }
 

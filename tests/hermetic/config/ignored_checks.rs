@@ -163,9 +163,9 @@ fn overridden_health_check_causes_warning() {
     for (name, a, b) in CHECKS {
         let flag = |value| format!("--{name}={value}");
         let file = || own(&format!("{name}: {a}"));
-        assert_warns(&file().argument(flag(b)), name, "is ignored");
+        assert_warns(&file().argument(flag(b)), name, "is overridden by");
         let mappings = own(&format!("{name}: {a}\nVIP-Elector:\n  {name}: {b}"));
-        assert_warns(&mappings, name, "is ignored");
+        assert_warns(&mappings, name, "is overridden by");
         let same = file().argument(flag(a)).argument(flag(a));
         assert_eq!(warnings(&same.good()), "");
         own(&format!("{name}: {a}\n  {name}: {b}")).refusal();

@@ -29,7 +29,7 @@ fn interface_is_inferred_only_with_machine_file_and_unique_subnet() {
     assert!(host(&whole).refusal().contains("interface"));
 
     let host = host(&SHARED.replace("10.1.9.9/16", "fd00::9/64"));
-    assert!(host.refusal().contains("a network that this host is in"));
+    assert!(host.refusal().contains("one of this host's networks"));
     let line =
         |prefix, name| format!("fd000000000000000000000000000001 02 {prefix} 00 80 {name}\n");
     let host = host.file(
@@ -53,7 +53,11 @@ fn local_file_overrides_shared_file_except_trigger_key() {
     assert_eq!((&*group.vips[0].interface, group.priority), ("bond0", 7));
     assert_eq!(config.peers.unwrap().listen.to_string(), "10.2.0.1:9");
     with("# nothing yet\r\n").good();
-    assert!(with("trigger-key: other").refusal().contains("contradicts"));
+    assert!(
+        with("trigger-key: other")
+            .refusal()
+            .contains("conflicts with")
+    );
 }
 
 #[test]
@@ -65,7 +69,7 @@ fn shared_file_must_not_contradict_machine_file() {
     ] {
         let said = host(&shared).refusal();
         assert!(
-            said.contains("contradicts /etc/v/etcd/machine.yml"),
+            said.contains("conflicts with /etc/v/etcd/machine.yml"),
             "{said}"
         );
     }
@@ -124,7 +128,7 @@ fn unused_local_file_causes_warning() {
         let path = format!("/etc/v/local/{name}");
         let said = host(SHARED).file(&path, "").good().describe();
         assert_eq!(
-            said.contains(&format!("nothing reads {path}")),
+            said.contains(&format!("{path} is ignored")),
             is_named,
             "{said}"
         );

@@ -56,7 +56,7 @@ fn ca_bundle_is_read_completely_in_any_encoding() {
 #[test]
 fn malformed_pem_block_is_rejected_with_line_number() {
     let second = PEM_CA.lines().count() + 1;
-    let own_line = |line| format!("line {line} holds more than `-----BEGIN");
+    let own_line = |line| format!("-----` in line {line}; put that marker on its own line");
     let glued = format!("{}{PEM_STRANGER}", PEM_CA.trim_end());
     let indented = format!("{PEM_CA}  {}", PEM_STRANGER.replace('\n', "\n  "));
     let marked = format!("{PEM_CA}\u{feff}{PEM_STRANGER}");
@@ -69,7 +69,7 @@ fn malformed_pem_block_is_rejected_with_line_number() {
         (&PEM_CA.replace('\n', ""), own_line(1)),
         (
             &mixed,
-            format!("line {second} begins a certificate in a form of OpenSSL's own"),
+            format!("a certificate in an OpenSSL-specific format at line {second};"),
         ),
         (&trusted, "openssl x509 -in OLD -out NEW".to_owned()),
     ] {
@@ -117,7 +117,9 @@ fn private_key_is_read_from_file_with_bom_or_utf16() {
     let line = PEM_CERTIFICATE.lines().count();
     let refusal = host(glued.as_bytes()).refusal();
     assert!(
-        refusal.contains(&format!("line {line} holds more than")),
+        refusal.contains(&format!(
+            "-----` in line {line}; put that marker on its own line"
+        )),
         "{refusal}"
     );
 }

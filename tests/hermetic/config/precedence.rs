@@ -93,10 +93,7 @@ fn consul_token_comes_from_highest_precedence_source() {
         assert_eq!(token.expose_secret(), *winner);
     }
     let shown = warnings(&Host::minimal("").argument("--token=flag").good());
-    assert!(
-        shown.contains("every user of this host can read it"),
-        "{shown}"
-    );
+    assert!(shown.contains("every local user can read it"), "{shown}");
     assert!(Host::minimal("").good().access.token.is_none());
 }
 
@@ -198,14 +195,15 @@ fn legacy_environment_variables_are_accepted_with_warning() {
     assert_eq!(config.groups[0].trigger_key, "other");
     assert_eq!(
         warnings(&config),
-        "VIP_KEY (environment VIP_KEY) is an older name, which only vip-manager up to 4.2 reads; write VIP_TRIGGER_KEY\n"
+        "VIP_KEY (environment VIP_KEY) is an old name that only vip-manager 4.2 and earlier read; \
+         rename it to VIP_TRIGGER_KEY\n"
     );
     let config = Host::minimal("").variable("VIP_KEY", "other").good();
     assert_eq!(config.groups[0].trigger_key, "service/db/leader");
     assert_eq!(
         warnings(&config),
-        "VIP_KEY (environment VIP_KEY) has an older name, and /etc/vip-manager.yml line 2, key `trigger-key` counts, as in \
-         vip-manager 5; leave the older one out\n"
+        "VIP_KEY (environment VIP_KEY) uses an old name and is overridden by /etc/vip-manager.yml \
+         line 2, key `trigger-key`, as in vip-manager 5; remove the old name\n"
     );
     assert_eq!(
         warnings(&Host::minimal("").variable("VIP_CONSUL_TOKEN", "x").good()),
@@ -346,7 +344,7 @@ fn health_url_pointing_at_vip_causes_warning() {
         warnings(&host.argument(more).good())
     };
     let said = asks("http://192.168.0.9:8080/health", "--manage-vip");
-    assert!(said.contains("asks the virtual IP"), "{said}");
+    assert!(said.contains("checks the VIP itself"), "{said}");
     for (url, more) in [
         ("http://127.0.0.1/health", "--manage-vip"),
         ("http://192.168.0.9/health", "--manage-vip=false"),

@@ -24,11 +24,11 @@ fn read(flag: &str, bytes: &[u8], of: fn(Access) -> Option<SecretString>) -> Str
 fn token_file_must_contain_only_bare_token() {
     let file = |holds: &str| {
         format!(
-            "token-file \"/s\" (flag --token-file) holds {holds}; write the value alone into it"
+            "token-file \"/s\" (flag --token-file) contains {holds}; write only the value into the file"
         )
     };
     let (assignment, json) = (
-        file("NAME=value, as a file of variables does"),
+        file("a NAME=value assignment"),
         file("JSON, or a value in quotes"),
     );
     for (bytes, expected) in [

@@ -106,7 +106,7 @@ fn html_page_is_served_only_if_client_accepts_html() {
     for accept in ["*/*", "text/plain", "application/json, text/*"] {
         let text = get(&board, "/", accept);
         assert_eq!((text.status.code(), text.content_type), ("200", http::TEXT));
-        assert!(text.body.contains("/metrics  for Prometheus"));
+        assert!(text.body.contains("/metrics  Prometheus metrics"));
     }
     for path in ["/status", "/livez", "/readyz", "/leader"] {
         let [browser, program] = [accepts, "*/*"].map(|accept| {
@@ -186,7 +186,7 @@ fn overview_describes_each_kind_of_problem() {
         heard: clock::now(),
     });
     let taken = overview(&board([taken]), "");
-    let why = "web1: another machine says that it has 192.0.2.10, too: the one with the MAC 02:00:00:00:00:07";
+    let why = "web1: another machine (MAC 02:00:00:00:00:07) also claims 192.0.2.10";
     assert!(words(&taken["group"]["problems"])[0].starts_with(why));
     let mut unreached = led("a", &["web1", "web2"], &[]);
     then(&mut unreached, |status| {
@@ -197,7 +197,7 @@ fn overview_describes_each_kind_of_problem() {
     let problem = &unreached["group"]["problems"][0];
     assert_eq!(problem["level"], "down");
     let what = problem["what"].as_str().unwrap();
-    let why = "web1: 2 of 2 standbys get no answer from ";
+    let why = "web1: 2 of 2 standbys get no response from ";
     assert!(what.starts_with(why), "{what}");
     let mut unanswered = standby("a");
     unanswered.about.vips = leader("a").about.vips;
@@ -205,7 +205,7 @@ fn overview_describes_each_kind_of_problem() {
         status.address_answers = Some(false)
     });
     let unanswered = overview(&board([unanswered]), "");
-    let why = "web1: this host gets no answer from ";
+    let why = "web1: this host gets no response from ";
     let said = words(&unanswered["group"]["problems"]);
     assert!(said.iter().any(|what| what.starts_with(why)), "{said:?}");
     let mut deaf = standby("a");
@@ -220,7 +220,7 @@ fn overview_describes_each_kind_of_problem() {
     let mut alone = deaf.clone();
     then(&mut alone, |status| status.holder = None);
     let deaf = overview(&board([deaf]), "");
-    let why = "it is not known whether a host has the address: no answer";
+    let why = "cannot tell whether any host has the VIP: no answer";
     assert!(words(&deaf["group"]["problems"])[0].starts_with(why));
     let alone = &overview(&board([alone]), "")["group"];
     assert_eq!(
@@ -241,7 +241,7 @@ fn overview_describes_each_kind_of_problem() {
     let free = overview(&board([free]), "");
     let problem = &free["group"]["problems"][0];
     assert_eq!(problem["level"], "down");
-    let why = "web1 cannot lead: http://127.0.0.1/ answers 500; mend that on web1";
+    let why = "web1 cannot lead: http://127.0.0.1/ answers 500; fix the problem on web1";
     assert_eq!(free["group"]["verdict"]["reasons"][0]["remedy"], why);
 }
 
@@ -291,12 +291,12 @@ fn check_output_is_shown_once() {
         at: String::new(),
         from: Some("web1".to_owned()),
         to: "web2".to_owned(),
-        cause: Some(format!("web1 was not healthy: {reason}")),
+        cause: Some(format!("web1 was unhealthy: {reason}")),
     }]);
     let group = &overview(&board([group]), "")["group"];
     let shown = ["problems", "hosts", "changes", "moves"].map(|part| group[part].to_string());
     assert_eq!(shown.concat().matches("<html>").count(), 1, "{group:#}");
-    assert_eq!(group["moves"][0]["cause"], "web1 was not healthy");
+    assert_eq!(group["moves"][0]["cause"], "web1 was unhealthy");
 }
 
 fn lock(state: LockState) -> LockRead {

@@ -36,19 +36,19 @@ fn standby_reports_reason_for_not_leading() {
         then(&mut group, change);
         group.why().unwrap()
     };
-    assert_eq!(why(|_| ()), "nobody leads, and this host asks for the lock");
+    assert_eq!(why(|_| ()), "no leader; trying to acquire the lock");
     assert_eq!(
         why(|status| status.ending = Some(Ending::Unlocked)),
-        "nobody leads, and this host asks for the lock; it led last until: the trigger key is no longer locked: \
-         consul ended the session, or somebody unlocked it"
+        "no leader; trying to acquire the lock again (stepped down earlier: the trigger key was \
+         unlocked, either manually or when Consul ended the session)"
     );
     assert_eq!(
         why(|status| status.blocker = Some(Blocker::InterfaceDown)),
-        "the address cannot be held here: the interface is down or has no carrier"
+        "cannot hold the VIP: the interface is down or has no carrier"
     );
     assert_eq!(
         why(|status| status.phase = Phase::Joining),
-        "it is getting a session"
+        "creating a session in the store"
     );
 }
 
@@ -114,31 +114,31 @@ fn reason_for_not_leading_is_dated_from_its_onset() {
     let bad = |status: &mut Status| status.health = Health::Bad("it answers 500".into());
     when(
         |status| status.phase = Phase::Standby,
-        "it is not known yet whether this host is healthy",
+        "waiting for a health check result",
         Some(6),
         None,
     );
     when(
         bad,
-        "this host is not healthy: it answers 500",
+        "unhealthy: it answers 500",
         Some(7),
         Some("it answers 500"),
     );
     when(
         |status| status.health = Health::Bad("no answer".into()),
-        "this host is not healthy: no answer",
+        "unhealthy: no answer",
         Some(7),
         Some("no answer"),
     );
     when(
         |status| status.drained = true,
-        "this host is drained, until `vip-elector resume` ends that",
+        "the host is drained until you run `vip-elector resume`",
         Some(9),
         None,
     );
     when(
         |status| status.drained = false,
-        "this host is not healthy: no answer",
+        "unhealthy: no answer",
         Some(10),
         Some("no answer"),
     );
@@ -147,9 +147,9 @@ fn reason_for_not_leading_is_dated_from_its_onset() {
         let (session, value) = (SessionId::new("6a5c"), "web2".into());
         status.holder = Some(Holder { session, value });
     };
-    when(led, "web2 leads", None, None);
+    when(led, "web2 is the leader", None, None);
     let blocked = |status: &mut Status| status.blocker = Some(Blocker::InterfaceDown);
-    let down = "the address cannot be held here: the interface is down or has no carrier";
+    let down = "cannot hold the VIP: the interface is down or has no carrier";
     when(blocked, down, Some(12), Some(down));
     fn trouble(status: &mut Status, kind: FailureKind, message: &str) {
         status.phase = Phase::Joining;
@@ -195,7 +195,7 @@ fn report_shows_remaining_lock_delay() {
         // The text contains no countdown, because it is also sent to systemd.
         assert_eq!(
             report.why.unwrap(),
-            "it waits until a leader that was lost cannot have the address any more"
+            "waiting until the lost leader can no longer have the VIP"
         );
     }
     at(&mut group, 2, |status| {
@@ -203,7 +203,12 @@ fn report_shows_remaining_lock_delay() {
     });
     let report = group.report(NOW);
     assert_eq!(report.lock_delay_left_ms, None);
-    assert!(report.why.unwrap().contains("consul refuses the lock"));
+    assert!(
+        report
+            .why
+            .unwrap()
+            .contains("waiting for Consul's lock-delay")
+    );
     // An unhealthy host reports no lock-delay countdown, because its health is what keeps it from
     // leading.
     at(&mut group, 3, |status| {

@@ -65,7 +65,7 @@ fn readyz_requires_candidacy_and_livez_requires_running_loop() {
     let view = view(vec![leader("a"), standby("b")]);
     assert_eq!(
         ask(&view, NOW, "/readyz").body,
-        "a: leader\nb: this host is not healthy: http://127.0.0.1/ answers 500\n"
+        "a: leader\nb: unhealthy: http://127.0.0.1/ answers 500\n"
     );
     assert_eq!(code(&view, NOW + Duration::from_secs(4), "/livez"), "200");
     let stuck = ask(&view, NOW + Duration::from_secs(60), "/livez");
@@ -95,7 +95,7 @@ fn readyz_names_problems_that_do_not_decide_its_status() {
         (status.health, status.cut_off) = (Health::Stale, true)
     });
     let body = ask(&view(vec![unfit]), NOW, "/readyz").body;
-    let reasons = "; health: not known any more; network: nobody answers this host";
+    let reasons = "; health: not known any more; network: no machine on the VIP's network responds";
     assert!(body.contains(reasons), "{body}");
 }
 
