@@ -31,14 +31,14 @@ mod series;
 mod service;
 mod speed;
 mod subject;
-pub(crate) mod verdict;
+mod verdict;
 
 use std::{io, thread};
 
 use thiserror::Error;
 use vip_store::access::{Endpoint, StoreKind};
 
-use self::examine::Examination;
+pub(crate) use self::examine::Examination;
 use self::report::{Findings, Report, Subject};
 use crate::config::{Config, ProbeTarget, Problems};
 use crate::daemon::store::{AccessError, AdminClient};
@@ -69,42 +69,55 @@ pub(crate) enum Error {
     Runtime(#[source] io::Error),
 }
 
-/// Checks everything that a daemon with this configuration depends on.
+/// Starts the checks of `config` with those that read files as the daemon's user. That switches the
+/// Unix groups of the whole process, so call this for every daemon before any call to [`run`].
 ///
-/// - `mistakes` lists the errors in config files that were skipped when `config` was loaded.
-/// - `rejected` is the configuration on disk, if the running daemon has refused to reload it.
-/// - `user` is the daemon's user ID and group ID, under which the health command is run.
+/// The parameters are described at the fields of [`Examination`].
 ///
 /// # Errors
 ///
 /// Fails if the checks cannot be started at all.
-pub(crate) fn run(
-    store: Result<AdminClient, AccessError>,
-    config: &Config,
-    mistakes: Option<&Problems>,
-    rejected: Option<&Config>,
-    host_name: &str,
+pub(crate) fn prepare(
+    config: Config,
+    mistakes: Option<Problems>,
+    rejected: Option<Config>,
     user: Option<(u32, u32)>,
-) -> Result<Report, Error> {
-    let stops = gather::health::stops_of_keepalived(config, user).map_err(Error::Runtime)?;
-    see_that_names_can_be_looked_up(config)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(Error::Runtime)?;
-    let client = store?;
-    let examination = Examination {
+) -> Result<Examination, Error> {
+    let stops = gather::health::stops_of_keepalived(&config, user).map_err(Error::Runtime)?;
+    see_that_names_can_be_looked_up(&config)?;
+    let host = gather::host::look(&config);
+    Ok(Examination {
+        service: gather::service::look(&config, &host),
         config,
         mistakes,
         rejected,
         user,
         stops,
-        open_at: runtime.block_on(gather::open_store::look(config)),
-        fence: runtime.block_on(gather::fence::look(config)),
-    };
+        host,
+    })
+}
+
+/// Runs the remaining checks, which wait for the store, the network and the health check. Several
+/// daemons can be examined at once, each on its own thread.
+///
+/// # Errors
+///
+/// Fails if the checks cannot be started at all.
+pub(crate) fn run(
+    examination: &Examination,
+    store: Result<AdminClient, AccessError>,
+    host_name: &str,
+) -> Result<Report, Error> {
+    let config = &examination.config;
+    crate::wording::choose(config.wording());
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(Error::Runtime)?;
+    let client = store?;
     let findings = match Source::of(config, client.clone()) {
-        Some(source) => examine::follower::run(&examination, runtime, &source),
-        None => examine::elector::run(&examination, runtime, &client, host_name),
+        Some(source) => examine::follower::run(examination, runtime, &source),
+        None => examine::elector::run(examination, runtime, &client, host_name),
     };
     let groups = config.groups.iter();
     let managed = groups.filter(|_| !config.address_options.is_witness);

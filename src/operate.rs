@@ -214,8 +214,11 @@ pub(crate) fn run(
 }
 
 /// Returns each group's verdict on whether a failover would work. Takes at most about 3.5 s.
-pub(crate) fn verdicts(config: &Config) -> Result<Vec<(String, Verdict)>, Error> {
-    StatusReader::new(store::client(config), config.clone(), None, &[], false)?.verdicts()
+pub(crate) fn verdicts(
+    config: &Config,
+    timeout: Option<Duration>,
+) -> Result<Vec<(String, Verdict)>, Error> {
+    StatusReader::new(store::client(config), config.clone(), None, &[], false)?.verdicts(timeout)
 }
 
 /// Returns the groups in `config`, adjusted to match what this host's daemon is actually running.

@@ -107,7 +107,7 @@ fn of_daemon((settings, target): (&Settings, Target)) -> anyhow::Result<Verdicts
         names,
         settings.has_daemon(),
     )?;
-    let mut verdicts = reader.verdicts()?;
+    let mut verdicts = reader.verdicts(None)?;
     // Report invalid config files from here, because the daemon rechecks them only occasionally,
     // and never if it has many groups.
     if let (Some(mut risk), None, Some(group)) = (target.broken_file, mistakes, first) {

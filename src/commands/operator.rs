@@ -31,7 +31,7 @@ pub(super) fn run(cli: &Cli, order: &OperatorCommand, host_name: &str) -> anyhow
 
 /// Calls `run` for each daemon's settings, continuing after failures. Returns the last non-zero
 /// exit status, or success if there is none.
-pub(super) fn for_each(
+fn for_each(
     each: &[Settings],
     run: impl Fn(&Settings) -> anyhow::Result<ExitCode>,
 ) -> anyhow::Result<ExitCode> {

@@ -79,7 +79,13 @@ pub(super) fn find(
     if purpose != Purpose::Examine {
         let typed = typed::arguments();
         let in_force = operate::configuration_in_force(settings, &typed, &cli, &sources, mistakes);
-        loaded = in_force.map_or(loaded, |config| Ok((config, None)));
+        if let Some((config, warning)) = in_force {
+            // `doctor` reports the state of the files among its findings.
+            if purpose == Purpose::Operate {
+                operate::warn(&warning);
+            }
+            loaded = Ok((config, None));
+        }
     }
     let known = loaded.as_ref().map(|(config, _)| config.wording());
     wording::choose(known.unwrap_or(&wording::NEUTRAL));
@@ -137,13 +143,15 @@ pub(super) fn managed(settings: &Settings, host_name: &str) -> Option<Config> {
     let environment = |name: &str| settings.environment(name);
     let sources = typed::sources(host_name, &environment, &read, &networks);
     let in_force = |mistakes| {
-        operate::configuration_in_force(
+        let (config, warning) = operate::configuration_in_force(
             settings,
             &typed::arguments(),
             &settings.cli,
             &sources,
             Some(&mistakes),
-        )
+        )?;
+        operate::warn(&warning);
+        Some(config)
     };
     let loaded = settings.reading(|| config::load(&settings.cli.flags, &sources));
     loaded.ok()?.map_or_else(in_force, Some)

@@ -26,6 +26,7 @@ impl Section<'_> {
         match self.groups.as_slice() {
             [] => "all groups".to_owned(),
             [group] => format!("group {group}"),
+            groups if groups.len() <= FEW => format!("groups {}", groups.join(", ")),
             groups => format!(
                 "{} groups (showing the first): {}",
                 groups.len(),
@@ -43,14 +44,14 @@ impl Section<'_> {
 
 /// Returns the findings of each group in a section of its own.
 pub(super) fn one_by_one<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
-    arrange(findings, BTreeMap::new())
+    arrange(findings, BTreeMap::new(), false)
 }
 
 /// Sorts the findings into sections. A finding that more than `FEW` groups share is listed once,
-/// with the first group's text.
+/// with the first group's text. So is a finding that a few groups share word for word.
 ///
-/// If any findings were merged, the most severe ones come first. Otherwise the original order is
-/// kept.
+/// If many groups share a finding, the most severe findings come first. Otherwise the original order
+/// is kept.
 pub(super) fn summarized<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     let mut shared: BTreeMap<Kind, Vec<&'a str>> = BTreeMap::new();
     for finding in findings {
@@ -68,7 +69,7 @@ pub(super) fn summarized<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     if !shared.is_empty() {
         findings.sort_by_key(|finding| Reverse(finding.level));
     }
-    arrange(&findings, shared)
+    arrange(&findings, shared, true)
 }
 
 fn kind(finding: &Finding) -> Kind {
@@ -83,6 +84,7 @@ fn kind(finding: &Finding) -> Kind {
 fn arrange<'a>(
     findings: &[&'a Finding],
     mut shared: BTreeMap<Kind, Vec<&'a str>>,
+    merges_copies: bool,
 ) -> Vec<Section<'a>> {
     let mut sections: Vec<Section<'a>> = Vec::new();
     for finding in findings {
@@ -91,6 +93,17 @@ fn arrange<'a>(
         let groups = match shared.get_mut(&kind(finding)).map(mem::take) {
             Some(groups) if groups.is_empty() => continue,
             Some(groups) => groups,
+            None if merges_copies && finding.group.is_some() => {
+                let copies = findings.iter().filter(|other| other.is_copy_of(finding));
+                let mut groups = Vec::from_iter(copies.filter_map(|copy| copy.group.as_deref()));
+
+                if groups.first().copied() != finding.group.as_deref() {
+                    continue;
+                }
+                groups.sort_unstable();
+                groups.dedup();
+                groups
+            }
             None => finding.group.as_deref().into_iter().collect(),
         };
         match sections

@@ -12,13 +12,18 @@ use crate::operate::{NAMED, listed};
 use crate::status::GroupReport;
 
 /// Adds findings for the configuration's warnings, and for `mistakes`, the errors in config files
-/// that could not be loaded.
+/// that could not be loaded. `rejected` is the configuration that the daemon has refused to reload.
 pub(super) fn judge(
     config: &Config,
     mistakes: Option<&Problems>,
+    rejected: Option<&Config>,
     daemon: Option<&GroupReport>,
     findings: &mut Findings,
 ) {
+    // While the files have errors, a refused reload would only repeat them.
+    if mistakes.is_none() {
+        judge_reload(config, rejected, daemon, findings);
+    }
     for mistake in mistakes
         .map(Problems::to_string)
         .unwrap_or_default()
@@ -27,8 +32,8 @@ pub(super) fn judge(
         findings.problem(
             Subject::Configuration,
             mistake,
-            "fix the file, then reload the daemon. Until then, a running daemon keeps its old settings, and a \
-             stopped one cannot start. This file's group was not checked",
+            "fix the file, then reload the daemon. Until then, a running daemon keeps its old settings, \
+             a stopped one cannot start, and doctor cannot check the new settings",
         );
     }
     if config.all_warnings().next().is_none() && mistakes.is_none() {
@@ -55,7 +60,7 @@ pub(super) fn judge(
 
 /// Reports that the daemon refused its last reload, and lists the settings that differ between the
 /// `active` and the `rejected` configuration.
-pub(super) fn judge_reload(
+fn judge_reload(
     active: &Config,
     rejected: Option<&Config>,
     daemon: Option<&GroupReport>,

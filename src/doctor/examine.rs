@@ -7,4 +7,4 @@ pub(super) mod follower;
 mod group;
 mod store;
 
-pub(super) use self::common::Examination;
+pub(crate) use self::common::Examination;

@@ -68,6 +68,12 @@ impl Level {
 }
 
 impl Finding {
+    /// Returns whether the two findings are printed identically, whichever groups they concern.
+    pub(super) fn is_copy_of(&self, other: &Self) -> bool {
+        (self.level, self.about, &self.what, &self.remedy)
+            == (other.level, other.about, &other.what, &other.remedy)
+    }
+
     /// Appends the finding to `text`, with its subject padded to `width`.
     pub(super) fn write(&self, text: &mut String, width: usize, style: Style) {
         let level = format!("{:<7}", self.level.name());

@@ -173,12 +173,13 @@ fn judge_peers(facts: &Facts, findings: &mut Findings) {
         listen.port(),
         "VIP moves take at least the lock-delay, client connections are not reset, and the primary loses the VIP if the store and a member are both unreachable",
     );
+    let (owner, remedy) = facts.host.port_conflict("set peer-listen on all hosts");
     match &facts.daemon {
         _ if is_bound == Some(true) && facts.host.daemon_has_port == Some(false) => findings
             .warning(
                 Subject::Followers,
-                format!("another program uses UDP {listen}, so {cost}"),
-                "free the port (`ss -ulnp` shows its owner), or set peer-listen on all hosts",
+                format!("{owner} uses UDP {listen}, so {cost}"),
+                remedy,
             ),
         Some(daemon) if daemon.silent_hosts.is_empty() => findings.ok(
             Subject::Followers,

@@ -13,7 +13,7 @@ pub(super) mod open_store;
 pub(super) mod service;
 mod sockets;
 mod speed;
-mod timeout;
+pub(super) mod timeout;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +46,8 @@ const READS_AT_ONCE: usize = 16;
 /// The facts gathered about a host in election mode.
 pub(super) struct Facts {
     pub(super) store: Any<doctor::consul::Facts, doctor::etcd::Facts>,
+    /// Whether no endpoint of the store has responded within the full timeout.
+    pub(super) has_timed_out: bool,
     /// How long the store took to confirm lock ownership; `None` if it has no Raft leader or
     /// refused the request.
     pub(super) proof_took: Option<Duration>,
@@ -66,8 +68,12 @@ pub(super) struct GroupFacts {
 }
 
 /// Collects the facts about a host in election mode.
-pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) -> Facts {
-    let host = host::look(config);
+pub(super) async fn look(
+    config: &Config,
+    host: doctor::host::Facts,
+    store: &AdminClient,
+    host_name: &str,
+) -> Facts {
     let network = &address::open(config);
     let has_credentials = match store {
         Any::Consul(_) => config.access.token.is_some(),
@@ -88,6 +94,18 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
             (doctor::etcd::has_leader(&facts.endpoints), Any::Etcd(facts))
         }
     };
+    let has_expired = |took| timeout::has_expired(took, timeout::TIMEOUT);
+    let has_timed_out = !has_leader
+        && match &of_store {
+            Any::Consul(facts) => facts
+                .endpoints
+                .iter()
+                .all(|endpoint| has_expired(endpoint.took)),
+            Any::Etcd(facts) => facts
+                .endpoints
+                .iter()
+                .all(|endpoint| has_expired(endpoint.took)),
+        };
     let timeout = timeout::of_requests(has_leader);
     let proof_took = match config.groups.first() {
         Some(group) if has_leader => speed::look(store, &group.trigger_key, timeout).await,
@@ -139,6 +157,7 @@ pub(super) async fn look(config: &Config, store: &AdminClient, host_name: &str) 
             vouching,
         },
         store: of_store,
+        has_timed_out,
         proof_took,
         host,
         groups,

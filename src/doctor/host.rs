@@ -40,6 +40,8 @@ pub(crate) struct Facts {
     pub heartbeats: Option<(SocketAddr, Option<bool>)>,
     /// Whether the running daemon owns the heartbeat port; `None` if that cannot be determined.
     pub daemon_has_port: Option<bool>,
+    /// The process ID of the vip-elector daemon of other groups that owns the heartbeat port, if any.
+    pub other_daemon_on_port: Option<u32>,
     /// Whether this host supports a fast takeover from a dead leader; `None` if that does not
     /// apply, as when the daemon manages no VIP.
     pub takeover: Option<Takeover>,
@@ -53,6 +55,21 @@ impl Facts {
     /// Returns the process id of the running daemon, if this user can see one.
     pub(super) fn daemon(&self) -> Option<u32> {
         self.daemons.iter().find_map(|(_, pid)| *pid.as_ref().ok()?)
+    }
+
+    /// Returns who owns the heartbeat port if the examined daemon does not, and the remedy. `option`
+    /// says how to choose another port.
+    pub(super) fn port_conflict(&self, option: &str) -> (String, String) {
+        match self.other_daemon_on_port {
+            Some(pid) => (
+                format!("another vip-elector daemon (process {pid})"),
+                format!("give each daemon on this host its own port: {option}"),
+            ),
+            None => (
+                "another program".to_owned(),
+                format!("free the port (`ss -ulnp` shows its owner), or {option}"),
+            ),
+        }
     }
 
     /// Returns whether a daemon runs, or may run hidden from this user.
@@ -292,6 +309,10 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
         );
     };
     let runs = facts.daemon().is_some();
+    let (owner, remedy) = facts.port_conflict(match runs {
+        true => "set --peer-listen to a free port and restart the daemon",
+        false => "set --peer-listen on all hosts",
+    });
     match is_bound {
         None => findings.unknown(
             Subject::Heartbeats,
@@ -303,8 +324,8 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
         }
         Some(true) if runs && facts.daemon_has_port == Some(false) => findings.warning(
             Subject::Heartbeats,
-            format!("another program uses UDP {listen}, so the daemon gets no heartbeats and a failover is slower"),
-            "free the port (`ss -ulnp` shows its owner), or set --peer-listen to a free port and restart the daemon",
+            format!("{owner} uses UDP {listen}, so the daemon gets no heartbeats and a failover is slower"),
+            remedy,
         ),
         Some(true) if facts.daemon_may_run() => findings.unknown(
             Subject::Heartbeats,
@@ -313,8 +334,8 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
         ),
         Some(true) => findings.warning(
             Subject::Heartbeats,
-            format!("another program uses UDP {listen}, so the daemon would get no heartbeats and a failover would be slower"),
-            "free the port (`ss -ulnp` shows its owner), or set --peer-listen on all hosts",
+            format!("{owner} uses UDP {listen}, so the daemon would get no heartbeats and a failover would be slower"),
+            remedy,
         ),
         Some(false) if runs => findings.warning(
             Subject::Heartbeats,

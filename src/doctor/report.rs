@@ -26,6 +26,45 @@ pub struct Report {
 }
 
 impl Report {
+    /// Merges the reports on several daemons, each given with its daemon's first group. A finding
+    /// about a whole daemon is attributed to that group.
+    ///
+    /// If `shares` is set, a finding that all daemons have in common is instead listed once, at the
+    /// top and without a group.
+    pub(crate) fn merge(reports: &[(Option<String>, Self)], shares: bool) -> Self {
+        let is_shared = |finding: &Finding| {
+            let is_general_copy =
+                |other: &Finding| other.group.is_none() && other.is_copy_of(finding);
+            shares
+                && finding.group.is_none()
+                && reports
+                    .iter()
+                    .all(|(_, report)| report.findings.iter().any(is_general_copy))
+        };
+        let first = reports
+            .iter()
+            .take(1)
+            .flat_map(|(_, report)| &report.findings);
+        let mut all = Self {
+            version: env!("CARGO_PKG_VERSION"),
+            findings: first
+                .filter(|finding| is_shared(finding))
+                .cloned()
+                .collect(),
+            ..Self::default()
+        };
+        for (group, report) in reports {
+            all.groups += report.groups;
+            all.addresses += report.addresses;
+            let own = report.findings.iter().filter(|finding| !is_shared(finding));
+            all.findings.extend(own.map(|finding| Finding {
+                group: finding.group.clone().or_else(|| group.clone()),
+                ..finding.clone()
+            }));
+        }
+        all
+    }
+
     /// Returns how many findings have this level.
     pub fn count(&self, level: Level) -> usize {
         let of_level = |finding: &&Finding| finding.level == level;

@@ -2,7 +2,7 @@
 
 use vip_store::access::StoreKind;
 
-use super::report::{Finding, Findings, Subject};
+use super::report::{Findings, Subject};
 use crate::status::verdict::{Kind, Reason, State, Verdict};
 
 /// Adds the findings for a group's verdict. `is_new` is true if no host has joined the group yet,
@@ -59,21 +59,6 @@ pub(crate) fn add(reason: &Reason, store: StoreKind, findings: &mut Findings) {
             findings.problem(about, what, remedy(reason))
         }
     }
-}
-
-/// Removes all "ready" findings, for use when a config file on this host is invalid. Also adds a
-/// problem for each of `others`, the config errors of the host's other daemons.
-pub(crate) fn withdraw_ready(others: &[Reason], findings: &mut Vec<Finding>) {
-    findings.retain(|finding| !finding.is_ready);
-    let mut problems = Findings::of(None);
-    for Reason { what, .. } in others {
-        problems.problem(
-            Subject::Configuration,
-            format!("for another daemon on this host, {what}"),
-            "fix that file, then reload its daemon",
-        );
-    }
-    findings.splice(..0, problems.done());
 }
 
 fn remedy(reason: &Reason) -> String {

@@ -49,10 +49,11 @@ fn page(hosts: &mut Hosts) -> Outcome {
     // `doctor` runs each health command in its daemon's sandbox. Entering the first sandbox must
     // not keep it from reaching the second daemon.
     let add = "cd /etc/vip-elector; mkdir -p local; for name in api vip; do
-        echo 'vip-elector: {health-command: exit 0}' >local/$name.yml; systemctl reload vip-elector@$name; done";
+        echo 'vip-elector: {health-command: true '$name'}' >local/$name.yml; systemctl reload vip-elector@$name; done";
     hosts.run("lb2", add)?;
-    let both = "the daemon of vip/...'exit 0' passes...the daemon of vip/...'exit 0' passes...";
-    hosts.shows("lb2", "vip-elector doctor --verbose || true", both)?;
+    for passes in ["...'true api' passes...", "...'true vip' passes..."] {
+        hosts.shows("lb2", "vip-elector doctor --verbose || true", passes)?;
+    }
     // `doctor` must report two daemons that are configured with the same metrics port.
     let listen = "cd /etc/vip-elector; echo '  listen: 8548' | tee -a vip.yml api.yml; systemctl reload 'vip-elector@*'";
     hosts.run("arb", listen)?;

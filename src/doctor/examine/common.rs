@@ -2,44 +2,73 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use crate::config::{Config, Problems};
 use crate::doctor::report::Findings;
 use crate::doctor::{fence, gather, health, host, open_store, service};
 use crate::operate;
 use crate::status::GroupReport;
-use crate::status::verdict::Verdict;
+use crate::status::verdict::{Kind, Verdict};
 
 /// A configuration to examine, with the facts that are gathered first.
-pub(in crate::doctor) struct Examination<'a> {
-    pub(in crate::doctor) config: &'a Config,
-    /// The errors in config files that were skipped when `config` was loaded.
-    pub(in crate::doctor) mistakes: Option<&'a Problems>,
-    /// The configuration on disk, if the daemon has refused to reload it. `config` is then the one
-    /// that the daemon still uses.
-    pub(in crate::doctor) rejected: Option<&'a Config>,
+pub(crate) struct Examination {
+    /// The configuration to check. This is the one that the daemon has loaded, if its files have
+    /// errors or it has refused to reload them.
+    pub(in crate::doctor) config: Config,
+    /// The errors in the config files on disk.
+    pub(in crate::doctor) mistakes: Option<Problems>,
+    /// The configuration on disk, if the daemon has refused to reload it.
+    pub(in crate::doctor) rejected: Option<Config>,
     /// The user and the group that the health command runs as.
     pub(in crate::doctor) user: Option<(u32, u32)>,
     /// Describes each line in the health command's scripts that would stop keepalived.
     pub(in crate::doctor) stops: Vec<String>,
-    /// The socket addresses at which the store accepts writes without credentials.
-    pub(in crate::doctor) open_at: Vec<String>,
-    pub(in crate::doctor) fence: fence::Facts,
+    pub(in crate::doctor) host: host::Facts,
+    pub(in crate::doctor) service: service::Facts,
 }
 
-impl Examination<'_> {
+/// The facts that both modes gather in the same way, after they have queried the store.
+pub(super) struct CommonFacts {
+    /// The socket addresses at which the store accepts writes without credentials.
+    open_at: Vec<String>,
+    fence: fence::Facts,
+}
+
+impl Examination {
+    /// Gathers the common facts. A store that `has_timed_out` is not queried again.
+    pub(super) async fn common_facts(&self, has_timed_out: bool) -> CommonFacts {
+        CommonFacts {
+            open_at: match has_timed_out {
+                true => Vec::new(),
+                false => gather::open_store::look(&self.config).await,
+            },
+            fence: gather::fence::look(&self.config).await,
+        }
+    }
+
+    /// Removes from `verdict` this host's own report of invalid config files, which the findings
+    /// about the configuration give in more detail.
+    pub(super) fn omit_known_mistakes(&self, daemon: Option<&GroupReport>, verdict: &mut Verdict) {
+        if let Some(daemon) = daemon.filter(|_| self.mistakes.is_some()) {
+            let own = format!("{}: ", daemon.value);
+            verdict
+                .reasons
+                .retain(|reason| !(reason.is(Kind::BrokenFile) && reason.what.starts_with(&own)));
+        }
+    }
+
     /// Checks this host's health, leftover nftables fence entries, unauthenticated store access and
     /// the systemd unit. `reports` are the running daemon's status reports.
     ///
-    /// Call this last, because running the health check may drop this process's capabilities.
+    /// Call this last, because running the health check may drop this thread's capabilities.
     pub(super) fn judge_local(
         &self,
-        host: &host::Facts,
+        common: &CommonFacts,
         reports: &[&GroupReport],
         findings: &mut Findings,
     ) -> io::Result<()> {
-        let config = self.config;
-        let service = gather::service::look(config, host);
+        let (config, host) = (&self.config, &self.host);
         host::judge_listen(gather::host::unserved_listen(config, host), findings);
         for (name, unit) in gather::health::units(config) {
             health::judge_unit(name, &unit, findings);
@@ -52,15 +81,16 @@ impl Examination<'_> {
             health::judge(&facts, findings);
             health::judge_stops(&self.stops, findings);
         }
-        fence::judge(&self.fence, findings);
-        open_store::judge(config.store, &self.open_at, findings);
-        service::judge(&service, findings);
+        fence::judge(&common.fence, findings);
+        open_store::judge(config.store, &common.open_at, findings);
+        service::judge(&self.service, findings);
         Ok(())
     }
 
     /// Returns each group's failover verdict, as `vip-elector status` computes it, by trigger key.
-    pub(super) fn verdicts(&self) -> BTreeMap<String, Verdict> {
-        let verdicts = operate::verdicts(self.config);
+    /// `timeout` replaces the usual time for which `status --check` waits for the store.
+    pub(super) fn verdicts(&self, timeout: Option<Duration>) -> BTreeMap<String, Verdict> {
+        let verdicts = operate::verdicts(&self.config, timeout);
         verdicts.into_iter().flatten().collect()
     }
 }

@@ -17,16 +17,25 @@ use crate::private_etcd::{self, Look};
 use crate::status::verdict::Verdict;
 
 pub(in crate::doctor) fn run(
-    examination: &Examination<'_>,
+    examination: &Examination,
     runtime: Runtime,
     client: &AdminClient,
     host_name: &str,
 ) -> io::Result<Findings> {
-    let config = examination.config;
+    let config = &examination.config;
     let is_private = config.wording().is_private;
     let troubles = operate::look_at_machine(config).map(Look::finish);
     let mut troubles = troubles.unwrap_or_default();
-    let facts = runtime.block_on(gather::look(config, client, host_name));
+    let facts = runtime.block_on(gather::look(
+        config,
+        examination.host.clone(),
+        client,
+        host_name,
+    ));
+    let common = runtime.block_on(examination.common_facts(facts.has_timed_out));
+    let short_timeout = facts
+        .has_timed_out
+        .then_some(gather::timeout::SILENT_TIMEOUT);
     let reads = || facts.groups.iter().map(|group| &group.read);
     for view in reads().flat_map(|read| &read.view) {
         troubles.retain(|trouble| view.verdict.agrees_with(trouble, view.daemon.is_some()));
@@ -35,13 +44,14 @@ pub(in crate::doctor) fn run(
     let daemon = reports.first().copied();
 
     let mut findings = Findings::of(None);
-    configuration::judge_reload(config, examination.rejected, daemon, &mut findings);
-    configuration::judge(config, examination.mistakes, daemon, &mut findings);
+    let (mistakes, rejected) = (examination.mistakes.as_ref(), examination.rejected.as_ref());
+    configuration::judge(config, mistakes, rejected, daemon, &mut findings);
     store::judge(config, &facts, daemon, &mut findings);
     // Check for expiring certificates here only if no daemon runs, since a daemon reports them
     // itself.
     if daemon.is_none() {
-        let checked = runtime.block_on(Reach::of(config).check(checks::TIMEOUT));
+        let timeout = short_timeout.unwrap_or(checks::TIMEOUT);
+        let checked = runtime.block_on(Reach::of(config).check(timeout));
         for certificate in checked.certificates {
             if let Some(reason) = certificate.judge(config.wording(), SystemTime::now()) {
                 verdict::add(&reason, config.store, &mut findings);
@@ -56,11 +66,11 @@ pub(in crate::doctor) fn run(
     let mut copies = addresses.flatten().flat_map(|address| &address.vip_copies);
     let may_be_manual = is_private && copies.any(|copy| copy.ours == Some(false));
     // If the store had no Raft leader, the reads above used a short timeout. Retry with the longer
-    // timeout of `status` before reporting the store as unreachable.
+    // timeout of `status` before reporting the store as unreachable, unless it has timed out already.
     let is_unread = reads().any(|read| read.view.is_none());
-    let retried = (is_unread || may_be_manual).then(|| examination.verdicts());
+    let retried = (is_unread || may_be_manual).then(|| examination.verdicts(short_timeout));
 
-    examination.judge_local(&facts.host, &reports, &mut findings)?;
+    examination.judge_local(&common, &reports, &mut findings)?;
     if config.lacks_health_check() {
         health::judge_lack(config.wording(), &mut findings);
     }
@@ -81,7 +91,8 @@ pub(in crate::doctor) fn run(
         let view = one.read.view.as_ref().filter(|_| !may_be_manual);
         let verdict = view.map(|view| &view.verdict);
         let verdict = verdict.or_else(|| retried.as_ref()?.get(one.group.name()));
-        let verdict = machine::rest_of(verdict.unwrap_or(&unjudged), &troubles);
+        let mut verdict = machine::rest_of(verdict.unwrap_or(&unjudged), &troubles);
+        examination.omit_known_mistakes(one.read.daemon.as_ref(), &mut verdict);
         group::judge(one, &verdict, &facts.election, config.store, &mut findings);
     }
     if is_private {

@@ -10,20 +10,28 @@ use crate::doctor::{configuration, follow, gather, verdict};
 use crate::follow::Source;
 
 pub(in crate::doctor) fn run(
-    examination: &Examination<'_>,
+    examination: &Examination,
     runtime: Runtime,
     source: &Source,
 ) -> io::Result<Findings> {
-    let config = examination.config;
-    let facts = runtime.block_on(gather::follow::look(config, source));
+    let config = &examination.config;
+    let facts = runtime.block_on(gather::follow::look(
+        config,
+        examination.host.clone(),
+        source,
+    ));
+    let has_timed_out = facts.seen.is_err()
+        && gather::timeout::has_expired(facts.took, gather::open_store::TIMEOUT);
+    let common = runtime.block_on(examination.common_facts(has_timed_out));
     runtime.shutdown_background();
     let (mut findings, daemon) = (Findings::of(None), facts.daemon.as_ref());
-    configuration::judge_reload(config, examination.rejected, daemon, &mut findings);
-    configuration::judge(config, examination.mistakes, daemon, &mut findings);
+    let (mistakes, rejected) = (examination.mistakes.as_ref(), examination.rejected.as_ref());
+    configuration::judge(config, mistakes, rejected, daemon, &mut findings);
     follow::judge(&facts, &mut findings);
-    for verdict in examination.verdicts().values() {
+    for verdict in examination.verdicts(None).values_mut() {
+        examination.omit_known_mistakes(daemon, verdict);
         verdict::judge(verdict, false, config.store, &mut findings);
     }
-    examination.judge_local(&facts.host, daemon.as_slice(), &mut findings)?;
+    examination.judge_local(&common, daemon.as_slice(), &mut findings)?;
     Ok(findings)
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use vip_core::election::call::Failure;
 use vip_store::access;
 use vip_store::admin::{Admin, CheckState};
@@ -29,18 +30,25 @@ pub(super) async fn look(
     own: Option<&[IpAddr]>,
     lacks_daemons_token: bool,
 ) -> Facts {
-    let mut endpoints = Vec::new();
     let clients = client.clients_per_endpoint();
-    for (one, address) in clients.iter().zip(&config.access.endpoints) {
+    let each = clients.iter().zip(&config.access.endpoints);
+    let endpoints = join_all(each.map(|(one, address)| async move {
         let asked_at = Instant::now();
         let answer = one.raft_leader(TIMEOUT).await;
-        endpoints.push(Endpoint {
+        Endpoint {
             label: one.label().unwrap_or_default().to_owned(),
             local: is_local(address, own),
             answer,
             took: asked_at.elapsed(),
-        });
-    }
+        }
+    }))
+    .await;
+    let is_unreachable = endpoints.iter().all(|endpoint| endpoint.answer.is_err());
+    let maintenance = match endpoints.first().map(|endpoint| &endpoint.answer) {
+        // This request has a long timeout of its own, so skip it if it cannot succeed.
+        Some(Err(failure)) if is_unreachable => Err(failure.clone()),
+        Some(_) | None => look_for_maintenance(config.common_check(), client).await,
+    };
     let timeout = timeout::of_requests(has_leader(&endpoints));
     let groups = config.groups.iter();
     let mut checks = Vec::new();
@@ -73,7 +81,7 @@ pub(super) async fn look(
         agent_startup: agent::look(),
         ttl_bounds,
         checks,
-        maintenance: look_for_maintenance(config.common_check(), client).await,
+        maintenance,
         goes_without_token: client.goes_without_token(),
     }
 }

@@ -5,17 +5,18 @@ use std::time::Instant;
 use vip_core::follow::Seen;
 use vip_netlink::Tables;
 
-use super::{address, host};
+use super::address;
 use crate::config::Config;
 use crate::doctor::address::Leadership;
 use crate::doctor::follow::{AddressFacts, Facts};
+use crate::doctor::host;
 use crate::follow::Source;
 use crate::operate::ask_daemon;
 use crate::runtime::RuntimeDirectory;
 use crate::vip::takeover;
 
-pub(in crate::doctor) async fn look(config: &Config, source: &Source) -> Facts {
-    let (host, network) = (host::look(config), address::open(config));
+pub(in crate::doctor) async fn look(config: &Config, host: host::Facts, source: &Source) -> Facts {
+    let network = address::open(config);
     let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
     let cluster = source.cluster().await;
     let asked_at = Instant::now();

@@ -28,7 +28,7 @@ use crate::vip::kernel::marks_addresses;
 const RIVALS: [&str; 5] = ["vip-manager", "keepalived", "ucarp", "pacemakerd", "vrrpd"];
 
 /// Collects the facts about this host.
-pub(super) fn look(config: &Config) -> Facts {
+pub(in crate::doctor) fn look(config: &Config) -> Facts {
     let variable = RuntimeDirectory::variable();
     let directory = RuntimeDirectory::of(variable.as_deref());
     let directories = RuntimeDirectory::all(variable.as_deref());
@@ -50,7 +50,18 @@ pub(super) fn look(config: &Config) -> Facts {
     let listen = config.peers.map(|peers| peers.listen);
     let sockets = listen.and_then(|listen| sockets::at("udp", listen));
     let is_bound = sockets.as_ref().map(|sockets| !sockets.is_empty());
-    let has_port = |sockets: Vec<_>| daemon_has_port(&running, &sockets, !others.is_empty());
+    let has_port = |sockets: &Vec<_>| daemon_has_port(&running, sockets, !others.is_empty());
+    let has_our_port = |process: &&Process| {
+        process.name == "vip-elector"
+            && !running.contains(&process.pid)
+            && sockets
+                .iter()
+                .any(|sockets| sockets::is_owner(process.pid, sockets) == Some(true))
+    };
+    let other_daemon_on_port = processes
+        .iter()
+        .map(|process| &process.shown)
+        .find(has_our_port);
     let unlimited = config.manage_vip && config.kernel_lease == KernelLease::Off;
     let writable = writable(directory.path());
     let user = Uid::effective();
@@ -72,7 +83,8 @@ pub(super) fn look(config: &Config) -> Facts {
         sees_processes: Path::new("/proc/1").exists(),
         rivals: rivals.cloned().collect(),
         heartbeats: listen.map(|listen| (listen, is_bound)),
-        daemon_has_port: sockets.and_then(has_port),
+        daemon_has_port: sockets.as_ref().and_then(has_port),
+        other_daemon_on_port: other_daemon_on_port.map(|process| process.pid),
         takeover: takeover(config),
         clock_source: clock_source(),
         suspended: suspended(),

@@ -17,7 +17,7 @@ use super::sockets;
 use crate::config::Config;
 use crate::daemon::store;
 
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(in crate::doctor) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the non-loopback socket addresses at which the store accepts writes without credentials.
 /// Unreachable endpoints are reported separately.

@@ -19,7 +19,7 @@ use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 /// range, and should own no files.
 const DYNAMIC_ID: u32 = 65_519;
 
-/// Collects the facts about the systemd unit. Call this before the process drops its capabilities.
+/// Collects the facts about the systemd unit. Call this while no other thread is working.
 pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
     let daemon = host.daemon();
     let unit = find_unit(config, daemon);

@@ -17,6 +17,7 @@ fn good() -> Facts {
         rivals: Vec::new(),
         heartbeats: Some(("0.0.0.0:8547".parse().unwrap(), Some(true))),
         daemon_has_port: Some(true),
+        other_daemon_on_port: None,
         takeover: Some(Takeover::Quick),
         clock_source: Some("tsc".to_owned()),
         suspended: Duration::ZERO,

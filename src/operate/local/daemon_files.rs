@@ -20,10 +20,10 @@ use crate::cli::Cli;
 use crate::config::options::MANAGE_VIP;
 use crate::config::{self, Config, Problems, Sources, Texts};
 use crate::operate::text::one_line;
-use crate::operate::warn;
+
 use crate::runtime::control::FILES;
 
-/// Returns the configuration that the running daemon has loaded, and prints a warning, if the files
+/// Returns the configuration that the running daemon has loaded, with a warning about that, if the files
 /// on disk are invalid or have been edited. Returns `None` if the files on disk should be used.
 ///
 /// `cli` and `sources` are the inputs with which the files were read, and `mistakes` lists the
@@ -34,7 +34,7 @@ pub(crate) fn configuration_in_force(
     cli: &Cli,
     sources: &Sources<'_>,
     mistakes: Option<&Problems>,
-) -> Option<Config> {
+) -> Option<(Config, String)> {
     let controls = match settings.pid() {
         Some(pid) => Vec::from_iter(Control::of(pid)),
         // If the operator named the files explicitly, use them as they are unless they contain
@@ -64,8 +64,7 @@ pub(crate) fn configuration_in_force(
             cli.flags.config_dir = named.config_dir;
             files.load(&settings, &cli, sources)?
         };
-        warn(&said);
-        Some(config)
+        Some((config, said))
     })
 }
 

@@ -60,8 +60,8 @@ struct StoreSource {
 /// The output format for which the status is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// `--check`, which must not wait long.
-    Check,
+    /// `--check`, which waits for the store for at most this time.
+    Check(Duration),
     Json,
     /// The text for people, which may include commands to serve a VIP manually.
     Text,
@@ -135,13 +135,18 @@ impl<'a> StatusReader<'a> {
         })
     }
 
-    /// Returns each group's verdict on whether a failover would work. Takes at most about 3.5 s.
+    /// Returns each group's verdict on whether a failover would work. Waits for the store for at most
+    /// `timeout`, or 3.5 s by default.
     ///
     /// # Errors
     ///
     /// Fails if a requested name matches no group.
-    pub(crate) fn verdicts(&self) -> Result<Vec<(String, Verdict)>, Error> {
-        let reading = self.runtime.block_on(self.read(Purpose::Check));
+    pub(crate) fn verdicts(
+        &self,
+        timeout: Option<Duration>,
+    ) -> Result<Vec<(String, Verdict)>, Error> {
+        let purpose = Purpose::Check(timeout.unwrap_or(CHECK_TIMEOUT));
+        let reading = self.runtime.block_on(self.read(purpose));
         if let Some(error @ Error::NoSuchGroup(_)) = reading.error {
             return Err(error);
         }
@@ -253,9 +258,9 @@ impl StoreSource {
             Ok((vec![view], HostDrains::default()))
         };
         let answer = match purpose {
-            Purpose::Check => timeout(CHECK_TIMEOUT, asking).await.unwrap_or_else(|_| {
+            Purpose::Check(limit) => timeout(limit, asking).await.unwrap_or_else(|_| {
                 let store = wording::store().name;
-                let why = format!("no response from {store} within {CHECK_TIMEOUT:?}");
+                let why = format!("no response from {store} within {limit:?}");
                 Err(Failure::new(FailureKind::Unavailable, why))
             }),
             Purpose::Json | Purpose::Text => asking.await,

@@ -1,6 +1,7 @@
 //! Tests of a running daemon whose files are edited: reloads, commands, and a second daemon.
 
 use std::fs;
+use std::net::UdpSocket;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -233,7 +234,7 @@ fn check_config_lists_skipped_files() {
 }
 
 #[test]
-fn doctor_reports_invalid_file_of_other_local_daemon() {
+fn doctor_reports_typo_once_and_checks_running_daemon() {
     // Only root can read a running daemon's flags from `/proc`.
     if !geteuid().is_root() {
         return;
@@ -241,10 +242,86 @@ fn doctor_reports_invalid_file_of_other_local_daemon() {
     let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
     let folder = folder.path();
     let _daemons = ["a", "b"].map(|name| start(&consul, folder, name, ""));
-    write(folder, "a", "[");
+    configure(&consul, folder, "a", "vip-elector: {helth-port: 80}");
+    for is_reloaded in [false, true] {
+        if is_reloaded {
+            assert_eq!(run(folder, &["reload", "--daemon=vip/a"]).0, Some(1));
+        }
+        until_it_says(folder, &["status", "--json", "vip/a"], "broken-file");
+        for flags in [&[][..], &["--daemon=vip/a"]] {
+            let (status, text) = run(folder, &[&["doctor", "--verbose"], flags].concat());
+            assert_eq!(status, Some(1), "{text}");
+            assert_eq!(text.matches("a.yml line 4").count(), 1, "{text}");
+            assert!(text.contains("vip/a is held by web1"), "{text}");
+            assert!(
+                !text.contains("vip-elector doctor") && !text.contains("ready:"),
+                "{text}"
+            );
+        }
+    }
+    // A file that is named explicitly is checked as it is on disk.
+    assert_eq!(run(folder, &["doctor", "--config=a.yml"]).0, Some(64));
+}
+
+#[test]
+fn doctor_prints_findings_that_daemons_share_once() {
+    // Only root can read a running daemon's flags from `/proc`.
+    if !geteuid().is_root() {
+        return;
+    }
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let failing = "vip-elector: {health-command: exit 3}";
+    let _daemons = [("a", ""), ("b", ""), ("c", failing)]
+        .map(|(name, more)| start(&consul, folder, name, more));
     let (_, text) = run(folder, &["doctor"]);
-    let beside = "beside this one, the daemon would not start again";
-    assert!(text.contains(beside) && !text.contains("ready:"), "{text}");
+    let place = |words: &str| {
+        assert_eq!(text.matches(words).count(), 1, "{words}: {text}");
+        let (before, _) = text.split_once(words).unwrap();
+        before.lines().rfind(|line| line.starts_with("group"))
+    };
+    assert_eq!(place("vip-manager is not running, and --manage-vip"), None);
+    assert_eq!(
+        place("no health check is configured"),
+        Some("groups vip/a, vip/b")
+    );
+    assert_eq!(place("'exit 3' exited"), Some("group vip/c"));
+}
+
+#[test]
+fn doctor_names_other_daemon_that_has_peer_port() {
+    // Only root can see which process has a socket.
+    if !geteuid().is_root() {
+        return;
+    }
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let listen = socket.local_addr().unwrap();
+    for name in ["a", "b"] {
+        configure(
+            &consul,
+            folder,
+            name,
+            &format!("vip-elector: {{peer-listen: '{listen}'}}"),
+        );
+    }
+    let doctor = ["doctor", "--config=b.yml"];
+    until_it_says(folder, &doctor, "another program uses UDP");
+    drop(socket);
+    let mut other = command(folder, &["--config=a.yml"]);
+    let other = Daemon(
+        other
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap(),
+    );
+    let owner = format!(
+        "another vip-elector daemon (process {}) uses UDP",
+        other.0.id()
+    );
+    until_it_says(folder, &doctor, &owner);
 }
 
 #[test]
@@ -268,7 +345,8 @@ fn doctor_json_covers_every_daemon() {
     };
     assert_eq!(groups_of("is held by web1"), GROUPS);
     write(folder, "a", "[");
-    assert_eq!(groups_of("this daemon was not checked"), ["vip/a"]);
+    assert_eq!(groups_of("is not valid YAML"), ["vip/a"]);
+    assert_eq!(groups_of("is held by web1"), GROUPS);
 }
 
 #[test]

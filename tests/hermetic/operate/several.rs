@@ -124,3 +124,29 @@ fn unreachable_stores_are_awaited_concurrently() {
     assert_eq!(status, Some(1), "{text}");
     assert_eq!(text.matches(", this host, is ").count(), 4, "{text}");
 }
+
+#[test]
+fn doctor_waits_once_for_unreachable_stores() {
+    let (silent, folder) = (TcpListener::bind("127.0.0.1:0").unwrap(), folder([]));
+    let (url, folder) = (
+        format!("http://{}", silent.local_addr().unwrap()),
+        folder.path(),
+    );
+    let stores = [(1, "consul"), (2, "etcd"), (3, "consul"), (4, "consul")];
+    let _daemons = stores.map(|(number, store)| start(folder, number, store, &url));
+    if !is_root(folder) {
+        return;
+    }
+    let began = Instant::now();
+    let (status, text) = run(folder, &["doctor"]);
+    // One daemon takes about 6 s. Waiting for each timeout in turn would take twice as long.
+    assert!(
+        began.elapsed() < Duration::from_secs(11),
+        "{:?}: {text}",
+        began.elapsed()
+    );
+    assert_eq!(status, Some(1), "{text}");
+    for (number, _) in stores {
+        assert!(text.contains(&format!("\ngroup vip/{number}\n")), "{text}");
+    }
+}
