@@ -61,7 +61,7 @@ warning  name   another  [31mhost  has it
     report.findings.retain(|finding| finding.level == Level::Ok);
     assert_eq!(
         report.text(Style::Plain),
-        "ok: no problem found in 1 group, 2 addresses, this host or the store\n"
+        "ok: no problem found in 1 group, 2 VIPs, this host or the store\n"
     );
 }
 
@@ -99,7 +99,7 @@ group vip/99
 problem  address  somebody has 10.77.1.99
                   -> see who
 
-150 groups, the first is shown: vip/1, vip/2, vip/3, vip/4, vip/5 and 145 more
+150 groups (showing the first): vip/1, vip/2, vip/3, vip/4, vip/5 and 145 more
 warning  network  eth0 has no address in the network of fd00::1/128
                   -> add a route
 unknown  lock     cannot read vip/1
@@ -206,7 +206,7 @@ fn doctor_reports_exhausted_process_limit() {
     drop(nobody);
     for (host, expected) in [
         ("127.0.0.1", "health-command 'true' cannot be started"),
-        ("localhost", "this user may start none"),
+        ("localhost", "cannot start a thread for DNS lookups"),
     ] {
         let mut limited = Command::new("prlimit");
         limited

@@ -370,7 +370,7 @@ fn doctor_checks_active_settings_after_refused_reload() {
     assert!(text.contains("exited with status 3"), "{text}");
 
     assert_eq!(run(folder, &["reload"]).0, Some(1));
-    until_it_says(folder, &["doctor"], "refused its last reload");
+    until_it_says(folder, &["doctor"], "rejected the last reload");
     let text = doctor();
     assert!(!text.contains("exited with status 3"), "{text}");
     assert!(text.contains("'exit 0' passes"), "{text}");
