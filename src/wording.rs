@@ -281,7 +281,7 @@ mod tests {
         ] {
             let said = ETCD.say(&ending);
             assert!(said.contains("etcd"), "{said}");
-            assert_eq!(said, ending.to_string().replace("consul", "etcd"));
+            assert_eq!(said, ending.to_string().replace("Consul", "etcd"));
         }
         assert_eq!(
             ETCD.say(&Ending::SessionGone),
@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn host_named_consul_is_not_renamed_in_etcd_messages() {
-        let named = Ending::Preempted("consul".to_owned());
+        let named = Ending::Preempted("Consul".to_owned());
         assert_eq!(ETCD.say(&named), named.to_string());
     }
 }

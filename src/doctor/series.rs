@@ -81,8 +81,8 @@ mod tests {
     #[test]
     fn incompatible_installed_etcd_version_is_reported() {
         assert!(said(["3.4.23", "3.4.30"], "3.5.16").is_empty());
-        assert!(said(["3.4.23"; 2], "3.6.13")[0].contains("would crash it"));
-        assert!(said(["3.5.16"; 2], "3.4.23")[0].contains("would not accept"));
+        assert!(said(["3.4.23"; 2], "3.6.13")[0].contains("would crash the older members"));
+        assert!(said(["3.5.16"; 2], "3.4.23")[0].contains("too old for the other members"));
     }
 
     #[test]

@@ -208,7 +208,7 @@ pub(super) fn daemon(value: &str, role: Own, why: Option<&str>) -> GroupReport {
                 at: "2026-11-22T12:00:00.000Z".to_owned(),
                 from: Own::Joining,
                 to: Own::Standby,
-                reason: "it has a session".to_owned(),
+                reason: "created a session".to_owned(),
             },
             Transition {
                 at: "2026-11-22T12:03:11.250Z".to_owned(),
@@ -384,7 +384,7 @@ fn sessionless_leader_is_shown_as_leader_while_evidently_alive() {
 
     // A host that died together with its Consul agent still appears alive in Consul. But its voter
     // web2 receives no heartbeats, so web1 is not shown as the leader.
-    let why = "it waits until a leader that was lost cannot have the address any more";
+    let why = "waiting until the lost leader can no longer have the VIP";
     group.daemon = Some(GroupReport {
         leader: None,
         lock_delay_left_ms: Some(2_000),
@@ -414,7 +414,7 @@ fn duplicate_host_name_is_reported_on_leader_and_standby() {
         let shown = shown("web1", GroupData { daemon, ..usual() });
         assert_eq!(shown.contains("web1 (this host)"), role == Own::Leader);
         let expected =
-            "two hosts use the name web1: this one, and the one at 192.0.2.9:8547\n    -> stop";
+            "two hosts use the name web1: this host and the host at 192.0.2.9:8547\n    -> stop";
         assert!(shown.contains(expected), "{shown}");
     }
 }
@@ -426,25 +426,25 @@ fn unreachable_vip_is_reported_on_leader_and_standby() {
             "web1",
             Own::Leader,
             Some((1, 2)),
-            "1 of 2 standbys gets no answer from 192.0.2.10, since ",
+            "1 of 2 standbys gets no response from 192.0.2.10, since ",
         ),
         (
             "web1",
             Own::Leader,
             Some((2, 2)),
-            "2 of 2 standbys get no answer from 192.0.2.10, since ",
+            "2 of 2 standbys get no response from 192.0.2.10, since ",
         ),
         (
             "web1",
             Own::Leader,
             Some((1, 1)),
-            "the standby gets no answer from 192.0.2.10, since ",
+            "the standby gets no response from 192.0.2.10, since ",
         ),
         (
             "web2",
             Own::Standby,
             None,
-            "this host gets no answer from 192.0.2.10, since ",
+            "this host gets no response from 192.0.2.10, since ",
         ),
     ] {
         let mut group = usual();
@@ -497,7 +497,7 @@ fn lock_holder_is_not_shown_as_leader_unless_daemon_leads() {
     let view = seen("desk", dead);
     assert_eq!((view.lock, &view.leader), (Lock::Held, &None));
     assert!(
-        view.remarks[0].contains("does not say that it leads"),
+        view.remarks[0].contains("does not report itself as the leader"),
         "{view:?}"
     );
     let waiting = GroupData {
@@ -545,7 +545,7 @@ fn reason_for_not_leading_is_shown_with_its_time() {
     unknown.checks.clear();
     insta::assert_snapshot!("words_without_the_check", shown("desk", unknown));
 
-    let why = "this host is not healthy: http://127.0.0.1/ answered 500";
+    let why = "unhealthy: http://127.0.0.1/ answered 500";
     let here = GroupReport {
         why_codes: Vec::new(),
         why_since: Some("2026-11-22T12:04:05.678Z".to_owned()),
@@ -559,7 +559,7 @@ fn reason_for_not_leading_is_shown_with_its_time() {
     };
     insta::assert_snapshot!("dated", shown("web2", dated));
 
-    let why = "it waits until a leader that was lost cannot have the address any more";
+    let why = "waiting until the lost leader can no longer have the VIP";
     let waiting = GroupData {
         lock: lock(None, "(vacant)", LOCK_FLAG),
         daemon: Some(GroupReport {

@@ -269,7 +269,7 @@ fn new_site_gets_2s_lock_delay_and_update_preserves_timings() {
     for (flag, is_released, expected, said) in [
         ("", false, patient, "gets lock-delay: 2s"),
         (" --lock-delay 5s", false, chosen, "gets lock-delay: 5s"),
-        ("", true, json!([]), "gets no lock-delay"),
+        ("", true, json!([]), "has no lock-delay setting"),
     ] {
         let folder = tempfile::tempdir().unwrap();
         assert!(run(folder.path(), &format!("{THREE} --lock-delay=")).is_err());

@@ -280,7 +280,7 @@ fn unanswered_leader_heartbeats_are_detected_on_leader_and_standby() {
         (
             "web1",
             LOCK_FLAG,
-            Some(leader(Some("this host has just begun to lead"))),
+            Some(leader(Some("this host has just become the leader"))),
             false,
         ),
         ("web2", LOCK_FLAG, Some(standby()), true),
@@ -338,7 +338,10 @@ fn duplicate_host_name_is_reported_as_problem() {
     });
     let (level, said) = only(&facts(None, &[]).with_daemon(daemon));
     assert_eq!(level, Level::Problem);
-    assert!(said.contains("the one at 192.0.2.9:8547 -> stop"), "{said}");
+    assert!(
+        said.contains("the host at 192.0.2.9:8547 -> stop"),
+        "{said}"
+    );
 }
 
 #[test]

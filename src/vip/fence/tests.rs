@@ -196,7 +196,7 @@ async fn failed_restore_is_reported_until_it_succeeds() {
     let told = timeout(WAIT_TIMEOUT, trouble.wait_for(is_final)).await;
     let told = told.unwrap().unwrap().clone().unwrap();
     assert!(
-        told.ends_with("cannot be put back: another program owns a table of that name"),
+        told.ends_with("cannot be restored: another program owns a table of that name"),
         "{told}"
     );
     // Try a second VIP, which is not in the fence yet.

@@ -224,13 +224,13 @@ fn link_probes_of_daemons_take_precedence_over_etcd_report() {
     for (from_a, from_c, etcd_misses_it, state, advice) in [
         ("open", "open", true, Ready, ""),
         ("open", "", true, Ready, ""),
-        ("closed", "open", false, AtRisk, "let TCP through"),
+        ("closed", "open", false, AtRisk, "open the TCP port"),
         ("open", "stuck", false, AtRisk, "check again"),
-        ("unreached", "unreached", false, AtRisk, "let TCP through"),
+        ("unreached", "unreached", false, AtRisk, "open the TCP port"),
         ("unreached", "open", false, Ready, ""),
         ("unreached", "", false, AtRisk, "on those machines"),
         ("", "", false, Ready, "nobody has tried"),
-        ("", "", true, AtRisk, "let TCP through"),
+        ("", "", true, AtRisk, "open the TCP port"),
     ] {
         let mut site = Site::sound();
         for (host, to, link) in [("a", "sc", from_a), ("c", "sa", from_c)] {

@@ -341,10 +341,10 @@ fn invalid_settings_are_rejected_when_client_is_built() {
         ]
         .join("\n"),
         @r#"
-        no consul endpoint is configured
-        the consul token contains characters that no HTTP header can carry
+        no Consul endpoint is configured
+        the Consul token contains characters that are not allowed in an HTTP header
         the CA certificates contain no PEM block "CERTIFICATE" (CONSUL_CACERT, CONSUL_CAPATH, CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY)
-        '10.0.0.1' is no host name that TLS can verify (CONSUL_TLS_SERVER_NAME)
+        '10.0.0.1' is not a valid TLS server name (CONSUL_TLS_SERVER_NAME)
         cannot read the client certificate as PEM (CONSUL_CACERT, CONSUL_CAPATH, CONSUL_CLIENT_CERT, CONSUL_CLIENT_KEY)
         "#
     );

@@ -247,7 +247,7 @@ fn error_messages_contain_action_response_and_advice() {
             ),
             message(Operation::ReadKey, "read key 'k'", 502, "<html>\n<h1>Bad Gateway</h1>"),
             message(Operation::ReadKey, "read key 'k'", 503, ""),
-            message(Operation::ReadAgent, "ask the agent its name", 404, ""),
+            message(Operation::ReadAgent, "read the agent's name", 404, ""),
             message(
                 Operation::ReadKey,
                 "read key 'k'",
@@ -269,17 +269,17 @@ fn error_messages_contain_action_response_and_advice() {
         .join("\n"),
         @r#"
         cannot create session 'a': http://127.0.0.1:8500 answered 403: Permission denied; the token needs session "<this node>" { policy = "write" }
-        cannot read key 'k': http://127.0.0.1:8500 answered 403: ACL not found; consul does not know this token: check where it comes from
-        cannot read key 'k': http://127.0.0.1:8500 answered 401: Authorization Required; what stands before consul wants a user and a password that it knows: CONSUL_HTTP_AUTH, --http-auth-file
+        cannot read key 'k': http://127.0.0.1:8500 answered 403: ACL not found; Consul does not know this token: check which token is configured
+        cannot read key 'k': http://127.0.0.1:8500 answered 401: Authorization Required; a proxy in front of Consul requires a valid user and password: set CONSUL_HTTP_AUTH or --http-auth-file
         cannot create session 'a': http://127.0.0.1:8500 answered 500: Missing check 'vip-http' registration; register the check with this host's agent
-        cannot create session 'a': http://127.0.0.1:8500 answered 500: Missing node registration; consul does not know the agent's node yet
+        cannot create session 'a': http://127.0.0.1:8500 answered 500: Missing node registration; the agent's node is not registered in Consul yet
         cannot read key 'k': http://127.0.0.1:8500 answered 502: <html> <h1>Bad Gateway</h1>
         cannot read key 'k': http://127.0.0.1:8500 answered 503 Service Unavailable
-        cannot ask the agent its name: http://127.0.0.1:8500 answered 404 Not Found; check that a consul agent listens there
-        cannot read key 'k': http://127.0.0.1:8500 answered 400: Client sent an HTTP request to an HTTPS server; this port speaks TLS: write https:// in front of it
-        cannot acquire the lock: consul rolled it back: Permission denied; the token needs key "<trigger key>" { policy = "write" }
+        cannot read the agent's name: http://127.0.0.1:8500 answered 404 Not Found; check that the endpoint is a Consul agent
+        cannot read key 'k': http://127.0.0.1:8500 answered 400: Client sent an HTTP request to an HTTPS server; this port uses TLS, so start the endpoint with https://
+        cannot acquire the lock: Consul rolled back the transaction: Permission denied; the token needs key "<trigger key>" { policy = "write" }
         cannot look up check 'c': http://127.0.0.1:8500 answered 403: Permission denied; the token needs node_prefix "" { policy = "read" } and service_prefix "" { policy = "read" }
-        cannot register: consul rolled it back: Permission denied; the token needs key_prefix "service/pg/leader/" { policy = "write" }
+        cannot register: Consul rolled back the transaction: Permission denied; the token needs key_prefix "service/pg/leader/" { policy = "write" }
         "#
     );
 }
