@@ -12,9 +12,9 @@ pub(crate) const PRODUCT: &str = "src base/src core/src netlink/src store/src";
 fn has_product_code(folder: &Path) -> bool {
     let mut names = fs::read_dir(folder)
         .unwrap()
-        .map(|it| it.unwrap().file_name());
+        .map(|entry| entry.unwrap().file_name());
     !folder.ends_with("tests")
-        && names.any(|it| it != "tests.rs" && it.to_string_lossy().ends_with(".rs"))
+        && names.any(|name| name != "tests.rs" && name.to_string_lossy().ends_with(".rs"))
 }
 
 pub(crate) fn sources(under: &str) -> Vec<(PathBuf, String)> {
@@ -48,7 +48,10 @@ fn dependencies(package: &str) -> BTreeSet<String> {
         "--package",
         package,
     ]);
-    let names = tree.lines().skip(1).filter_map(|it| it.split(' ').next());
+    let names = tree
+        .lines()
+        .skip(1)
+        .filter_map(|line| line.split(' ').next());
     names.map(str::to_owned).collect()
 }
 
@@ -180,7 +183,7 @@ fn folders(folder: PathBuf, path: String) -> Vec<(PathBuf, String)> {
 fn modules_have_no_import_cycles() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let packages = PRODUCT.split(' ').chain(["packaging/src"]);
-    let folders = packages.flat_map(|it| folders(root.join(it), "crate::".to_owned()));
+    let folders = packages.flat_map(|package| folders(root.join(package), "crate::".to_owned()));
     let folders = Vec::from_iter(folders);
     assert!(folders.len() > 15, "{folders:?}");
     for (folder, path) in folders {

@@ -22,7 +22,7 @@ fn rows(table: &str) -> Vec<(String, Vec<String>)> {
     let row = |line: &str| {
         let mut words = line.split_whitespace().map(str::to_owned);
         Some((
-            words.next().filter(|it| !it.starts_with('#'))?,
+            words.next().filter(|word| !word.starts_with('#'))?,
             words.collect(),
         ))
     };
@@ -30,14 +30,20 @@ fn rows(table: &str) -> Vec<(String, Vec<String>)> {
 }
 
 fn parts() -> Vec<String> {
-    rows(".ci/parts").into_iter().map(|(it, _)| it).collect()
+    rows(".ci/parts")
+        .into_iter()
+        .map(|(part, _)| part)
+        .collect()
 }
 
 /// Returns the suites that plain `cargo test` leaves out.
 fn suites() -> Vec<Target> {
-    let targets = metadata().packages.into_iter().flat_map(|it| it.targets);
+    let targets = metadata()
+        .packages
+        .into_iter()
+        .flat_map(|package| package.targets);
     targets
-        .filter(|it| it.kind == ["test"] && !it.test)
+        .filter(|target| target.kind == ["test"] && !target.test)
         .collect()
 }
 
@@ -58,7 +64,9 @@ fn source(suite: &Target) -> &Path {
 
 fn files(path: PathBuf) -> Vec<PathBuf> {
     match fs::read_dir(&path) {
-        Ok(entries) => entries.flat_map(|it| files(it.unwrap().path())).collect(),
+        Ok(entries) => entries
+            .flat_map(|entry| files(entry.unwrap().path()))
+            .collect(),
         Err(_) => vec![path],
     }
 }
@@ -91,14 +99,17 @@ fn needed(paths: &[&str]) -> Vec<String> {
 fn every_test_binary_is_in_exactly_one_cargo_alias() {
     for (alias, is_quick) in [("test-quick", true), ("test-real", false)] {
         let mut lines = include_str!("../../.cargo/config.toml").lines();
-        let line = lines.find(|it| it.starts_with(alias)).unwrap();
+        let line = lines.find(|line| line.starts_with(alias)).unwrap();
         let names = line.split(" --test ").skip(1);
-        let named = names.filter_map(|it| it.split([' ', '"']).next().map(str::to_owned));
-        let targets = metadata().packages.into_iter().flat_map(|it| it.targets);
-        let tests = targets.filter(|it| it.kind == ["test"] && it.test == is_quick);
+        let named = names.filter_map(|name| name.split([' ', '"']).next().map(str::to_owned));
+        let targets = metadata()
+            .packages
+            .into_iter()
+            .flat_map(|package| package.targets);
+        let tests = targets.filter(|target| target.kind == ["test"] && target.test == is_quick);
         assert_eq!(
             BTreeSet::from_iter(named),
-            tests.map(|it| it.name).collect(),
+            tests.map(|target| target.name).collect(),
             "{alias}"
         );
     }
@@ -112,7 +123,7 @@ fn every_non_default_suite_runs_in_exactly_one_ci_job() {
         assert_eq!(parts.len(), 1, "name {name} once in .ci/parts: {parts:?}");
     }
     for name in rows(".ci/parts").into_iter().flat_map(|(_, names)| names) {
-        let is_suite = suites.iter().any(|it| it.name == name);
+        let is_suite = suites.iter().any(|suite| suite.name == name);
         assert!(is_suite, "take {name} out of .ci/parts");
     }
 }
@@ -125,15 +136,17 @@ fn non_default_packages_contain_no_unit_tests() {
         packages,
         workspace_default_members: taken,
     } = metadata();
-    let left_out = packages.iter().filter(|it| !taken.contains(&it.id));
+    let left_out = packages
+        .iter()
+        .filter(|package| !taken.contains(&package.id));
     let folders = left_out
-        .flat_map(|it| &it.targets)
-        .map(|it| it.src_path.parent().unwrap());
+        .flat_map(|package| &package.targets)
+        .map(|target| target.src_path.parent().unwrap());
     let sources = Vec::from_iter(folders.flat_map(|folder| files(folder.to_owned())));
     assert!(sources.len() > 10, "{sources:?}");
     for path in sources
         .iter()
-        .filter(|it| it.extension().is_some_and(|it| it == "rs"))
+        .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
     {
         let has_test = fs::read_to_string(path).unwrap().contains("#[test]");
         assert!(!has_test, "nothing runs the tests in {}", path.display());
@@ -143,8 +156,8 @@ fn non_default_packages_contain_no_unit_tests() {
 #[test]
 fn ci_gate_headings_name_existing_suites() {
     let suites = suites();
-    let sources = suites.iter().map(|it| source(it).with_extension(""));
-    let mut headings = BTreeSet::from_iter(sources.map(|it| format!("[{}]", it.display())));
+    let sources = suites.iter().map(|suite| source(suite).with_extension(""));
+    let mut headings = BTreeSet::from_iter(sources.map(|source| format!("[{}]", source.display())));
     let list = read(".ci/gate");
     let lines = Vec::from_iter(list.lines().filter(|line| line.starts_with('[')));
     assert!(lines.len() > 3, "{lines:?}");
@@ -170,9 +183,11 @@ fn ci_path_rules_are_reachable_and_name_existing_jobs() {
         let full = root().join(path);
         let is_there = path.contains('*') || full.exists() || full.with_extension("rs").exists();
         assert!(is_there, "{path} is gone; correct .ci/paths");
-        let earlier = rows[..place].iter().find(|(it, _)| path.starts_with(it));
+        let earlier = rows[..place]
+            .iter()
+            .find(|(earlier, _)| path.starts_with(earlier));
         assert_eq!(earlier, None, "that row hides {path}");
-        let are_parts = !named.is_empty() && named.iter().all(|it| parts.contains(it));
+        let are_parts = !named.is_empty() && named.iter().all(|part| parts.contains(part));
         assert!(are_parts || named == &["-"], "{path}: {named:?}");
     }
 }
@@ -205,17 +220,22 @@ fn change_selects_ci_jobs_of_all_changed_paths() {
 #[test]
 fn changing_suite_or_its_docs_selects_its_ci_job() {
     let pages = fs::read_dir(root().join("docs")).unwrap();
-    let pages = Vec::from_iter(pages.map(|it| it.unwrap().file_name().into_string().unwrap()));
+    let pages =
+        Vec::from_iter(pages.map(|entry| entry.unwrap().file_name().into_string().unwrap()));
     let mut read_pages = 0;
     for suite in suites() {
         let sources = files(root().join(source(&suite)));
-        let text = String::from_iter(sources.iter().map(|it| fs::read_to_string(it).unwrap()));
+        let text = String::from_iter(sources.iter().map(|file| fs::read_to_string(file).unwrap()));
         let is_named = |page: &&String| {
             let mut ways = [format!("\"{page}\""), format!("docs/{page}\"")].into_iter();
-            page.ends_with(".md") && ways.any(|it| text.contains(&it))
+            page.ends_with(".md") && ways.any(|way| text.contains(&way))
         };
-        let mut paths =
-            Vec::from_iter(pages.iter().filter(is_named).map(|it| format!("docs/{it}")));
+        let mut paths = Vec::from_iter(
+            pages
+                .iter()
+                .filter(is_named)
+                .map(|page| format!("docs/{page}")),
+        );
         read_pages += paths.len();
         paths.push(
             suite
@@ -227,7 +247,7 @@ fn changing_suite_or_its_docs_selects_its_ci_job() {
         );
         let parts = parts_with(&suite);
         for path in &paths {
-            let is_needed = needed(&[path]).iter().any(|it| parts.contains(it));
+            let is_needed = needed(&[path]).iter().any(|part| parts.contains(part));
             assert!(is_needed, "in .ci/paths, give {path} the part {parts:?}");
         }
     }

@@ -15,7 +15,7 @@ fn root() -> &'static Path {
 
 /// Returns every page with its path.
 fn pages() -> Vec<(PathBuf, String)> {
-    let entries = ["docs", "docs/design"].map(|it| fs::read_dir(root().join(it)).unwrap());
+    let entries = ["docs", "docs/design"].map(|folder| fs::read_dir(root().join(folder)).unwrap());
     let docs = entries
         .into_iter()
         .flatten()
@@ -250,7 +250,7 @@ const WITH_THE_PLAIN_UNIT: [&str; 7] = [
 fn texts_below(path: PathBuf) -> Vec<(PathBuf, String)> {
     match fs::read_dir(&path) {
         Ok(entries) => entries
-            .flat_map(|it| texts_below(it.unwrap().path()))
+            .flat_map(|entry| texts_below(entry.unwrap().path()))
             .collect(),
         Err(_) => vec![(path.clone(), fs::read_to_string(path).unwrap())],
     }
@@ -262,7 +262,7 @@ fn units_in_commands(text: &str) -> Vec<String> {
     let text = text.replace("\\-", "-").replace("\\\n", " ");
     let commands = ["systemctl", "journalctl"]
         .iter()
-        .flat_map(|it| text.match_indices(it));
+        .flat_map(|program| text.match_indices(program));
     let words = commands.flat_map(|(at, _)| {
         let ends = if text[..at].trim_end_matches("sudo ").ends_with('`') {
             "`"
@@ -270,15 +270,15 @@ fn units_in_commands(text: &str) -> Vec<String> {
             "`\n#|;&\","
         };
         text[at..]
-            .split(|it| ends.contains(it))
+            .split(|letter| ends.contains(letter))
             .next()
             .unwrap()
             .split([' ', '\n', '=', '\''])
     });
     words
-        .filter(|it| it.starts_with("vip-elector"))
-        .map(|it| {
-            it.trim_end_matches('.')
+        .filter(|word| word.starts_with("vip-elector"))
+        .map(|unit| {
+            unit.trim_end_matches('.')
                 .trim_end_matches(".service")
                 .to_owned()
         })
@@ -297,7 +297,7 @@ fn documented_systemctl_commands_name_applicable_units() {
     ];
     let others = others
         .into_iter()
-        .flat_map(|it| texts_below(root().join(it)));
+        .flat_map(|path| texts_below(root().join(path)));
     let (mut seen, mut wrong) = (0, Vec::new());
     for (path, text) in pages().into_iter().chain(others) {
         // The monitoring docs apply to both election mode and Patroni mode, so they must use the
@@ -321,7 +321,7 @@ fn documented_systemctl_commands_name_applicable_units() {
                     None if unit == "vip-elector" => WITH_THE_PLAIN_UNIT.contains(&heading),
                     None => ["", ".service"]
                         .iter()
-                        .any(|it| root().join(format!("systemd/{unit}{it}")).exists()),
+                        .any(|suffix| root().join(format!("systemd/{unit}{suffix}")).exists()),
                 };
                 seen += 1;
                 if !is_there {
@@ -337,7 +337,7 @@ fn documented_systemctl_commands_name_applicable_units() {
 fn replaces_a_file(line: &str) -> bool {
     // A write is safe if the line first tests whether the user already has such a file.
     let is_guarded = line.contains("[ -e ") || line.contains("grep '^trigger-key:'");
-    let has = |words: &[&str]| words.iter().any(|it| line.contains(it));
+    let has = |words: &[&str]| words.iter().any(|word| line.contains(word));
     let writes = has(&["tee /", "tee $", "> /etc", ">/etc", "sudo rm "]) && !has(&[">>"]);
     let copies = has(&["install -", "ln -s", "sudo mv ", "sudo cp "]) && !has(&["--backup"]);
     // These overwrites are intended: a manual installation replaces vip-elector's own files, and a

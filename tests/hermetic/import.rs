@@ -55,7 +55,7 @@ pub(crate) fn instance(lines: &str) -> String {
 pub(crate) fn settings(text: &str) -> String {
     Vec::from_iter(
         text.lines()
-            .filter(|it| !it.is_empty() && !it.starts_with('#')),
+            .filter(|line| !line.is_empty() && !line.starts_with('#')),
     )
     .join("\n")
 }
@@ -178,7 +178,7 @@ fn imported_hook_receives_same_arguments_as_under_keepalived() {
     ));
     let command = text
         .lines()
-        .find_map(|it| it.strip_prefix("  on-leader: "))
+        .find_map(|line| line.strip_prefix("  on-leader: "))
         .unwrap();
     let command: String = serde_json::from_str(command).unwrap();
     let (_, said, _) = output(Command::new("/bin/sh").args(["-c", &command]));

@@ -24,7 +24,7 @@ pub(crate) fn run(folder: &Path, line: &str) -> Result<String, String> {
         .current_dir(folder)
         .args(line.split(' '))
         .output()
-        .map_err(|it| it.to_string())?;
+        .map_err(|error| error.to_string())?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into()),
         false => Err(String::from_utf8_lossy(&output.stderr).into()),
@@ -36,8 +36,12 @@ fn each_machine_gets_private_join_file_with_only_its_key() {
     let folder = tempfile::tempdir().unwrap();
     insta::assert_snapshot!(run(folder.path(), THREE).unwrap());
     let paths =
-        ["lb1.join", "lb2.join", "arb.join", "ca/ca-key.pem"].map(|it| folder.path().join(it));
-    let read = || paths.each_ref().map(|it| fs::read_to_string(it).unwrap());
+        ["lb1.join", "lb2.join", "arb.join", "ca/ca-key.pem"].map(|name| folder.path().join(name));
+    let read = || {
+        paths
+            .each_ref()
+            .map(|path| fs::read_to_string(path).unwrap())
+    };
     let texts = read();
     for (path, text) in paths.iter().zip(&texts) {
         assert_eq!(
@@ -46,7 +50,13 @@ fn each_machine_gets_private_join_file_with_only_its_key() {
         );
         assert_eq!(text.matches("BEGIN PRIVATE KEY").count(), 1);
         let of_the_key = &text.split_once("BEGIN PRIVATE KEY").unwrap().1[80..120];
-        assert_eq!(texts.iter().filter(|it| it.contains(of_the_key)).count(), 1);
+        assert_eq!(
+            texts
+                .iter()
+                .filter(|other| other.contains(of_the_key))
+                .count(),
+            1
+        );
     }
     assert!(
         run(folder.path(), THREE)
@@ -120,10 +130,10 @@ fn invalid_init_reports_all_errors_and_writes_nothing() {
         " --update ca --change-ip 192.0.2.10=192.0.2.11",
         " --update ca --remove-ip 192.0.2.10 --ip 192.0.2.10/24 --name again",
     ];
-    let said = lines.map(|it| {
+    let said = lines.map(|flags| {
         format!(
-            "init{it}\n{}",
-            run(folder.path(), &format!("init --output new{it}")).unwrap_err()
+            "init{flags}\n{}",
+            run(folder.path(), &format!("init --output new{flags}")).unwrap_err()
         )
     });
     insta::assert_snapshot!(said.join("\n"));
@@ -170,7 +180,11 @@ fn groups_keep_their_ports_across_updates() {
     let file: Value =
         serde_json::from_slice(&fs::read(folder.path().join("4/lb1.join")).unwrap()).unwrap();
     let groups = file["machine"]["groups"].as_array().unwrap();
-    let ports = Value::from_iter(groups.iter().map(|it| json!([it["name"], it["port"]])));
+    let ports = Value::from_iter(
+        groups
+            .iter()
+            .map(|group| json!([group["name"], group["port"]])),
+    );
     assert_eq!(ports, json!([["api", 8549], ["web", 8550], ["vip", 8547]]));
     assert_eq!(
         groups[0]["options"][0],

@@ -185,7 +185,7 @@ fn keepalived_weight_in_health_check_is_ignored_with_warning() {
     );
     let names = said
         .lines()
-        .filter_map(|it| it.strip_prefix("health-interface: ")?.split(' ').next());
+        .filter_map(|line| line.strip_prefix("health-interface: ")?.split(' ').next());
     assert_eq!(Vec::from_iter(names), ["a", "b", "weight"]);
 }
 

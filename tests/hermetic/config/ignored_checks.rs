@@ -98,7 +98,7 @@ fn empty_health_value_in_file_is_refused() {
         "timeout",
     ];
     let checks = ["command", "interface", "port", "unit", "url"];
-    let mut cases = Vec::from_iter(["[]", "','", "[a, '']", "a,,b"].map(|it| ("unit", it)));
+    let mut cases = Vec::from_iter(["[]", "','", "[a, '']", "a,,b"].map(|value| ("unit", value)));
     for name in checks.into_iter().chain(tuning) {
         cases.extend(["", "''", "' '", "~", "null", "# a"].map(|value| (name, value)));
     }
@@ -151,7 +151,7 @@ fn repeated_flag_is_accepted_if_no_health_value_is_lost() {
     ] {
         let host = arguments
             .iter()
-            .fold(own(""), |host, it| host.argument(*it));
+            .fold(own(""), |host, argument| host.argument(*argument));
         assert_eq!(warnings(&host.good()), "", "{arguments:?}");
     }
     let twice = own("").argument("-check-id").argument("a");

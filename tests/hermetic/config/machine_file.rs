@@ -112,8 +112,8 @@ fn key_port_or_vip_used_by_another_service_is_rejected() {
             assert_eq!(said.lines().count(), 1, "{said}");
         }
         let said = beside(same).good().describe();
-        let mut warnings = said.lines().filter(|it| it.starts_with("warning: "));
-        assert!(warnings.any(|it| it.contains("web.yml too")), "{said}");
+        let mut warnings = said.lines().filter(|line| line.starts_with("warning: "));
+        assert!(warnings.any(|line| line.contains("web.yml too")), "{said}");
     }
 }
 

@@ -112,7 +112,7 @@ fn html_page_is_served_only_if_client_accepts_html() {
         let [browser, program] = [accepts, "*/*"].map(|accept| {
             let mut answer = get(&board, path, accept);
             // Remove the digits, because the remaining lease time differs between the two requests.
-            answer.body.retain(|it| !it.is_ascii_digit());
+            answer.body.retain(|letter| !letter.is_ascii_digit());
             answer
         });
         assert_eq!(browser, program, "{path}");
