@@ -30,6 +30,7 @@ pub(super) async fn health(
     let mut members = client.members(within).await?;
     members.retain(|member| !member.is_learner);
     members.truncate(MAX_SERVERS);
+    replace_default_name(&mut members);
     let (endpoints, half) = (transport.members(), deadline.left() / 2);
     let ask = |endpoint| {
         join(
@@ -146,6 +147,24 @@ fn peer_url(member: &wire::Member) -> Option<Url> {
     member.peer_urls.iter().find_map(|url| Url::parse(url).ok())
 }
 
+/// Names a sole member after the host in its client URL if it has etcd's default name, which would
+/// read like the name of a machine in messages.
+///
+/// Members of a cluster keep their names, because daemons of all versions identify them by name in
+/// their reports on the links between the members.
+fn replace_default_name(members: &mut [wire::Member]) {
+    if let [member] = members
+        && member.name == "default"
+        && let Some(url) = member
+            .client_urls
+            .iter()
+            .find_map(|url| Url::parse(url).ok())
+        && let Some(host) = url.host_str()
+    {
+        host.clone_into(&mut member.name);
+    }
+}
+
 fn name_of(member: &wire::Member) -> String {
     match member.name.as_bytes() {
         // A member has no name if it was added but has never started.
@@ -222,6 +241,23 @@ async fn addresses_of(member: &wire::Member, within: Duration) -> Vec<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sole_member_with_default_name_is_named_after_its_host() {
+        let names = |names: &[&str]| {
+            let mut members = Vec::from_iter(names.iter().map(|name| wire::Member {
+                name: (*name).to_owned(),
+                peer_urls: vec!["http://localhost:2380".to_owned()],
+                client_urls: vec!["http://192.0.2.1:2379".to_owned()],
+                ..wire::Member::default()
+            }));
+            replace_default_name(&mut members);
+            Vec::from_iter(members.iter().map(name_of))
+        };
+        assert_eq!(names(&["default"]), ["192.0.2.1"]);
+        assert_eq!(names(&["db1"]), ["db1"]);
+        assert_eq!(names(&["default", "db2"]), ["default", "db2"]);
+    }
 
     #[test]
     fn endpoint_is_obsolete_only_if_responding_endpoints_match_member_addresses() {

@@ -136,6 +136,7 @@ messages! {
         1 id: u64 = (uint64),
         2 name: String = (string),
         3 peer_urls: Vec<String> = (string, repeated),
+        4 client_urls: Vec<String> = (string, repeated),
         5 is_learner: bool = (bool),
     }
 }
