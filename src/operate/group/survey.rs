@@ -395,8 +395,8 @@ fn health(
     }
 }
 
-/// Returns why a host is not a candidate: the reason that its daemon reports, or else a list of
-/// likely causes.
+/// Returns why a host is not a candidate: the reason that its daemon reports, or else what the
+/// store shows.
 fn why_unfit(
     part: &HostData,
     role: HostRole,
@@ -417,13 +417,13 @@ fn why_unfit(
             let text = since_when(&sentence(&word.why), &word.since);
             return Statement::read(&text, &word.codes);
         }
+        // Do not guess a cause. A session outlives a killed daemon for a while, and a passing
+        // liveness check may belong to another daemon on the same host.
         (_, HostRole::Standby, _) => {
-            // The host may have dropped this group, while its other groups still use the session
-            // and service named after it.
-            "not a standby: it has just started, is unhealthy, lacks permissions in the store, or no longer has this group"
+            "not a standby, and has reported no reason; run `vip-elector status` on that host"
         }
         (_, _, Some(true)) => {
-            "no session: it is starting, its health check fails, or it no longer has this group"
+            "no session, and has reported no reason; check that this group's daemon is running there"
         }
         (_, _, None) if check_id.is_some() => {
             "no session: its health check fails, or its daemon has died"

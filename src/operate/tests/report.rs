@@ -136,3 +136,34 @@ fn concurrent_readers_keep_wording_of_their_own_store() {
     });
     assert_eq!(keeps_own.unwrap(), [true, true]);
 }
+
+#[test]
+fn host_without_reported_reason_gets_no_guessed_cause() {
+    let mut group = usual();
+    group.below.candidates.retain(|entry| entry.value != "web2");
+    let known = ["web1", "web2"].map(|host| vip_core::election::candidate::KnownHost {
+        value: host.to_owned(),
+        index: 1,
+    });
+    group.below.known = known.into();
+    let health = |group: &GroupData| {
+        let view = seen("desk", group.clone());
+        view.host("web2").unwrap().health.clone()
+    };
+    // web2's daemon was killed, and its session has not expired yet.
+    let with_session = health(&group);
+    // The session has expired, but web2 still runs another daemon for another group.
+    edit(&mut group.sessions).remove(1);
+    edit(&mut group.services)[1].id = "vip-elector/service/mail/leader/web2".to_owned();
+    for text in [with_session, health(&group)] {
+        assert!(text.contains("has reported no reason"), "{text}");
+        assert!(!text.contains("health"), "{text}");
+    }
+
+    edit(&mut group.services)[1].not_leading = Some(NotLeadingReason {
+        why: "disk full".to_owned(),
+        codes: Vec::new(),
+        since: "2026-11-22T12:04:05Z".to_owned(),
+    });
+    assert!(health(&group).starts_with("disk full"));
+}

@@ -57,7 +57,7 @@ impl Arguments {
                 .and_then(|mut status| Ok(status.output()?.stdout))
                 .map_err(|error| error.to_string())?;
             let shown = String::from_utf8_lossy(&shown).into_owned();
-            match shown.contains("not a standby: it has just started") {
+            match shown.contains("not a standby, and has reported no reason") {
                 false => Ok(()),
                 true => Err(shown),
             }
