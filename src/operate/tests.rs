@@ -384,7 +384,7 @@ fn sessionless_leader_is_shown_as_leader_while_evidently_alive() {
 
     // A host that died together with its Consul agent still appears alive in Consul. But its voter
     // web2 receives no heartbeats, so web1 is not shown as the leader.
-    let why = "waiting until the lost leader can no longer have the VIP";
+    let why = "waiting in case another host still has the VIP";
     group.daemon = Some(GroupReport {
         leader: None,
         lock_delay_left_ms: Some(2_000),
@@ -559,7 +559,7 @@ fn reason_for_not_leading_is_shown_with_its_time() {
     };
     insta::assert_snapshot!("dated", shown("web2", dated));
 
-    let why = "waiting until the lost leader can no longer have the VIP";
+    let why = "waiting in case another host still has the VIP";
     let waiting = GroupData {
         lock: lock(None, "(vacant)", LOCK_FLAG),
         daemon: Some(GroupReport {

@@ -16,13 +16,14 @@ use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::machine::new_addresses::NewAddresses;
-use vip_core::election::status::{StoreOperation, StoreProblem};
+use vip_core::election::status::{LockDelay, Phase, Status, StoreOperation, StoreProblem};
 
 use self::site::{NOW, Site, VIP};
 use super::checks::HookProgram;
 use super::counters::{Conflict, Unfinished};
 use super::verdict::network::NetworkReport;
 use super::verdict::{Kind, Patroni, Reason, State};
+use super::why::NotLeading;
 
 /// Injects a fault into the test site if the flag is true, and removes it otherwise.
 type Fault = fn(&mut Site, bool);
@@ -282,4 +283,24 @@ fn of_group<T>(on: bool, value: T) -> BTreeMap<String, T> {
 
 fn list<T>(on: bool, item: T) -> Vec<T> {
     Vec::from_iter(on.then_some(item))
+}
+
+#[test]
+fn wait_names_lost_leader_only_if_there_was_one() {
+    let why = |lock_delay| {
+        let status = Status {
+            phase: Phase::Standby,
+            health: Health::Good,
+            lock_delay: Some(lock_delay),
+            ..Status::default()
+        };
+        NotLeading::of(&status).unwrap().to_string()
+    };
+    // A new group's first leader has this wait, too.
+    let ordinary = why(LockDelay::Until(NOW));
+    assert!(
+        ordinary.starts_with("waiting") && !ordinary.contains("leader"),
+        "{ordinary}"
+    );
+    assert!(why(LockDelay::Unlisted(NOW)).contains("lost leader"));
 }

@@ -193,8 +193,9 @@ impl fmt::Display for NotLeading<'_> {
                  of its voters); to end the wait, power that leader off first, then run \
                  `vip-elector failover --force`",
             ),
+            // Do not mention a lost leader, because a new group's first leader has this wait, too.
             Self::LockDelay(LockDelay::Until(_)) => {
-                f.write_str("waiting until the lost leader can no longer have the VIP")
+                f.write_str("waiting in case another host still has the VIP")
             }
             // <https://developer.hashicorp.com/consul/api-docs/session#lockdelay>
             Self::LockDelay(LockDelay::Refused) => f.write_str(

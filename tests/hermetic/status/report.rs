@@ -195,7 +195,7 @@ fn report_shows_remaining_lock_delay() {
         // The text contains no countdown, because it is also sent to systemd.
         assert_eq!(
             report.why.unwrap(),
-            "waiting until the lost leader can no longer have the VIP"
+            "waiting in case another host still has the VIP"
         );
     }
     at(&mut group, 2, |status| {
