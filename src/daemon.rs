@@ -60,7 +60,7 @@ use crate::wording;
 #[derive(Debug, Error)]
 pub(crate) enum Error {
     /// The store client could not be built from the configuration.
-    #[error("cannot set up the connection to {}", wording::store().name)]
+    #[error("cannot set up the connection to {}", wording::store().title)]
     Client(#[from] AccessError),
     /// Opening a netlink or packet socket failed.
     #[error("cannot open a netlink socket to manage IP addresses")]

@@ -128,7 +128,7 @@ pub struct CommandContext<'a> {
 #[derive(Debug, Error)]
 pub enum Error {
     /// The client of the store could not be created from the configuration.
-    #[error("cannot set up the connection to {}", wording::store().name)]
+    #[error("cannot set up the connection to {}", wording::store().title)]
     Client(#[from] AccessError),
     /// The runtime could not be started, or the output could not be written.
     #[error("{what}")]
@@ -265,7 +265,7 @@ fn runtime() -> Result<ManuallyDrop<Runtime>, Error> {
 fn nothing_moves() -> String {
     format!(
         "no VIP can move while {} is unreachable, so do not stop vip-elector on any host",
-        wording::store().name
+        wording::store().title
     )
 }
 

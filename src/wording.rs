@@ -21,9 +21,9 @@ use crate::private_etcd::{CA, CERTIFICATE, KEY};
 /// The parts of messages that differ between the stores.
 #[derive(Debug)]
 pub(crate) struct Wording {
-    /// The store's name in the log.
+    /// The store's name as a value of `dcs-type`, for metric labels and log fields.
     pub(crate) name: &'static str,
-    /// The store's name as written on the status page.
+    /// The store's name in messages.
     pub(crate) title: &'static str,
     /// Whether the store is the private etcd that `join` installs. Its operator has no client for
     /// it other than vip-elector's commands.

@@ -268,7 +268,7 @@ fn machine(config: &Config) -> Option<MachineId> {
             "/etc/machine-id is missing or invalid, so the hosts cannot vouch for each other, and \
              the VIP goes down whenever {} is unreachable; run `systemd-machine-id-setup`, then \
              restart",
-            wording::store().name
+            wording::store().title
         );
     }
     machine

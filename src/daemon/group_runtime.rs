@@ -135,7 +135,7 @@ impl GroupRuntime {
                     group = name,
                     "{} did not confirm that the session was destroyed; the session expires after \
                      its ttl",
-                    wording::store().name
+                    wording::store().title
                 );
                 Ok(())
             }

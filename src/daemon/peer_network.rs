@@ -94,7 +94,7 @@ impl PeerNetwork {
                 "cannot open the UDP port for heartbeats, so a failover must wait until {} \
                  detects the failed host; free the port (retrying every second), or set \
                  --peer-listen",
-                wording::store().name
+                wording::store().title
             );
         }
         let (mut managed, mut answers) = (None, None);

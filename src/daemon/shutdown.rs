@@ -63,7 +63,7 @@ impl Shutdown {
                 error!(
                     "shutdown timed out; check the lines above for missing responses from {} or \
                      the kernel",
-                    wording::store().name
+                    wording::store().title
                 );
                 Order::LeaveAtOnce
             }

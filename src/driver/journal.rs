@@ -295,19 +295,19 @@ fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterS
                     group,
                     "{} lost its quorum because a machine was shut down; this host keeps the VIP \
                      alone for up to 10 minutes; power on another machine",
-                    wording::store().name
+                    wording::store().title
                 ),
                 (false, true) => warn!(
                     group,
                     hosts,
                     "{} does not confirm the lock; this host keeps the VIP with the support of \
                      the other hosts",
-                    wording::store().name
+                    wording::store().title
                 ),
                 (true, false) => info!(
                     group,
                     "{} has confirmed the lock again",
-                    wording::store().name
+                    wording::store().title
                 ),
                 (false, false) | (true, true) if before != after => {
                     tracing::debug!(group, hosts, "other hosts vouch for this host");
@@ -323,7 +323,7 @@ fn log_backing(group: &str, before: Option<&VoterSupport>, after: Option<&VoterS
             }
             (_, NoVotersReason::Off) => {}
             (_, _) => {
-                let (why, store) = (wording::of_core(why), wording::store().name);
+                let (why, store) = (wording::of_core(why), wording::store().title);
                 info!(group, %why, "this host will release the VIP if {store} becomes unreachable");
             }
         },
@@ -347,12 +347,12 @@ fn without(feature: Feature) -> String {
         Feature::PeerWatch => format!(
             "cannot end the session of an unreachable leader, so a failover must wait until {} \
              detects the failed host; {}",
-            store.name, store.grant_sessions
+            store.title, store.grant_sessions
         ),
         Feature::Voters => format!(
             "cannot write the voter list, so this host will release the VIP if {} becomes \
              unreachable; {}",
-            store.name, store.grant_keys
+            store.title, store.grant_keys
         ),
     }
 }
@@ -391,7 +391,7 @@ fn log_phase(group: &str, now: Timestamp, before: &Status, after: &Status) {
         }
         (Phase::Standby, Phase::Resigning) if after.ending == Some(Ending::SessionGone) => {
             let session = before.session.as_ref().map(tracing::field::display);
-            let store = wording::store().name;
+            let store = wording::store().title;
             info!(name: code::STANDBY_SESSION_LOST, group, session, "{store} ended the session, creating another");
         }
         (_, _) => {}
@@ -423,7 +423,7 @@ fn log_lock_lost(group: &str, lease_ms: u64, before: &Status, ending: Option<&En
 
 fn log_trouble(group: &str, before: &Status, after: &Status) {
     const RETRYING: &str = "request failed; retrying";
-    let store = wording::store().name;
+    let store = wording::store().title;
     let Some(trouble) = &after.trouble else {
         if before
             .trouble

@@ -71,7 +71,7 @@ impl Reporter {
         if self.read.as_ref().is_some_and(|(newest, _)| *newest > sent) {
             return;
         }
-        let (group, store) = (&self.group, wording::store().name);
+        let (group, store) = (&self.group, wording::store().title);
         match (self.failure().map(|previous| previous.kind), &failure) {
             (before, Some(Failure { kind, message, .. })) if before != Some(*kind) => {
                 warn!(

@@ -60,7 +60,7 @@ pub(super) async fn follow(
                     error = failure.message,
                     "cannot read from {} whether this whole host is drained; only drains of \
                      single groups take effect",
-                    wording::store().name
+                    wording::store().title
                 );
             }
             report_change(report, Health::Good);

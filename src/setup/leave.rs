@@ -56,7 +56,7 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     }
     let price = match further_host {
         Some(_) => "The other machines continue without this host.",
-        None => "Once half of the machines have left, the VIP goes down.",
+        None => "Once half of the machines have left or are down, the VIP goes down.",
     };
     ensure!(
         is_forced && nix::unistd::geteuid().is_root(),

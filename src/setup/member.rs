@@ -44,7 +44,7 @@ pub(super) async fn check_cluster(
                 bail!(
                     "not creating a new etcd cluster, because one may already exist on {}; start \
                  {ETCD} there, open etcd's ports, and use files from the same init on all \
-                 machines. If that machine has never joined, rerun with --first-time",
+                 machines. If none of those machines has ever joined, rerun with --first-time",
                     last.join(" or ")
                 )
             }

@@ -111,12 +111,12 @@ fn marked(cluster: &mut Cluster, first: &str) -> Outcome {
         cluster,
         second,
         "DOWN",
-        "10.77.0.200, 10.77.0.201 was removed from the group, so there is no leader",
+        "10.77.0.200, 10.77.0.201 were removed from the group, so there is no leader",
     )?;
     until_has(cluster, second, "")?;
     let (_, said) = run(cluster, second, &["doctor"])?;
     assert!(
-        said.contains("was removed from the group")
+        said.contains(" removed from the group")
             && !said.contains("stop what adds it")
             && !said.contains("stop the program that adds"),
         "{said}"

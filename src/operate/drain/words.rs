@@ -42,7 +42,7 @@ pub(super) fn not_followed(host: &str, is_only_group: bool, groups: &[&str]) -> 
         false => format!(
             "{host} did not react to the drain within {seconds} s in {} ({named}); check its log and its connection to {}. To move the VIPs now, stop vip-elector on {host}",
             text::groups(groups.len()),
-            store.name
+            store.title
         ),
     }
 }
@@ -51,7 +51,7 @@ pub(super) fn not_followed(host: &str, is_only_group: bool, groups: &[&str]) -> 
 pub(super) fn stands(host: &str, only: Option<&GroupView>) -> String {
     let place = match only {
         Some(view) => format!("{} ({}/drain/{host})", wording::store().title, view.group),
-        None => wording::store().name.to_owned(),
+        None => wording::store().title.to_owned(),
     };
     format!(
         "{host} stays drained in {place}; to undo: vip-elector resume {}",

@@ -74,7 +74,7 @@ pub(super) enum Refusal {
     GoesOn(String),
     #[error(
         "vip-elector on the previous leader {0} still responds at {1}; stop it, or restore its connection to {store}",
-        store = wording::store().name
+        store = wording::store().title
     )]
     ProcessAnswers(String, SocketAddr),
     #[error("{0} is still in use {1}; remove the VIP there, or power that machine off")]
@@ -206,7 +206,7 @@ impl fmt::Display for Promise {
         match self {
             Self::Unused(occupied) => write!(
                 f,
-                "{occupied}; with --force you confirm that this machine does not use the VIP. If it does, two hosts will have the VIP"
+                "{occupied}; with --force you confirm that the machine with that MAC does not use the VIP. If it does, two hosts will have the VIP"
             ),
             Self::GivenUp(addresses) => write!(
                 f,

@@ -67,7 +67,7 @@ pub(crate) fn why_not_here(view: &GroupView) -> Option<String> {
         None if here.role == HostRole::Leader => return None,
         None if here.role == HostRole::Missing => "no response from the local daemon".to_owned(),
         None if !here.fit => here.health.clone(),
-        None => format!("{} leads", view.leader.as_ref()?),
+        None => format!("{} is the leader", view.leader.as_ref()?),
     };
     Some(format!(
         "{} (this host) is not the leader: {why}",

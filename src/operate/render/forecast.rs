@@ -31,7 +31,7 @@ fn of_other_leader(view: &GroupView) -> Vec<String> {
     let Some(leader) = view.leader.as_ref().filter(|_| is_vouched) else {
         return Vec::new();
     };
-    let (store, voters) = (wording::store().name, named(&view.voters));
+    let (store, voters) = (wording::store().title, named(&view.voters));
     let mut lines = vec![format!(
         "if {store} becomes unreachable, {leader} keeps the VIP with the support of {voters}"
     )];
@@ -58,7 +58,7 @@ fn without_store(daemon: &GroupReport) -> Option<String> {
             sentence(daemon.no_voters.as_ref()?)
         ),
     };
-    let store = wording::store().name;
+    let store = wording::store().title;
     Some(format!(
         "if {store} becomes unreachable, this host {outcome}"
     ))
@@ -82,7 +82,7 @@ fn takeover(daemon: &GroupReport) -> Vec<String> {
     if daemon.beside_raft_leader && !wording::store().has_known_timers {
         lines.push(format!(
             "{0}'s raft leader also runs on this host; if both die, the failover takes seconds longer while {0} elects a new one. To avoid that, run `vip-elector switchover`",
-            wording::store().name
+            wording::store().title
         ));
     }
     lines

@@ -52,9 +52,10 @@ pub(super) fn of_group(facts: &Facts<'_>, election: Election<'_>) -> Option<Reas
 }
 
 fn reason(store: &Wording, state: State, host: &str, removed: &[IpAddr], result: &str) -> Reason {
+    let verb = if removed.len() == 1 { "was" } else { "were" };
     let removed = list(removed);
     let what = format!(
-        "{host}: the configuration file is out of date; {removed} was removed from the group, {result}"
+        "{host}: the configuration file is out of date; {removed} {verb} removed from the group, {result}"
     );
     let mut remedy = format!(
         "delete the VIP from the file on {host} and reload, or stop the daemon if no VIP is left; \
