@@ -5,6 +5,7 @@ mod judge;
 mod reading;
 mod site;
 mod states;
+mod tokens;
 mod trial;
 
 pub use judge::{Cost, Expected, promise};

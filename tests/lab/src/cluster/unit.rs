@@ -106,6 +106,12 @@ impl Unit {
         self.0.lock().program = Some(program);
     }
 
+    /// Kills the program and removes it, so that a later start does nothing.
+    pub(super) fn uninstall(&self) {
+        self.0.lock().program = None;
+        self.kill_without_restart();
+    }
+
     /// Starts the program, unless it is running or the host has no such program.
     pub(super) fn start(&self) -> Result<(), Error> {
         let mut state = self.0.lock();

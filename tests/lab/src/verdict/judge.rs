@@ -16,6 +16,8 @@ pub enum Expected {
     AtRisk(&'static [&'static str]),
     /// `down`.
     Down(&'static [&'static str]),
+    /// `unknown`.
+    Unknown(&'static [&'static str]),
 }
 
 /// The outage that clients saw after a machine was powered off.
@@ -80,6 +82,7 @@ impl Expected {
             Self::Ready => ("ready", &[]),
             Self::AtRisk(codes) => ("at-risk", codes),
             Self::Down(codes) => ("down", codes),
+            Self::Unknown(codes) => ("unknown", codes),
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, Host};
 
 /// How long a verdict may take to reflect a change: twice the interval at which a daemon checks the
 /// store's members.
-const NOTICE_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const NOTICE_LIMIT: Duration = Duration::from_secs(30);
 
 /// Timeout of a daemon's answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -108,7 +108,7 @@ impl fmt::Display for Reading {
         write!(out, "{} on {} ", self.source, self.host)?;
         match &self.verdict {
             Ok(verdict) => {
-                write!(out, "says {}", verdict.state)?;
+                write!(out, "reports {}", verdict.state)?;
                 let mut reasons = verdict.reasons.iter();
                 reasons.try_for_each(|it| write!(out, " [{}: {}]", it.code, it.what))
             }
@@ -150,7 +150,7 @@ fn ask_command(host: &Host) -> Answer {
     Ok(host.output(&["status", "--json"])?.1)
 }
 
-fn ask_daemon(host: &Host) -> Answer {
+pub(super) fn ask_daemon(host: &Host) -> Answer {
     daemon_status(&host.directory().join("run"))
 }
 
@@ -171,13 +171,20 @@ pub fn daemon_status(runtime: &Path) -> Result<String, Box<dyn Error>> {
 /// Extracts the verdict of group `key` from JSON, which may be surrounded by HTTP headers or
 /// warnings.
 pub fn parse(text: &str, key: &str) -> Result<Verdict, Box<dyn Error>> {
+    let group = group(text, key)?;
+    let verdict = group.get("verdict").ok_or("the group has no such field")?;
+    Ok(Verdict::deserialize(verdict)?)
+}
+
+/// Extracts the whole report of group `key`, from the same input as [`parse`].
+pub(super) fn group(text: &str, key: &str) -> Result<Value, Box<dyn Error>> {
     let start = text
         .find('{')
         .ok_or_else(|| format!("no JSON in {text:?}"))?;
     let report = Value::deserialize(&mut serde_json::Deserializer::from_str(&text[start..]))?;
     let mut groups = report["groups"].as_array().into_iter().flatten();
     let group = groups.find(|group| group["group"] == key);
-    let group = group.ok_or_else(|| format!("there is no group {key}"))?;
-    let verdict = group.get("verdict").ok_or("the group has no such field")?;
-    Ok(Verdict::deserialize(verdict)?)
+    Ok(group
+        .ok_or_else(|| format!("there is no group {key}"))?
+        .clone())
 }

@@ -44,6 +44,8 @@ pub(super) struct Site<'a> {
     pub(super) third: String,
     /// The daemon's command line, which is used when the daemons are started.
     pub(super) program: Program,
+    /// The roles that run with `--manage-vip` while the others still run alongside vip-manager.
+    converted: &'static [Role],
 }
 
 impl<'a> Site<'a> {
@@ -68,6 +70,7 @@ impl<'a> Site<'a> {
             standby,
             third,
             program,
+            converted: &[],
         })
     }
 
@@ -107,6 +110,24 @@ impl<'a> Site<'a> {
         Ok(())
     }
 
+    /// Replaces vip-manager with `--manage-vip` on the machines with these roles.
+    pub(super) fn drop_vip_manager(&mut self, roles: &'static [Role]) -> Done {
+        for role in roles {
+            let host = self.name(*role).to_owned();
+            self.cluster.uninstall_companion(&host)?;
+        }
+        self.converted = roles;
+        Ok(())
+    }
+
+    /// Appends `lines` to the group's config file on a host.
+    pub(super) fn configure(&self, host: &str, lines: &str) -> Done {
+        let directory = self.cluster.host(host)?.directory();
+        let path = directory.join(self.cluster.group().file());
+        let mut file = File::options().append(true).open(path)?;
+        Ok(writeln!(file, "{lines}")?)
+    }
+
     /// Runs an operator's command on a host.
     pub(super) fn command(&self, host: &str, words: &[&str]) -> Done {
         match self.cluster.host(host)?.output(words)? {
@@ -137,15 +158,9 @@ impl<'a> Site<'a> {
         for (number, host) in [(1, &self.leader), (2, &self.standby)] {
             self.ip(host, &format!("address add 10.99.0.{number}/24 dev eth0"))?;
             self.ip(host, "route add blackhole 10.77.0.100 metric 100")?;
-            let file = self
-                .cluster
-                .host(host)?
-                .directory()
-                .join(self.cluster.group().file());
-            let mut file = File::options().append(true).open(file)?;
-            writeln!(
-                file,
-                "vip-elector:\n  routes: [10.77.0.100 via 10.99.0.100]"
+            self.configure(
+                host,
+                "vip-elector:\n  routes: [10.77.0.100 via 10.99.0.100]",
             )?;
         }
         Ok(())
@@ -165,8 +180,9 @@ impl<'a> Site<'a> {
 
     fn start_daemon(&mut self, role: Role, flag: Option<&str>) -> Done {
         let host = self.name(role).to_owned();
-        self.cluster
-            .install_daemon(&host, self.program.clone().args(flag))?;
+        let mode = self.converted.contains(&role).then_some("--manage-vip");
+        let program = self.program.clone().args(mode).args(flag);
+        self.cluster.install_daemon(&host, program)?;
         Ok(self.cluster.start_daemon(&host)?)
     }
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use serde_json::json;
 
-use super::Expected::{self, AtRisk, Down, Ready};
+use super::Expected::{self, AtRisk, Down, Ready, Unknown};
 use super::site::Role::{self, Leader, Standby, Third};
 use super::site::{Done, Shape, Site};
+use super::tokens::{BASE_RULES, READ_CHECKS, enable_acls};
 use crate::cluster::{Setup, Store, Trouble, VIP};
 
 /// A test case: a cluster state, the expected verdict, and the machine to power off afterwards.
@@ -102,6 +103,33 @@ pub const STATES: &[State] = &[
         name: "beside-vip-manager",
         has_vip_manager: true,
         ..THREE
+    },
+    // Halfway through dropping vip-manager: before the switchover, and after it.
+    State {
+        name: "leader-keeps-vip-manager",
+        has_vip_manager: true,
+        prepare: |site| site.drop_vip_manager(&[Standby, Third]),
+        ..THREE
+    },
+    State {
+        name: "standby-keeps-vip-manager",
+        has_vip_manager: true,
+        prepare: |site| site.drop_vip_manager(&[Leader, Third]),
+        ..THREE
+    },
+    TOKEN,
+    State {
+        name: "token-rights-restored",
+        change: |site| {
+            site.set_rules(&[])?;
+            sleep(Duration::from_secs(30));
+            if Ready.check(&super::read(site.cluster)).is_ok() {
+                return Err("the token has not lost its rights".into());
+            }
+            site.set_rules(&[BASE_RULES, READ_CHECKS])?;
+            site.wait_until_no_feature_is_lost()
+        },
+        ..TOKEN
     },
     State {
         name: "without-vouching",
@@ -335,6 +363,12 @@ pub const STATES: &[State] = &[
         ..VIP_MANAGER_STOPPED
     },
     State {
+        name: "token-cannot-see-check",
+        prepare: |site| site.use_token(&[BASE_RULES]),
+        expected: Unknown(&["not-checked"]),
+        ..TOKEN
+    },
+    State {
         name: "stranger",
         shape: Shape::Pair,
         change: |site| site.ip(&site.third, &format!("address add {VIP}/24 dev eth0")),
@@ -370,6 +404,14 @@ const THREE: State = State {
 const WITNESSED: State = State {
     name: "witness",
     shape: Shape::Witnessed,
+    ..THREE
+};
+
+const TOKEN: State = State {
+    name: "go-token-extended",
+    only: Some(Store::Consul),
+    setup: enable_acls,
+    prepare: |site| site.use_token(&[BASE_RULES, READ_CHECKS]),
     ..THREE
 };
 

@@ -147,7 +147,9 @@ impl State {
         let holders = site.cluster.addresses().holders(site.cluster.vip());
         let is_as_meant = match self.expected {
             Expected::Down(_) => holders.len() != 1,
-            Expected::Ready | Expected::AtRisk(_) => holders == [site.leader.as_str().into()],
+            Expected::Ready | Expected::AtRisk(_) | Expected::Unknown(_) => {
+                holders == [site.leader.as_str().into()]
+            }
         };
         if !is_as_meant {
             return Err(format!("{} led, and the address is on {holders:?}", site.leader).into());

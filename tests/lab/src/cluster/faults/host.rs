@@ -123,6 +123,11 @@ impl Cluster {
             .map_err(|cause| Error::Impossible(format!("tasks cannot be limited: {cause}")))
     }
 
+    /// Kills the host's vip-manager or Patroni, and no longer starts it with the daemon.
+    pub fn uninstall_companion(&mut self, host: &str) -> Result<(), Error> {
+        self.host(host).map(|host| host.companion().uninstall())
+    }
+
     /// Suspends the host's vip-manager or Patroni (SIGSTOP).
     pub fn freeze_companion(&mut self, host: &str) -> Result<(), Error> {
         self.host(host)?.companion().signal(Signal::SIGSTOP)
