@@ -77,7 +77,12 @@ fn build(target: &str, selection: &[&str]) -> anyhow::Result<PathBuf> {
     messages
         .lines()
         .filter_map(|line| serde_json::from_str::<Message>(line).ok())
-        .filter(|message| message.target.as_ref().is_some_and(|it| it.name == target))
+        .filter(|message| {
+            message
+                .target
+                .as_ref()
+                .is_some_and(|built| built.name == target)
+        })
         .find_map(|message| message.executable)
         .context("cargo built it and did not say where")
 }

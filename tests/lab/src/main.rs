@@ -111,7 +111,11 @@ fn main() -> ExitCode {
     let done = match (guest.kernel(), command) {
         (Some(kernel), _) => {
             let matches = Arguments::command().get_matches();
-            guest::run(kernel, &guest, matches.subcommand().map(|(_, it)| it))
+            guest::run(
+                kernel,
+                &guest,
+                matches.subcommand().map(|(_, arguments)| arguments),
+            )
         }
         (None, Some(command)) => run(command),
         (None, None) => Err(anyhow::anyhow!("name a command or --kernel; see --help")),

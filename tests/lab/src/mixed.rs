@@ -190,7 +190,10 @@ impl Fleet {
         for _ in 0..ATTEMPTS {
             let leader = self.cluster.settle(SETTLE_LIMIT)?;
             let others = self.cluster.others(&leader);
-            let Some(place) = others.map(|other| other.name()).position(|it| it == host) else {
+            let Some(place) = others
+                .map(|other| other.name())
+                .position(|name| name == host)
+            else {
                 return Ok(());
             };
             self.wait_until_steady()?;
@@ -227,7 +230,9 @@ impl Fleet {
         self.screen
             .fault(&format!("{host} gets {version} version's program"));
         let others = self.cluster.others(leader);
-        let place = others.map(|other| other.name()).position(|it| it == host);
+        let place = others
+            .map(|other| other.name())
+            .position(|name| name == host);
         let target = place.map_or(Target::Leader, Target::Other);
         let settled = self.round(Kind::KillSupervised, target, leader)?;
         self.versions.insert(host.to_owned(), version);

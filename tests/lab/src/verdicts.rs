@@ -117,7 +117,8 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
             .zip(&rows)
             .nth(next.fetch_add(1, Ordering::Relaxed))
         {
-            let row = try_apart(*case, daemon).unwrap_or_else(|it| Row::failed(format!("{it:#}")));
+            let row =
+                try_apart(*case, daemon).unwrap_or_else(|error| Row::failed(format!("{error:#}")));
             failed.fetch_add(usize::from(!row.mistakes.is_empty()), Ordering::Relaxed);
             place.get_or_init(|| row.report(*case, screen));
         }
@@ -162,7 +163,7 @@ impl Row {
             loss.map(|(machine, _)| machine.clone()),
             outcome
                 .noticed
-                .map(|it| format!("{:.1} s", it.as_secs_f64())),
+                .map(|time| format!("{:.1} s", time.as_secs_f64())),
             promise(&outcome.readings).map(milliseconds),
             loss.map(|(_, cost)| cost.to_string()),
         ];

@@ -111,7 +111,7 @@ fn keep(cluster: &Cluster, name: &str, screen: Screen) -> std::io::Result<()> {
 
 fn row(name: &str, scene: Scene, costs: &[Cost]) -> [String; 7] {
     let following = costs.iter().filter_map(|cost| cost.clients);
-    let told: usize = following.map(|it| it.clients - it.hanging).sum();
+    let told: usize = following.map(|run| run.clients - run.hanging).sum();
     let connected = costs.len() * vip_lab::drill::CLIENTS;
     let if_moved = |text| {
         if scene.keeps_primary() {
@@ -136,6 +136,10 @@ fn row(name: &str, scene: Scene, costs: &[Cost]) -> [String; 7] {
 fn spread(times: impl Iterator<Item = Option<Duration>>) -> String {
     let times: Vec<_> = times.map(|time| time.map(record::milliseconds)).collect();
     let figure = |time: Option<f64>| time.map_or("never".to_owned(), |time| format!("{time:.0}"));
-    let figures = |it: Summary| [it.min, it.median, it.max].map(figure).join("/");
+    let figures = |summary: Summary| {
+        [summary.min, summary.median, summary.max]
+            .map(figure)
+            .join("/")
+    };
     Summary::of(&times).map(figures).unwrap_or_default()
 }

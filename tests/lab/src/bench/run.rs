@@ -191,7 +191,7 @@ fn service(cluster: &Cluster, window: &Range<Instant>) -> (Vec<Stretch>, Vec<Sil
     });
     let mut answers: Vec<Option<Answer>> = vec![None; questions.len()];
     cluster.probe().history().read(|all| {
-        for answer in &all[all.partition_point(|it| it.at < lead)..] {
+        for answer in &all[all.partition_point(|answer| answer.at < lead)..] {
             let number = answer.to.checked_sub(first).map(usize::try_from);
             if let Some(Ok(number)) = number
                 && let Some(slot) = answers.get_mut(number)

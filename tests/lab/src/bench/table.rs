@@ -66,7 +66,7 @@ pub(super) fn results(report: &Report) -> Vec<String> {
         let floor = stack.floor();
         stack.faults.iter().map(move |fault| {
             let ratio = |summary: &Option<Summary>| {
-                let ratio = summary.and_then(|it| Some(it.median? / floor?));
+                let ratio = summary.and_then(|summary| Some(summary.median? / floor?));
                 ratio.map_or("-".to_owned(), |ratio| format!("{ratio:.1}"))
             };
             [

@@ -255,7 +255,10 @@ mod tests {
             // A trigger key without a `/lock` key is not a held lock.
             key("b", "web3", Some("3")),
         ]);
-        let found: Vec<_> = found.iter().map(|it| (&*it.id, &*it.node)).collect();
+        let found: Vec<_> = found
+            .iter()
+            .map(|session| (&*session.id, &*session.node))
+            .collect();
         assert_eq!(found, [("1", "web1"), ("2", "web2")]);
     }
 }

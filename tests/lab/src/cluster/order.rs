@@ -30,7 +30,12 @@ impl Host {
             .daemon()
             .run_aside(words.iter().copied(), &log, COMMAND_LOG)?;
         let status = process.wait(LIMIT)?;
-        let text = log.read(|lines| lines.iter().map(|it| format!("{}\n", it.text)).collect());
+        let text = log.read(|lines| {
+            lines
+                .iter()
+                .map(|line| format!("{}\n", line.text))
+                .collect()
+        });
         Ok((status, text))
     }
 }

@@ -81,8 +81,13 @@ impl Cluster {
         };
         std::thread::scope(|scope| {
             let clients = self.others(dead).map(Host::store_client);
-            let waits: Vec<_> = clients.map(|it| scope.spawn(move || wait(it))).collect();
-            waits.into_iter().filter_map(|it| it.join().ok()?).min()
+            let waits: Vec<_> = clients
+                .map(|client| scope.spawn(move || wait(client)))
+                .collect();
+            waits
+                .into_iter()
+                .filter_map(|thread| thread.join().ok()?)
+                .min()
         })
     }
 

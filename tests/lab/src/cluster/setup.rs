@@ -304,9 +304,9 @@ impl Setup {
         let servers = self.number_of_servers();
         let numbers = (number..=self.hosts)
             .chain(1..number)
-            .filter(|it| *it <= servers);
+            .filter(|member| *member <= servers);
         let members: Vec<_> = numbers
-            .map(|it| (name(it), self.layout.store(it)))
+            .map(|member| (name(member), self.layout.store(member)))
             .collect();
         let endpoints = members
             .iter()

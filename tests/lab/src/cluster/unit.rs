@@ -159,7 +159,12 @@ impl Unit {
         file: &str,
     ) -> Result<Process, Error> {
         let place = &self.0.place;
-        let path = self.0.lock().program.as_ref().map(|it| it.path.clone());
+        let path = self
+            .0
+            .lock()
+            .program
+            .as_ref()
+            .map(|program| program.path.clone());
         let program = Program::new(path.ok_or_else(|| self.not_running())?).args(arguments);
         let started = Process::start(program.command(place), log, &place.directory().join(file));
         started.map_err(|cause| self.0.does_not_start(&program, cause))

@@ -46,8 +46,9 @@ impl Kernel {
     /// built in.
     pub(super) fn modules(&self) -> Option<(&str, PathBuf)> {
         let (release, top) = (release(&self.image)?, self.image.parent()?.parent()?);
-        let places = ["lib/modules", "usr/lib/modules"].map(|it| top.join(it).join(release));
-        Some((release, places.into_iter().find(|it| it.is_dir())?))
+        let places =
+            ["lib/modules", "usr/lib/modules"].map(|directory| top.join(directory).join(release));
+        Some((release, places.into_iter().find(|path| path.is_dir())?))
     }
 
     fn unpacked(package: &Path) -> anyhow::Result<Self> {

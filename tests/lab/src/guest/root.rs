@@ -92,7 +92,9 @@ impl Root {
 
     fn add_modules(&self, release: &str, modules: &Path) -> anyhow::Result<()> {
         let inside = Path::new("/lib/modules").join(release);
-        let directories = MODULES.split(' ').map(|it| modules.join("kernel").join(it));
+        let directories = MODULES
+            .split(' ')
+            .map(|directory| modules.join("kernel").join(directory));
         for file in directories.flat_map(fs::read_dir).flatten() {
             let path = file?.path();
             if path.is_file() {

@@ -52,7 +52,10 @@ impl Promise {
     /// ignored.
     pub fn check(&self, left_out: impl Fn(IpAddr) -> Vec<Span>) -> Result<(), cluster::Error> {
         let events = measure::by_address(&self.addresses.events()?);
-        for (address, events) in events.into_iter().filter(|(it, _)| is_watched(*it)) {
+        for (address, events) in events
+            .into_iter()
+            .filter(|(address, _)| is_watched(*address))
+        {
             let tenures = measure::tenures(&events, address);
             let window = self.since..Instant::now();
             let time = self
@@ -73,7 +76,7 @@ impl Promise {
 fn ask_after(event: &AddressEvent, hosts: &[Namespace], asking: &RollCall) {
     if event.change == Change::Appeared
         && is_watched(event.address)
-        && let Some(host) = hosts.iter().find(|it| *it.name() == *event.host)
+        && let Some(host) = hosts.iter().find(|host| *host.name() == *event.host)
         && roll_call::show_way_back(host).is_ok()
     {
         asking.ask_also(host.name(), [event.address]);
@@ -81,5 +84,5 @@ fn ask_after(event: &AddressEvent, hosts: &[Namespace], asking: &RollCall) {
 }
 
 fn is_watched(address: IpAddr) -> bool {
-    !address.is_loopback() && !matches!(address, IpAddr::V6(it) if it.is_unicast_link_local())
+    !address.is_loopback() && !matches!(address, IpAddr::V6(v6) if v6.is_unicast_link_local())
 }

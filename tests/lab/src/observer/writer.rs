@@ -105,7 +105,11 @@ fn exchange(connection: &mut TcpStream, kind: &[u8], body: &[u8]) -> io::Result<
         connection.read_exact(&mut body)?;
         match kind {
             // The number of columns and the length of the first come before its text.
-            b'D' => row = body.get(6..).map(|it| String::from_utf8_lossy(it).into()),
+            b'D' => {
+                row = body
+                    .get(6..)
+                    .map(|bytes| String::from_utf8_lossy(bytes).into())
+            }
             b'E' => row = None,
             b'Z' => return Ok(row),
             _ => {}

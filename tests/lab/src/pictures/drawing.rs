@@ -134,14 +134,17 @@ fn one_line(line: &str, look: &mut Look) -> Vec<(Look, String)> {
     let mut rest = line.trim_end();
     while !rest.is_empty() {
         let (text, after) = rest.split_once('\x1b').unwrap_or((rest, ""));
-        let text: String = text.chars().filter(|it| !it.is_control()).collect();
+        let text: String = text
+            .chars()
+            .filter(|character| !character.is_control())
+            .collect();
         if !text.is_empty() {
             pieces.push((*look, text));
         }
         rest = after;
         // A control sequence follows: `[`, parameters, and a character that says what it is.
         if let Some(sequence) = rest.strip_prefix('[')
-            && let Some(end) = sequence.find(|it: char| ('@'..='~').contains(&it))
+            && let Some(end) = sequence.find(|character: char| ('@'..='~').contains(&character))
         {
             if sequence[end..].starts_with('m') {
                 look.take(&sequence[..end]);

@@ -35,7 +35,8 @@ impl Console {
         let own = self.namespace.inode()?;
         for process in fs::read_dir("/proc")?.flatten() {
             if let Ok(id) = process.file_name().to_string_lossy().parse()
-                && fs::metadata(process.path().join("ns/net")).is_ok_and(|it| it.ino() == own)
+                && fs::metadata(process.path().join("ns/net"))
+                    .is_ok_and(|metadata| metadata.ino() == own)
             {
                 // Ignore errors, because the process may have exited meanwhile.
                 let _ = kill(Pid::from_raw(id), signal);

@@ -273,20 +273,28 @@ impl Host {
     pub(crate) fn unconfigure(&self, options: &[&str]) -> anyhow::Result<()> {
         let file = self.root.join(CONFIGURATION);
         let text = fs::read_to_string(&file)?;
-        let is_kept = |line: &&str| !options.iter().any(|it| line.trim_start().starts_with(it));
+        let is_kept = |line: &&str| {
+            !options
+                .iter()
+                .any(|option| line.trim_start().starts_with(option))
+        };
         let kept = String::from_iter(text.split_inclusive('\n').filter(is_kept));
         Ok(fs::write(file, kept)?)
     }
 
     /// Sends a signal to its daemon.
     pub(crate) fn signal_daemon(&self, signal: Signal) -> io::Result<()> {
-        self.daemon.iter().try_for_each(|it| it.signal(signal))
+        self.daemon
+            .iter()
+            .try_for_each(|process| process.signal(signal))
     }
 
     /// Sends a signal to all its programs.
     pub(crate) fn signal(&self, signal: Signal) -> io::Result<()> {
         self.signal_daemon(signal)?;
-        self.etcd.iter().try_for_each(|it| it.signal(signal))
+        self.etcd
+            .iter()
+            .try_for_each(|process| process.signal(signal))
     }
 
     /// Delays each `fsync` and `fdatasync` of this machine's etcd, until the returned strace
@@ -313,8 +321,12 @@ impl Host {
     /// Returns the processor time that its daemon and its etcd have each used, in seconds.
     pub(crate) fn processor_seconds(&self) -> [f64; 2] {
         [&self.daemon, &self.etcd].map(|process| {
-            let usage = process.as_ref().map(|it| vip_lab::usage::usage(&[it.id()]));
-            usage.and_then(Result::ok).map_or(0.0, |it| it.own_seconds)
+            let usage = process
+                .as_ref()
+                .map(|process| vip_lab::usage::usage(&[process.id()]));
+            usage
+                .and_then(Result::ok)
+                .map_or(0.0, |usage| usage.own_seconds)
         })
     }
 

@@ -66,7 +66,7 @@ mod tests {
             trial("lacking").with_ignored_flag(true),
         ];
         let chosen = select(list, suite, trials)?;
-        Ok(chosen.iter().map(|it| it.name().to_owned()).collect())
+        Ok(chosen.iter().map(|trial| trial.name().to_owned()).collect())
     }
 
     #[test]

@@ -31,9 +31,9 @@ pub struct Cost {
 
 /// Returns the shortest failover time that any `ready` verdict predicts.
 pub fn promise(readings: &[Reading]) -> Option<Duration> {
-    let ready = verdicts(readings).filter(|it| it.state == "ready");
+    let ready = verdicts(readings).filter(|verdict| verdict.state == "ready");
     ready
-        .filter_map(|it| it.within_ms)
+        .filter_map(|verdict| verdict.within_ms)
         .min()
         .map(Duration::from_millis)
 }
@@ -45,11 +45,16 @@ impl Expected {
         if readings.is_empty() {
             return Err("no daemon runs that could be asked".to_owned());
         }
-        let is_wrong = |it: &&Reading| !it.verdict.as_ref().is_ok_and(|it| self.is_met_by(it));
+        let is_wrong = |reading: &&Reading| {
+            !reading
+                .verdict
+                .as_ref()
+                .is_ok_and(|verdict| self.is_met_by(verdict))
+        };
         let wrong: String = readings
             .iter()
             .filter(is_wrong)
-            .map(|it| format!("\n  {it}"))
+            .map(|reading| format!("\n  {reading}"))
             .collect();
         match wrong.is_empty() {
             true => Ok(()),
@@ -59,18 +64,18 @@ impl Expected {
 
     /// Returns the first machine that an expected reason names.
     pub(super) fn machine(self, readings: &[Reading]) -> Option<&str> {
-        let reasons = verdicts(readings).flat_map(|it| &it.reasons);
+        let reasons = verdicts(readings).flat_map(|verdict| &verdict.reasons);
         reasons
-            .filter(|it| self.has(it))
-            .find_map(|it| it.machine.as_deref())
+            .filter(|reason| self.has(reason))
+            .find_map(|reason| reason.machine.as_deref())
     }
 
     fn is_met_by(self, verdict: &Verdict) -> bool {
         let (is_ready, reasons) = (self == Self::Ready, &verdict.reasons);
         verdict.state == self.parts().0
             && verdict.within_ms.is_some() == is_ready
-            && (is_ready || reasons.iter().any(|it| self.has(it)))
-            && reasons.iter().all(|it| !it.remedy.is_empty())
+            && (is_ready || reasons.iter().any(|reason| self.has(reason)))
+            && reasons.iter().all(|reason| !reason.remedy.is_empty())
     }
 
     fn has(self, reason: &Reason) -> bool {
@@ -119,7 +124,9 @@ impl fmt::Display for Cost {
 }
 
 pub(super) fn verdicts(readings: &[Reading]) -> impl Iterator<Item = &Verdict> {
-    readings.iter().filter_map(|it| it.verdict.as_ref().ok())
+    readings
+        .iter()
+        .filter_map(|reading| reading.verdict.as_ref().ok())
 }
 
 #[cfg(test)]

@@ -110,7 +110,7 @@ impl fmt::Display for Reading {
             Ok(verdict) => {
                 write!(out, "reports {}", verdict.state)?;
                 let mut reasons = verdict.reasons.iter();
-                reasons.try_for_each(|it| write!(out, " [{}: {}]", it.code, it.what))
+                reasons.try_for_each(|reason| write!(out, " [{}: {}]", reason.code, reason.what))
             }
             Err(error) => write!(out, "gives no verdict: {error}"),
         }
@@ -158,7 +158,10 @@ pub(super) fn ask_daemon(host: &Host) -> Answer {
 pub fn daemon_status(runtime: &Path) -> Result<String, Box<dyn Error>> {
     let files = std::fs::read_dir(runtime)?;
     let paths = files.flatten().map(|file| file.path());
-    let mut sockets = paths.filter(|path| path.extension().is_some_and(|it| it == "sock"));
+    let mut sockets = paths.filter(|path| {
+        path.extension()
+            .is_some_and(|extension| extension == "sock")
+    });
     let stream = sockets.find_map(|path| UnixStream::connect(path).ok());
     let mut stream = stream.ok_or("no socket in the runtime directory answers")?;
     stream.set_read_timeout(Some(TIMEOUT))?;

@@ -166,9 +166,13 @@ impl Outcome {
     /// Summarizes all reported verdicts and reason codes on one line.
     pub fn said(&self) -> String {
         let join = |words: BTreeSet<&str>| Vec::from_iter(words).join(", ");
-        let states = join(verdicts(&self.readings).map(|it| &*it.state).collect());
-        let reasons = verdicts(&self.readings).flat_map(|it| &it.reasons);
-        match join(reasons.map(|it| &*it.code).collect()).as_str() {
+        let states = join(
+            verdicts(&self.readings)
+                .map(|verdict| &*verdict.state)
+                .collect(),
+        );
+        let reasons = verdicts(&self.readings).flat_map(|verdict| &verdict.reasons);
+        match join(reasons.map(|reason| &*reason.code).collect()).as_str() {
             "" => states,
             codes => format!("{states}: {codes}"),
         }
@@ -194,8 +198,8 @@ fn lose(cluster: &mut Cluster, machine: &str, limit: Duration) -> Done<Cost> {
 
 fn describe(site: &Site<'_>, machine: &str, raft: &str) -> String {
     let role = match machine {
-        it if it == site.leader => "leader",
-        it if it == site.standby => "standby",
+        name if name == site.leader => "leader",
+        name if name == site.standby => "standby",
         _ => "third",
     };
     format!("{role}{}", if machine == raft { " + raft" } else { "" })

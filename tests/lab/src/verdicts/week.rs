@@ -112,7 +112,7 @@ pub(super) fn run(seed: u64, daemon: &Path) -> anyhow::Result<bool> {
     let stall = stalls.longest().map(milliseconds);
     lines.extend(stall.map(|time| format!("the machine stood still for up to {time}")));
     let mistakes = record.mistakes();
-    lines.extend(mistakes.iter().map(|it| format!("FAILED: {it}")));
+    lines.extend(mistakes.iter().map(|mistake| format!("FAILED: {mistake}")));
     let (text, file) = (lines.join("\n") + "\n", logs.join("report.txt"));
     fs::write(&file, &text)?;
     screen.plain(&text);

@@ -64,7 +64,11 @@ pub(super) fn is_harmless(
 ) -> bool {
     let mut allowed = Vec::new();
     for machine in machines {
-        allowed.extend(HARMLESS.iter().map(|it| it.replace("HOST", machine)));
+        allowed.extend(
+            HARMLESS
+                .iter()
+                .map(|clause| clause.replace("HOST", machine)),
+        );
     }
     if let Some(Away { machine, is_off }) = away {
         let more = match (machine == reader, is_off) {
@@ -73,9 +77,9 @@ pub(super) fn is_harmless(
             (false, false) => &[],
         };
         let clauses = IF_STOPPED.iter().chain(more);
-        allowed.extend(clauses.map(|it| it.replace("AWAY", machine)));
+        allowed.extend(clauses.map(|clause| clause.replace("AWAY", machine)));
     }
     remedy
         .split_terminator("; ")
-        .all(|clause| allowed.iter().any(|it| it == clause))
+        .all(|clause| allowed.iter().any(|harmless| harmless == clause))
 }

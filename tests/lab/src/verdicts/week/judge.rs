@@ -65,11 +65,17 @@ impl Record {
     /// Returns a line for each rule that was broken.
     pub(super) fn mistakes(&self) -> Vec<String> {
         let all = || self.statements.iter();
-        let count = |offence| all().filter(|it| self.commits(it, offence)).count();
+        let count = |offence| {
+            all()
+                .filter(|statement| self.commits(statement, offence))
+                .count()
+        };
         let [down, advice, alarms] =
             [Offence::FalseDown, Offence::WrongAdvice, Offence::NotReady].map(count);
-        let verdicts = all().filter(|it| it.reading.verdict.is_ok()).count();
-        let calm = all().filter(|it| self.is_calm(it)).count();
+        let verdicts = all()
+            .filter(|statement| statement.reading.verdict.is_ok())
+            .count();
+        let calm = all().filter(|statement| self.is_calm(statement)).count();
         let is_ready = calm > 0 && (calm - alarms) * 100 >= calm * READY_PERCENT;
         let mistakes = [
             (verdicts < FEWEST_VERDICTS).then(|| format!("only {verdicts} verdicts")),
@@ -80,7 +86,10 @@ impl Record {
             (advice > 0).then(|| format!("{advice} with advice that is not listed as harmless")),
             (!is_ready).then(|| format!("{alarms} of {calm} not READY in calm times")),
         ];
-        let errors = self.errors.iter().map(|it| format!("cannot play the {it}"));
+        let errors = self
+            .errors
+            .iter()
+            .map(|error| format!("cannot play the {error}"));
         mistakes.into_iter().flatten().chain(errors).collect()
     }
 
@@ -114,14 +123,16 @@ impl Record {
     }
 
     pub(super) fn commits(&self, statement: &Statement, offence: Offence) -> bool {
-        self.offences(statement).iter().any(|it| it.0 == offence)
+        self.offences(statement)
+            .iter()
+            .any(|found| found.0 == offence)
     }
 
     /// Returns whether the verdict in `statement` should be `ready`, because no recent event
     /// excuses an alarm. Reloads and packet loss are no excuse.
     pub(super) fn is_calm(&self, statement: &Statement) -> bool {
         self.recent(statement)
-            .all(|it| matches!(it.event, Event::Reload | Event::Loss(_)))
+            .all(|played| matches!(played.event, Event::Reload | Event::Loss(_)))
     }
 
     /// Returns whether a single host served the client throughout `time`, and for [`SERVED`] before
@@ -136,7 +147,7 @@ impl Record {
     fn recent(&self, statement: &Statement) -> impl Iterator<Item = &Played> {
         let Range { start, end } = statement.during;
         let events = self.events.iter();
-        events.filter(move |it| it.during.start <= end && start < it.during.end + GRACE)
+        events.filter(move |event| event.during.start <= end && start < event.during.end + GRACE)
     }
 }
 

@@ -15,7 +15,8 @@ pub(super) fn offenders(record: &Record) -> Vec<String> {
     for (number, event) in record.events.iter().enumerate() {
         let mut groups = BTreeMap::<_, (String, Vec<_>)>::new();
         for said in &record.statements {
-            if record.events[1..].partition_point(|it| it.during.start <= said.during.end) != number
+            if record.events[1..].partition_point(|event| event.during.start <= said.during.end)
+                != number
             {
                 continue;
             }
@@ -43,24 +44,38 @@ pub(super) fn figures(record: &Record) -> Vec<String> {
             record
                 .statements
                 .iter()
-                .filter(|it| it.reading.source == source)
+                .filter(|statement| statement.reading.source == source)
         };
-        let verdicts = all().filter(|it| it.reading.verdict.is_ok()).count();
+        let verdicts = all()
+            .filter(|statement| statement.reading.verdict.is_ok())
+            .count();
         let [down, advice, alarms] = [Offence::FalseDown, Offence::WrongAdvice, Offence::NotReady]
-            .map(|offence| all().filter(|it| record.commits(it, offence)).count());
-        let calm = all().filter(|it| record.is_calm(it)).count();
+            .map(|offence| {
+                all()
+                    .filter(|statement| record.commits(statement, offence))
+                    .count()
+            });
+        let calm = all().filter(|statement| record.is_calm(statement)).count();
         let ready = 100.0 * (calm - alarms) as f64 / calm.max(1) as f64;
-        let downs = all().filter(|it| it.state() == "down");
-        let stale = downs.filter(|it| record.is_served(&(it.during.end..it.during.end)));
+        let downs = all().filter(|statement| statement.state() == "down");
+        let stale = downs
+            .filter(|statement| record.is_served(&(statement.during.end..statement.during.end)));
         let stale = stale.count() - down;
-        let slowest = all().map(|it| it.during.end - it.during.start).max();
+        let slowest = all()
+            .map(|statement| statement.during.end - statement.during.start)
+            .max();
         let slowest = milliseconds(slowest.unwrap_or_default());
         format!(
             "{source}: {verdicts} verdicts, {down} falsely DOWN ({stale} more were out of date on arrival), \
              {advice} with wrong advice, {ready:.1} % of {calm} READY in calm times, slowest {slowest}"
         )
     };
-    let sources = BTreeSet::from_iter(record.statements.iter().map(|it| it.reading.source));
+    let sources = BTreeSet::from_iter(
+        record
+            .statements
+            .iter()
+            .map(|statement| statement.reading.source),
+    );
     sources.into_iter().map(line).collect()
 }
 
@@ -78,8 +93,8 @@ pub(super) fn timeline(
         lines.push((run.end, format!("{host} ceases to serve the client")));
     }
     for said in &record.statements {
-        let offences = BTreeSet::from_iter(record.offences(said).iter().map(|it| it.0));
-        let marks = String::from_iter(offences.iter().map(|it| format!("{it:?}! ")));
+        let offences = BTreeSet::from_iter(record.offences(said).iter().map(|offence| offence.0));
+        let marks = String::from_iter(offences.iter().map(|offence| format!("{offence:?}! ")));
         let took = milliseconds(said.during.end - said.during.start);
         let text = format!(
             "{marks}{}, {took} later: {}",
@@ -93,7 +108,8 @@ pub(super) fn timeline(
 }
 
 fn quote<'a>(said: &Statement, reasons: impl Iterator<Item = &'a Reason>) -> String {
-    let reasons = reasons.map(|it| format!(" [{}: {} => {}]", it.code, it.what, it.remedy));
+    let reasons =
+        reasons.map(|reason| format!(" [{}: {} => {}]", reason.code, reason.what, reason.remedy));
     match &said.reading.verdict {
         Ok(verdict) => format!("{}{}", verdict.state, String::from_iter(reasons)),
         Err(error) => format!("no verdict: {error}"),
@@ -104,7 +120,7 @@ fn quote<'a>(said: &Statement, reasons: impl Iterator<Item = &'a Reason>) -> Str
 /// are grouped together. Names such as `lb1` are kept.
 fn without_numbers(text: &str) -> String {
     let words = text.split_inclusive(' ');
-    String::from_iter(words.filter(|word| !word.starts_with(|it: char| it.is_ascii_digit())))
+    String::from_iter(words.filter(|word| !word.starts_with(|first: char| first.is_ascii_digit())))
 }
 
 fn speaker(said: &Statement) -> String {
