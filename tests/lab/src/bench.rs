@@ -74,17 +74,17 @@ pub(super) struct Arguments {
     /// Which faults to inject [default: all]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',')]
     faults: Vec<Fault>,
-    /// Also measure the other programs, as far as they are installed; missing ones are reported
+    /// Also measure the other programs, if they are installed; missing ones are reported
     #[arg(long)]
     peers: bool,
-    /// Also measure what each one uses while nothing happens: memory, processor time and requests
+    /// Also measure what each program uses while idle: memory, processor time and requests
     /// to Consul; vip-elector uses TLS for this, but not on etcd
     #[arg(long)]
     weight: bool,
-    /// How many seconds to measure that, or what each number of --groups uses
+    /// How many seconds to measure idle usage, with --weight or --groups
     #[arg(long, value_name = "N", default_value_t = 60)]
     seconds: u64,
-    /// Also find the longest pause of the leader's host that each one rides out
+    /// Also find the longest pause of the leader's host that each program tolerates without a failover
     #[arg(long)]
     pauses: bool,
     /// Number of clients that keep a TCP connection to the virtual IP: a third is idle, a third
@@ -122,18 +122,18 @@ pub(super) struct Arguments {
     /// them all]
     #[arg(long, requires = "groups")]
     shared: bool,
-    /// Measure `vip-elector follow` and vip-manager beside a real Patroni instead: a switchover, and
+    /// Measure `vip-elector follow` and vip-manager alongside a real Patroni instead: a switchover, and
     /// six slow faults [defaults then: --store etcd --runs 5 --slow-runs 2]
     #[arg(long, conflicts_with_all = ["stacks", "faults", "peers", "weight", "pauses", "clients", "ipv6", "groups", "out", "with"])]
     patroni: bool,
-    /// Which scenes to play with --patroni [default: all]
+    /// Which scenarios to run with --patroni [default: all]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',', requires = "patroni", default_values_t = Scene::ALL, hide_default_value = true)]
     scenes: Vec<Scene>,
-    /// Measure the set-up of `vip-elector init` beside keepalived instead: the faults of
+    /// Compare a cluster from `vip-elector init` with keepalived instead, under the faults in
     /// --rows. etcd's data is in --out, which should be on a real disk
     #[arg(long, conflicts_with_all = ["slow_runs", "store", "faults", "peers", "weight", "pauses", "clients", "ipv6", "groups", "patroni", "light", "within", "with"])]
     init: bool,
-    /// Which faults to play with --init [default: all]
+    /// Which faults to inject with --init [default: all]
     #[arg(
         long,
         value_name = "NAMES",
@@ -143,13 +143,13 @@ pub(super) struct Arguments {
         conflicts_with = "rest"
     )]
     rows: Vec<init::Row>,
-    /// With --init: how many sites of each program run at the same time. Three need a whole core, and too many stall the machine
+    /// With --init: how many clusters of each program run at the same time. Three need a whole core, and too many stall the machine
     #[arg(long, value_name = "N", default_value_t = 3, requires = "init", conflicts_with = "rest", value_parser = clap::value_parser!(u8).range(1..=32))]
     sites: u8,
-    /// With --init: let nothing happen for this long, and fail if the address moves
+    /// With --init: stay idle for this long, and fail if the VIP moves
     #[arg(long, value_name = "MINUTES", requires = "init", conflicts_with = "runs", value_parser = clap::value_parser!(u32).range(1..=240))]
     rest: Option<u32>,
-    /// Spare a slow machine: the store has one server, the client asks every 10 ms, and keepalived's
+    /// Reduce the load for a slow machine: the store has one server, the client probes every 10 ms, and keepalived's
     /// script does nothing
     #[arg(long, requires = "faults", conflicts_with_all = ["groups", "patroni", "weight", "pauses"])]
     light: bool,
@@ -159,7 +159,7 @@ pub(super) struct Arguments {
     /// Directory for bench.json and the timelines [default: target/lab/bench]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Run this program instead of building the daemon in release mode
+    /// Run this executable instead of building the daemon in release mode
     #[arg(long, value_name = "PATH")]
     daemon: Option<PathBuf>,
     /// Also measure this vip-elector of another version, as the stack `other`, or with the numbers of --groups
@@ -169,32 +169,34 @@ pub(super) struct Arguments {
 
 /// The text below the list of options.
 pub(super) const HELP: &str = "\
-Three virtual hosts, each with a Consul server or an etcd member, and a client that asks the virtual IP every \
-millisecond who it is. All faults of a stack are done in one cluster, to the host that has the address.
+Three virtual hosts, each with a Consul server or an etcd member, and a client that probes the VIP every \
+millisecond. Each stack (a program with its settings) gets one cluster, and every fault hits the host that has the VIP.
 
-Takeover: from the fault to the first answer of another host. Outage: the longest time without an \
-answer. Clients again: from another host's first answer until it has greeted every client that had a connection; \
-hang: how many it never greeted. Overlap: how long more than one living host answered for the address. Floor: what one commit and one \
-wake-up take in the same cluster, by the quicker of two ways to watch a key.
+Takeover: the time from the fault to another host's first reply.
+Outage: the longest time without a reply.
+Clients again: the time from that first reply until all connected clients have reconnected.
+Hang: the number of clients that never reconnected.
+Overlap: how long more than one running host answered for the VIP (split brain).
+Floor: the store's own latency for one commit and one watch notification, with the faster of two ways to watch a key.
 
 With --init, two hosts and a witness run from the files of `init` and `join`, with only the paths changed, \
-and without systemd. Each run gets a new site. It needs nft and systemctl, and root for the units' Nice=-10. It fails \
-on two holders, no failover despite a quorum, an error, or a move at rest; not on a time.
+and without systemd. Each run gets a new cluster. --init needs nft and systemctl, and root for the units' Nice=-10. It fails \
+on a split brain, a missing failover despite a quorum, an error, or a VIP move while idle, but not on a slow failover.
 
-With --patroni, each host also runs Patroni and PostgreSQL, and a client writes through the address. The logs \
+With --patroni, each host also runs Patroni and PostgreSQL, and a client writes through the VIP. The logs \
 are in target/lab/patroni.
 
 To try it (2 minutes):
   cargo lab bench --runs 2 --faults stop,crash --stacks ours
 Both stores and keepalived, when a host dies together with the raft leader (20 minutes):
   cargo lab bench --stacks ours,ours-etcd,keepalived --faults crash-raft-leader --slow-runs 20
-Beside another version (5 minutes):
+Compared with another version (5 minutes):
   cargo lab bench --with /usr/bin/vip-elector --stacks ours --faults stop,crash,silent-store --slow-runs 3
 How fast a thousand connections follow a planned move (5 minutes):
   cargo lab bench --clients 1000 --faults stop,switchover --stacks ours
 `vip-elector follow` and vip-manager with Patroni (20 minutes):
   cargo lab bench --patroni
-The set-up of `vip-elector init` and keepalived (25 minutes):
+A cluster from `vip-elector init`, compared with keepalived (25 minutes):
   cargo lab bench --init --runs 10
 Memory, processor time and requests:
   cargo lab bench --runs 0 --weight --peers
@@ -202,11 +204,11 @@ Many groups and hosts (half an hour; with --peers an hour), into groups.json and
   cargo lab bench --groups
 Sizes of your own:
   cargo lab bench --groups 20,200 --hosts 3,5
-Everything (hours), on a machine that does nothing else:
+Everything (hours), on an otherwise idle machine:
   cargo lab bench --peers --weight --pauses
 
-keepalived takes part if it is installed (apt-get install keepalived); vip-manager is fetched \
-into the lab's cache where it is not there yet.";
+keepalived is measured if it is installed (apt-get install keepalived). vip-manager is downloaded \
+into the lab's cache if needed.";
 
 /// Runs the benchmark. Returns `true` if all measurements of vip-elector succeeded and none had a
 /// split brain.
@@ -297,7 +299,7 @@ fn measure(
     }
     if arguments.weight {
         let time = Duration::from_secs(arguments.seconds);
-        screen.note(&format!("weighing it for {} s", time.as_secs()));
+        screen.note(&format!("measuring idle usage for {} s", time.as_secs()));
         seen.weight = weight::measure(stack, programs, time)?;
     }
     Ok(())
@@ -316,7 +318,7 @@ fn show(screen: Screen, report: &Report, out: &Path) {
     {
         screen.plain(&line);
     }
-    screen.plain(&format!("every run, and the timelines: {}", out.display()));
+    screen.plain(&format!("results and timelines: {}", out.display()));
 }
 
 fn stacks(arguments: &Arguments) -> Vec<Stack> {
@@ -367,7 +369,7 @@ fn programs(arguments: &Arguments) -> anyhow::Result<Programs> {
         );
     }
     let wanted = |stack| stacks(arguments).contains(&stack);
-    let unwanted = || Err("not asked for".to_owned());
+    let unwanted = || Err("not requested".to_owned());
     let other = arguments.with.as_ref().map(|path| {
         path.canonicalize()
             .with_context(|| format!("cannot find the other version, {}", path.display()))

@@ -303,7 +303,7 @@ impl Cluster {
             .history()
             .read(|all| all.partition_point(|one| one.at < fault));
         self.probe().history().wait(
-            &format!("another host than {old} to answer"),
+            &format!("a host other than {old} to answer"),
             limit,
             |answers| {
                 let found = measure::successor(&answers[from..], fault, old).cloned();
@@ -316,7 +316,7 @@ impl Cluster {
     /// Waits until each probing client has received a reply after `from`.
     pub fn wait_for_answers(&self, from: Instant, limit: Duration) -> Result<(), Timeout> {
         for (address, probe) in self.probes() {
-            let what = format!("anybody to answer for {address}");
+            let what = format!("a host to answer for {address}");
             probe.history().wait(&what, limit, |answers| {
                 answers.last().filter(|last| last.at > from).map(drop)
             })?;

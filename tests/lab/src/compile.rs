@@ -84,7 +84,7 @@ fn build(target: &str, selection: &[&str]) -> anyhow::Result<PathBuf> {
                 .is_some_and(|built| built.name == target)
         })
         .find_map(|message| message.executable)
-        .context("cargo built it and did not say where")
+        .context("cargo did not report the path of the executable")
 }
 
 /// Returns a Cargo command without this package's `CARGO_PKG_*` and `CARGO_MANIFEST_*` variables,

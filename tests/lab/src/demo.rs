@@ -58,16 +58,16 @@ pub(super) fn run(
     screen.table(&table::render(&outcomes));
     for fault in Fault::ALL {
         if let Some(reason) = fault.left_out_on(store) {
-            screen.plain(&format!("{fault}: not done: {reason}"));
+            screen.plain(&format!("{fault}: skipped: {reason}"));
         }
     }
     let good = outcomes.iter().all(Outcome::is_good);
     screen.verdict(
         good,
         if good {
-            "every fault was followed by another host, and never two answered for the address"
+            "another host took over after every fault, and there was no split brain"
         } else {
-            "the promise was broken: see the table"
+            "a failover failed, or there was a split brain; see the table"
         },
     );
     if after == After::Keep {
@@ -138,7 +138,7 @@ fn keep_apart(screen: Screen, last_loss: Option<Instant>) {
     let left = (last_loss + FAILOVER_PAUSE).saturating_duration_since(Instant::now());
     if !left.is_zero() {
         screen.note(&format!(
-            "a pause of {:.0} s: after a failover, silence is not taken for death for a while",
+            "waiting {:.0} s, because hosts briefly ignore missing heartbeats after a failover",
             left.as_secs_f64()
         ));
         std::thread::sleep(left);
@@ -160,15 +160,15 @@ fn tell(screen: Screen, fault: Fault, step: &Step<'_>) {
         }
         Step::Followed(following) => match following.took {
             Some(took) => screen.good(&format!(
-                "its clients are served again after another {}",
+                "clients reconnected after another {}",
                 milliseconds(took)
             )),
             None => screen.note(&format!(
-                "{} of its {} clients still wait for the old host",
+                "{} of {} clients are still waiting for the old leader",
                 following.hanging, following.clients
             )),
         },
-        Step::NotTakenOver => screen.bad("nobody took over in time"),
+        Step::NotTakenOver => screen.bad("no host took over in time"),
         Step::Repair(host) => {
             if let Some(undoing) = undoing(fault) {
                 screen.fault(&format!("{host}: {undoing}"));
@@ -181,20 +181,20 @@ fn tell(screen: Screen, fault: Fault, step: &Step<'_>) {
 fn settling(screen: Screen, limit: Duration) {
     let limit = limit.as_secs();
     screen.note(&format!(
-        "waiting until one host leads and the others stand by (up to {limit} s)"
+        "waiting for a leader and its standbys (up to {limit} s)"
     ));
 }
 
 fn doing(fault: Fault) -> &'static str {
     match fault {
-        Fault::Stop => "the daemon is asked to stop (SIGTERM)",
-        Fault::Switchover => "an operator asks for another host",
-        Fault::LocalHealth => "what its daemon asks about its health answers 503 from now on",
-        Fault::CheckFailure => "what Consul asks about its health answers 503 from now on",
+        Fault::Stop => "the daemon is stopped (SIGTERM)",
+        Fault::Switchover => "an operator requests a switchover",
+        Fault::LocalHealth => "the daemon's health check starts returning 503",
+        Fault::CheckFailure => "Consul's health check starts returning 503",
         Fault::Kill => "the daemon is killed (SIGKILL)",
         Fault::Crash => "the power fails: no process, no carrier",
         Fault::Partition => "its switch port moves to another network",
-        Fault::Freeze => "the daemon stops in mid-air (SIGSTOP)",
+        Fault::Freeze => "the daemon is suspended (SIGSTOP)",
     }
 }
 
@@ -203,17 +203,18 @@ fn undoing(fault: Fault) -> Option<&'static str> {
     Some(match fault {
         Fault::Switchover => return None,
         Fault::Stop | Fault::Kill => "the daemon is started again",
-        Fault::LocalHealth | Fault::CheckFailure => "that answers 200 again",
+        Fault::LocalHealth | Fault::CheckFailure => "the health check returns 200 again",
         Fault::Crash => "the power is back; the host boots",
         Fault::Partition => "its switch port moves back",
-        Fault::Freeze => "the daemon goes on (SIGCONT), none the wiser",
+        Fault::Freeze => "the daemon is resumed (SIGCONT)",
     })
 }
 
 /// Keeps the cluster so that the user can look at it. Ctrl-C ends this process, and with it the
 /// whole cluster.
 fn keep(cluster: &Cluster, sandbox: Sandbox, screen: Screen) -> anyhow::Result<()> {
-    screen.title("the cluster stays until Ctrl-C; to look around, from another terminal:");
+    screen
+        .title("the cluster keeps running until Ctrl-C; to enter a host, run in another terminal:");
     let names = cluster
         .hosts()
         .iter()
@@ -225,7 +226,7 @@ fn keep(cluster: &Cluster, sandbox: Sandbox, screen: Screen) -> anyhow::Result<(
             sandbox.nsenter()
         ));
     }
-    screen.title("configurations and logs, as seen from inside:");
+    screen.title("config files and logs (paths inside the hosts):");
     for host in cluster.hosts() {
         screen.plain(&format!("  {}", host.directory().display()));
     }

@@ -14,7 +14,7 @@ use crate::logs;
 
 /// The arguments of `cargo lab fleet`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "It needs two cores to itself. If it fails, the logs are in target/fleet.")]
+#[command(after_help = "Needs two idle cores. After a failure, the logs are in target/fleet.")]
 pub(super) struct Arguments {
     #[command(subcommand)]
     work: Work,
@@ -24,23 +24,23 @@ pub(super) struct Arguments {
     /// How many groups [default: 100 for restart, else 200]
     #[arg(long, global = true, value_name = "N", value_parser = clap::value_parser!(u16).range(2..=10_000))]
     groups: Option<u16>,
-    /// What the random choices are drawn from
+    /// Seed for the random choices
     #[arg(long, global = true, default_value_t = 1)]
     seed: u64,
-    /// Run this program instead of building a release of the daemon
+    /// Run this executable instead of building a release of the daemon
     #[arg(long, global = true, value_name = "PATH")]
     daemon: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, clap::Subcommand)]
 enum Work {
-    /// Restart one host after the other; fail if an address moves more than 1.5 times on average, or
+    /// Restart one host after the other; fail if a VIP moves more than 1.5 times on average, or
     /// is on no host for as long as a failover takes
     Restart,
-    /// Start, stop, drain, reload and switch over at random; fail if an address is on no host for more
+    /// Start, stop, drain, reload and switch over at random; fail if a VIP is on no host for more
     /// than 10 s, or if memory, open files, sessions or keys grow
     Churn {
-        /// For how many minutes, after a warm-up in which each address leaves each host 16 times
+        /// For how many minutes, after a warm-up in which each VIP leaves each host 16 times
         #[arg(long, value_name = "M", default_value_t = 10)]
         minutes: u64,
     },
@@ -75,7 +75,7 @@ pub(super) fn run(arguments: &Arguments, daemon: PathBuf) -> anyhow::Result<bool
     let good = site.judge_overlap()? && matches!(done, Ok(true));
     if !good {
         let kept = logs::keep(&site.cluster, "fleet")?;
-        site.screen.plain(&format!("the logs: {}", kept.display()));
+        site.screen.plain(&format!("logs: {}", kept.display()));
     }
     done.map(|_| good)
 }

@@ -32,10 +32,10 @@ const TOOLS: [&str; 7] = ["ip", "bridge", "tc", "ss", "nft", "nsenter", "true"];
 #[group(id = "guest")]
 pub(super) struct Arguments {
     /// Run the command on this kernel, in QEMU: Debian's 5.10 or 6.1, or the path of an image or a .deb.
-    /// Without a command, run the tests of addresses and the fence, and four deaths beside keepalived
+    /// Without a command, run the netlink tests, and compare four kinds of failover with keepalived
     #[arg(long, value_name = "5.10|6.1|PATH")]
     kernel: Option<PathBuf>,
-    /// With --kernel: run this program instead of building the daemon in release mode
+    /// With --kernel: run this executable instead of building the daemon in release mode
     #[arg(long, value_name = "PATH", requires = "kernel")]
     daemon: Option<PathBuf>,
     /// With --kernel: run this test binary first [without a command: vip-netlink's `netns`]
@@ -83,7 +83,7 @@ pub(super) fn run(
 
     let (screen, image) = (Screen::new(), kernel.image.display());
     screen.plain(&format!(
-        "booting {image}; only files written below target/ come back"
+        "booting {image}; only files written below target/ are copied back"
     ));
     let limit = Duration::from_secs(60) * arguments.limit;
     let good = qemu::boot(&qemu, &kernel.image, &archive, &target, limit)?;

@@ -17,13 +17,13 @@ pub(super) struct Arguments {
     /// The seed of the first pair; each further pair has the next one
     #[arg(long, default_value_t = 1)]
     seed: u32,
-    /// How many pairs to play
+    /// How many pairs to test
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     pairs: u32,
     /// How many pairs run at the same time
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u8).range(1..))]
     jobs: u8,
-    /// Run this program instead of building the daemon
+    /// Run this executable instead of building the daemon
     #[arg(long, value_name = "PATH")]
     pub(super) daemon: Option<PathBuf>,
 }

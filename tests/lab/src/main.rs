@@ -48,7 +48,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Inject one fault after another into a cluster of three hosts, and print what each one cost
+    /// Inject one fault after another into a cluster of three hosts, and print each failover time
     /// (about a minute)
     Demo {
         /// Keep the cluster running afterwards, until Ctrl-C
@@ -57,15 +57,15 @@ enum Command {
         /// The store to run on
         #[arg(long, value_enum, default_value_t)]
         store: Store,
-        /// Run this program instead of building the daemon
+        /// Run this executable instead of building the daemon
         #[arg(long, value_name = "PATH")]
         daemon: Option<PathBuf>,
     },
-    /// Inject the same faults many times, with vip-elector and with other programs, and print what
-    /// they cost: a table, bench.json, and a timeline of each fault
+    /// Inject the same faults many times, with vip-elector and with other programs, and report the
+    /// failover times: a table, bench.json, and a timeline of each fault
     #[command(after_help = bench::HELP)]
     Bench(bench::Arguments),
-    /// Run the election on simulated hosts, with faults drawn from a seed, and check that its
+    /// Run the election on simulated hosts, with random faults from a seed, and check that its
     /// safety guarantee holds
     #[command(disable_help_flag = true)]
     Simulate {
@@ -73,36 +73,36 @@ enum Command {
         arguments: Vec<OsString>,
     },
     /// Inject faults of every kind into a cluster of three hosts, in random order; fail if two
-    /// hosts ever answered for an address at the same time, if clients got no answer while the
-    /// leader was healthy, or if no host had the address at the end
+    /// hosts ever answered for a VIP at the same time, if clients got no response while the
+    /// leader was healthy, or if no host had the VIP at the end
     #[command(after_help = help::CHAOS)]
     Chaos(rounds::Arguments),
-    /// Let hosts of two versions in one cluster lead, detect each other's failures, take over from
-    /// each other and be upgraded; fail if two hosts ever answered for the address at the same time,
-    /// if no host had it at the end, if an operator's command was not carried out, or if an upgrade
-    /// moved it (about three minutes)
+    /// Test failovers and rolling upgrades in a cluster that mixes two versions; fail if two hosts
+    /// ever answered for the VIP at the same time, if no host had the VIP at the end, if a command
+    /// was not carried out, or if an upgrade moved the VIP (about three minutes)
     Mixed(mixed::Arguments),
-    /// Let the store fall silent, restart and forget the leader, and print for how long clients got no
-    /// answer; fail if the address ever left a leader that is well (about four minutes)
+    /// Suspend and restart the store, destroy the leader's session, and print the outage that
+    /// clients saw; fail if a healthy leader ever lost the VIP (about four minutes)
     Silence(silence::Arguments),
-    /// Put a site into sound and unsound states, read the verdict, and take a machine away; fail if a
-    /// verdict is wrong, or clients wait for longer than it said; then play an ordinary week (about 20 minutes)
+    /// Put clusters into healthy and faulty states, read the verdict, and power off a machine; fail
+    /// if a verdict is wrong, or a failover takes longer than predicted; then run a week's worth of
+    /// routine events (about 20 minutes)
     #[command(after_help = help::VERDICTS)]
     Verdicts(verdicts::Arguments),
     /// Run generated pairs of keepalived.conf under keepalived and, imported, under vip-elector; fail
-    /// if they differ in a way that the import has not named (about 6 minutes)
+    /// if they differ in a way that `import` has not reported (about 6 minutes)
     #[command(after_help = help::IMPORTS)]
     Imports(imports::Arguments),
-    /// Run elections as fast as possible, and fail if anything grows with their number: memory,
+    /// Run elections as fast as possible, and fail if any of these grows: memory,
     /// open files, threads, sessions, services, keys, or the log of an election
     #[command(after_help = soak::HELP)]
     Soak(soak::Arguments),
-    /// Do to many groups on many hosts what their operators do, and fail if that costs more than it
-    /// should
+    /// Run routine operations on many groups and hosts, and fail if they cause too many VIP moves,
+    /// outages or requests
     Fleet(fleet::Arguments),
     /// Draw the pictures of the README (about two minutes)
     Pictures(pictures::Arguments),
-    /// Fetch the programs that the tests on real parts run, and print where they are
+    /// Download Consul, etcd and the other programs that the tests need, and print their paths
     Fetch,
 }
 
@@ -118,7 +118,7 @@ fn main() -> ExitCode {
             )
         }
         (None, Some(command)) => run(command),
-        (None, None) => Err(anyhow::anyhow!("name a command or --kernel; see --help")),
+        (None, None) => Err(anyhow::anyhow!("specify a command or --kernel; see --help")),
     };
     match done {
         Ok(true) => ExitCode::SUCCESS,

@@ -43,10 +43,10 @@ const FAULTS: [(Kind, Target); 8] = [
 /// The arguments of `cargo lab mixed`.
 #[derive(clap::Args, Debug)]
 pub(super) struct Arguments {
-    /// The vip-elector of the previous release
+    /// The vip-elector executable of the previous release
     #[arg(long, value_name = "PROGRAM")]
     with: PathBuf,
-    /// Run this program instead of building the daemon
+    /// Run this executable instead of building the daemon
     #[arg(long, value_name = "PATH")]
     daemon: Option<PathBuf>,
 }
@@ -56,7 +56,7 @@ impl Arguments {
         self.daemon.clone()
     }
 
-    /// Returns the path of the other version's program, in a form that is also valid in the
+    /// Returns the path of the other version's executable, in a form that is also valid in the
     /// sandbox.
     pub(super) fn other(&self) -> anyhow::Result<PathBuf> {
         let path = self.with.canonicalize();
@@ -111,7 +111,7 @@ pub(super) fn run(this: PathBuf, other: PathBuf) -> anyhow::Result<bool> {
     let good = ended.is_ok() && fleet.failed == 0 && overlap.is_zero();
     if !good {
         let kept = logs::keep(&fleet.cluster, "mixed").context("the logs could not be kept")?;
-        screen.plain(&format!("what every program said: {}", kept.display()));
+        screen.plain(&format!("logs: {}", kept.display()));
     }
     screen.verdict(
         good,
@@ -199,7 +199,7 @@ impl Fleet {
             self.wait_until_steady()?;
             self.round(Kind::SwitchoverByCommand, Target::Other(place), &leader)?;
         }
-        anyhow::bail!("{host} was asked to lead {ATTEMPTS} times, and does not")
+        anyhow::bail!("{host} is not the leader after {ATTEMPTS} switchover requests")
     }
 
     fn wait_until_steady(&self) -> anyhow::Result<()> {
@@ -213,7 +213,7 @@ impl Fleet {
                     .inspect_err(|_| since = Instant::now())?;
                 match since.elapsed() >= STEADY {
                     true => Ok(()),
-                    false => Err("one has only just become one".to_owned()),
+                    false => Err("a host has only just become a candidate".to_owned()),
                 }
             },
         )?)
@@ -228,7 +228,7 @@ impl Fleet {
         };
         self.cluster.install_daemon(host, program(path))?;
         self.screen
-            .fault(&format!("{host} gets {version} version's program"));
+            .fault(&format!("{host} gets {version} version's executable"));
         let others = self.cluster.others(leader);
         let place = others
             .map(|other| other.name())

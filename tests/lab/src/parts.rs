@@ -70,7 +70,7 @@ pub enum Part {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The environment variable does not name an executable file.
-    #[error("{variable} is {path}, which is no executable file; correct or unset it")]
+    #[error("{variable} is {path}, which is not an executable file; correct or unset it")]
     NotThere {
         /// The variable's name.
         variable: &'static str,
@@ -104,7 +104,7 @@ pub enum Error {
     /// No source could provide the program.
     #[error(
         "cannot get {program}: it is not on PATH, and {tried}; install it and set {variable} to its \
-         path, or run only what needs nothing: cargo test"
+         path, or run only the tests without external programs: cargo test"
     )]
     Unavailable {
         /// The program's name.
@@ -493,7 +493,7 @@ fn verify(path: &Path, expected: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "what arrived has SHA-256 {found}, and should have {expected}"
+        "the download has SHA-256 {found}, expected {expected}"
     ))
 }
 

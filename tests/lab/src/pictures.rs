@@ -18,7 +18,7 @@ pub(super) struct Arguments {
     /// Directory for the pictures
     #[arg(long, value_name = "DIR", default_value = "docs/pictures")]
     out: PathBuf,
-    /// Run this program instead of building the daemon
+    /// Run this executable instead of building the daemon
     #[arg(long, value_name = "PATH")]
     daemon: Option<PathBuf>,
 }

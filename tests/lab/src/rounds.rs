@@ -45,28 +45,28 @@ pub(super) struct Arguments {
     /// How many minutes to inject new faults
     #[arg(long, default_value_t = 10)]
     minutes: u64,
-    /// How many groups each host has, of both address families; a fault of a single group affects
-    /// one of the ten whose addresses clients use
+    /// Number of groups on each host, IPv4 and IPv6; a fault of a single group affects one of the
+    /// ten groups that have clients
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=4000))]
     groups: u16,
-    /// The store to run on; the table lists the kinds of faults that it does not have
+    /// The store to run on; the table lists the faults that do not apply to this store
     #[arg(long, value_enum, default_value_t)]
     pub(super) store: Store,
     /// Use the same network for the store and clients, instead of one for each
     #[arg(long)]
     one_network: bool,
-    /// Do not read the verdict before each single fault: for a --daemon that has none
+    /// Do not read the verdict before each single fault; use this if --daemon reports no verdict
     #[arg(long, requires = "daemon")]
     no_verdict: bool,
     /// Append each round to this file, continue where it ends, and print the table of all its
-    /// rounds with this build of the daemon on this store. With --minutes=0 nothing else is done
+    /// rounds with this build of the daemon on this store. With --minutes=0, only print the table
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
-    /// Run `vip-elector follow` beside a real Patroni and PostgreSQL instead, with faults of the
+    /// Run `vip-elector follow` alongside a real Patroni and PostgreSQL instead, with faults of the
     /// followers, Patroni, the hosts and the store; stop at the first round that fails
     #[arg(long, conflicts_with_all = ["round", "only", "groups", "one_network", "results"])]
     pub(super) patroni: bool,
-    /// Run this program instead of building the daemon
+    /// Run this executable instead of building the daemon
     #[arg(long, value_name = "PATH")]
     daemon: Option<PathBuf>,
 }
@@ -121,7 +121,7 @@ fn kind(name: &str) -> Result<Kind, String> {
 
 /// Returns an identifier of a build of the daemon: the beginning of its hash.
 fn build(daemon: &Path) -> anyhow::Result<String> {
-    let program = std::fs::read(daemon).context("cannot read the daemon's program")?;
+    let program = std::fs::read(daemon).context("cannot read the daemon's executable")?;
     let hash = Sha256::digest(program);
     Ok(hash[..6].iter().map(|byte| format!("{byte:02x}")).collect())
 }
@@ -167,7 +167,7 @@ pub(super) fn run(
     screen.verdict(
         good,
         &format!(
-            "build {} on {}: {} rounds, {failed} failed; overlap {}, unavailable {}; daemons that died by themselves: {}",
+            "build {} on {}: {} rounds, {failed} failed; overlap {}, unavailable {}; unexpected daemon exits: {}",
             series.build,
 series.store,
             records.len(),
@@ -246,13 +246,10 @@ fn run_series(
         let round = failed.map_or(first, |record| record.round);
         let kept = logs::keep(&cluster, &format!("chaos-{seed}-{round}"))
             .context("the logs could not be kept")?;
-        screen.plain(&format!(
-            "what every program said, and what the observers saw: {}",
-            kept.display()
-        ));
+        screen.plain(&format!("logs and observations: {}", kept.display()));
         let only = only.iter().map(|kind| format!(" --only={kind:?}"));
         screen.plain(&format!(
-            "again: cargo lab chaos --store={} --seed={seed} --round={round} --groups={groups}{}{}",
+            "to rerun: cargo lab chaos --store={} --seed={seed} --round={round} --groups={groups}{}{}",
             store.name(),
             if *networks == 1 { " --one-network" } else { "" },
             only.collect::<String>()
@@ -277,11 +274,11 @@ fn setup(daemon: &Path, series: &Series, screen: Screen) -> anyhow::Result<Setup
                 program = program.env(name, value);
             }
         }
-        Err(error) => screen.bad(&format!("no clock can be stepped: {error}")),
+        Err(error) => screen.bad(&format!("skipping clock steps: {error}")),
     }
     match Disk::open(&place.join("disk"), std::io::sink()) {
         Ok(_) => program = program.logging_to_disk(),
-        Err(error) => screen.bad(&format!("no disk can stand still: {error}")),
+        Err(error) => screen.bad(&format!("skipping disk stalls: {error}")),
     }
     let mut setup = Setup::new()
         .store(series.store)
@@ -325,7 +322,7 @@ fn rounds(
             cluster.select_group(group);
             leader = cluster.settle(SETTLE_LIMIT)?;
             screen.note(&format!(
-                "what is about one group is about {}",
+                "faults of a single group affect {}",
                 cluster.group()
             ));
         }
@@ -350,7 +347,7 @@ fn rounds(
 fn describe(faults: &[(Kind, String)], leader: &str) -> String {
     let one = |(kind, host): &(Kind, String)| match (kind.is_of_one_host(), host == leader) {
         (false, _) => kind.to_string(),
-        (true, true) => format!("{kind}: {host}, which leads"),
+        (true, true) => format!("{kind}: {host} (the leader)"),
         (true, false) => format!("{kind}: {host}"),
     };
     faults.iter().map(one).collect::<Vec<_>>().join(" + ")
@@ -361,7 +358,7 @@ fn report(screen: Screen, outcome: &Outcome) {
         screen.bad(&format!("{kind}: {reason}"));
     }
     for said in &outcome.refused {
-        screen.plain(&format!("an operator was told: {said}"));
+        screen.plain(&format!("a command printed: {said}"));
     }
     if let Some(wrong) = &outcome.wrong_verdict {
         screen.bad(wrong);
@@ -372,10 +369,10 @@ fn report(screen: Screen, outcome: &Outcome) {
         ));
     }
     if outcome.moved {
-        screen.bad("an address left its host, which had nothing to give it up for");
+        screen.bad("a VIP left its host without a reason");
     }
     if outcome.stayed {
-        screen.bad("an address stayed on a host whose service was dead");
+        screen.bad("a VIP stayed on a host whose service was dead");
     }
     for damage in &outcome.damage {
         screen.bad(damage);
@@ -386,12 +383,12 @@ fn report(screen: Screen, outcome: &Outcome) {
     }
     if !outcome.store_silent.is_zero() {
         screen.note(&format!(
-            "nobody answered for {} because the store did not, for longer than a leader can bear",
+            "no host answered for {}, because the store was unreachable for longer than a leader tolerates",
             milliseconds(outcome.store_silent)
         ));
     }
     let figures = format!(
-        "outage {}, {} of {CLIENTS} clients hang, unavailable {}, overlap {}, well after {:.1} s",
+        "outage {}, {} of {CLIENTS} clients hang, unavailable {}, overlap {}, recovered after {:.1} s",
         milliseconds(outcome.outage),
         outcome.hanging,
         milliseconds(outcome.unavailable),

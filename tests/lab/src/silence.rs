@@ -15,30 +15,30 @@ use crate::screen::Screen;
 use crate::table::{align, milliseconds};
 
 /// The message for the one scenario that is skipped on etcd.
-const NO_AGENTS: &str = "agent-leaves: not done: etcd has no agents";
+const NO_AGENTS: &str = "agent-leaves: skipped: etcd has no agents";
 
 /// The arguments of `cargo lab silence`.
 #[derive(clap::Args, Debug)]
 pub(super) struct Arguments {
-    /// What happens [default: everything]
+    /// The scenarios to run [default: all]
     #[arg(long, value_name = "NAMES", value_enum, value_delimiter = ',')]
     scenes: Vec<Scene>,
     /// The store to run on
     #[arg(long, value_enum, default_value_t)]
     pub(super) store: Store,
-    /// How often each of them happens
+    /// How many times to run each scenario
     #[arg(long, value_name = "N", default_value_t = 3)]
     runs: u32,
-    /// For how long all servers are silent
+    /// How many seconds the store's servers stay suspended
     #[arg(long, value_name = "N", default_value_t = 15)]
     seconds: u64,
-    /// For how many seconds nothing happens first, to see which gaps the machine itself causes
+    /// How many seconds to idle first, to measure the gaps that this machine itself causes
     #[arg(long, value_name = "N", default_value_t = 60)]
     quiet: u64,
     /// Also measure the daemon with --vouch=off
     #[arg(long)]
     off: bool,
-    /// Run this program instead of building the daemon
+    /// Run this executable instead of building the daemon
     #[arg(long, value_name = "PATH")]
     daemon: Option<PathBuf>,
 }
@@ -60,11 +60,11 @@ enum Scene {
     AgentRestarts,
     /// The Consul agent on the leader's host leaves the cluster, and comes back. Not on etcd.
     AgentLeaves,
-    /// Somebody destroys the leader's session, or revokes its lease.
+    /// The leader's session is destroyed, or its etcd lease is revoked.
     SessionDestroyed,
     /// A standby's host crashes, and the store's raft leader with it.
     StandbyLost,
-    /// The leader's host crashes. Another one takes over.
+    /// The leader's host crashes. Another host takes over.
     LeaderLost,
 }
 
@@ -121,14 +121,14 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
                 let settled = cluster.settle(SETTLE_LIMIT);
                 let gap = cluster.outage(from..Instant::now());
                 overlap = overlap.max(cluster.breach(start..Instant::now())?);
-                screen.note(&format!("no answer for {}", milliseconds(gap)));
+                screen.note(&format!("no response for {}", milliseconds(gap)));
                 let is_lost = *scene == Scene::LeaderLost || mode == "off";
                 let is_bad = gap > quiet.max(Duration::from_millis(50)) && !is_lost;
                 if is_bad || settled.is_err() || !overlap.is_zero() {
                     good = false;
                     let kept = logs::keep(&cluster, "silence");
                     let kept = kept.context("the logs could not be kept")?;
-                    screen.bad(&format!("what every program said: {}", kept.display()));
+                    screen.bad(&format!("logs: {}", kept.display()));
                 }
                 settled?;
                 gaps.push(gap);

@@ -20,24 +20,26 @@ pub(super) struct Arguments {
     /// How many minutes to run elections
     #[arg(long, value_name = "M", default_value_t = 20)]
     minutes: u64,
-    /// Run this program instead of building the daemon
+    /// Run this executable instead of building the daemon
     #[arg(long, value_name = "PATH")]
     pub(super) daemon: Option<PathBuf>,
 }
 
 /// The text below the list of options.
 pub(super) const HELP: &str = "\
-Three virtual hosts, each with a Consul server and the daemon. The leader is asked to hand over, and \
-asked again as soon as another host answers. After every 20 times the daemon of web3 ends, asked to \
-or killed in turn, and is started again; those of web1 and web2 live all the time. Then, when all is \
-well, a sample is taken: of these two daemons the resident memory, open files, threads and what they \
-logged for each election since the last sample; of Consul the sessions, services and keys.
+Runs three virtual hosts, each with a Consul server and the daemon, and requests the next switchover \
+as soon as the new leader answers. After every 20 switchovers, web3's daemon is alternately stopped or \
+killed, and started again; the daemons on web1 and web2 keep running. Once the cluster has recovered, \
+the lab takes a sample: the resident memory, open files, threads and log bytes per election of those \
+two daemons, and the number of Consul's sessions, services and keys.
 
-The rule: the first quarter of the samples is for warming up. Of the rest, the median of the last \
-third is held against that of the first third. Open files, threads, sessions, services and keys must \
-not be more (one open file and one key may: a leader may or may not be a candidate as well); memory may be 3 % and 256 KiB more, and the log of an election 25 % \
-longer. Nothing may be more than that, no two hosts may ever answer for the address, and no daemon may die \
-by itself; else the status is 1. So it is where there are too few samples to tell (below a minute).";
+The first quarter of the samples is warm-up. Of the rest, the median of the last third is compared \
+with the median of the first third. The exit status is 1 if
+- the number of threads, sessions or services has grown;
+- the number of open files or keys has grown by more than one (a leader may also be a candidate);
+- memory has grown by more than 3 % and 256 KiB, or the log per election by more than 25 %;
+- two hosts answered for the VIP, or a daemon exited unexpectedly;
+- there are too few samples, as in a run of less than a minute.";
 
 /// How many handovers are requested between two samples.
 const ROUND: usize = 20;
@@ -87,7 +89,7 @@ pub(super) fn run(arguments: &Arguments, daemon: PathBuf) -> anyhow::Result<bool
             if flat {
                 "nothing grew"
             } else {
-                "that nothing grows is not shown"
+                "cannot rule out growth"
             }
         ),
     );
@@ -124,7 +126,7 @@ impl Soak {
             leader = cluster.settle(SETTLE_LIMIT)?;
             wait_for_candidates(cluster, &leader)?;
             let alive: Vec<_> = cluster.others(RESTARTED_HOST).map(process).collect();
-            anyhow::ensure!(alive == immortal, "a daemon died by itself");
+            anyhow::ensure!(alive == immortal, "a daemon exited unexpectedly");
             let sample = sample::take(cluster, cluster.others(RESTARTED_HOST))?;
             self.samples += 1;
             self.measures.add(self.elections, sample);
@@ -165,7 +167,7 @@ impl Soak {
             let status = cluster.stop_daemon(RESTARTED_HOST)?;
             anyhow::ensure!(
                 status.success(),
-                "asked to stop, {RESTARTED_HOST} ended with {status}"
+                "{RESTARTED_HOST}'s daemon ended with {status} after SIGTERM"
             );
         }
         if leader == RESTARTED_HOST {
@@ -188,7 +190,7 @@ fn candidates(cluster: &Cluster, leader: &str) -> Result<(), String> {
         let entry = host.agent().key(&format!("{key}/candidates/{name}"));
         let entry = entry.map_err(|error| chain(&error))?;
         if entry.is_none_or(|entry| entry.session.is_none()) {
-            return Err(format!("{name} is none"));
+            return Err(format!("{name} is not a candidate"));
         }
     }
     Ok(())

@@ -33,8 +33,8 @@ const HEADINGS: [&str; 8] = [
     "store",
     "verdict",
     "lost",
-    "said after",
-    "promised",
+    "reported after",
+    "predicted",
     "outage",
     "",
 ];
@@ -44,34 +44,34 @@ const HEADINGS: [&str; 8] = [
 #[command(group = clap::ArgGroup::new("private").args(["rounds", "round", "rest", "week"]).conflicts_with_all(["states", "store"]))]
 #[command(group = clap::ArgGroup::new("drawn").args(["rounds", "round", "week"]))]
 pub(super) struct Arguments {
-    /// The states to try; a wrong name lists them all [default: all, and on both stores also the week]
+    /// The states to test; an unknown name lists them all [default: all, followed by --week unless --store selects one store]
     #[arg(value_name = "STATE", value_parser = State::named)]
     states: Vec<State>,
     /// The stores to run on
     #[arg(long, value_enum, value_delimiter = ',', default_value = "consul,etcd")]
     store: Vec<Store>,
-    /// Instead of the states, play so many rounds on the private etcd, each with a hidden defect
+    /// Instead of the states, run this many rounds on the private etcd, each with a hidden defect
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     rounds: Option<u16>,
-    /// Play only the rounds with these numbers, and keep their logs
+    /// Run only the rounds with these numbers, and keep their logs
     #[arg(long, value_name = "NUMBER", value_delimiter = ',')]
     round: Vec<u32>,
-    /// Decides the site, the defect and the loss of each round, or the events of the week
+    /// Seed for each round's cluster, defect and failing machine, or for the events of --week
     #[arg(long, default_value_t = 1, requires = "drawn")]
     seed: u64,
-    /// Play only rounds with these kinds of defect [default: all]
+    /// Run only rounds with these kinds of defect [default: all]
     #[arg(long, value_enum, value_delimiter = ',', requires = "rounds", conflicts_with_all = ["round", "rest", "week"])]
     kinds: Vec<plan::Kind>,
-    /// Instead of the states, watch two sound sites on the private etcd; fail on any verdict but ready
+    /// Instead of the states, watch two healthy clusters on the private etcd; fail on any verdict but ready
     #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u32).range(1..))]
     rest: Option<u32>,
-    /// Play only the ordinary week on the private etcd; fail on false alarms and wrong advice (about 5 minutes)
+    /// Run only a week's worth of routine events on the private etcd; fail on false alarms and wrong advice (about 5 minutes)
     #[arg(long)]
     week: bool,
-    /// How many sites run at the same time [default: 4 states or 6 rounds, which two cores bear]
+    /// How many clusters run at the same time [default: 4 states or 6 rounds, suitable for two cores]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     jobs: Option<u8>,
-    /// Run this program instead of building the daemon
+    /// Run this executable instead of building the daemon
     #[arg(long, value_name = "PATH")]
     pub(super) daemon: Option<PathBuf>,
     /// Try the first state or round in this process, and print its row as JSON
@@ -102,7 +102,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
     let (screen, cases) = (Screen::new(), arguments.cases());
     ensure!(
         !cases.is_empty(),
-        "this store cannot be in any of these states; leave out --store"
+        "none of these states applies to this store; omit --store"
     );
     if arguments.row {
         screen.plain(&serde_json::to_string(&try_here(cases[0], daemon)?)?);
@@ -184,7 +184,7 @@ impl Row {
     fn report(self, (state, store): (State, Store), screen: Screen) -> [String; 8] {
         let [said, lost, noticed, promised, outage] = self.cells;
         let line = format!(
-            "{} on {store}: {said}; promised {promised}, outage {outage}",
+            "{} on {store}: {said}; predicted {promised}, outage {outage}",
             state.name
         );
         let result = if self.mistakes.is_empty() {
@@ -244,8 +244,7 @@ fn try_here((state, store): (State, Store), daemon: &Path) -> anyhow::Result<Row
             &format!("verdicts/{}-{}", state.name, store.name()),
         );
         let kept = kept.context("the logs could not be kept")?;
-        row.mistakes
-            .push(format!("what every program said: {}", kept.display()));
+        row.mistakes.push(format!("logs: {}", kept.display()));
     }
     Ok(row)
 }

@@ -8,7 +8,7 @@ use clap::ValueEnum;
 /// A fault of the host that has the virtual IP, or of the store.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub(super) enum Fault {
-    /// The program is asked to stop (SIGTERM)
+    /// The program is stopped (SIGTERM)
     Stop,
     /// An operator requests a switchover to another host
     Switchover,

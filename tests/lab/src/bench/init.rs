@@ -33,9 +33,9 @@ const REPORT: &str = "report.txt";
 const STAGGER: Duration = Duration::from_secs(2);
 
 const NOTES: &str = "\
-Two holders: how long two living hosts had the address, even one that no client reaches, in the worst run. If the leader pauses: how long two answered.
+Two holders: how long two running hosts had the VIP in the worst run, even if clients reached only one. If the leader pauses: how long both answered.
 etcd: the peak of resident memory, of the largest member.
-vip-elector has the times of a new site, vip-elector-unset no lock-delay. keepalived advertises every second, keepalived-fast every 100 ms.";
+vip-elector uses the timing that `init` writes; vip-elector-unset sets no lock-delay. keepalived advertises every second, keepalived-fast every 100 ms.";
 
 /// Runs the fault scenarios, or the idle test with `--rest`. Returns `true` if all measurements
 /// succeeded and vip-elector passed.
@@ -74,14 +74,14 @@ pub(super) fn run(
         "Sites side by side, on the same processors and disk: {sites} of each program."
     ));
     let stall = stalls.longest().map(milliseconds);
-    lines.extend(stall.map(|time| format!("The machine stood still for up to {time}.")));
+    lines.extend(stall.map(|time| format!("This machine stalled for up to {time}.")));
     lines.extend(table::header(&machine, record::milliseconds(rhythm)));
     screen.table(&lines);
     fs::write(logs.join(REPORT), lines.join("\n") + "\n")?;
     if !good {
         screen.verdict(
             false,
-            "failed: two holders, no failover despite a quorum, a move at rest, or an error above",
+            "failed: split brain, no failover despite a quorum, a VIP move while idle, or an error above",
         );
     }
     Ok(good)
@@ -96,7 +96,7 @@ fn contenders(
     let stacks: &[Stack] = match (named, &programs.keepalived) {
         ([], Ok(_)) => &[Stack::Ours, Stack::Keepalived, Stack::KeepalivedFast],
         ([], Err(why)) => {
-            screen.bad(&format!("keepalived is left out: {why}"));
+            screen.bad(&format!("skipping keepalived: {why}"));
             &[Stack::Ours]
         }
         (named, _) => named,

@@ -29,10 +29,10 @@ const HEADINGS: [&str; 7] = [
 ];
 
 const NOTES: [&str; 6] = [
-    "Milliseconds, min/median/max. No answer: the longest time without an answer from the address.",
-    "Reached after: from the new primary's first write to its first write through the address.",
+    "Milliseconds, min/median/max. No answer: the longest time without a reply from the VIP.",
+    "Reached after: from the new primary's first write to its first write through the VIP.",
     "Two holders: how long two hosts answered, the longest of all runs. A fault lasts until 8 s after the new primary's first write.",
-    "Clients told: connections to the old primary's host that were made again to the new one by then.",
+    "Clients told: clients of the old primary that had reconnected to the new primary by then.",
     "Dead replica: its host is off for 30 s, and the store is suspended for the first 5 s; retry_timeout is 9 s.",
     "Failsafe: the store is killed, and a replica is cut off for 4 s between two of Patroni's rounds; loop_wait is 10 s.",
 ];
@@ -105,7 +105,7 @@ pub(super) fn run(
 
 fn keep(cluster: &Cluster, name: &str, screen: Screen) -> std::io::Result<()> {
     let kept = logs::keep(cluster, &format!("lab/patroni/{name}"))?;
-    screen.note(&format!("the logs: {}", kept.display()));
+    screen.note(&format!("logs: {}", kept.display()));
     Ok(())
 }
 

@@ -39,7 +39,7 @@ pub(super) fn measure(
         let stays = rides_out(&mut cluster, pause).with_context(|| cluster.logs())?;
         let (bound, outcome) = match stays {
             true => (&mut longest, "nothing"),
-            false => (&mut too_long, "the address"),
+            false => (&mut too_long, "the VIP"),
         };
         *bound = pause;
         screen.note(&format!("a pause of {pause:?} moves {outcome}"));

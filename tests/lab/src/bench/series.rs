@@ -64,7 +64,7 @@ pub(super) fn run_all(
     }
     for fault in &plan.faults {
         if let Some(reason) = stack.cannot(*fault, programs) {
-            screen.note(&format!("{fault}: not done: {reason}"));
+            screen.note(&format!("{fault}: skipped: {reason}"));
             report.missing.push(format!("{fault}: {reason}"));
             continue;
         }
@@ -132,7 +132,7 @@ impl Stage {
             match leader {
                 Some(leader) => self.leader = leader,
                 None => {
-                    screen.bad("the cluster does not get well; another one takes its place");
+                    screen.bad("the cluster did not recover; starting a new one");
                     self = self.replace()?;
                 }
             }
@@ -151,7 +151,7 @@ impl Stage {
         let replaced = self.replaced + 1;
         ensure!(
             replaced <= REPLACEMENTS,
-            "{REPLACEMENTS} clusters did not get well again"
+            "{REPLACEMENTS} clusters did not recover"
         );
         // Two clusters at the same time would have hosts of the same names.
         drop(self.cluster);

@@ -22,7 +22,7 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(1);
 /// The software that manages a virtual IP, with its settings.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
 pub(super) enum Stack {
-    /// vip-elector, which manages the address itself, with every default
+    /// vip-elector, which manages the VIP itself, with every default
     Ours,
     /// The same on etcd, whatever --store says
     OursEtcd,
@@ -122,9 +122,9 @@ impl Stack {
             Fault::LocalHealth if programs.light && peer == Some("keepalived") => {
                 Some("with --light, its script does nothing".to_owned())
             }
-            Fault::Switchover => peer.map(|peer| format!("{peer} cannot be asked to hand over")),
+            Fault::Switchover => peer.map(|peer| format!("{peer} has no switchover command")),
             Fault::Check if peer == Some("keepalived") => {
-                Some("keepalived does not look at Consul's checks".to_owned())
+                Some("keepalived does not use Consul's checks".to_owned())
             }
             Fault::Check if self.store(programs.store) == Store::Etcd => {
                 Some("etcd runs no health checks".to_owned())
@@ -188,7 +188,7 @@ impl Stack {
                 let other = programs
                     .other
                     .as_ref()
-                    .ok_or("name its program with --with")?;
+                    .ok_or("specify its executable with --with")?;
                 Ok(setup.daemon(ours(Program::manager(other))))
             }
             Self::Keepalived => with_keepalived(setup, programs, Adverts::Default),

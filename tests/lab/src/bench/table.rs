@@ -55,8 +55,8 @@ pub(super) fn header(machine: &Machine, rhythm: f64) -> Vec<String> {
     } = machine;
     vec![
         format!("{date}, Linux {kernel}, {cores} x {processor}, {memory_mib} MiB"),
-        format!("load when it began: {load}; {}", versions.join("; ")),
-        format!("the client asks every {rhythm} ms: nothing shorter can be told"),
+        format!("load at the start: {load}; {}", versions.join("; ")),
+        format!("the client probes every {rhythm} ms, so shorter times cannot be measured"),
     ]
 }
 
@@ -120,7 +120,7 @@ pub(super) fn notes(report: &Report) -> Vec<String> {
     let note = |stack: &StackReport| {
         let floors = [
             ("through the raft leader", &stack.floor_led),
-            ("at the own server", &stack.floor_stale),
+            ("at the local server", &stack.floor_stale),
         ];
         let floors = floors.into_iter().filter_map(|(way, times)| {
             let median = time(Some(median(times)?));
@@ -172,7 +172,7 @@ pub(super) fn line(fault: &FaultReport) -> String {
 pub(super) fn sentence(run: &Run) -> String {
     let after = match &run.after {
         Some(after) => format!("{} to {after} after {} ms", run.before, time(run.takeover)),
-        None => format!("nobody took over from {}", run.before),
+        None => format!("no host took over from {}", run.before),
     };
     let clients = match run.clients {
         None => String::new(),
@@ -309,7 +309,7 @@ mod tests {
             notes(&report()),
             [
                 "ours: one commit and one wake-up of a watch through the raft leader: 5.0 ms, median of 3",
-                "ours: one commit and one wake-up of a watch at the own server: 80.0 ms, median of 2",
+                "ours: one commit and one wake-up of a watch at the local server: 80.0 ms, median of 2",
                 "ours: the longest pause that moves nothing: 750 ms",
                 "ours: not measured: switchover: this daemon has none",
             ]

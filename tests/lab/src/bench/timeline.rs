@@ -19,8 +19,7 @@ const BAR: f64 = 16.0;
 /// More lost requests than this are drawn as one block.
 const SINGLE: usize = 400;
 
-const LEGEND: &str =
-    "Hosts: who has the address. Client: who answers its questions; red where nobody does.";
+const LEGEND: &str = "Hosts: which host has the VIP. Client: which host replies; red if none does.";
 
 const STYLE: &str = "
 text { font: 12px system-ui, sans-serif; fill: #24292f }
@@ -130,7 +129,7 @@ impl Scale {
 
 fn caption(run: &Run) -> String {
     let takeover = run.after.as_ref().map_or_else(
-        || "nobody took over".to_owned(),
+        || "no host took over".to_owned(),
         |after| format!("{after} took over after {} ms", time(run.takeover)),
     );
     format!(

@@ -105,7 +105,7 @@ fn look_until(stop: &Stop, seen: &Mutex<Seen>, screen: Screen, servers: &[StoreC
                 Instant::now(),
                 &match &holder {
                     Some(host) => format!("lock     {host}"),
-                    None => "lock     nobody".to_owned(),
+                    None => "lock     free".to_owned(),
                 },
             );
             printed = holder;
@@ -137,7 +137,7 @@ impl Seen {
             };
             (
                 event.at,
-                format!("address  {} {verb} {}", event.host, self.vip),
+                format!("VIP      {} {verb} {}", event.host, self.vip),
             )
         })
         .collect()
@@ -155,12 +155,15 @@ impl Seen {
                 .as_ref()
                 .is_none_or(|last| last.by != answer.by)
             {
-                lines.push((answer.at, format!("client   hears {}", answer.by)));
+                lines.push((
+                    answer.at,
+                    format!("client   gets replies from {}", answer.by),
+                ));
             }
             self.answering = Some(answer);
         }
         if let Some(last) = self.answering.take_if(|last| last.at.elapsed() > SILENCE) {
-            lines.push((last.at, "client   hears nobody".to_owned()));
+            lines.push((last.at, "client   gets no reply".to_owned()));
         }
         lines
     }

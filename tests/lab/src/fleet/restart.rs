@@ -24,7 +24,7 @@ pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
     std::thread::sleep(REST);
     let quick = site.cluster.direct_lists()?;
     site.screen
-        .note(&format!("{quick} leaders have a direct list"));
+        .note(&format!("{quick} leaders allow a fast takeover"));
     let start = Instant::now();
     let mut needless = 0;
     for host in site.hosts.clone() {
@@ -44,7 +44,7 @@ pub(super) fn run(site: &mut Site) -> anyhow::Result<bool> {
     let gap = site.cluster.gap(window)?;
     let good = moves <= MOVES && gap < GAP && needless == 0;
     let gap = milliseconds(gap);
-    let text = format!("{moves:.2} moves for each address, on no host for {gap} at most");
+    let text = format!("{moves:.2} moves per VIP, on no host for {gap} at most");
     site.screen.verdict(good, &text);
     Ok(good)
 }

@@ -99,7 +99,7 @@ impl Site {
         let status = self.cluster.stop_daemon(host)?;
         ensure!(
             status.success(),
-            "asked to stop, {host} ended with {status}"
+            "{host}'s daemon ended with {status} after SIGTERM"
         );
         Ok(())
     }

@@ -52,7 +52,7 @@ pub(super) fn boot(
         .context("cannot start QEMU")?;
     let ended = until("the guest to end", limit, || {
         let status = guest.try_wait().transpose();
-        status.ok_or_else(|| "if it was still at work, raise --limit".to_owned())
+        status.ok_or_else(|| "if the guest was still working, raise --limit".to_owned())
     });
     if ended.is_err() {
         guest.kill()?;
@@ -67,7 +67,7 @@ pub(super) fn boot(
         "passed" => true,
         "failed" => false,
         _ => bail!(
-            "the guest ended without a result; unless QEMU was stopped, see that the kernel has an initramfs, devtmpfs and three 8250 serial ports"
+            "the guest ended without a result; unless QEMU was stopped, check that the kernel has an initramfs, devtmpfs and three 8250 serial ports"
         ),
     };
     let written = work.join("written.tar");

@@ -124,9 +124,9 @@ pub(crate) fn run(daemon: &std::path::Path, arguments: &Arguments) -> anyhow::Re
     screen.table(&align(&rows, 1));
     let good = ended.is_ok() && overlap.is_zero();
     let kept = logs::keep(&cluster, &format!("chaos-patroni-{seed}"))?;
-    screen.plain(&format!("the logs: {}", kept.display()));
+    screen.plain(&format!("logs: {}", kept.display()));
     let verdict = format!(
-        "build {build} with Patroni on {store}, seed {seed}: {} rounds, {} with a new primary; address lost in {} of {} \
+        "build {build} with Patroni on {store}, seed {seed}: {} rounds, {} with a new primary; VIP lost in {} of {} \
          outages of the store that Patroni rode out; overlap {}; {}",
         tally.rounds,
         tally.moves,
@@ -209,26 +209,26 @@ fn rounds(
             tally.store_outages += 1;
             if cluster.has_lost_an_address(start..Instant::now())? {
                 tally.losses += 1;
-                screen.bad(&format!("round {}: Patroni kept {primary} through {second:?}, and that lost the address", tally.rounds));
+                screen.bad(&format!("round {}: Patroni kept {primary} through {second:?}, but that host lost the VIP", tally.rounds));
             }
         }
         primary = next;
         let overlap = cluster.breach(start..Instant::now())?;
         ensure!(
             overlap.is_zero(),
-            "two hosts answered for the address for {}",
+            "two hosts answered for the VIP for {}",
             milliseconds(overlap)
         );
         for host in cluster.hosts() {
             ensure!(
                 host.daemon().restarts() == 0,
-                "{}'s follower died by itself",
+                "{}'s follower exited unexpectedly",
                 host.name()
             );
         }
         let outage = milliseconds(cluster.outage(start..Instant::now()));
         screen.good(&format!(
-            "round {}: {primary} takes writes; no answer for {outage}",
+            "round {}: {primary} accepts writes; no response for {outage}",
             tally.rounds
         ));
     }
@@ -247,9 +247,9 @@ fn check_kept(
         sleep(PATRONI_TTL);
         ensure!(
             cluster.has_demoted(primary, start)?,
-            "Patroni kept {primary} as its primary, and that lost the address"
+            "Patroni kept {primary} as its primary, but that host lost the VIP"
         );
-        screen.note("Patroni itself has given up its primary");
+        screen.note("Patroni itself has demoted its primary");
     }
     Ok(())
 }

@@ -41,10 +41,10 @@ impl Results {
             }
         }
         let data = file.metadata()?;
-        ensure!(data.is_file(), "{} is no file", path.display());
+        ensure!(data.is_file(), "{} is not a file", path.display());
         ensure!(
             data.len() < MOST,
-            "{} is full: begin another one",
+            "{} is full; use a new file",
             path.display()
         );
         let mut text = String::new();
@@ -53,7 +53,7 @@ impl Results {
         let (records, whole) =
             read(&text).with_context(|| format!("{} has no results", path.display()))?;
         file.set_len(whole as u64)
-            .with_context(|| format!("cannot mend {}", path.display()))?;
+            .with_context(|| format!("cannot repair {}", path.display()))?;
         Ok(Self {
             records,
             kept: Some((file, path.to_owned())),
@@ -121,7 +121,7 @@ fn read(text: &str) -> anyhow::Result<(Vec<Record>, usize)> {
     let whole = text.rfind('\n').map_or(0, |end| end + 1);
     let (lines, rest) = text.split_at(whole);
     let ours = rest.starts_with(BEGINNING) || BEGINNING.starts_with(rest);
-    ensure!(ours, "its last line is none of ours");
+    ensure!(ours, "the last line is not a result of `cargo lab chaos`");
     let record = |(number, line): (usize, &str)| {
         serde_json::from_str(line).with_context(|| format!("line {}", number + 1))
     };

@@ -21,10 +21,10 @@ const FIRST_NUMBER: usize = 1;
 
 /// The notes below the table.
 pub(super) const NOTES: [&str; 5] = [
-    "outages are of faults that came alone; *: it never did, and the other one may be the cause",
-    "hanging: clients that kept a connection, and had none with the leader in the end; no round fails for it",
-    "unavailable: nobody answered although the leader was healthy: nothing was done to its host, its network, its agent or",
-    "the lock, nobody had asked for another one, and the store answered it",
+    "outages are measured for single faults; *: only injected together with another fault, which may be the cause",
+    "hanging: clients with a long-lived connection that were not connected to the leader at the end; this fails no round",
+    "unavailable: no host answered although the leader was healthy, meaning that no fault affected its host, network, agent or",
+    "lock, no switchover was requested, and it could reach the store",
     "hanging, unavailable, overlap and failed count for each fault of a round",
 ];
 
@@ -36,7 +36,7 @@ pub(super) fn render(rows: &[Row]) -> Vec<String> {
         .collect();
     let reasons = rows.iter().filter_map(|row| {
         let reason = row.impossible.as_ref()?;
-        Some(format!("{}: not done: {reason}", row.kind))
+        Some(format!("{}: skipped: {reason}", row.kind))
     });
     align(&cells, FIRST_NUMBER)
         .into_iter()

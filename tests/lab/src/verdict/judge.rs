@@ -43,7 +43,7 @@ impl Expected {
     /// reading.
     pub fn check(self, readings: &[Reading]) -> Result<(), String> {
         if readings.is_empty() {
-            return Err("no daemon runs that could be asked".to_owned());
+            return Err("no daemon is running".to_owned());
         }
         let is_wrong = |reading: &&Reading| {
             !reading

@@ -152,7 +152,11 @@ impl State {
             }
         };
         if !is_as_meant {
-            return Err(format!("{} led, and the address is on {holders:?}", site.leader).into());
+            return Err(format!(
+                "{} was the leader, but the VIP is on {holders:?}",
+                site.leader
+            )
+            .into());
         }
         // Ignore errors, because a suspended store cannot report its Raft leader.
         match site.cluster.raft_leader() {

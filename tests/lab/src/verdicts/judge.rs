@@ -128,7 +128,7 @@ impl Record {
             (self.is_sound && !statement.is_ready()).then(|| "false alarm".to_owned())
         };
         let overlap = format!(
-            "two living hosts had the address for {}",
+            "two running hosts had the VIP for {}",
             milliseconds(self.overlap)
         );
         let mistakes = [
@@ -302,7 +302,7 @@ mod tests {
     fn split_brain_fails_round_regardless_of_verdicts() {
         let mut double = record(&["down"], 0..1);
         double.overlap = Duration::from_micros(1);
-        assert_eq!(broken(&double), "two living hosts had the address for 1 ms");
+        assert_eq!(broken(&double), "two running hosts had the VIP for 1 ms");
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(super) fn run(minutes: u32, daemon: &Path) -> anyhow::Result<bool> {
         etcd: parts::etcd()?,
     };
     let (screen, logs) = (Screen::new(), logs::fresh("verdicts", "rest-")?);
-    screen.note(&format!("the logs: {}", logs.display()));
+    screen.note(&format!("logs: {}", logs.display()));
     sandbox::enter()?;
     runner::take_priority_of_units();
     let stalls = Stalls::watch()?;
@@ -60,10 +60,7 @@ pub(super) fn run(minutes: u32, daemon: &Path) -> anyhow::Result<bool> {
         while !threads.iter().all(|thread| thread.is_finished()) {
             sleep(PAUSE / 4);
             for stall in stalls.lengths().split_off(reported) {
-                screen.note(&format!(
-                    "a processor stood still for {}",
-                    milliseconds(stall)
-                ));
+                screen.note(&format!("a processor stalled for {}", milliseconds(stall)));
                 reported += 1;
             }
         }
@@ -112,6 +109,6 @@ fn watch(
         }
     }
     let outage = milliseconds(site.outage(start));
-    screen.note(&format!("{title}: {verdicts} verdicts, {alarms} not READY, {moves} changes of the address, longest outage {outage}"));
+    screen.note(&format!("{title}: {verdicts} verdicts, {alarms} not READY, {moves} VIP changes, longest outage {outage}"));
     Ok(alarms == 0 && moves == 0)
 }

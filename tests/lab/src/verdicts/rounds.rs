@@ -24,7 +24,7 @@ const STAGGER: Duration = Duration::from_secs(3);
 /// Returns whether every round has passed.
 pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> {
     let (screen, seed, numbers) = (Screen::new(), arguments.seed, numbers(arguments));
-    ensure!(daemon.is_file(), "{} is no file", daemon.display());
+    ensure!(daemon.is_file(), "{} is not a file", daemon.display());
     // Locate etcd before starting the rounds' processes, so that only this process downloads it.
     let etcd = parts::etcd()?;
     if arguments.row {
@@ -69,7 +69,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
     );
     if !failed.is_empty() {
         screen.plain(&format!(
-            "again: cargo lab verdicts --seed {seed} --round {} --daemon {}",
+            "to rerun: cargo lab verdicts --seed {seed} --round {} --daemon {}",
             failed.join(","),
             daemon.display()
         ));
@@ -100,7 +100,7 @@ fn report(number: u32, plan: Plan, outcome: &Outcome, screen: Screen) {
     lines.extend_from_slice(&outcome.mistakes);
     if outcome.has_failed() {
         lines.push(match outcome.stall {
-            Some(time) => format!("the machine stood still for up to {}", milliseconds(time)),
+            Some(time) => format!("this machine stalled for up to {}", milliseconds(time)),
             None => "no stall of the machine was seen".to_owned(),
         });
     }
@@ -108,7 +108,7 @@ fn report(number: u32, plan: Plan, outcome: &Outcome, screen: Screen) {
         outcome
             .logs
             .iter()
-            .map(|logs| format!("the logs: {}", logs.display())),
+            .map(|logs| format!("logs: {}", logs.display())),
     );
     let text = lines.join("\n              ");
     match outcome.has_failed() {

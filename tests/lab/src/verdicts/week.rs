@@ -60,14 +60,14 @@ pub(super) fn run_apart(daemon: &Path) -> anyhow::Result<bool> {
 
 /// Runs the `--week` test, and returns whether it passed.
 pub(super) fn run(seed: u64, daemon: &Path) -> anyhow::Result<bool> {
-    ensure!(daemon.is_file(), "{} is no file", daemon.display());
+    ensure!(daemon.is_file(), "{} is not a file", daemon.display());
     let software = Software::Ours {
         daemon: daemon.to_owned(),
         etcd: parts::etcd()?,
     };
     let screen = Screen::new();
     let logs = logs::fresh("verdicts", &format!("week-{seed}-"))?;
-    screen.note(&format!("the logs: {}", logs.display()));
+    screen.note(&format!("logs: {}", logs.display()));
     sandbox::enter()?;
     runner::take_priority_of_units();
     let stalls = Stalls::watch()?;
@@ -110,7 +110,7 @@ pub(super) fn run(seed: u64, daemon: &Path) -> anyhow::Result<bool> {
     )?;
     let mut lines = [report::offenders(&record), report::figures(&record)].concat();
     let stall = stalls.longest().map(milliseconds);
-    lines.extend(stall.map(|time| format!("the machine stood still for up to {time}")));
+    lines.extend(stall.map(|time| format!("this machine stalled for up to {time}")));
     let mistakes = record.mistakes();
     lines.extend(mistakes.iter().map(|mistake| format!("FAILED: {mistake}")));
     let (text, file) = (lines.join("\n") + "\n", logs.join("report.txt"));

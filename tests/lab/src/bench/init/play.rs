@@ -138,7 +138,7 @@ impl Play {
             Some(roll_call) => roll_call.answering(VIP.into()),
             None => self.site.tenures()?,
         };
-        ensure!(!tenures.is_empty(), "no host was seen with the address");
+        ensure!(!tenures.is_empty(), "no host had the VIP");
         Ok(Cost {
             broken: broken(&clients, holder),
             without_service: is_served.then(|| silences.iter().map(|silence| silence.length).sum()),
@@ -178,7 +178,7 @@ impl Play {
             }
             site.settle()?;
         }
-        bail!("the address or etcd's leader keeps moving by itself")
+        bail!("the VIP or etcd's leader keeps moving without a fault")
     }
 
     /// Gives the group's second VIP to an unrelated machine, and power-cycles all hosts. Returns

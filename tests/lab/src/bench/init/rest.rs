@@ -25,7 +25,7 @@ const HEADINGS: [&str; 10] = [
 ];
 
 pub(super) const NOTES: &str =
-    "Moves: how often a host lost the address, even if it got it back. No program checks a service.
+    "Moves: how often a host lost the VIP, even if it got it back. No program checks a service.
 Processor time is the sum of all machines.";
 
 /// Runs the idle test. Returns the result table, and whether all measurements succeeded and
@@ -86,7 +86,7 @@ fn watch(
         let length = milliseconds(silence.length);
         screen.change(
             silence.from,
-            &format!("{}: no answer for {length}", contender.name()),
+            &format!("{}: no response for {length}", contender.name()),
         );
     }
     let moves = tenures

@@ -17,13 +17,13 @@ pub(in crate::bench) enum Row {
     WitnessDies,
     /// The leader's daemon is restarted 0.3 s after its standby has died
     RestartWithoutStandby,
-    /// The leader's port passes nothing and keeps its carrier; etcd has its own network
+    /// The leader's switch port drops all traffic but keeps its carrier; etcd has its own network
     DeadPort,
-    /// The leader's firewall drops all that comes in
+    /// The leader's firewall drops all incoming traffic
     DeafLeader,
-    /// A printer has the second address of the group, and the power returns to all machines
+    /// A printer uses the group's second VIP, and the power returns to all machines
     Printer,
-    /// A check that only prefers fails on both hosts, four times
+    /// A check under `health-mode: prefer` fails on both hosts, four times
     Prefer,
     /// The witness is off, and the leader reboots
     RebootWithoutWitness,
@@ -35,11 +35,11 @@ pub(in crate::bench) enum Row {
     StandbyPausesDuringBackup,
     /// The leader pauses for 1.5 s
     LeaderPauses,
-    /// The network is silent for 1 s
+    /// The network drops all traffic for 1 s
     SilentNetwork,
     /// All machines pause for 3 s
     AllPause,
-    /// The daemon of a host that takes the address back stalls for 1.5 s, four times
+    /// The daemon of a preempting host stalls for 1.5 s, four times
     PreferredStalls,
 }
 

@@ -84,7 +84,7 @@ impl Deployment {
             Self::Other => {
                 let other = programs.other.as_ref();
                 setup.daemon(Program::manager(
-                    other.ok_or("name its program with --with")?,
+                    other.ok_or("specify its executable with --with")?,
                 ))
             }
             Self::Each => setup.daemon(one_for_each(daemon)),

@@ -268,9 +268,7 @@ impl Row {
         });
         let dropped = self.dropped.map(|dropped| Verdict {
             good: dropped == 0,
-            text: format!(
-                "{groups} groups: the leader lost {dropped} addresses while nothing happened"
-            ),
+            text: format!("{groups} groups: the leader lost {dropped} VIPs while idle"),
         });
         endings
             .chain(dropped)

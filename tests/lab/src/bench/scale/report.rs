@@ -109,7 +109,7 @@ fn notes_of(row: &Row) -> Vec<String> {
         let times = times?;
         let time = |time: Option<f64>| time.map_or("-".to_owned(), |time| format!("{time:.1} ms"));
         Some(format!(
-            "{name}: {ending}: {} moved in {}, {} from the first off to the last on, an address gone for {} \
+            "{name}: {ending}: {} moved in {}, {} from the first off to the last on, a VIP down for {} \
              at most, {} lost, overlap {} ms",
             times.moved,
             time(times.took),

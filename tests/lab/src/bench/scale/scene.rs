@@ -59,7 +59,7 @@ pub(super) fn measure(
         return Err(explained(&error, &cluster));
     }
     let leader = arrange(&mut cluster, row, screen)?;
-    screen.note(&format!("weighing for {} s", time.as_secs()));
+    screen.note(&format!("measuring idle usage for {} s", time.as_secs()));
     let before = ProcessorTime::now()?;
     weigh(&cluster, &leader, time, row)?;
     let stolen = ProcessorTime::now()?.stolen_since(before);
@@ -67,7 +67,7 @@ pub(super) fn measure(
     if row.dropped.is_some_and(|dropped| dropped > 0) {
         let kept = logs::keep(&cluster, &format!("groups-{groups}"));
         let kept = kept.context("the logs could not be kept")?;
-        screen.bad(&format!("addresses were lost: {}", kept.display()));
+        screen.bad(&format!("VIPs were lost: {}", kept.display()));
     }
     if cluster.elects() && row.is_compared() {
         let times = bare::measure(&cluster, &leader, usize::from(groups))?;
@@ -93,7 +93,7 @@ pub(super) fn measure(
             std::thread::sleep(CALM);
             if cluster.elects() && groups <= MOST_QUICK_GROUPS {
                 let quick = cluster.direct_lists()?;
-                screen.note(&format!("{quick} leaders have a direct list"));
+                screen.note(&format!("{quick} leaders allow a fast takeover"));
             }
         }
         let seen = exodus::run(&mut cluster, &leader, ending);

@@ -11,7 +11,8 @@ use crate::verdicts::judge::Statement;
 
 /// Lists the offending verdicts by event, offence, code and text.
 pub(super) fn offenders(record: &Record) -> Vec<String> {
-    let mut lines = vec!["Times are those of the questions, from the end of the event.".to_owned()];
+    let mut lines =
+        vec!["Times show when each query was sent, relative to the end of the event.".to_owned()];
     for (number, event) in record.events.iter().enumerate() {
         let mut groups = BTreeMap::<_, (String, Vec<_>)>::new();
         for said in &record.statements {
