@@ -2,7 +2,9 @@
 
 mod consul;
 mod edited;
+mod exit_status;
 mod several;
+mod stopped;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

@@ -167,3 +167,34 @@ fn host_without_reported_reason_gets_no_guessed_cause() {
     });
     assert!(health(&group).starts_with("disk full"));
 }
+
+#[test]
+fn verbose_status_prints_each_check_output_once() {
+    let failed = |output| format!("health-command failed, and said \"{output}\", 3 times in a row");
+    let (current, earlier) = (failed("disk full"), failed("timeout"));
+    let why = format!("unhealthy: {current}");
+    let transition = |reason: &str| Transition {
+        at: "2026-11-22T12:03:11Z".to_owned(),
+        from: Own::Leader,
+        to: Own::Resigning,
+        reason: reason.to_owned(),
+    };
+    let mut group = after_failed_check();
+    group.checks.clear();
+    group.last_move.as_mut().unwrap().cause = Some(why.clone());
+    group.daemon = Some(GroupReport {
+        healthy: Some(false),
+        health: current,
+        transitions: vec![transition(&earlier), transition(&why)],
+        ..daemon("web2", Own::Standby, Some(&why))
+    });
+    let groups = vec![seen("web2", group)];
+    let text = show(&Survey { groups }, Style::Plain);
+    for output in ["disk full", "timeout"] {
+        assert_eq!(text.matches(output).count(), 1, "{text}");
+    }
+    assert!(
+        text.contains("unhealthy: health-command failed, 3 times in a row"),
+        "{text}"
+    );
+}

@@ -20,6 +20,8 @@ pub(super) struct Content {
     keys: BTreeMap<String, Value>,
     sessions: Vec<Value>,
     services: Vec<Value>,
+    /// The key prefixes that clients may not list.
+    unreadable: Vec<String>,
 }
 
 impl Content {
@@ -40,6 +42,18 @@ impl Content {
                 self.hold(group, host, &session);
             }
         }
+        self
+    }
+
+    /// Adds a key that no session holds.
+    pub(super) fn key(mut self, key: &str, value: &str) -> Self {
+        self.keys.insert(key.to_owned(), entry(key, value, 0));
+        self
+    }
+
+    /// Denies requests for the keys below the trigger key `group`.
+    pub(super) fn unreadable(mut self, group: &str) -> Self {
+        self.unreadable.push(format!("{group}/"));
         self
     }
 
@@ -93,9 +107,13 @@ impl Content {
         found.map(|(_, entry)| entry).collect()
     }
 
-    /// Returns the response to a read request. For a write, returns the affected key as the error.
+    /// Returns the response to a read request. For a write or a denied read, returns the affected
+    /// key as the error.
     fn answer(&self, path: &str, body: &[u8]) -> Result<Value, String> {
         Ok(match path.strip_prefix("/v1/kv/") {
+            Some(prefix) if self.unreadable.iter().any(|denied| denied == prefix) => {
+                return Err(prefix.to_owned());
+            }
             Some(prefix) if prefix.ends_with('/') => json!(self.below(prefix)),
             Some(key) => json!(self.keys.get(key).into_iter().collect::<Vec<_>>()),
             None if path == "/v1/txn" => self.transact(body)?,

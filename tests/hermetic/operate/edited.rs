@@ -400,3 +400,26 @@ fn check_config_uses_flags_of_running_daemons() {
     write(folder, "a", "[");
     assert_eq!(run(folder, &["check-config"]).0, Some(64));
 }
+
+#[test]
+fn status_prints_config_error_once_after_refused_reload() {
+    // Only root can read a running daemon's flags from `/proc`.
+    if !geteuid().is_root() {
+        return;
+    }
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let _daemon = start(&consul, folder, "a", "");
+    configure(&consul, folder, "a", "vip-elector: {helth-command: exit 0}");
+    assert_eq!(run(folder, &["reload"]).0, Some(1));
+    until_it_says(folder, &["status", "--json"], "refused-reload");
+    for words in [&["status"][..], &["status", "--list"]] {
+        let (_, text) = run(folder, words);
+        assert_eq!(text.matches("health-command").count(), 1, "{text}");
+    }
+
+    // A valid file causes no warning, so the reason for the refusal must still be shown.
+    configure(&consul, folder, "a", "vip-elector: {namespace: other}");
+    assert_eq!(run(folder, &["reload"]).0, Some(1));
+    until_it_says(folder, &["status"], "not reloaded:");
+}

@@ -11,9 +11,9 @@ use nix::unistd::geteuid;
 use serde_json::Value;
 use vip_lab::time::until;
 
-use super::consul::Consul;
+use super::consul::{Consul, Content};
 use super::edited::{command, run, spawn};
-use super::{Daemon, folder, led, write};
+use super::{Daemon, folder, led, said, write};
 
 const GROUPS: [&str; 3] = ["vip/1", "vip/2", "vip/3"];
 
@@ -42,7 +42,7 @@ fn start(folder: &Path, number: u8, store: &str, url: &str) -> Daemon {
 /// root.
 fn is_root(folder: &Path) -> bool {
     let is_root = geteuid().is_root();
-    assert!(is_root || run(folder, &["status"]).1.contains("only root may ask"));
+    assert!(is_root || run(folder, &["status"]).1.contains("only root can query"));
     is_root
 }
 
@@ -122,7 +122,72 @@ fn unreachable_stores_are_awaited_concurrently() {
     // Run sequentially, the four timeouts would take 20 s.
     assert!(began.elapsed() < Duration::from_secs(15), "{text}");
     assert_eq!(status, Some(1), "{text}");
-    assert_eq!(text.matches(", this host, is ").count(), 4, "{text}");
+    assert_eq!(text.matches("  web2 (this host) is ").count(), 4, "{text}");
+}
+
+/// Returns the keys containing `part` that clients have tried to write, sorted.
+fn written(consul: &Consul, part: &str) -> Vec<String> {
+    let mut keys = consul.changes();
+    keys.retain(|key| key.contains(part));
+    keys.sort();
+    keys
+}
+
+#[test]
+fn switchover_moves_named_groups_of_several_daemons() {
+    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
+    let folder = folder.path();
+    let _daemons = [1, 2, 3].map(|number| start(folder, number, "consul", &consul.url));
+    if !is_root(folder) {
+        return;
+    }
+    for words in [
+        &["switchover", "web3"][..],
+        &["switchover", "web3", "1", "9"],
+    ] {
+        let (status, text) = run(folder, words);
+        assert_eq!(status, Some(64), "{text}");
+    }
+    let (_, text) = run(folder, &["switchover", "web3", "1", "203.0.113.3"]);
+    let expected = ["vip/1/switchover", "vip/3/switchover"];
+    assert_eq!(written(&consul, "/switchover"), expected, "{text}");
+
+    // Some waits may be forced only for a group that is named alone.
+    let (status, text) = run(folder, &["failover", "1", "203.0.113.3"]);
+    assert_eq!(status, Some(64), "{text}");
+    assert!(text.contains("belong to different daemons"), "{text}");
+}
+
+#[test]
+fn refused_drain_changes_no_group_of_any_daemon() {
+    for (hosts, is_refused) in [(&["web2"][..], true), (&["web2", "web1"], false)] {
+        let content = Content::default().group("vip/1", &["web2", "web1"]);
+        let (consul, folder) = (Consul::with(content.group("vip/2", hosts)), folder([]));
+        let folder = folder.path();
+        let _daemons = [1, 2].map(|number| start(folder, number, "consul", &consul.url));
+        if !is_root(folder) {
+            return;
+        }
+        let (_, text) = run(folder, &["drain", "--unless-last"]);
+        assert_eq!(written(&consul, "/drain/").is_empty(), is_refused, "{text}");
+
+        // Declining the prompt on a terminal has the same effect.
+        let terminal = nix::pty::openpty(None, None).unwrap();
+        let drain_answering = |answer: &str| {
+            nix::unistd::write(&terminal.master, answer.as_bytes()).unwrap();
+            let mut drain = command(folder, &["drain"]);
+            drain.stdin(terminal.slave.try_clone().unwrap());
+            drain.stdout(terminal.slave.try_clone().unwrap());
+            let before = written(&consul, "/drain/").len();
+            let (_, text) = said(&drain.output().unwrap());
+            (written(&consul, "/drain/").len() - before, text)
+        };
+        // The spare answer makes a second prompt fail the test instead of blocking it.
+        for (answer, drains) in [("n\n", if is_refused { 0 } else { 2 }), ("y\nn\n", 2)] {
+            let (written, text) = drain_answering(answer);
+            assert_eq!(written, drains, "{answer:?}: {text}");
+        }
+    }
 }
 
 #[test]

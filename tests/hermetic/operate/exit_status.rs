@@ -1,0 +1,62 @@
+//! Tests that commands fail if their result is incomplete or unsafe.
+
+use serde_json::json;
+
+use super::consul::{Consul, Content};
+use super::edited::run;
+use super::{folder, led, said, write};
+
+#[test]
+fn retire_ip_fails_only_if_unreadable_group_has_that_vip() {
+    for (vip_of_unreadable, expected) in [("192.0.2.1", 1), ("192.0.2.2", 0)] {
+        let folder = folder(["vip/a"]);
+        let text = format!("dcs-type: consul\ntrigger-key: vip/b\nip: {vip_of_unreadable}\n");
+        write(folder.path(), "b", &text);
+        let content = led(&["vip/a", "vip/b"]).key("vip/a/removed/192.0.2.1", "x");
+        let consul = Consul::with(content.unreadable("vip/b"));
+        let (status, text) = said(&consul.run(folder.path(), &["retire", "--ip=192.0.2.1"]));
+        assert_eq!(status, Some(expected), "{text}");
+        assert!(
+            text.contains("vip/a: 192.0.2.1 is removed already"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn follower_status_of_host_fails_only_if_patroni_has_no_leader() {
+    for (content, expected) in [(Content::default(), 1), (led(&["pg/leader"]), 0)] {
+        let (consul, folder) = (Consul::with(content), folder([]));
+        let url = &consul.url;
+        let text = format!(
+            "ip: 192.0.2.1\nnetmask: 24\ninterface: lo\ndcs-type: consul\ndcs-endpoints: [{url}]\n\
+             trigger-key: pg/leader\ntrigger-value: web2\nvip-elector:\n  patroni-url: {url}\n"
+        );
+        write(folder.path(), "pg", &text);
+        let (status, text) = run(
+            folder.path(),
+            &["status", "--follow", "--config=pg.yml", "web2"],
+        );
+        assert_eq!(status, Some(expected), "{text}");
+        assert!(text.contains("no group is led by web2"), "{text}");
+    }
+}
+
+#[test]
+fn drain_unless_last_is_refused_while_vip_manager_of_standby_is_stopped() {
+    let stopped = json!({"state": "at-risk", "code": "no-vip-manager",
+        "what": "vip-manager is stopped", "remedy": "start vip-manager"});
+    for (reasons, is_refused) in [(json!([stopped]), true), (json!([]), false)] {
+        let report = json!({"session": "of-web2", "reasons": reasons}).to_string();
+        let content = Content::default().group("vip/a", &["web1", "web2"]);
+        let consul = Consul::with(content.key("vip/a/reports/web2", &report));
+        let words = ["drain", "web1", "--unless-last"];
+        let (_, text) = said(&consul.run(folder(["vip/a"]).path(), &words));
+        assert_eq!(consul.changes().is_empty(), is_refused, "{text}");
+        assert_eq!(
+            text.contains("vip-manager is stopped"),
+            is_refused,
+            "{text}"
+        );
+    }
+}

@@ -1,0 +1,140 @@
+//! Tests commands on a host where one of two daemons is not running.
+//!
+//! Commands look for such daemons only in the standard directories, so each test mounts its own
+//! `/etc` and `/run`. That requires root; for other users, the tests do nothing.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+
+use super::consul::Consul;
+use super::edited::{spawn, until_it_says};
+use super::{Daemon, led, said, write};
+
+const FILES: &str = "/etc/vip-elector";
+/// The first directory in the `PATH` of commands, which holds the mock `systemctl`.
+const BIN: &str = "/run/bin";
+
+/// Runs `test` in a thread with an empty `/run`, and an `/etc` that has only the config files of
+/// `vip/a` and `vip/b`. The daemon of `vip/a` is running.
+fn on_own_host(test: fn(&Consul)) {
+    let thread = std::thread::spawn(move || {
+        if unshare(CloneFlags::CLONE_NEWNS).is_err() {
+            return;
+        }
+        let none = None::<&str>;
+        mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none).unwrap();
+        for directory in ["/etc", "/run"] {
+            mount(
+                Some("tmpfs"),
+                directory,
+                Some("tmpfs"),
+                MsFlags::empty(),
+                none,
+            )
+            .unwrap();
+        }
+        fs::create_dir(FILES).unwrap();
+        let consul = Consul::with(led(&["vip/a", "vip/b"]));
+        for name in ["a", "b"] {
+            let url = &consul.url;
+            let text = format!(
+                "dcs-type: consul\ndcs-endpoints: [{url}]\ntrigger-key: vip/{name}\ntrigger-value: web2\n"
+            );
+            write(Path::new(FILES), name, &text);
+        }
+        let _running = start("a");
+        test(&consul);
+    });
+    thread.join().unwrap();
+}
+
+fn command(words: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
+    command
+        .args(words)
+        .env_clear()
+        .env("PATH", format!("{BIN}:/usr/bin:/bin"));
+    command
+}
+
+fn run(words: &[&str]) -> (Option<i32>, String) {
+    said(&command(words).output().unwrap())
+}
+
+fn start(name: &str) -> Daemon {
+    let directory = format!("/run/vip-elector@{name}");
+    fs::create_dir(&directory).unwrap();
+    let mut command = command(&[&format!("--vip-manager-config={FILES}/{name}.yml")]);
+    command.env("RUNTIME_DIRECTORY", &directory);
+    let daemon = spawn(command);
+    until_it_says(Path::new(&directory), &["--complete", "groups"], "vip/");
+    daemon
+}
+
+/// Installs a `systemctl` that shows only the stopped `unit`, with `state` as its `UnitFileState`.
+fn install_systemd(unit: &str, state: &str) {
+    for directory in ["/run/systemd/system", BIN] {
+        fs::create_dir_all(directory).unwrap();
+    }
+    let systemctl = Path::new(BIN).join("systemctl");
+    let shown = format!("Id={unit}\nLoadState=loaded\nActiveState=inactive\nUnitFileState={state}");
+    fs::write(&systemctl, format!("#!/bin/sh\nprintf '{shown}'\n")).unwrap();
+    fs::set_permissions(&systemctl, Permissions::from_mode(0o755)).unwrap();
+}
+
+/// Asserts whether `status` reports the daemon of `vip/b` as stopped, and whether `drain` and
+/// `resume` include its group.
+fn assert_covered(consul: &Consul, is_covered: bool) {
+    for words in [&["status"][..], &["status", "--check"]] {
+        let (_, text) = run(words);
+        assert_eq!(text.contains("is not running"), is_covered, "{text}");
+    }
+    let before = consul.changes().len();
+    let (_, text) = run(&["drain"]);
+    let is_written = |key: &str| consul.changes()[before..].contains(&key.to_owned());
+    assert!(is_written("vip/a/drain/web2"), "{text}");
+    assert_eq!(is_written("vip/b/drain/web2"), is_covered, "{text}");
+    let (status, text) = run(&["resume"]);
+    assert_eq!(status, Some(0), "{text}");
+    assert_eq!(text.contains("vip/b: web2"), is_covered, "{text}");
+}
+
+#[test]
+fn commands_cover_dead_daemon_until_its_file_is_removed() {
+    on_own_host(|consul| {
+        // A file whose daemon has never run may be a spare.
+        assert_covered(consul, false);
+        drop(start("b"));
+        assert_covered(consul, true);
+        fs::remove_file(format!("{FILES}/b.yml")).unwrap();
+        assert_covered(consul, false);
+    });
+}
+
+#[test]
+fn commands_cover_stopped_service_until_it_is_disabled() {
+    on_own_host(|consul| {
+        for (state, is_covered) in [("enabled", true), ("disabled", false)] {
+            install_systemd("vip-elector@b.service", state);
+            assert_covered(consul, is_covered);
+        }
+    });
+}
+
+#[test]
+fn stopped_service_without_known_file_fails_drain_and_resume() {
+    on_own_host(|consul| {
+        install_systemd("vip-elector@other.service", "enabled");
+        for words in [&["resume"][..], &["drain", "--unless-last"]] {
+            let (status, text) = run(words);
+            assert_eq!(status, Some(1), "{text}");
+            assert!(text.contains("vip-elector@other.service"), "{text}");
+        }
+        assert!(!consul.changes().contains(&"vip/a/drain/web2".to_owned()));
+    });
+}
