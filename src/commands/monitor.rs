@@ -11,7 +11,7 @@ use anyhow::{Context, anyhow};
 use super::target::{self, Purpose, Target};
 use super::{prepare, typed, with_local_cause};
 use crate::cli::{Cli, output};
-use crate::operate::{self, Settings, StatusReader};
+use crate::operate::{self, Settings};
 use crate::status::verdict::{Verdict, check_line};
 
 /// The time limit for the check, half a second below the documented maximum of 5 s.
@@ -98,19 +98,15 @@ fn of_host(cli: &Cli) -> anyhow::Result<Verdicts> {
 }
 
 fn of_daemon((settings, target): (&Settings, Target)) -> anyhow::Result<Verdicts> {
-    let (names, mistakes) = (settings.cli.groups(), target.mistakes.as_ref());
     let first = target.config.groups.first().cloned();
-    let reader = StatusReader::new(
-        target.store,
-        target.config,
-        mistakes,
-        names,
-        settings.has_daemon(),
-    )?;
-    let mut verdicts = reader.verdicts(None)?;
+    let risk = target
+        .broken_file
+        .clone()
+        .filter(|_| target.mistakes.is_none());
+    let mut verdicts = target.into_reader(settings)?.verdicts(None)?;
     // Report invalid config files from here, because the daemon rechecks them only occasionally,
     // and never if it has many groups.
-    if let (Some(mut risk), None, Some(group)) = (target.broken_file, mistakes, first) {
+    if let Some((mut risk, group)) = risk.zip(first) {
         risk.what = format!("{}: {}", group.trigger_value, risk.what);
         for (_, verdict) in &mut verdicts {
             verdict.add_risk(&risk);

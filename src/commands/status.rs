@@ -91,13 +91,7 @@ fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusR
     // so it needs their configuration.
     let prints_commands = target.config.wording().is_private && !settings.cli.follows();
     let managed = prints_commands.then(|| target::managed(settings, host_name));
-    let (names, mistakes) = (settings.cli.groups(), target.mistakes.as_ref());
-    let reader = StatusReader::new(
-        target.store,
-        target.config,
-        mistakes,
-        names,
-        settings.has_daemon(),
-    )?;
-    Ok(reader.with_managed(managed.flatten()))
+    Ok(target
+        .into_reader(settings)?
+        .with_managed(managed.flatten()))
 }

@@ -12,7 +12,7 @@ use crate::cli::Cli;
 use crate::config::options::MANAGE_VIP;
 use crate::config::{self, Config, Problems};
 use crate::daemon::store::{self, AccessError, AdminClient};
-use crate::operate::{self, Settings};
+use crate::operate::{self, Settings, StatusReader};
 use crate::process::privileges;
 use crate::status::GroupReport;
 use crate::status::verdict::{Reason, drift};
@@ -43,6 +43,23 @@ pub(super) struct Target {
     /// The store client, which has not sent any request yet. An error here matters only to commands
     /// that use the store.
     pub(super) store: Result<AdminClient, AccessError>,
+}
+
+impl Target {
+    /// Creates the status reader for the groups that `settings` select.
+    pub(super) fn into_reader(
+        self,
+        settings: &Settings,
+    ) -> Result<StatusReader<'_>, operate::Error> {
+        let (names, mistakes) = (settings.cli.groups(), self.mistakes.as_ref());
+        StatusReader::new(
+            self.store,
+            self.config,
+            mistakes,
+            names,
+            settings.has_daemon(),
+        )
+    }
 }
 
 /// Loads the configuration and creates the store client for `settings`. The inner error means that
