@@ -91,7 +91,10 @@ fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusR
     // so it needs their configuration.
     let prints_commands = target.config.wording().is_private && !settings.cli.follows();
     let managed = prints_commands.then(|| target::managed(settings, host_name));
-    Ok(target
+    // Invalid files cause a warning with their errors, which `--watch` clears from the screen.
+    let has_warned = target.broken_file.is_some() && !settings.cli.watch;
+    let reader = target
         .into_reader(settings)?
-        .with_managed(managed.flatten()))
+        .with_managed(managed.flatten());
+    Ok(reader.omitting_refused_reload(has_warned))
 }

@@ -7,6 +7,7 @@
 use vip_store::text::cut;
 
 use super::layout::Layout;
+use crate::status::since::Since;
 
 /// How many characters of a check's output are shown without `--verbose`.
 const SHOWN: usize = 80;
@@ -64,6 +65,48 @@ pub(super) fn shorten_output(sentence: &str, layout: Layout) -> String {
         ]
         .concat(),
         None => sentence.to_owned(),
+    }
+}
+
+/// The health check outputs that a report has shown so far.
+#[derive(Default)]
+pub(super) struct ShownOutputs(Vec<String>);
+
+impl ShownOutputs {
+    /// Records the output that `sentence` quotes, if any.
+    pub(super) fn record(&mut self, sentence: &str) {
+        self.0
+            .extend(Quote::find(sentence).map(|quote| quote.output.to_owned()));
+    }
+
+    /// Returns the lines of `text` without the outputs that were shown before, and records the
+    /// other outputs.
+    pub(super) fn omit_repeats(&mut self, text: &str) -> String {
+        let mut kept = String::new();
+        for line in text.lines() {
+            match Quote::find(line).and_then(|quote| self.without_repeat(&quote)) {
+                Some(short) => kept += &short,
+                None => {
+                    self.record(line);
+                    kept += line;
+                }
+            }
+            kept.push('\n');
+        }
+        kept
+    }
+
+    /// Returns the message without its output; `None` if that output has not been shown.
+    fn without_repeat(&self, quote: &Quote<'_>) -> Option<String> {
+        // An output without quotation marks extends to the end of the line, so it may include a time.
+        let (output, time) = match quote.output.rfind(Since::Aside.words()) {
+            Some(start) if quote.rest.is_empty() => quote.output.split_at(start),
+            Some(_) | None => (quote.output, ""),
+        };
+        let start = output.trim_end_matches('…');
+        let rest = quote.rest.trim_start_matches('"');
+        let is_shown = self.0.iter().any(|shown| shown.starts_with(start));
+        is_shown.then(|| [quote.state, time, rest].concat())
     }
 }
 

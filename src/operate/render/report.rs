@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::check_output::{before_output, shorten_output};
+use super::check_output::{ShownOutputs, before_output, shorten_output};
 use super::forecast::forecasts;
 use super::layout::Layout;
 use super::table::{self, colour, refused_reloads, unseen};
@@ -97,6 +97,10 @@ impl Report {
         let group = layout.style.paint(Colour::Bold, &one_line(&view.group));
         self.add_paragraph(&format!("{}\n{group}  {headline}\n", verdict(view, layout)));
         self.add_paragraph(&table);
+        let mut outputs = ShownOutputs::default();
+        for host in view.hosts.iter().filter(|_| !table.is_empty()) {
+            outputs.record(&host.health);
+        }
         // The host table already shows these health checks' output, so remove it from the messages
         // below.
         let hosts = view.hosts.iter().filter(|_| has_store && !layout.verbose);
@@ -106,14 +110,14 @@ impl Report {
         let reasons = quoted
             .iter()
             .fold(reasons, |text, (health, state)| text.replace(health, state));
-        self.add_paragraph(&reasons);
-        self.add_paragraph(&moves(view, layout));
+        self.add_paragraph(&outputs.omit_repeats(&reasons));
+        self.add_paragraph(&outputs.omit_repeats(&moves(view, layout)));
         if has_store {
             self.add_paragraph(&indented(forecasts(view)));
             self.add_paragraph(&unseen(std::slice::from_ref(view), layout));
         }
         if layout.verbose {
-            self.add_paragraph(&transitions(view, layout));
+            self.add_paragraph(&outputs.omit_repeats(&transitions(view, layout)));
         }
     }
 

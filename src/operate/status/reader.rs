@@ -36,6 +36,8 @@ pub(crate) struct StatusReader<'a> {
     source: Source<'a>,
     /// The names of the groups or leaders to show; empty for all groups.
     names: &'a [String],
+    /// Whether the text output omits a refused reload, because the config errors are already shown.
+    omits_refused_reload: bool,
     /// The runtime that keeps the store connections open between reads.
     pub(super) runtime: ManuallyDrop<Runtime>,
 }
@@ -114,7 +116,15 @@ impl<'a> StatusReader<'a> {
     /// Creates a reader that queries only the daemon. `why` explains why the daemon's configuration
     /// cannot be read.
     pub(crate) fn of_daemon(settings: &'a Settings, why: String) -> Result<Self, Error> {
-        Self::of(Source::Daemon(settings, why), settings.cli.groups())
+        let reader = Self::of(Source::Daemon(settings, why), settings.cli.groups())?;
+        Ok(reader.omitting_refused_reload(true))
+    }
+
+    /// Sets whether the text output omits the daemon's refused reload, which would repeat config
+    /// errors that are shown elsewhere.
+    pub(crate) const fn omitting_refused_reload(mut self, omits: bool) -> Self {
+        self.omits_refused_reload = omits;
+        self
     }
 
     /// Replaces the configuration with `managed`, which also includes the VIPs and routes. These
@@ -131,6 +141,7 @@ impl<'a> StatusReader<'a> {
         Ok(Self {
             source,
             names,
+            omits_refused_reload: false,
             runtime,
         })
     }
@@ -180,10 +191,15 @@ impl<'a> StatusReader<'a> {
                 (groups, drains, failure, None)
             }
             Source::Daemon(settings, why) => {
-                let groups = ask_daemon(settings, why, purpose);
+                let groups = ask_daemon(settings, why);
                 (groups, HostDrains::default(), None, Some(why.clone()))
             }
         };
+        if self.omits_refused_reload && purpose == Purpose::Text {
+            for daemon in groups.iter_mut().flat_map(|view| &mut view.daemon) {
+                daemon.refused_reload = None;
+            }
+        }
         // For a follower, or with an unreadable config file, `status HOST` selects no group when the
         // leader is unknown. That must still exit with 1.
         let is_judged_whole = is_follower || unreadable_configuration.is_some();
@@ -292,10 +308,8 @@ impl StoreSource {
 
 /// Builds the group views from the daemon's reports alone. `why` explains why the daemon's
 /// configuration cannot be read.
-fn ask_daemon(settings: &Settings, why: &str, purpose: Purpose) -> Vec<GroupView> {
-    let views = settings.reports().into_iter().map(|mut report| {
-        // Omit the refused reload from the text output, where it would only repeat `why`.
-        report.refused_reload.take_if(|_| purpose == Purpose::Text);
+fn ask_daemon(settings: &Settings, why: &str) -> Vec<GroupView> {
+    let views = settings.reports().into_iter().map(|report| {
         let mut view = alone::view(&report.group.clone(), why, Some(report));
         add_addresses(&mut view, &[]);
         view
