@@ -54,8 +54,8 @@ pub use self::local::report_in;
 pub(crate) use self::local::service::how_to_check;
 pub(crate) use self::local::service::{failed_starts, installed_files, look_at_machine};
 pub(crate) use self::local::settings::names_a_group;
-pub(crate) use self::local::settings::stopped_services;
 pub(crate) use self::local::settings::{Settings, SettingsError};
+pub(crate) use self::local::settings::{stopped_daemons, stopped_services};
 pub(crate) use self::marks::mark;
 pub(crate) use self::pick::listed;
 pub(crate) use self::reload::Reload;
@@ -145,6 +145,9 @@ pub enum Error {
     /// The command cannot work or has had no effect, or the store has refused a request.
     #[error("{0}")]
     Refused(String),
+    /// The operator has answered a confirmation prompt with no.
+    #[error("{0}")]
+    Declined(String),
     /// The drain was not written, because a host that was expected to take over has been drained
     /// concurrently.
     #[error(
@@ -196,6 +199,7 @@ pub(crate) fn run(
     order: &OperatorCommand,
     place: &CommandContext<'_>,
 ) -> Result<bool, Error> {
+    wording::choose(config.wording());
     let active = active_groups(config, mistakes, place.has_daemon);
     if let Some(warning) = &active.warning {
         warn(warning);
@@ -211,6 +215,29 @@ pub(crate) fn run(
         Err(error @ Error::Silent(_)) => Err(error.and(&nothing_moves())),
         Err(error) => Err(error),
     }
+}
+
+/// Runs the checks and prompts of `drain` for the `named` host, or else this one, but writes
+/// nothing. Returns the consent for the real drain, so that the operator is not prompted twice.
+///
+/// # Errors
+///
+/// Fails if the drain would be refused, the operator declines it, or the store cannot be read.
+pub(crate) fn check_drain(
+    config: &Config,
+    mistakes: Option<&Problems>,
+    named: Option<&str>,
+    place: &CommandContext<'_>,
+) -> Result<Consent, Error> {
+    wording::choose(config.wording());
+    let active = active_groups(config, mistakes, place.has_daemon);
+    let operator = Operator {
+        // A client's connections belong to one runtime, so the real drain cannot share this client.
+        inspector: Inspector::new(store::client(config)?),
+        groups: &active.groups,
+        place,
+    };
+    runtime()?.block_on(operator.check_drain(named))
 }
 
 /// Returns each group's verdict on whether a failover would work. Takes at most about 3.5 s.

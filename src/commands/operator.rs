@@ -4,43 +4,144 @@
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
+use anyhow::Context;
+
 use super::target::{self, Purpose, Target};
 use super::{exit_code, print, typed, with_local_cause};
-use crate::cli::{Cli, Command};
+use crate::cli::Cli;
 use crate::operate::{self, CommandContext, Consent, OperatorCommand, Settings};
 
+const NOTHING_DRAINED: &str = "nothing was drained";
+
 /// Runs an operator command. `drain`, `resume` and `retire` apply to all daemons on this host, and
-/// the other commands to the one daemon that runs the named groups. Flags can select a specific
-/// daemon or configuration instead.
+/// `switchover` to those that run the named groups. The other commands need a single daemon. Flags
+/// can select a specific daemon or configuration instead.
 pub(super) fn run(cli: &Cli, order: &OperatorCommand, host_name: &str) -> anyhow::Result<ExitCode> {
     let typed = typed::arguments();
-    let mut all = match matches!(
-        cli.command,
-        Some(Command::Drain | Command::Resume | Command::Retire)
-    ) {
-        true => Settings::of_all(&typed, cli)?,
-        false => vec![Settings::of(&typed, cli.clone())?],
+    let mut all = match order {
+        OperatorCommand::Drain(_) | OperatorCommand::Resume(_) | OperatorCommand::Retire(_) => {
+            Settings::of_all(&typed, cli)?
+        }
+        OperatorCommand::Switchover { groups, .. } if !groups.is_empty() => {
+            Settings::of_all(&typed, cli)?
+        }
+        OperatorCommand::Switchover { .. }
+        | OperatorCommand::Failover { .. }
+        | OperatorCommand::Rebalance => vec![Settings::of(&typed, cli.clone())?],
     };
+    let covers_stopped = matches!(
+        order,
+        OperatorCommand::Drain(_) | OperatorCommand::Resume(_)
+    );
+    // If no daemon is running, `all` already has the only installed config file.
+    let is_complete = match covers_stopped && all.iter().any(Settings::has_daemon) {
+        true => add_stopped(&mut all, cli),
+        false => true,
+    };
+    anyhow::ensure!(is_complete || !cli.unless_last, NOTHING_DRAINED);
     all.retain(|settings| !settings.cli.follows());
-    match all.as_slice() {
+    let code = match all.as_slice() {
         [] => anyhow::bail!("Patroni chooses the leader on this host; use patronictl"),
-        [only] => carry_out(only, order, host_name),
-        all => for_each(all, |settings| carry_out(settings, order, host_name)),
-    }
+        [only] => {
+            let target = usable_target(only, host_name)?;
+            carry_out(only, target, order, consent(cli), host_name)?
+        }
+        all => carry_out_for_several(all, order, consent(cli), host_name)?,
+    };
+    Ok(if is_complete { code } else { ExitCode::FAILURE })
 }
 
-/// Calls `run` for each daemon's settings, continuing after failures. Returns the last non-zero
+/// Adds the config files of this host's stopped daemons to `all`, since those daemons could lead
+/// once they start again. Returns `false` if the groups of a stopped daemon are unknown.
+fn add_stopped(all: &mut Vec<Settings>, cli: &Cli) -> bool {
+    let Some(stopped) = operate::stopped_daemons(cli) else {
+        operate::warn(
+            "WARNING: no response from systemd, so the groups of any stopped daemon are skipped",
+        );
+        return true;
+    };
+    let mut is_complete = true;
+    for daemon in stopped.into_iter().filter(|daemon| !daemon.is_follower) {
+        match daemon.file {
+            Some(file) => {
+                operate::warn(&format!(
+                    "using {}, because its daemon is not running",
+                    file.display()
+                ));
+                all.push(Settings::of_file(cli.clone(), file));
+            }
+            None => {
+                operate::warn(&format!(
+                    "skipped the groups of a stopped daemon; select them with --config or --config-dir. {}",
+                    daemon.reason
+                ));
+                is_complete = false;
+            }
+        }
+    }
+    is_complete
+}
+
+/// Runs a command for each of several daemons. A drain that may be refused is checked for all
+/// daemons before any group is drained.
+fn carry_out_for_several(
+    all: &[Settings],
+    order: &OperatorCommand,
+    consent: Consent,
+    host_name: &str,
+) -> anyhow::Result<ExitCode> {
+    let mut prepared = Vec::new();
+    for settings in all {
+        let (target, mut consent) = (usable_target(settings, host_name), consent);
+        let target = match consent == Consent::Refused {
+            true => Ok(target.context(NOTHING_DRAINED)?),
+            false => target,
+        };
+        if let (OperatorCommand::Drain(host), Ok(target)) = (order, &target)
+            && matches!(consent, Consent::Refused | Consent::ToBeAsked)
+        {
+            let who = who(host_name);
+            let place = context(settings, consent, &who);
+            match operate::check_drain(
+                &target.config,
+                target.mistakes.as_ref(),
+                host.as_deref(),
+                &place,
+            ) {
+                Ok(agreed) => consent = agreed,
+                Err(error)
+                    if consent == Consent::Refused
+                        || matches!(error, operate::Error::Declined(_)) =>
+                {
+                    return Err(error).context(NOTHING_DRAINED);
+                }
+                // Without `--unless-last`, one daemon's error must not keep the others from draining.
+                Err(_) => {}
+            }
+        }
+        prepared.push((settings, target, consent));
+    }
+    for_each(prepared, |(settings, target, consent)| {
+        let mut order = order.clone();
+        if let OperatorCommand::Switchover { groups, .. } = &mut order {
+            *groups = settings.cli.groups().to_vec();
+        }
+        carry_out(settings, target?, &order, consent, host_name)
+    })
+}
+
+/// Calls `run` for each daemon, continuing after failures. Returns the last non-zero
 /// exit status, or success if there is none.
-fn for_each(
-    each: &[Settings],
-    run: impl Fn(&Settings) -> anyhow::Result<ExitCode>,
+fn for_each<T>(
+    each: impl IntoIterator<Item = T>,
+    run: impl Fn(T) -> anyhow::Result<ExitCode>,
 ) -> anyhow::Result<ExitCode> {
     let mut worst = ExitCode::SUCCESS;
-    for (number, settings) in each.iter().enumerate() {
+    for (number, daemon) in each.into_iter().enumerate() {
         if number > 0 {
             print("\n")?;
         }
-        let code = run(settings).unwrap_or_else(report);
+        let code = run(daemon).unwrap_or_else(report);
         if code != ExitCode::SUCCESS {
             worst = code;
         }
@@ -67,23 +168,38 @@ pub(super) fn usable_target(settings: &Settings, host_name: &str) -> anyhow::Res
     })
 }
 
+fn consent(cli: &Cli) -> Consent {
+    match io::stdin().is_terminal() && io::stdout().is_terminal() {
+        _ if cli.force => Consent::Given,
+        _ if cli.unless_last => Consent::Refused,
+        true => Consent::ToBeAsked,
+        false => Consent::Assumed,
+    }
+}
+
+/// Returns the operator as `user@host`.
+fn who(host_name: &str) -> String {
+    let user = std::env::var("SUDO_USER").or_else(|_| std::env::var("USER"));
+    format!("{}@{host_name}", user.as_deref().unwrap_or("root"))
+}
+
+const fn context<'a>(settings: &Settings, consent: Consent, who: &'a str) -> CommandContext<'a> {
+    CommandContext {
+        consent,
+        who,
+        has_daemon: settings.has_daemon(),
+    }
+}
+
 fn carry_out(
     settings: &Settings,
+    target: Target,
     order: &OperatorCommand,
+    consent: Consent,
     host_name: &str,
 ) -> anyhow::Result<ExitCode> {
-    let target = usable_target(settings, host_name)?;
-    let user = std::env::var("SUDO_USER").or_else(|_| std::env::var("USER"));
-    let place = CommandContext {
-        consent: match io::stdin().is_terminal() && io::stdout().is_terminal() {
-            _ if settings.cli.force => Consent::Given,
-            _ if settings.cli.unless_last => Consent::Refused,
-            true => Consent::ToBeAsked,
-            false => Consent::Assumed,
-        },
-        has_daemon: settings.has_daemon(),
-        who: &format!("{}@{host_name}", user.as_deref().unwrap_or("root")),
-    };
+    let who = who(host_name);
+    let place = context(settings, consent, &who);
     let mistakes = target.mistakes.as_ref();
     Ok(
         match operate::run(target.store, &target.config, mistakes, order, &place)? {

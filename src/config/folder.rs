@@ -12,7 +12,7 @@ use super::options::PEER_LISTEN;
 use super::origin::Written;
 use super::report::{Fault, Findings, Problem};
 use super::text::plain;
-use super::{Sources, files};
+use super::{Group, Sources, files};
 
 /// The directories in which systemd keeps a symlink for each enabled service and for each running
 /// unit. They are read because the sandboxed daemon cannot query systemd, and a service's runtime
@@ -103,6 +103,15 @@ pub(crate) fn has_service(file: &Path, list: &dyn Fn(&Path) -> io::Result<Vec<Pa
     let unit = format!("vip-elector@{name}.service");
     file.extension().is_some_and(|extension| extension == "yml")
         && (lists(RUNNING, format!("invocation:{unit}")) || lists(ENABLED, unit))
+}
+
+impl Group {
+    /// Returns the trigger key as written in a config file, even if other settings are invalid.
+    pub(crate) fn key_in_file(path: &Path, follows: bool) -> Option<String> {
+        let bytes = vip_base::file::read(path).ok()?;
+        let file = File::parse(path, &bytes, follows, &mut Findings::default()).ok()?;
+        Some(file.setting("trigger-key")?.single_value()?.value)
+    }
 }
 
 fn files_beside(path: &Path, sources: &Sources<'_>) -> Vec<PathBuf> {

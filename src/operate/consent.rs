@@ -81,6 +81,27 @@ impl<S: Admin> Operator<'_, S> {
         Ok(())
     }
 
+    /// Implements [`check_drain`](super::check_drain).
+    pub(super) async fn check_drain(&self, named: Option<&str>) -> Result<Consent, Error> {
+        let mut consent = self.place.consent;
+        for host in self.hosts(named) {
+            let mut views = self.before_drain(host).await?;
+            // The real drain reports foreign keys and an unknown host. Neither puts a VIP at risk.
+            views.retain(|view| refuse::foreign_key(view).is_ok());
+            if refuse::drain(&views, host).is_err() {
+                continue;
+            }
+            self.agree_to_drain(host, &views)?;
+            self.needed_hosts(host, &views).await?;
+            let is_at_risk =
+                |view| refuse::leaves_nobody(view, host) || refuse::leaves_only_failing(view, host);
+            if views.iter().any(is_at_risk) {
+                consent = Consent::Given;
+            }
+        }
+        Ok(consent)
+    }
+
     /// Handles a risky drain according to the `Consent`: fails with `risk` and `advice`, prompts
     /// the operator, or prints `warning` and proceeds.
     fn agree_to_risk(
@@ -138,6 +159,6 @@ fn confirm(question: &str, refused: String) -> Result<(), Error> {
     let _ = io::stdin().lock().read_line(&mut answer);
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Error::Refused(refused)),
+        _ => Err(Error::Declined(refused)),
     }
 }

@@ -26,7 +26,7 @@ impl<S: Admin> Operator<'_, S> {
     }
 
     /// Returns the hosts that must still be undrained when the drain is written, to lead or to keep the store's quorum.
-    pub(super) async fn needed_hosts<'a>(
+    pub(in crate::operate) async fn needed_hosts<'a>(
         &self,
         host: &str,
         views: &'a [GroupView],

@@ -1,6 +1,8 @@
 //! Applier: queries systemd about this host's vip-elector services: why they are not running, and
 //! which config files they use.
 
+use std::io::ErrorKind;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use vip_base::file::read_text;
@@ -9,7 +11,7 @@ use vip_store::text::shell_word;
 
 use crate::cli::{self, FOLLOWER_FILES};
 use crate::config::options::{DCS_TYPE, MANAGE_VIP};
-use crate::config::{Config, list_directory};
+use crate::config::{Config, Group, list_directory};
 use crate::operate::text::sentence;
 use crate::private_etcd::Look;
 use crate::runtime::RuntimeDirectory;
@@ -18,6 +20,16 @@ use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 
 /// The directory that holds the config files of `vip-elector@.service`.
 const FILES: &str = "/etc/vip-elector";
+
+/// A daemon that is expected to run on this host, but does not.
+pub(crate) struct StoppedDaemon {
+    /// The warning for the operator.
+    pub(crate) reason: Reason,
+    /// The daemon's config file, if it is one of the [`installed_files`].
+    pub(crate) file: Option<PathBuf>,
+    /// Whether the daemon runs in Patroni mode.
+    pub(crate) is_follower: bool,
+}
 
 /// Returns the config files of vip-elector's systemd units, except unedited templates.
 ///
@@ -85,22 +97,77 @@ pub(crate) fn failed_starts() -> Vec<String> {
     units().iter().filter_map(failed_start).collect()
 }
 
-/// Returns a warning for each systemd unit that is enabled but not running, since no daemon reports
-/// on its VIPs. Returns `None` if systemd cannot be queried.
-pub(super) fn stopped_units() -> Option<Vec<Reason>> {
+/// Returns the systemd units that are enabled but not running, and the other daemons that [have
+/// exited](has_exited). Returns `None` if systemd cannot be queried.
+pub(super) fn stopped_daemons() -> Option<Vec<StoppedDaemon>> {
+    let files = installed_files();
+    let mut daemons = stopped_units(&files)?;
+    for file in files {
+        if daemons
+            .iter()
+            .all(|daemon| daemon.file.as_ref() != Some(&file))
+            && has_exited(&file)
+        {
+            let what = format!("the daemon for {} is not running", file.display());
+            let remedy = "start the daemon; if it is no longer needed, remove that file";
+            daemons.push(StoppedDaemon {
+                reason: State::AtRisk.because(Kind::NoStandby, what, remedy),
+                is_follower: file.starts_with(FOLLOWER_FILES),
+                file: Some(file),
+            });
+        }
+    }
+    Some(daemons)
+}
+
+/// Returns whether a daemon has run the group of `file` since the last boot, and none runs it now.
+///
+/// A group's lock file outlives its daemon, unless systemd removes the runtime directory. A spare
+/// config file, or one that another container uses, has no lock file here.
+fn has_exited(file: &Path) -> bool {
+    let Some(key) = Group::key_in_file(file, file.starts_with(FOLLOWER_FILES)) else {
+        return false;
+    };
+    // With Consul, the daemon drops the key's leading slashes.
+    let names = [key.as_str(), key.trim_start_matches('/')];
+    let (mut has_run, mut may_run) = (false, false);
+    for directory in RuntimeDirectory::all(None) {
+        for name in names {
+            has_run |= directory.lock_file(name).exists();
+            may_run |= !UnixStream::connect(directory.socket(name)).is_err_and(|error| {
+                matches!(
+                    error.kind(),
+                    ErrorKind::NotFound | ErrorKind::ConnectionRefused
+                )
+            });
+        }
+    }
+    has_run && !may_run
+}
+
+fn stopped_units(files: &[PathBuf]) -> Option<Vec<StoppedDaemon>> {
     if RuntimeDirectory::variable().is_some() || !has_systemd() {
         return Some(Vec::new());
     }
     // Also list each config file's unit by name, because a glob pattern matches only the units that
     // systemd has loaded.
-    let of_files = Vec::from_iter(installed_files().iter().filter_map(|file| unit_of(file)));
+    let of_files = Vec::from_iter(files.iter().filter_map(|file| unit_of(file)));
     let names = DAEMONS
         .into_iter()
         .chain(of_files.iter().map(String::as_str));
     let mut units = show(&Vec::from_iter(names)).ok()?;
     units.sort_by(|one, other| one.get("Id").cmp(other.get("Id")));
     units.dedup_by(|one, other| one.get("Id") == other.get("Id"));
-    Some(units.iter().filter_map(stopped).collect())
+    let daemons = units.iter().filter_map(|unit| {
+        let name = unit.get("Id").trim_end_matches(".service");
+        let is_its_file = |file: &&PathBuf| unit_of(file).as_deref() == Some(name);
+        Some(StoppedDaemon {
+            reason: stopped(unit)?,
+            file: files.iter().find(is_its_file).cloned(),
+            is_follower: name.starts_with("vip-elector-follow@"),
+        })
+    });
+    Some(daemons.collect())
 }
 
 /// Returns the unit that reads an installed file.

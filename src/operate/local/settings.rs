@@ -24,7 +24,7 @@ use vip_store::text::shell_word;
 use super::PATIENCE;
 use super::control::directories;
 use super::daemons::{RunningDaemon, running};
-use super::service::{installed_files, stopped_units, why_none_runs};
+use super::service::{self, StoppedDaemon, installed_files, why_none_runs};
 use crate::cli::{self, Cli, Command};
 use crate::config::options::TRIGGER_KEY;
 use crate::config::process_environment;
@@ -64,6 +64,11 @@ pub(crate) enum SettingsError {
     /// No daemon has the named groups. Contains a line for each daemon.
     #[error("no daemon on this host has the groups that you named; running daemons:{0}")]
     NoSuchDaemon(String),
+    /// The command works on one daemon, but the named groups belong to several.
+    #[error(
+        "the groups that you named belong to different daemons; run the command once for each:{0}"
+    )]
+    DifferentDaemons(String),
     /// `--daemon` was combined with another flag that selects the group.
     #[error("--daemon cannot be combined with a config file or --trigger-key; omit one of them")]
     NotNeeded,
@@ -121,8 +126,14 @@ impl Settings {
         Self::of_daemon(daemon, typed, &cli)
     }
 
+    /// Returns the settings of a command that uses `file`, the config file of a stopped daemon.
+    pub(crate) fn of_file(mut cli: Cli, file: PathBuf) -> Self {
+        cli.add_files(vec![file]);
+        Self { cli, daemon: None }
+    }
+
     /// Falls back to this host's only installed config file, and warns that no daemon is running.
-    fn of_installed_file(mut cli: Cli) -> Result<Self, SettingsError> {
+    fn of_installed_file(cli: Cli) -> Result<Self, SettingsError> {
         let (why, files) = (why_none_runs(), installed_files());
         let [file] = files.as_slice() else {
             let lines = files
@@ -132,8 +143,7 @@ impl Settings {
             return Err(SettingsError::NoneRuns(why, lines.collect()));
         };
         warn(&format!("{why}; using {}", file.display()));
-        cli.add_files(files);
-        Ok(Self { cli, daemon: None })
+        Ok(Self::of_file(cli, file.clone()))
     }
 
     /// Returns the settings of each local daemon that knows one of the groups or hosts named in
@@ -159,7 +169,9 @@ impl Settings {
                 each.push(Self::of_daemon(daemon.clone(), typed, cli)?);
             } else if !known.is_empty() {
                 let mut settings = Self::of_daemon(daemon.clone(), typed, cli)?;
-                settings.cli.names = known;
+                // Keep the names that precede the groups, such as the target of a switchover.
+                let hosts = &cli.names[..cli.names.len() - cli.groups().len()];
+                settings.cli.names = [hosts, &known].concat();
                 each.push(settings);
             }
         }
@@ -293,13 +305,19 @@ pub(crate) fn names_a_group(cli: &Cli) -> bool {
         || cli.daemon.is_none() && ["VIP_TRIGGER_KEY", "VIP_KEY"].into_iter().any(is_set)
 }
 
-/// Returns a warning for each enabled systemd service that is not running, or `None` if systemd
-/// cannot be queried. The list is empty if the command selects specific groups or a daemon.
-pub(crate) fn stopped_services(cli: &Cli) -> Option<Vec<Reason>> {
+/// Returns the daemons that should run on this host but do not, or `None` if systemd cannot be
+/// queried. The list is empty if the command selects specific groups or a daemon.
+pub(crate) fn stopped_daemons(cli: &Cli) -> Option<Vec<StoppedDaemon>> {
     match !names_a_group(cli) && cli.daemon.is_none() && cli.groups().is_empty() {
-        true => stopped_units(),
+        true => service::stopped_daemons(),
         false => Some(Vec::new()),
     }
+}
+
+/// Returns a warning for each of the [`stopped_daemons`].
+pub(crate) fn stopped_services(cli: &Cli) -> Option<Vec<Reason>> {
+    let daemons = stopped_daemons(cli)?.into_iter();
+    Some(daemons.map(|daemon| daemon.reason).collect())
 }
 
 /// Selects the daemon that the command applies to; `None` if no daemon is running.
@@ -313,9 +331,13 @@ pub(crate) fn choose(
         None => cli.groups(),
     };
     let has_all = |daemon: &&RunningDaemon| pick::named(&daemon.groups(), named).is_ok();
+    let all_groups = || Vec::from_iter(found.iter().flat_map(RunningDaemon::groups));
     match Vec::from_iter(found.iter().filter(has_all))[..] {
         [daemon] => Ok(Some(daemon.clone())),
         [] if found.is_empty() => Ok(None),
+        [] if pick::named(&all_groups(), named).is_ok() => {
+            Err(SettingsError::DifferentDaemons(listed(&found)))
+        }
         [] => Err(SettingsError::NoSuchDaemon(listed(&found))),
         _ => Err(SettingsError::Several(listed(&found))),
     }
