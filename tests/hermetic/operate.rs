@@ -99,7 +99,10 @@ fn doctor_reads_each_group_once() {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let (consul, folder) = (Consul::with(led(&names)), folder(names.iter().copied()));
     let (_, text) = said(&consul.run(folder.path(), &["doctor", "--json"]));
-    assert!(!text.contains("was not judged"), "{text}");
+    assert!(
+        !text.contains("cannot determine whether a failover would work"),
+        "{text}"
+    );
 
     let asked = consul.paths();
     let count = |path: &str| asked.iter().filter(|one| *one == path).count();
@@ -129,13 +132,19 @@ fn drain_of_last_host_is_refused_with_unless_last() {
         let consul = Consul::with(groups.iter().fold(Content::default(), alone));
         let (status, text) = said(&consul.run(folder.path(), &["drain", "web1", "--unless-last"]));
         assert_eq!(status, Some(1), "{text}");
-        assert!(text.contains("nobody else is fit to lead"), "{text}");
+        assert!(
+            text.contains("no other host can become the leader"),
+            "{text}"
+        );
         assert_eq!(consul.changes(), [""; 0]);
 
         // Without the flag the drain is attempted. The mock Consul records the write but rejects
         // it.
         let (_, text) = said(&consul.run(folder.path(), &["drain", "web1"]));
-        assert!(text.contains("nobody else is fit to lead"), "{text}");
+        assert!(
+            text.contains("no other host can become the leader"),
+            "{text}"
+        );
         assert_ne!(consul.changes(), [""; 0], "{text}");
 
         let together = |content: Content, name: &&str| content.group(name, &["web1", "web2"]);
@@ -171,11 +180,7 @@ fn drain_endangering_quorum_is_refused_with_unless_last() {
         for (content, is_refused) in [(sound(), false), (sound().drained("s3"), true)] {
             let (consul, folder) = (Consul::with(content), folder(groups.iter().copied()));
             let (_, text) = said(&consul.run(folder.path(), &["drain", "s2", "--unless-last"]));
-            assert_eq!(
-                text.contains("would lose its majority"),
-                is_refused,
-                "{text}"
-            );
+            assert_eq!(text.contains("would lose its quorum"), is_refused, "{text}");
             assert_eq!(consul.changes().is_empty(), is_refused, "{text}");
         }
     }
@@ -195,7 +200,7 @@ fn empty_config_directory_is_reported() {
     for (command, expected) in [("status", 0), ("drain", 64)] {
         let (status, text) = said(&consul.run(folder.path(), &[command]));
         assert_eq!(status, Some(expected), "{text}");
-        assert!(text.contains("there is no group"), "{text}");
+        assert!(text.contains("no group is configured"), "{text}");
     }
 }
 
@@ -209,7 +214,7 @@ fn switchover_to_drained_host_is_refused_in_every_group() {
     for group in ["a", "b"] {
         let (status, text) = said(&consul.run(folder.path(), &["switchover", "web3", group]));
         assert_eq!(status, Some(1), "{text}");
-        assert!(text.contains("web3 is drained; end that first"), "{text}");
+        assert!(text.contains("web3 is drained; first run"), "{text}");
     }
     assert_eq!(consul.changes(), [""; 0]);
 }
@@ -300,7 +305,7 @@ fn commands_work_on_running_group_whose_file_became_invalid() {
     let groups = ["vip/a", "vip/b"];
     let folder = folder(groups);
     let consul = Consul::with(led(&groups));
-    let unknown = |text: &str| text.contains("no group of this configuration is called b");
+    let unknown = |text: &str| text.contains("no group named b in this configuration");
     let daemon = Daemon::start(&consul, folder.path());
     write(
         folder.path(),
@@ -312,7 +317,7 @@ fn commands_work_on_running_group_whose_file_became_invalid() {
     assert_eq!(status, Some(0), "{text}");
     assert!(text.contains("vip/b  web1 leads"), "{text}");
     assert!(
-        text.contains("b.yml") && text.contains("the daemon goes on"),
+        text.contains("b.yml") && text.contains("the daemon keeps using"),
         "{text}"
     );
     let (_, text) = said(&consul.run(folder.path(), &["switchover", "web2", "b"]));
@@ -378,7 +383,7 @@ fn status_lists_groups_and_filters_by_vip_or_leader() {
     };
     assert_eq!(line("vip/7"), "vip/7 192.0.2.7 web1 - ready");
     assert!(
-        line("vip/1").starts_with("vip/1 192.0.2.1 - - down: nobody leads"),
+        line("vip/1").starts_with("vip/1 192.0.2.1 - - down: no leader"),
         "{text}"
     );
 

@@ -120,7 +120,7 @@ impl Content {
             None if path == "/v1/session/list" => json!(self.sessions),
             None if path == "/v1/health/service/vip-elector" => json!(self.services),
             None if path == "/v1/status/peers" => {
-                json!([1, 2, 3].map(|it| format!("198.51.100.{it}:8300")))
+                json!([1, 2, 3].map(|number| format!("198.51.100.{number}:8300")))
             }
             None if path == "/v1/agent/members" => json!([1, 2, 3].map(server)),
             None => json!([]),

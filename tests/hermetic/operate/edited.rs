@@ -71,11 +71,15 @@ fn reload_reports_its_result_even_without_groups() {
     let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
     let folder = folder.path();
     let _daemon = spawn(consul.command(folder, &[]));
-    until_it_says(folder, &["reload"], "is in force");
+    until_it_says(folder, &["reload"], "configuration reloaded");
     for (more, expected, why) in [
         ("interval: soon", 1, "a.yml line 3"),
-        ("", 0, "is in force"),
-        ("vip-elector: {namespace: other}", 1, "this needs a restart"),
+        ("", 0, "configuration reloaded"),
+        (
+            "vip-elector: {namespace: other}",
+            1,
+            "this change needs a restart",
+        ),
     ] {
         write(
             folder,
@@ -145,7 +149,7 @@ fn sighup_during_startup_is_deferred_and_then_handled() {
     until_it_says(
         folder,
         &["status", "--trigger-key=vip/a", "--addr", &consul.url],
-        "is not YAML",
+        "is not valid YAML",
     );
 }
 
