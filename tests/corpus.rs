@@ -12,7 +12,7 @@ static ALLOCATOR: Allocator = Allocator;
 /// All inputs share one test, because the memory that an input allocates can be measured only while
 /// no other test runs.
 #[test]
-fn every_kept_input_does_nothing_but_what_it_may() {
+fn fuzz_corpus_inputs_pass_the_checks_of_their_fuzz_targets() {
     the_client_of_etcd_reads_what_an_input_says();
     let mut bad = Vec::new();
     for target in TARGETS {
@@ -31,7 +31,7 @@ fn every_kept_input_does_nothing_but_what_it_may() {
 }
 
 #[test]
-fn every_directory_of_inputs_is_of_a_target() {
+fn every_corpus_directory_belongs_to_a_fuzz_target() {
     let known = TARGETS.map(|target| target.name);
     for directory in fs::read_dir(corpus()).expect("the inputs") {
         let name = directory.expect("a directory").file_name();

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn announcements_parse_as_claims_but_probes_do_not() {
+    fn gratuitous_arp_and_na_claim_an_address_while_probes_do_not() {
         let claim = |address: IpAddr| {
             Some(Claim {
                 address,
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn only_unicast_reply_sets_is_answer() {
+    fn only_unicast_arp_reply_or_advertisement_counts_as_answer_to_probe() {
         let [_, mut reply] = wire::gratuitous_arp(MAC, V4).unwrap();
         // Set the target IP to 0.0.0.0, as in the reply to a probe.
         reply[38..42].fill(0);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_frames_yield_no_claim() {
+    fn invalid_frames_are_not_parsed_as_address_claims() {
         // The offsets are those of version, next header, hop limit, type, code, checksum and
         // target.
         for (at, value) in [
@@ -258,7 +258,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn arbitrary_bytes_do_not_panic(bytes: Vec<u8>, cut in 0usize..100) {
+        fn frame_parser_does_not_panic_on_arbitrary_bytes(bytes: Vec<u8>, cut in 0usize..100) {
             Claim::read(&bytes);
             let frame = advertised();
             Claim::read(&frame[..cut.min(frame.len())]);

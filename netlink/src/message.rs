@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn lease_age_ignores_nearly_expired_long_lifetime() {
+    fn address_age_is_unknown_if_timestamp_is_older_than_any_lease() {
         let vip = Vip::host("192.0.2.9".parse().unwrap());
         // The address has the timestamp 0, and 5 s of lifetime left.
         let message = add_message(3, vip, Lifetime::seconds(5).unwrap());
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn bond_failover_and_notify_peers_request_announcement() {
+    fn bond_failover_and_notify_peers_events_trigger_vip_announcement() {
         for (event, expected) in [
             (None, false),
             (Some(LinkEvent::Features), false),

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn days() {
+    fn unix_time_is_formatted_as_calendar_date() {
         for (epoch, expected) in [
             (0, "1970-01-01"),
             (951_782_400, "2000-02-29"),

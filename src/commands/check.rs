@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn unit_flags_are_used_with_their_variables() {
+    fn config_check_uses_flags_and_environment_variables_of_systemd_unit() {
         let flags = flags("-ttl 20s $EMPTY $MANAGE_VIP").unwrap();
         assert_eq!(flags.vip_manager_config, [Path::new("/v.yml")]);
         assert_eq!(flags.get("ttl"), Some("20s"));
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn ambiguous_unit_flags_are_not_used() {
+    fn config_check_ignores_systemd_unit_flags_that_are_ambiguous() {
         for arguments in [
             "$FROM_FILE",
             "--ttl=${TTL}",

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn follower_causes_warning_only_if_it_opens_port() {
+    fn patroni_mode_config_causes_port_clash_warning_when_it_opens_a_port() {
         let path = "/etc/vip-elector/follow/pg.yml";
         assert!(warning("", path, &file(11, "")).unwrap().starts_with(path));
         let hetzner = file(11, "").replace("netmask", "manager-type: hetzner, netmask");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn backups_and_unfilled_example_cause_no_warning() {
+    fn backup_files_and_example_config_cause_no_port_clash_warning() {
         assert_eq!(warning("", MAIL, &file(10, "")), None);
         assert_eq!(
             warning("", "/etc/vip-elector/mail.yml~", &file(11, "")),

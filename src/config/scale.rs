@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pacing_changes_at_expected_group_counts() {
+    fn scaling_limits_take_effect_at_expected_numbers_of_groups() {
         let first = |applies: fn(Pacing) -> bool| {
             (0..=MOST_GROUPS).find(|groups| applies(pacing(*groups, true)))
         };

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_is_edited_only_if_its_settings_change() {
+    fn config_file_counts_as_edited_when_values_change_rather_than_formatting() {
         let of = |text: &str| {
             let mut texts = Texts::default();
             texts.add(Path::new("vip.yml"), text.as_bytes());
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn buffer_round_trips_and_truncated_buffer_is_rejected() {
+    fn packed_config_files_round_trip_and_truncated_data_is_rejected() {
         let file = (Path::new("/etc/a b.yml"), &b"\xff\xfei\0p\0"[..]);
         let mut texts = Texts::default();
         texts.add(file.0, file.1);

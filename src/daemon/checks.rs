@@ -483,7 +483,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn link_is_broken_from_second_failed_check_until_it_reopens() {
+    fn link_between_servers_counts_as_broken_after_two_failed_checks() {
         use Link::{Closed, Open, Stuck, Unreached};
         let (mut memory, mut confirmed) = (ServerMemory::default(), Links::new());
         let found = [Closed, Open, Unreached, Unreached, Stuck, Open].map(|link| {
@@ -533,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_server_is_reported_at_once_if_previously_unreachable() {
+    fn previously_unreachable_server_is_reported_as_slow_after_one_slow_check() {
         let mut memory = ServerMemory::default();
         for answers in [false, true] {
             let mut health = StoreHealth::from(Servers {
@@ -550,7 +550,7 @@ mod tests {
     }
 
     #[test]
-    fn report_writes_back_off_only_after_two_slow_writes() {
+    fn status_reports_are_written_less_often_after_two_slow_writes() {
         let mut pace = WritePace::default();
         let took = [5, 2500, 5, 900, 800, 900].map(Duration::from_millis);
         let pauses = took.map(|duration| pace.after(duration).as_millis());

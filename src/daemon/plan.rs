@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn host_without_fence_uses_lock_delay_of_at_least_three_seconds() {
+    fn lock_delay_is_at_least_three_seconds_without_nftables_fence() {
         for (options, millis, is_raised) in [
             ("ttl: 10s", 3000, false),
             ("lock-delay: 250ms", 3000, true),
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn short_lock_delay_applies_only_to_fast_takeover_where_available() {
+    fn lock_delay_below_three_seconds_is_used_only_for_fast_takeover_when_available() {
         for (options, has_fence, expected) in [
             ("lock-delay: 2s", true, (3000, 2000)),
             ("lock-delay: 1s", true, (3000, 1000)),
@@ -366,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn fast_takeover_ends_above_100_groups_and_vouching_above_2000() {
+    fn fast_takeover_and_peer_lease_extension_are_disabled_above_their_group_limits() {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
         let features = |groups| {
             let plan = plan(&config, groups);

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn old_etcd_version_is_accepted_if_leader_has_voters() {
+    fn old_etcd_version_is_accepted_if_peers_extend_leaders_lease() {
         let facts = Facts {
             endpoints: vec![member("3.4.23")],
             ..Facts::default()

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn leftover_fence_entry_is_problem_only_if_vip_is_assigned() {
+    fn leftover_nftables_entry_is_a_problem_while_vip_is_on_the_interface() {
         assert_eq!(
             levels(&[false, true], false, None),
             [Level::Warning, Level::Problem]

@@ -190,7 +190,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_ready_finding_sets_is_ready_flag() {
+    fn only_the_failover_ready_finding_is_marked_as_ready() {
         let mut findings = Findings::default();
         findings.ready("web2 takes over");
         findings.ok(Subject::Verdict, "none yet");

@@ -101,7 +101,7 @@ mod tests {
     use crate::doctor::tests::bad;
 
     #[test]
-    fn unknown_verdict_is_problem_only_if_urgent() {
+    fn severity_of_unknown_group_state_depends_on_its_reason() {
         for (kind, level) in [
             (Kind::NoLeader, Level::Problem),
             (Kind::TwoHolders, Level::Problem),

@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn warning_has_interval_of_script_if_agent_reports_one() {
+    fn consul_check_warning_includes_script_interval_reported_by_agent() {
         let check = |id: &str| Check {
             id: id.to_owned(),
             node: "web1".to_owned(),
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_check_message_names_missing_acl_rule() {
+    fn message_for_check_hidden_by_acl_names_the_missing_rule() {
         use CheckMode::{Session, Watch};
         let serf = || check("serfHealth", None, CheckState::Passing);
         let web = || check("web-http", Some("web"), CheckState::Passing);
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn unreadable_check_is_unhealthy_only_in_watch_mode() {
+    fn unreadable_consul_check_makes_host_unhealthy_in_watch_mode_but_not_session_mode() {
         let session = hidden(&wanted(CheckMode::Session, "web"));
         assert_eq!(session, Health::Good);
         let watch = hidden(&wanted(CheckMode::Watch, "web"));

@@ -154,7 +154,7 @@ mod tests {
     /// If an unknown state were treated as unhealthy here, losing the first of several remote
     /// agents would keep every host from leading.
     #[test]
-    fn only_warns_check_ignores_all_but_failing_health() {
+    fn warning_only_check_can_lower_preference_but_never_disqualifies_host() {
         let (bad, failing) = (
             Health::Bad("".into()),
             Health::Failing {

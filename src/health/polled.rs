@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn session_check_is_hidden_while_neither_agent_nor_catalog_shows_it() {
+    fn check_counts_as_hidden_by_acl_when_missing_from_agent_and_catalog() {
         let shown = Shown {
             states: [("db".to_owned(), Seen::Passing)].into(),
             warnings: [].into(),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn briefly_missing_check_is_tolerated_unless_catalog_agrees() {
+    fn check_briefly_missing_from_agent_is_tolerated_until_catalog_also_lacks_it() {
         assert_eq!(healths(CheckMode::Session, None, "pmspsssp"), "++++++-+");
         assert_eq!(healths(CheckMode::Watch, Some(Seen::Missing), "pm"), "+-");
     }
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn only_script_warning_makes_health_failing() {
+    fn warning_counts_as_failure_only_when_it_comes_from_a_script_check() {
         for mode in [CheckMode::Session, CheckMode::Watch] {
             assert_eq!(healths(mode, None, "pwpxpx"), "+!+<+<");
             // An agent reload does not make a failing host appear healthy.
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn unlisted_check_is_left_to_session_unless_watched() {
+    fn check_missing_from_agent_makes_host_unhealthy_only_in_watch_mode() {
         for unlisted in ["m", "d"] {
             let answers = format!("mp{}", unlisted.repeat(40));
             assert_eq!(healths(CheckMode::Session, None, &answers), "+".repeat(42));

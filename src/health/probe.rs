@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn failure_is_detected_after_interval_times_fall() {
+    async fn failure_detection_time_is_check_interval_multiplied_by_fall_count() {
         let answers = [good(), bad(), bad(), bad(), bad(), good(), good()];
         let (_, changes) = play(answers.map(|answer| (0, answer))).await;
         let reason = "health-command broke, 3 times in a row".into();

@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_activating_state_has_unit_starting_cause() {
+    fn systemd_unit_is_reported_as_starting_only_in_activating_state() {
         for state in ["activating", "deactivating", "inactive", "failed"] {
             let ProbeResult::Answered(Err(why)) = judge(state) else {
                 panic!("{state} passes")

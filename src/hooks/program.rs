@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn change_time_is_read_only_for_absolute_path() {
+    fn change_time_of_hook_program_is_read_only_for_absolute_path() {
         let script = tempfile::NamedTempFile::new().unwrap();
         let program = inspect(format!("{} start", script.path().display()));
         let age = program.changed_at.unwrap().elapsed().unwrap_or_default();
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn obstacle_is_reported_only_for_unexecutable_absolute_path() {
+    fn hook_with_absolute_path_is_reported_if_it_is_not_executable() {
         for command in [
             "/bin/sh -c true",
             "nothing",

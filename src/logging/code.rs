@@ -49,7 +49,7 @@ mod tests {
     /// The compiler does not notice if an event loses its code, which would stop its translation to
     /// the Go log format.
     #[test]
-    fn every_code_is_logged() {
+    fn every_defined_log_code_is_used_by_some_log_statement() {
         let sources = sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
         let lines = include_str!("code.rs").lines();
         let codes: Vec<_> = lines

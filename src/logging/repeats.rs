@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn warnings_beyond_kind_limit_are_always_written() {
+    fn new_kinds_of_warning_are_not_rate_limited_once_tracking_table_is_full() {
         let mut account = Account::default();
         let now = Instant::now();
         for kind in 0..10 * KINDS {

@@ -311,7 +311,7 @@ fn status_shows_local_daemon_report_if_store_is_unreachable() {
 }
 
 #[test]
-fn without_store_only_leaders_own_report_proves_leadership() {
+fn leader_is_shown_during_store_outage_only_if_it_reports_so_itself() {
     let silent = "no answer from http://127.0.0.1:8500 within 5000 ms";
     let alone = |daemon| alone::view(KEY, silent, daemon);
     let leading = alone(Some(daemon("web1", Own::Leader, None)));
@@ -325,7 +325,7 @@ fn without_store_only_leaders_own_report_proves_leadership() {
 }
 
 #[test]
-fn witness_is_shown_as_fit() {
+fn witness_host_is_shown_as_healthy() {
     let mut group = usual();
     group.below.witnesses.push(candidate("web5", 0));
     let host = seen("desk", group).host("web5").cloned().unwrap();
@@ -334,7 +334,7 @@ fn witness_is_shown_as_fit() {
 
 /// web1's session has ended, but its voter web2 still extends its lease.
 #[test]
-fn sessionless_leader_is_shown_as_leader_while_evidently_alive() {
+fn leader_that_lost_its_session_is_still_shown_while_known_to_be_alive() {
     let number = ListNumber(NonZero::<u32>::MIN);
     let contact = Contact {
         address: ([10, 0, 0, 1], 8547).into(),
@@ -512,7 +512,7 @@ fn lock_holder_is_not_shown_as_leader_unless_daemon_leads() {
 }
 
 #[test]
-fn deleted_trigger_key_is_reported_without_vacant_placeholder() {
+fn status_reports_deleted_trigger_key_without_printing_vacant_placeholder() {
     let mut group = usual();
     group.lock = LockState::Abandoned {
         index: 42,
@@ -585,7 +585,7 @@ fn reason_for_not_leading_is_shown_with_its_time() {
 /// The time must come from the voter list, because the Consul service only records when the process
 /// first led any of its groups.
 #[test]
-fn leadership_start_time_comes_from_current_voter_list() {
+fn leadership_start_time_is_read_from_leaders_current_peer_list() {
     let mut group = usual();
     let number = ListNumber(NonZero::<u32>::MIN);
     let hosts = Vec::new();

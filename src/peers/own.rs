@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn source_towards_localhost_is_localhost() {
+    fn source_address_for_reaching_localhost_is_localhost() {
         let here = IpAddr::V4(Ipv4Addr::LOCALHOST);
         assert_eq!(sources(&[here]).first(), Some(&here));
         assert!(!goes_through("lo", here), "it is no other machine");

@@ -47,7 +47,7 @@ fn machine(today: u64, change: impl FnOnce(&mut Member)) -> Facts {
 }
 
 #[test]
-fn unit_is_crashing_until_restarted_process_stays_up() {
+fn etcd_unit_counts_as_crashing_until_restarted_process_stays_up() {
     assert_eq!(unit("", 1).run, Run::Running);
     assert_eq!(unit("NRestarts=3", 1).run, Run::Crashing);
     assert_eq!(unit("NRestarts=3", 60).run, Run::Running);
@@ -110,7 +110,7 @@ fn exit_cause_uses_error_logged_before_latest_panic() {
 }
 
 #[test]
-fn unknown_raft_entry_panic_advises_next_etcd_minor_version() {
+fn panic_on_unknown_raft_entry_leads_to_advice_to_install_next_etcd_minor_version() {
     let remedy = |own, log| {
         let found = troubles(&machine(15, |member| {
             member.unit = unit("NRestarts=1", 1);
@@ -148,7 +148,7 @@ fn corruption_is_diagnosed_only_if_crashing_goroutine_is_in_bbolt() {
 }
 
 #[test]
-fn local_etcd_problem_does_not_improve_down_or_unknown_verdict() {
+fn local_etcd_problem_leaves_down_or_unknown_group_state_unchanged() {
     let stopped = troubles(&machine(15, |member| {
         member.unit = unit("ActiveState=inactive", 1)
     }));

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn panic_message_is_shown_only_if_static() {
+    fn panic_message_is_printed_only_if_it_is_a_string_literal() {
         let here = Location::caller();
         let fixed: &(dyn Any + Send) = &"index out of reach";
         let made: &(dyn Any + Send) = &"token s3cr3t".to_owned();

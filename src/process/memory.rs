@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_readable_parts_of_files_are_locked() {
+    fn only_readable_file_mappings_are_locked_in_memory() {
         let maps = "1000-2000 r-xp 00000000 fe:00 7   /usr/local/bin/vip elector (deleted)
 2000-3000 ---p 00001000 fe:00 8   /usr/lib/libc.so.6
 3000-5000 rw-p 00002000 fe:00 8   /usr/lib/libc.so.6

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_command_behaves_like_sh_c() {
+    fn command_hidden_from_process_list_behaves_like_sh_c() {
         with_each_shell(|path| {
             for command in [
                 "exit 3",

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn session_is_adoptable_only_with_same_host_boot_and_settings() {
+    fn session_is_reused_only_if_host_boot_id_and_settings_are_unchanged() {
         let directory = tempfile::tempdir().unwrap();
         let own = file(directory.path(), "web1", TERMS);
         own.remember(&live());

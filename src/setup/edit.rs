@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn only_netmask_of_replaced_vip_is_updated() {
+    fn replacing_a_vip_leaves_netmasks_of_other_vips_unchanged() {
         let change = Change {
             group: "vip".to_owned(),
             hosts: Vec::new(),

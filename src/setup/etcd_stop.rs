@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn member_warns_only_if_stopping_it_loses_quorum() {
+    fn stopping_etcd_member_warns_if_cluster_would_lose_quorum() {
         let warns = |(up, all): (Range<u8>, u8)| {
             let servers = (0..all).map(|number| Server {
                 name: format!("m{number}"),

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn cluster_is_bootstrapped_only_if_no_other_machine_can_have_one() {
+    fn new_etcd_cluster_is_bootstrapped_only_when_no_existing_cluster_is_possible() {
         let (waiting, off) = (
             || Members(vec![member(2, "m2", false)]),
             || Unknown("m3".to_owned()),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn listed_member_that_never_ran_starts_without_membership_change() {
+    fn registered_etcd_member_that_never_ran_starts_without_being_added_again() {
         let settings = "ETCD_INITIAL_CLUSTER_STATE=existing\nETCD_INITIAL_CLUSTER=m1=https://10.0.0.1:2,2=https://10.0.0.2:2\n";
         for name in ["m1", ""] {
             assert_eq!(

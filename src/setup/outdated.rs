@@ -170,13 +170,13 @@ mod tests {
     }
 
     #[test]
-    fn group_with_edited_vip_is_installed_on_site_without_shared_files() {
+    fn join_installs_group_with_locally_edited_vip_when_config_files_are_per_host() {
         assert!(!is_skipped(&older_site(), None, EDITED));
         assert!(!is_skipped(&older_site(), Some(PER_MACHINE), EDITED));
     }
 
     #[test]
-    fn group_is_skipped_on_site_with_shared_files_only_if_vip_was_edited() {
+    fn join_skips_group_with_locally_edited_vip_when_config_files_are_shared() {
         let (converted, mut newer) = (older_site(), older_site());
         newer.site.shares_files = true;
         for (join, other_file) in [(&newer, None), (&converted, Some(SHARED))] {

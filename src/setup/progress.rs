@@ -240,13 +240,13 @@ mod tests {
     }
 
     #[test]
-    fn dropped_host_blocks_vip_reuse_until_retired() {
+    fn vip_cannot_be_reused_until_host_dropped_from_its_group_is_retired() {
         assert!(waits_for_lb3(&["api", "vip"], &json!([])));
         assert!(!waits_for_lb3(&["api"], &json!([])));
     }
 
     #[test]
-    fn host_with_different_change_at_same_index_blocks_vip_reuse() {
+    fn vip_cannot_be_reused_while_a_host_has_applied_a_different_config_change() {
         assert!(waits_for_lb3(&["api", "vip"], &removal("10.0.0.2")));
         assert!(!waits_for_lb3(&["api", "vip"], &removal("10.0.0.1")));
     }

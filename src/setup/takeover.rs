@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn switchover_target_is_chosen_only_if_no_other_host_runs_keepalived() {
+    fn migration_picks_keepalived_master_as_target_once_backups_have_stopped_keepalived() {
         let said = |codes: &[&str]| {
             statement_in(&serde_json::json!({ "not_leading": "", "not_leading_codes": codes }))
                 .unwrap()

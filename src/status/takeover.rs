@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn takeover_reports_lock_delay_and_why_fast_takeover_is_unavailable() {
+    fn takeover_report_gives_lock_delay_and_reason_why_fast_takeover_is_unavailable() {
         let none = Obstacles::default();
         let setting = Obstacles {
             setting: Some("--kernel-lease=off"),

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn enabled_vip_manager_is_reported_stopped_unless_any_instance_runs() {
+    fn enabled_vip_manager_is_reported_as_stopped_when_no_instance_is_running() {
         let mut host = Host::new();
         symlink("unit", host.path(ENABLED_UNIT)).unwrap();
         assert!(!host.is_stopped(), "systemd's links are not visible");
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_manager_is_reported_stopped_only_if_seen_running_in_own_namespace() {
+    fn vip_manager_is_reported_as_stopped_after_its_process_freezes_or_exits() {
         let mut host = Host::new();
         fs::write(host.path("proc/self/net/dev"), "").unwrap();
         fs::write(host.path("proc/6/net/dev"), "").unwrap();

@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn drop_deletes_record_despite_write_in_progress() {
+    fn dropping_the_recorder_deletes_vip_record_despite_write_in_progress() {
         let directory = tempfile::tempdir().unwrap();
         let (address, _, record) = absent(&directory);
         let (file, writer) = (address.file.clone(), Arc::clone(&address.writer));
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn queued_write_after_drop_leaves_newer_record_intact() {
+    fn write_queued_by_dropped_recorder_does_not_overwrite_newer_vip_record() {
         let directory = tempfile::tempdir().unwrap();
         let (address, vip, record) = absent(&directory);
         let file = address.file.clone();

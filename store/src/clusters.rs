@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_patroni_mode_switches_to_new_majority_cluster() {
+    fn client_switches_to_cluster_of_most_endpoints_only_in_patroni_mode() {
         for follows in [false, true] {
             let clusters = Clusters::new((0..3).map(|number: u8| number.to_string()));
             if follows {

@@ -431,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_below_trigger_key_stay_sorted_by_name() {
+    fn keys_of_a_group_stay_sorted_by_name() {
         let mut tree = tree();
         let names = |tree: &Tree| -> Vec<String> {
             let (_, below) = tree.below("vip/a");
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn stepwise_update_changes_each_group_atomically() {
+    fn large_listing_is_applied_in_steps_with_each_group_updated_atomically() {
         let mut tree = Tree::new("vip/".to_owned());
         let names: Vec<String> = (0..STEP + 1).map(|n| format!("vip/{n:03}")).collect();
         let names: Vec<&'static str> = names.into_iter().map(|name| &*name.leak()).collect();

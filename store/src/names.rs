@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn addresses_rotate_after_agent_stays_unresponsive() {
+    async fn next_dns_address_is_tried_when_agent_stays_unresponsive() {
         let host = NamedHost::of("silent.test");
         host.learn(Ok(addresses([1, 2])));
         let [one, two] = [1, 2].map(|last| addresses([last])[0]);

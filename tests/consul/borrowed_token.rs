@@ -21,7 +21,7 @@ const SESSIONS: &str = r#"session "n1" { policy = "write" }"#;
 pub(crate) fn trials() -> Vec<Trial> {
     let mut trials = vec![
         trial(
-            "vip_manager_token_is_used_until_tokenless_access_works_better",
+            "vip_manager_token_is_dropped_when_anonymous_access_has_more_permissions",
             stays,
         ),
         trial(

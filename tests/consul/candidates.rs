@@ -32,10 +32,13 @@ pub(crate) fn trials() -> Vec<Trial> {
             candidate_entry_is_deleted_with_its_session,
         ),
         trial(
-            "member_entry_needs_no_session",
-            member_entry_needs_no_session,
+            "member_entry_is_stored_without_a_session",
+            member_entry_is_stored_without_a_session,
         ),
-        trial("handover_is_single_commit", handover_is_single_commit),
+        trial(
+            "handover_is_a_single_consul_transaction",
+            handover_is_a_single_consul_transaction,
+        ),
         trial(
             "switchover_request_withdrawn_too_late_is_still_carried_out",
             switchover_request_withdrawn_too_late_is_still_carried_out,
@@ -155,7 +158,7 @@ async fn candidate_entry_is_deleted_with_its_session() {
     .await;
 }
 
-async fn handover_is_single_commit() {
+async fn handover_is_a_single_consul_transaction() {
     let agent = Agent::server();
     let access = access(&[agent.url()]);
     let (one, two) = (host(&access, "host1", 0), host(&access, "host 2", 0));
@@ -332,7 +335,7 @@ async fn refused_handover_leaves_keys_unchanged() {
     assert_eq!(two.read().await.entry, None);
 }
 
-async fn member_entry_needs_no_session() {
+async fn member_entry_is_stored_without_a_session() {
     let agent = Agent::server();
     let one = host(&access(&[agent.url()]), "host 1", 0);
     one.done(Call::Change(Change::RegisterMember)).await;

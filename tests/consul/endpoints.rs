@@ -7,14 +7,20 @@ use crate::{clusters, trial};
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("daemon_uses_cluster_of_most_endpoints", async || {
-            let [ours, stranger] = [Agent::server(), Agent::server()];
-            let by_name = ours.url().replace("127.0.0.1", "localhost");
-            clusters::most_endpoints_count([&ours.url(), &by_name], &stranger.url());
-        }),
-        trial("daemon_uses_no_cluster_if_endpoints_are_tied", async || {
-            let [one, other] = [Agent::server(), Agent::server()];
-            clusters::none_counts_in_a_tie([&one.url(), &other.url()]);
-        }),
+        trial(
+            "daemon_uses_the_cluster_that_most_endpoints_belong_to",
+            async || {
+                let [ours, stranger] = [Agent::server(), Agent::server()];
+                let by_name = ours.url().replace("127.0.0.1", "localhost");
+                clusters::most_endpoints_count([&ours.url(), &by_name], &stranger.url());
+            },
+        ),
+        trial(
+            "daemon_uses_no_cluster_when_endpoints_are_split_evenly_between_two",
+            async || {
+                let [one, other] = [Agent::server(), Agent::server()];
+                clusters::none_counts_in_a_tie([&one.url(), &other.url()]);
+            },
+        ),
     ]
 }

@@ -32,7 +32,10 @@ pub(crate) fn trials() -> Vec<Trial> {
             comes_and_goes,
         ),
         trial("daemon_with_many_groups_does_not_write_patroni_key", crowd),
-        trial("adopted_session_releases_patroni_key", adopted),
+        trial(
+            "restarted_daemon_releases_lock_on_key_that_belongs_to_patroni",
+            adopted,
+        ),
         trial("leader_releases_key_when_patroni_appears", appears),
         trial(
             "patroni_keys_hidden_from_token_do_not_block_election",

@@ -38,7 +38,10 @@ pub(crate) fn trials() -> Vec<Trial> {
             "session_survives_agent_that_lost_its_data",
             session_survives_agent_that_lost_its_data,
         ),
-        trial("liveness_check_handles_agent_restart", an_agent_restarts),
+        trial(
+            "liveness_check_stays_on_local_agent_when_that_agent_restarts",
+            an_agent_restarts,
+        ),
         trial(
             "liveness_check_of_previous_process_survives_unreachable_agent",
             liveness_check_of_previous_process_survives_unreachable_agent,

@@ -23,12 +23,12 @@ const D: Duration = Duration::from_secs(15);
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial(
-            "several_keys_are_read_together",
-            several_keys_are_read_together,
+            "several_keys_are_read_in_one_request",
+            several_keys_are_read_in_one_request,
         ),
         trial(
-            "groups_already_registered_share_one_initial_listing",
-            groups_already_registered_share_one_initial_listing,
+            "groups_registered_at_startup_share_one_key_listing_request",
+            groups_registered_at_startup_share_one_key_listing_request,
         ),
         trial(
             "locks_are_confirmed_before_their_groups_start",
@@ -116,7 +116,7 @@ async fn locks_are_confirmed_before_their_groups_start() {
     assert!(marked.count() >= free.len());
 }
 
-async fn several_keys_are_read_together() {
+async fn several_keys_are_read_in_one_request() {
     let agent = Agent::server();
     let client = Client::new(&access(&[agent.url()])).unwrap();
     assert_eq!(agent.ask("PUT", "kv/vip/a", "one").trim(), "true");
@@ -137,7 +137,7 @@ async fn several_keys_are_read_together() {
     assert_eq!(none, [KeyLookup::Missing, KeyLookup::Missing]);
 }
 
-async fn groups_already_registered_share_one_initial_listing() {
+async fn groups_registered_at_startup_share_one_key_listing_request() {
     let agent = Agent::server();
     let drain = |key: &str, host: &str| agent.ask("PUT", &format!("kv/{key}/drain/{host}"), "x");
     let process = Process::new(&agent, "host1");

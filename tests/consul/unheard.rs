@@ -19,7 +19,10 @@ const PIPE: usize = 4096;
 const ROOM: usize = 1024 * 1024;
 
 pub(crate) fn trials() -> Vec<Trial> {
-    vec![trial("unread_log_does_not_block_leadership", unheard)]
+    vec![trial(
+        "daemon_leads_although_nobody_reads_its_log_output",
+        unheard,
+    )]
 }
 
 async fn unheard() {

@@ -18,8 +18,8 @@ const NAME: &str = "client.dc1.consul";
 pub(crate) fn trials() -> Vec<Trial> {
     let trials = [
         on_all(
-            "acl_policy_role_suffices_even_after_tokens_expire",
-            acl_policy_role_suffices_even_after_tokens_expire,
+            "printed_etcd_role_is_sufficient_even_after_auth_tokens_expire",
+            printed_etcd_role_is_sufficient_even_after_auth_tokens_expire,
         ),
         on_all(
             "errors_name_each_missing_tls_or_auth_setting",
@@ -82,7 +82,7 @@ fn site(member: &Member, value: &str, missing: &[&str]) -> Site {
 
 const USER: [&str; 2] = ["--etcd-user", "--etcd-password"];
 
-fn acl_policy_role_suffices_even_after_tokens_expire(part: Part) {
+fn printed_etcd_role_is_sufficient_even_after_auth_tokens_expire(part: Part) {
     let member = secured(part);
     member.ctl(&["user", "add", "--no-password", NAME]);
     member.ctl(&["user", "grant-role", NAME, "vip-elector"]);

@@ -14,9 +14,9 @@ pub(crate) fn trials() -> Vec<Trial> {
         ($($test:ident),+ $(,)?) => { [$(on_both(stringify!($test), $test)),+] };
     }
     let trials = named![
-        daemon_uses_cluster_of_most_endpoints,
-        daemon_uses_no_cluster_if_endpoints_are_tied,
-        late_majority_cluster_replaces_other_cluster_without_auth,
+        daemon_uses_the_cluster_that_most_endpoints_belong_to,
+        daemon_uses_no_cluster_when_endpoints_are_split_evenly_between_two,
+        daemon_switches_to_cluster_of_most_endpoints_when_it_comes_up_late_without_auth,
         reload_does_not_switch_to_other_cluster,
     ];
     trials.into_iter().flatten().collect()
@@ -30,17 +30,17 @@ fn by_name(member: &Member) -> String {
     member.url.replace("127.0.0.1", "localhost")
 }
 
-fn daemon_uses_cluster_of_most_endpoints(part: Part) {
+fn daemon_uses_the_cluster_that_most_endpoints_belong_to(part: Part) {
     let [ours, stranger] = two(part);
     clusters::most_endpoints_count([&ours.url, &by_name(&ours)], &stranger.url);
 }
 
-fn daemon_uses_no_cluster_if_endpoints_are_tied(part: Part) {
+fn daemon_uses_no_cluster_when_endpoints_are_split_evenly_between_two(part: Part) {
     let [one, other] = two(part);
     clusters::none_counts_in_a_tie([&one.url, &other.url]);
 }
 
-fn late_majority_cluster_replaces_other_cluster_without_auth(part: Part) {
+fn daemon_switches_to_cluster_of_most_endpoints_when_it_comes_up_late_without_auth(part: Part) {
     let [mut ours, stranger] = two(part);
     ours.ctl(&["user", "add", "root:secret"]);
     ours.ctl(&["auth", "enable"]);

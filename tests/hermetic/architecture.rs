@@ -209,7 +209,7 @@ fn modules_have_no_import_cycles() {
 /// A component with access to `MachineContext` could modify every other component of the state
 /// machine.
 #[test]
-fn election_components_do_not_use_machine_context() {
+fn election_components_do_not_import_state_machine_context() {
     for folder in ["heartbeats", "host", "probes", "store_state", "voters"] {
         for (path, text) in sources(&format!("core/src/election/machine/{folder}")) {
             assert!(!text.contains("MachineContext"), "{}", path.display());
@@ -364,7 +364,7 @@ fn vip_and_driver_modules_do_not_import_verdict() {
 /// The verdict code must not read the process-wide Consul or etcd wording, because its unit tests
 /// could not control that global.
 #[test]
-fn verdict_code_does_not_read_global_store_wording() {
+fn verdict_code_does_not_read_global_consul_or_etcd_terminology() {
     for (path, text) in sources("src/status/verdict.rs src/status/verdict src/status/checks.rs") {
         let named = BTreeSet::from_iter(named_after(&text.replace("crate::", ""), "wording::"));
         let allowed: &[_] = match path.ends_with("verdict/facts.rs") {

@@ -88,7 +88,7 @@ fn no_arguments_print_help_and_exit_with_64() {
 }
 
 #[test]
-fn version() {
+fn version_flag_prints_version_and_exits_with_success() {
     for flag in ["--version", "-version", "-V"] {
         let error = typed(&[flag]).unwrap_err();
         assert_eq!(
@@ -298,7 +298,7 @@ fn trailing_non_flag_arguments_are_ignored_as_in_go() {
 }
 
 #[test]
-fn mistakes() {
+fn usage_errors_exit_with_64_and_match_snapshots() {
     for (name, arguments) in [
         ("unknown_flag", &["--tll=10s"][..]),
         ("unknown_flag_one_dash", &["-tll=10s"]),
@@ -383,7 +383,7 @@ fn init_rejects_repeated_health_flag_and_daemon_flags() {
 }
 
 #[test]
-fn config_flag_selects_election_files_except_in_patroni_mode() {
+fn config_flag_names_election_config_files_outside_patroni_mode() {
     for (arguments, of_elector) in [
         (&["--config=a.yml", "--config", "b.yml"][..], 2),
         (&["status", "--config=a.yml"], 1),

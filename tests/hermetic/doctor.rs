@@ -36,7 +36,7 @@ fn report() -> Report {
 }
 
 #[test]
-fn text() {
+fn text_report_matches_snapshot() {
     insta::assert_snapshot!(report().whole_text(Style::Plain));
 }
 
@@ -129,7 +129,7 @@ fn coloured_report_differs_from_plain_only_in_level_colours() {
 }
 
 #[test]
-fn json() {
+fn json_report_matches_snapshot() {
     insta::assert_snapshot!(report().json().unwrap());
 }
 

@@ -195,7 +195,7 @@ async fn shutdown_removes_vip_before_releasing_lock() {
 /// A stopping group keeps the VIP and renews its lease until it gets a handover permit from the
 /// semaphore.
 #[tokio::test(start_paused = true)]
-async fn stopping_group_keeps_leading_until_it_gets_handover_permit() {
+async fn stopping_leader_keeps_leading_while_concurrent_handover_limit_is_reached() {
     let consul = Arc::new(MemoryConsul::default());
     let turns = Arc::new(Semaphore::new(1));
     let options = (Options::default(), Pacing::SEVERAL);
@@ -229,7 +229,7 @@ async fn stopping_group_keeps_leading_until_it_gets_handover_permit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn host_does_not_take_lock_while_socket_vouches_for_leader() {
+async fn host_does_not_take_lock_during_its_promise_to_current_leader() {
     let (consul, turns) = (Arc::default(), Arc::new(Semaphore::new(0)));
     let start = tokio::time::Instant::now();
     let vouches_until = Some(start + 10 * D);
@@ -414,7 +414,7 @@ async fn status_snapshot_tracks_role_term_and_counters() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn driver_loop_keeps_running_but_notifies_only_on_changes() {
+async fn driver_loop_publishes_status_only_when_it_changes() {
     let consul = MemoryConsul::with_released_key();
     let mut host = Host::start("web1", &consul);
     host.until_held().await;

@@ -381,7 +381,7 @@ async fn last_health_state_is_kept_during_consul_outage() {
 }
 
 #[tokio::test]
-async fn denied_check_read_makes_host_unhealthy_only_in_watch_mode() {
+async fn denied_consul_check_read_makes_host_unhealthy_in_watch_mode() {
     let lines = Lines::default();
     let capturing = capture(&lines);
     let consul = Server::consul();

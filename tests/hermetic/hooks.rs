@@ -118,7 +118,7 @@ fn counted(runs: &HookRuns, role: HookKind) -> (u64, u64) {
 const WRITE: &str = "echo \"$VIP_ELECTOR_ROLE $VIP_ELECTOR_TERM\" >>$d/told";
 
 #[tokio::test]
-async fn hooks_started_later_run_only_for_new_changes() {
+async fn hook_runner_started_late_ignores_earlier_state_changes() {
     for (then, told) in [(HookKind::Leader, ""), (HookKind::Standby, "standby 7\n")] {
         let before = Some(standing(HookKind::Leader, 7));
         let group = Group::start_after(before, WRITE, GENEROUS);

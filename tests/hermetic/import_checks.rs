@@ -14,7 +14,7 @@ fn checked_by(script: &str) -> String {
 }
 
 #[test]
-fn effective_weight_combined_with_another_check_is_rejected() {
+fn import_rejects_weighted_check_combined_with_another_check() {
     let scripts = "vrrp_script s { script /bin/true }\nvrrp_script t { script /bin/false }\n";
     let sync = |lines| format!("vrrp_sync_group g {{\ngroup {{ a }}\n{lines}\n}}");
     for (tracked, more, is_refused) in [
@@ -35,7 +35,7 @@ fn effective_weight_combined_with_another_check_is_rejected() {
 }
 
 #[test]
-fn check_defined_after_its_use_is_reported_as_newly_active() {
+fn import_reports_check_that_keepalived_ignored_because_it_was_defined_too_late() {
     for (tracking, definition) in [
         ("track_script { s }", "vrrp_script s { script /bin/true }\n"),
         (
@@ -157,7 +157,7 @@ fn imported_track_process_passes_only_while_process_runs() {
 }
 
 #[test]
-fn import_reports_pgrep_matching_daemon_and_hook_stopping_keepalived() {
+fn import_warns_about_pgrep_that_matches_daemon_and_hook_that_stops_keepalived() {
     let other = "\nvrrp_instance b {\nvirtual_ipaddress { 192.0.2.9 dev lo }\nnotify_fault \"pkill keepalived\"\n}";
     let file = checked_by("pgrep -f nginx").replace("instance a", "instance VI_nginx") + other;
     has(

@@ -236,7 +236,7 @@ fn join_installs_config_from_format_1_file() {
 }
 
 #[test]
-fn update_of_format_1_site_writes_format_3() {
+fn update_converts_site_from_format_1_to_format_3() {
     let folder = tempfile::tempdir().unwrap();
     let file = |name| read_json(&folder.path().join(name));
     run(folder.path(), THREE).unwrap();

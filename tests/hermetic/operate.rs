@@ -125,7 +125,7 @@ fn led(groups: &[&str]) -> Content {
 /// Scripts and SSH commands have no terminal for a confirmation prompt, so they use `--unless-last`
 /// instead.
 #[test]
-fn drain_of_last_host_is_refused_with_unless_last() {
+fn unless_last_flag_refuses_to_drain_the_last_host() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
         let folder = folder(groups.iter().copied());
         let alone = |content: Content, name: &&str| content.group(name, &["web1"]);
@@ -155,7 +155,7 @@ fn drain_of_last_host_is_refused_with_unless_last() {
 }
 
 #[test]
-fn drain_to_failing_host_is_refused_with_unless_last() {
+fn unless_last_flag_refuses_drain_if_remaining_host_is_failing() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
         let folder = folder(groups.iter().copied());
         let pair = |content: Content, name: &&str| content.group(name, &["web1", "failing"]);
@@ -172,7 +172,7 @@ fn drain_to_failing_host_is_refused_with_unless_last() {
 }
 
 #[test]
-fn drain_endangering_quorum_is_refused_with_unless_last() {
+fn unless_last_flag_refuses_drain_that_endangers_quorum() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
         // The hosts have the names of Consul's three servers.
         let add = |content: Content, name: &&str| content.group(name, &["s1", "s2", "s3"]);
@@ -187,7 +187,7 @@ fn drain_endangering_quorum_is_refused_with_unless_last() {
 }
 
 #[test]
-fn drained_leader_is_no_replacement_for_last_candidate() {
+fn unless_last_flag_does_not_count_drained_leader_as_remaining_host() {
     let groups = ["vip/a", "vip/b"];
     let consul = Consul::with(led(&groups).drained("web1").drained("web3"));
     let (_, text) = said(&consul.run(folder(groups).path(), &["drain", "web2", "--unless-last"]));
@@ -231,7 +231,7 @@ fn switchover_with_group_name_as_host_prints_usage_hint() {
 }
 
 #[test]
-fn bare_switchover_prompts_on_terminal_before_moving_all_groups() {
+fn switchover_without_arguments_asks_before_moving_all_groups() {
     let groups = ["vip/a", "vip/b"];
     for (count, words, answer, moves) in [
         (2, &["switchover"][..], Some("\n"), false),

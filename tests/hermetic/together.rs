@@ -173,7 +173,7 @@ impl Group {
 }
 
 #[tokio::test(start_paused = true)]
-async fn report_waits_until_all_vips_are_added_or_removed() {
+async fn vip_task_reports_only_after_all_vips_are_added_or_removed() {
     let mut group = Group::start();
     group.told(|report| !report.held).await;
     group.hold();
@@ -192,7 +192,7 @@ async fn report_waits_until_all_vips_are_added_or_removed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn blocker_on_one_vip_blocks_all_vips() {
+async fn problem_with_one_vip_prevents_adding_all_vips_of_group() {
     type Change = fn(&mut State, bool);
     let troubles: [(Change, Blocker); 3] = [
         (|state, is| state.gone = is, Blocker::InterfaceMissing),

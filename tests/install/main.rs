@@ -41,7 +41,7 @@ const TESTS: [(&str, Test); 7] = [
         rpm::comes_and_goes,
     ),
     (
-        "upgrade_does_not_restart_daemon_that_could_not_start_again",
+        "upgrade_skips_restart_if_daemon_would_fail_to_start_again",
         upgrade::checks_first,
     ),
     ("upgrade_keeps_vip_with_custom_unit", upgrade::custom_unit),

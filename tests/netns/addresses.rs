@@ -24,7 +24,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             moved_away,
         ),
         (
-            "vip_does_not_change_gateway_routes_of_host_alone_in_subnet",
+            "vip_does_not_change_gateway_routes_when_host_has_no_other_ip_in_subnet",
             single,
         ),
         ("vip_on_loopback_does_not_capture_its_subnet", loopback),

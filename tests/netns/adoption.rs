@@ -43,7 +43,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let quiet = Setup::new().daemon(program().args(["--lock-delay=6s", "--address-lifetime=15s"]));
     let tests: [(&str, Setup, Test); 6] = [
         (
-            "restarted_daemon_with_configured_lifetime_adds_vip_again",
+            "restarted_daemon_adds_vip_again_when_address_lifetime_is_configured",
             quiet.supervised(Duration::from_millis(200)),
             restarted_with_a_lifetime,
         ),

@@ -24,19 +24,23 @@ pub(crate) fn trials() -> Vec<Trial> {
             setup.daemon(site_daemon())
         };
         let tests: [(&str, Setup, Test); 4] = [
-            ("used_ip_never_replaces_vip", setup(), replace_with_used_ip),
             (
-                "used_ipv6_never_replaces_vip",
+                "vip_is_not_changed_to_ip_that_another_machine_uses",
+                setup(),
+                replace_with_used_ip,
+            ),
+            (
+                "vip_is_not_changed_to_ipv6_address_that_another_machine_uses",
                 setup().ipv6(),
                 replace_with_used_ip,
             ),
             (
-                "added_used_ip_waits_across_failover",
+                "new_vip_used_by_another_machine_stays_unassigned_after_failover",
                 setup(),
                 add_used_and_free_ip,
             ),
             (
-                "proxy_arp_does_not_hold_back_change",
+                "proxy_arp_does_not_delay_vip_change",
                 setup(),
                 replace_behind_proxy,
             ),

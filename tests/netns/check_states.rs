@@ -36,12 +36,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             standby_without_check,
         ),
         (
-            "check_script_exiting_with_1_only_lowers_preference",
+            "check_script_exiting_with_1_lowers_preference_without_disqualifying_host",
             script(0),
             script_warns,
         ),
         (
-            "other_check_warning_is_reported_without_moving_vip",
+            "warning_from_non_script_check_is_reported_without_moving_vip",
             by_hand(),
             other_warns,
         ),

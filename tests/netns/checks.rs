@@ -84,13 +84,17 @@ pub(crate) fn trials() -> Vec<Trial> {
     ];
     let with_acl: [(&str, &str, Test); 3] = [
         (
-            "servers_losing_node_with_hidden_check_moves_nothing",
+            "vip_stays_when_consul_servers_drop_node_whose_check_is_hidden_by_acl",
             "",
             servers_lose_node,
         ),
-        ("removing_hidden_check_moves_vip", "", deregistered),
         (
-            "hiding_check_from_token_moves_nothing",
+            "vip_moves_when_check_hidden_by_acl_is_deregistered",
+            "",
+            deregistered,
+        ),
+        (
+            "vip_stays_when_token_loses_permission_to_read_the_check",
             READ_SERVICES,
             check_becomes_hidden,
         ),

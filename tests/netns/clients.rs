@@ -45,13 +45,16 @@ pub(crate) fn trials() -> Vec<Trial> {
                 .map_err(Failed::from)
         },
     );
-    let newest = Trial::test("live_leader_passes_newest_connections_to_successor", || {
-        let program = site_daemon();
-        Setup::new()
-            .daemon(program)
-            .run(newest)
-            .map_err(Failed::from)
-    });
+    let newest = Trial::test(
+        "leader_sends_its_newest_tcp_connections_to_successor_during_handover",
+        || {
+            let program = site_daemon();
+            Setup::new()
+                .daemon(program)
+                .run(newest)
+                .map_err(Failed::from)
+        },
+    );
     vec![follow, stay, forwarded, newest]
 }
 

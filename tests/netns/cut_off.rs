@@ -59,12 +59,12 @@ pub(crate) fn trials() -> Vec<Trial> {
         ("renumbered_standby_still_hears_leader", site(), renumbered),
         ("leader_keeps_vip_while_carrier_flickers", short(), flickers),
         (
-            "cut_off_leader_steps_down_although_peers_never_heard_it",
+            "leader_cut_off_from_clients_steps_down_even_if_peers_never_received_its_heartbeats",
             site(),
             never_heard,
         ),
         (
-            "cut_off_leader_steps_down_although_reachable_on_other_network",
+            "leader_cut_off_from_clients_steps_down_even_if_reachable_on_another_network",
             site(),
             heard_elsewhere,
         ),

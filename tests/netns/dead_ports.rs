@@ -20,13 +20,13 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 4] = [
-        ("leader_with_receive_only_port_steps_down", mute),
+        ("leader_steps_down_when_its_switch_port_only_receives", mute),
         (
             "leader_with_dead_port_and_no_store_is_replaced",
             dead_without_store,
         ),
         (
-            "leader_without_store_keeps_vip_if_standby_port_is_receive_only",
+            "leader_keeps_vip_during_store_outage_if_standby_cannot_transmit",
             mute_standby,
         ),
         (

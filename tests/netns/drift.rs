@@ -31,7 +31,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         ("differing_settings_are_reported_by_all_hosts", settings),
         ("config_typo_is_reported_without_reload", typo),
         (
-            "duplicate_host_name_is_reported_by_copied_host",
+            "duplicate_host_name_is_reported_by_host_with_copied_config",
             copied_name,
         ),
     ];

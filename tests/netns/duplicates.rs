@@ -35,7 +35,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     vec![
         Trial::test(
-            "every_leader_withholds_conflicting_vip_until_conflict_ends",
+            "no_leader_adds_vip_while_another_machine_uses_it",
             move || Ok(setup(FILE.to_owned()).run(beside_printer)?),
         ),
         Trial::test("one_conflicting_vip_does_not_delay_other_vips", move || {
@@ -43,7 +43,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             Ok(setup(FILE.replace(']', &(more.concat() + "]"))).run(among_many)?)
         }),
         Trial::test(
-            "standby_does_not_report_vip_missing_that_only_it_has_configured",
+            "vip_configured_only_on_standby_is_not_reported_as_missing",
             move || {
                 let file = FILE.split("  addresses:").next().unwrap_or_default();
                 Ok(setup(file.to_owned()).run(rolled_out)?)

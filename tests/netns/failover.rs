@@ -36,7 +36,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             overtaken,
         ),
         (
-            "replacement_hosts_suggest_forced_failover_to_end_their_wait",
+            "replacement_hosts_suggest_forced_failover_while_waiting_for_old_leader",
             two(),
             replaced,
         ),
@@ -67,12 +67,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             gateway,
         ),
         (
-            "doctor_forced_failover_and_first_leader_treat_proxy_arp_alike",
+            "proxy_arp_is_treated_alike_by_doctor_forced_failover_and_first_election",
             two(),
             proxy_arp,
         ),
         (
-            "forced_failover_changes_only_waiting_groups",
+            "forced_failover_affects_only_groups_waiting_for_lost_leader",
             two().groups(3),
             several,
         ),

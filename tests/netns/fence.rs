@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(on, store)| {
         let setup = Setup::new().store(store).servers(1).daemon(site_daemon());
-        let name = format!("{on}vip_on_second_interface_is_muted_without_delaying_failover");
+        let name = format!("{on}vip_on_second_interface_is_fenced_without_delaying_failover");
         Trial::test(name, move || Ok(setup.run(second_interface)?))
     };
     [("", Store::Consul), ("on_etcd_", Store::Etcd)]

@@ -32,8 +32,14 @@ pub(crate) fn trials() -> Vec<Trial> {
             "follower_with_config_of_other_host_does_not_take_vip",
             copied,
         ),
-        ("follower_adopts_leftover_vip_without_protocol_id", unmarked),
-        ("follower_does_not_remove_possible_host_address", guards),
+        (
+            "follower_adopts_leftover_vip_that_lacks_kernel_ownership_tag",
+            unmarked,
+        ),
+        (
+            "follower_does_not_remove_address_that_may_be_the_hosts_own",
+            guards,
+        ),
         ("follower_takes_over_existing_vip_without_gap", taken_over),
         ("follower_removes_leftover_vip_on_replica", left_behind),
         ("follower_keeps_route_to_ipv6_subnet_of_host", route_kept),

@@ -31,7 +31,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![
         trial("replica_reports_whether_vip_is_reachable", answers),
         trial(
-            "replica_ignores_unsigned_hellos_from_other_port",
+            "replica_ignores_unsigned_peer_datagrams_from_unexpected_port",
             other_port,
         ),
     ]

@@ -73,7 +73,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     (paused.patroni.is_paused, nameless.patroni.is_nameless) = (true, true);
     let tests: [(&str, Site, Test); 23] = [
         (
-            "report_at_risk_while_replica_follower_is_gone",
+            "report_at_risk_while_daemon_on_replica_is_down",
             pair,
             verdicts::replica_gone,
         ),
@@ -83,12 +83,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             verdicts::closed_port,
         ),
         (
-            "report_down_while_primary_follower_is_gone",
+            "report_down_while_daemon_on_primary_is_down",
             pair,
             verdicts::primary_gone,
         ),
         (
-            "resume_without_waiting_after_short_lease_expires",
+            "restore_vip_immediately_after_short_lease_expires",
             with_ttl(SHORT_TTL),
             short_pause,
         ),
@@ -142,11 +142,23 @@ pub(crate) fn trials() -> Vec<Trial> {
             with_ttl(SHORT_TTL),
             death,
         ),
-        ("watching_key_do_not_wait_for_killed_patroni", pair, killed),
-        ("polling_api_do_not_wait_for_killed_patroni", by_api, killed),
-        ("do_not_inherit_muted_vip", with_ttl(SHORT_TTL), muted),
         (
-            "skip_replica_whose_follower_is_stopped",
+            "watching_the_leader_key_take_over_promptly_when_patroni_is_killed",
+            pair,
+            killed,
+        ),
+        (
+            "polling_the_rest_api_take_over_promptly_when_patroni_is_killed",
+            by_api,
+            killed,
+        ),
+        (
+            "do_not_adopt_vip_that_nftables_fence_has_blocked",
+            with_ttl(SHORT_TTL),
+            muted,
+        ),
+        (
+            "skip_replica_whose_daemon_is_stopped",
             replicas,
             replicas::stopped,
         ),

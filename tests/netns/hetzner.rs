@@ -32,7 +32,10 @@ pub(crate) fn trials() -> Vec<Trial> {
             "hetzner_login_is_not_tried_third_time_with_wrong_password",
             || run(no_third_login),
         ),
-        Trial::test("late_rerouting_at_hetzner_is_reverted", || run(late_move)),
+        Trial::test(
+            "daemon_routes_hetzner_failover_ip_back_after_it_is_routed_elsewhere",
+            || run(late_move),
+        ),
     ]
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             proxy,
         ),
         (
-            "vip_outage_without_store_is_reported_despite_earlier_reply",
+            "vip_failure_during_store_outage_is_reported_even_though_vip_replied_earlier",
             &[],
             survivor,
         ),
@@ -56,7 +56,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(name, arguments, test)| Trial::test(name, move || run(arguments, test));
     let lacks_nft = Command::new("nft").arg("-v").output().is_err();
     let link = Trial::test(
-        "broken_link_between_etcd_followers_is_reported_despite_commits",
+        "broken_link_between_etcd_followers_is_reported_although_writes_succeed",
         link,
     );
     tests

@@ -21,7 +21,7 @@ type Test = fn(&mut Cluster, [&str; 2]) -> Outcome;
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 4] = [
         (
-            "leader_with_foreign_copy_of_vip_does_not_hand_over",
+            "leader_does_not_hand_over_while_another_program_has_added_vip_on_its_host",
             |cluster, hosts| beside_copy(cluster, hosts, "eth0"),
         ),
         (

@@ -50,9 +50,10 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test("restart_with_different_default_timings_keeps_lock", || {
             restarted_with_more().map_err(|error| Failed::from(error.to_string()))
         }),
-        Trial::test("stopping_voter_leaves_leader_with_long_lease", || {
-            notice().map_err(|error| Failed::from(error.to_string()))
-        }),
+        Trial::test(
+            "leader_with_long_lease_keeps_vip_when_supporting_peer_stops",
+            || notice().map_err(|error| Failed::from(error.to_string())),
+        ),
     ]
 }
 

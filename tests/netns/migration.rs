@@ -14,8 +14,9 @@ use crate::site_daemon;
 pub(crate) fn trials() -> Vec<Trial> {
     let trial = |(on, store)| {
         let setup = move || Setup::new().store(store).servers(1).store_apart();
-        let name = format!("{on}migration_skips_first_leader_wait_after_switchover");
-        let forgotten = format!("{on}migration_steps_down_if_keepalived_backup_still_runs");
+        let name = format!("{on}migration_from_keepalived_skips_initial_wait_after_switchover");
+        let forgotten =
+            format!("{on}migration_makes_new_leader_step_down_if_keepalived_backup_still_runs");
         [
             Trial::test(name, move || Ok(setup().run_unsettled(migrate)?)),
             Trial::test(forgotten, move || Ok(setup().run_unsettled(give_way)?)),

@@ -29,27 +29,27 @@ pub(crate) fn trials() -> Vec<Trial> {
             wrong_address,
         ),
         (
-            "host_with_wrong_key_does_not_take_vip_during_failover",
+            "host_with_wrong_trigger_key_does_not_take_vip_during_failover",
             of(slow()),
             wrong_key,
         ),
         (
-            "host_with_wrong_key_waits_if_started_during_failover",
+            "host_with_wrong_trigger_key_waits_if_started_during_failover",
             of(slow()).ipv6(),
             starts_in_failover,
         ),
         (
-            "host_with_wrong_key_waits_for_slow_failover_by_liveness_check",
+            "host_with_wrong_trigger_key_does_not_take_vip_during_slow_failover",
             of(slow().args(["--peer-watch=off"])),
             starts_in_slow_failover,
         ),
         (
-            "wrong_key_is_detected_despite_gateway_answering_for_every_ip",
+            "wrong_trigger_key_is_detected_although_gateway_answers_arp_for_every_ip",
             three(&[]),
             gateway,
         ),
         (
-            "forced_failover_ends_wait_of_host_with_wrong_key",
+            "forced_failover_ends_wait_of_host_with_wrong_trigger_key",
             three(&[]),
             forced,
         ),

@@ -48,7 +48,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             answers_for_all,
         ),
         (
-            "vip_is_not_added_while_takeover_probe_is_answered",
+            "vip_is_not_added_while_another_machine_answers_probes_for_it",
             answered,
         ),
         ("vip_is_withdrawn_if_ipv6_dad_finds_duplicate", detected),

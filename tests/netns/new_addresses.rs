@@ -19,8 +19,11 @@ type Test = fn(&mut Cluster, &str) -> Outcome;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 2] = [
-        ("only_newly_added_vip_is_held_back", added),
-        ("re_added_vip_is_held_back_until_forced_failover", reverted),
+        ("conflict_check_delays_only_the_newly_added_vip", added),
+        (
+            "vip_added_back_to_config_is_not_assigned_until_forced_failover",
+            reverted,
+        ),
     ];
     let of = |store: Store| {
         tests.map(|(name, test)| {

@@ -38,7 +38,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             left_behind,
         ),
         (
-            "unknown_host_with_vip_delays_new_daemon_but_not_failover",
+            "foreign_machine_using_vip_delays_daemon_startup_but_not_failover",
             with(site_daemon()),
             stranger,
         ),

@@ -30,11 +30,11 @@ pub(crate) fn trials() -> Vec<Trial> {
         .map(|(name, test)| Trial::test(name, move || run(calm(), test)))
         .into();
     trials.push(Trial::test(
-        "status_on_standby_explains_sessionless_leader",
+        "status_on_standby_explains_why_leader_keeps_vip_without_session",
         || run(site_daemon(), explained),
     ));
     trials.push(Trial::test(
-        "command_moving_leader_returns_once_new_leader_has_voters",
+        "switchover_returns_once_peers_extend_lease_of_new_leader",
         || run(site_daemon(), moved),
     ));
     trials.push(Trial::test(
@@ -73,7 +73,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         }));
     }
     trials.push(Trial::test(
-        "drain_succeeds_if_second_successor_leads",
+        "drain_succeeds_when_a_host_other_than_first_successor_ends_up_leading",
         move || run(calm(), second_successor),
     ));
     trials

@@ -32,7 +32,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let tests: [(&str, Setup, Test); 7] = [
         (
-            "longer_lock_delay_tolerates_simultaneous_pause_of_voter_and_store",
+            "longer_lock_delay_keeps_vip_when_peer_and_store_pause_together",
             with(&["--lock-delay=3s"]).hosts(2),
             voter_and_store,
         ),
@@ -59,7 +59,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             firewall,
         ),
         (
-            "restart_with_default_lock_delay_is_shorter_than_failover",
+            "daemon_restart_is_faster_than_failover_with_default_lock_delay",
             with(&[]).supervised(Duration::ZERO),
             restart,
         ),

@@ -31,13 +31,16 @@ pub(crate) fn trials() -> Vec<Trial> {
         ("restarted_leader_adopts_session_and_keeps_leading", adopted),
         ("restarted_standby_adopts_its_session", standby_adopted),
         (
-            "host_without_fence_raises_lock_delay_and_adopts_session",
+            "host_without_nftables_fence_raises_lock_delay_and_reuses_its_session",
             unfenced,
         ),
         ("ended_session_is_not_adopted", dead),
         ("session_of_other_owner_is_not_adopted", foreign),
         ("session_from_earlier_boot_is_destroyed", other_boot),
-        ("session_recorded_as_spent_is_destroyed", spent),
+        (
+            "session_recorded_as_no_longer_reusable_is_destroyed_on_restart",
+            spent,
+        ),
         (
             "session_with_different_lease_parameters_is_destroyed",
             other_terms,
@@ -49,9 +52,12 @@ pub(crate) fn trials() -> Vec<Trial> {
         ("corrupt_session_record_is_ignored", garbage),
         ("second_daemon_for_same_group_is_refused", second),
         ("second_daemon_for_same_vip_is_refused", elsewhere),
-        ("host_lock_without_own_socket_is_ignored", stray_lock),
         (
-            "ignored_host_lock_does_not_hide_running_daemon",
+            "file_lock_held_by_unrelated_process_does_not_block_daemon",
+            stray_lock,
+        ),
+        (
+            "unrelated_file_lock_does_not_hide_lock_of_running_daemon",
             covered_lock,
         ),
         (

@@ -30,7 +30,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             missing,
         ),
         (
-            "switchover_ends_hold_down_of_target_host",
+            "switchover_overrides_flap_damping_of_target_host",
             Store::Consul,
             paused,
         ),

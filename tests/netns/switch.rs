@@ -41,7 +41,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     })
     .with_kind(ALONE);
     let probes = Trial::test(
-        "only_dead_leader_is_replaced_if_switch_drops_arp_probes",
+        "failover_still_distinguishes_dead_from_live_leader_if_switch_drops_arp_probes",
         move || setup().store_apart().run(no_probes).map_err(Failed::from),
     );
     let forced = Trial::test(

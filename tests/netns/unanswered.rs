@@ -27,7 +27,7 @@ const ARGUMENTS: [&str; 3] = [
 ];
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let name = "unreachable_vip_is_reported_and_moves_once";
+    let name = "unreachable_vip_is_reported_and_fails_over_only_once";
     let test = || {
         let program = site_daemon().args(ARGUMENTS);
         let setup = Setup::new().daemon(program);

@@ -26,11 +26,11 @@ const FOREIGN: &str = "was not put there by vip-elector";
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 2] = [
         (
-            "without_protocol_id_only_short_lived_vip_added_after_record_is_removed",
+            "untagged_leftover_vip_is_removed_only_if_lifetime_and_age_match_saved_record",
             older_record,
         ),
         (
-            "without_protocol_id_own_leftover_vip_is_adopted_but_lookalike_is_not",
+            "untagged_leftover_vip_is_adopted_only_if_this_daemon_added_it",
             leftover,
         ),
     ];

@@ -11,7 +11,7 @@ use crate::DAEMON;
 pub(crate) fn trials() -> Vec<Trial> {
     let tests = [
         (
-            "verdict_ready_is_followed_by_takeover_within_stated_time",
+            "takeover_happens_within_the_time_that_ready_status_predicted",
             "witness",
             Store::Consul,
         ),
@@ -30,17 +30,17 @@ pub(crate) fn trials() -> Vec<Trial> {
     let [ready, at_risk, down] = tests.map(trial);
     let partial_faults = [
         (
-            "partial_fault_standbys_learn_that_leader_lacks_store",
+            "partial_fault_standbys_report_that_leader_cannot_reach_store",
             "leader-without-store",
             Store::Consul,
         ),
         (
-            "partial_fault_newcomer_finds_vip_served_without_lock",
+            "partial_fault_new_host_reports_vip_in_use_while_nobody_holds_lock",
             "newcomer-without-lock",
             Store::Etcd,
         ),
         (
-            "partial_fault_stopped_vip_manager_is_named",
+            "partial_fault_stopped_vip_manager_is_reported",
             "leader-vip-manager-stopped",
             Store::Etcd,
         ),

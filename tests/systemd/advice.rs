@@ -12,7 +12,7 @@ use crate::site::Outcome;
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![setup::trial(
-        "advice_works_after_init_and_preserves_operator_files_and_rules",
+        "printed_advice_works_after_init_and_preserves_operator_files_and_firewall_rules",
         ("recipes.md", ["web1", "web2", "arb"]),
         Part::Etcd,
         "/usr/sbin/nft",

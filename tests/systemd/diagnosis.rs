@@ -43,14 +43,14 @@ pub(crate) fn trials() -> Vec<Trial> {
     let page = ("setup.md", NAMES);
     vec![
         trial(
-            "diagnosis_advice_lets_last_machine_serve_vip_and_rejoin",
+            "diagnosis_advice_restores_vip_on_last_surviving_machine_and_lets_it_rejoin",
             page,
             Part::Etcd,
             "/usr/sbin/nft",
             last_machine,
         ),
         trial(
-            "diagnosis_reports_each_etcd_member_fault_first",
+            "diagnosis_lists_etcd_member_fault_as_first_problem",
             page,
             Part::Etcd34,
             HAPROXY,

@@ -30,7 +30,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         trial("health_unit_needs_no_socket_as_root", as_root),
         trial(
-            "health_unit_socket_treats_each_line_only_as_unit_name",
+            "health_unit_socket_treats_input_as_unit_name_and_never_as_command",
             bad_lines,
         ),
     ]

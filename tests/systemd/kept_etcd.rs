@@ -22,7 +22,7 @@ const RESTART: &str = "systemctl restart vip-elector-etcd";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![trial(
-        "etcd_binary_that_is_checked_or_kept_is_one_that_unit_runs",
+        "version_check_and_saved_copy_use_the_etcd_binary_that_systemd_unit_runs",
         ("setup.md", NAMES),
         Part::Etcd34,
         HAPROXY,

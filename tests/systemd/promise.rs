@@ -21,7 +21,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .with_kind(format!("needs {HAPROXY}"))
         .with_ignored_flag(!Path::new(HAPROXY).exists()),
         Trial::test(
-            "promise::split_brain_check_exempts_host_only_while_declared_or_off",
+            "promise::split_brain_check_ignores_host_only_while_it_is_exempted_or_powered_off",
             excuses,
         ),
     ]

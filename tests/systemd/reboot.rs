@@ -16,7 +16,7 @@ const ALONE: &str =
 const WAITS: &str = "...power it off first and then run `vip-elector failover --force`...";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let name = "leader_keeps_vip_after_shutdown_breaks_quorum_and_peers_wait";
+    let name = "leader_keeps_vip_when_machine_shutdown_breaks_etcd_quorum";
     vec![trial(
         name,
         ("setup.md", NAMES),

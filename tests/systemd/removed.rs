@@ -20,7 +20,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     let of = |name, etcd, test| trial(name, ("setup.md", NAMES), etcd, HAPROXY, test);
     vec![
         of(
-            "removed::host_that_was_off_adds_no_removed_vip_until_change_is_reverted",
+            "removed::host_that_was_off_during_vip_removal_does_not_add_that_vip",
             Part::Etcd,
             missed_changes,
         ),
@@ -40,12 +40,12 @@ pub(crate) fn trials() -> Vec<Trial> {
             name_after_loss,
         ),
         of(
-            "removed::leader_joins_only_after_standby_finds_new_vip_unused",
+            "removed::join_on_leader_waits_until_standby_has_found_new_vip_unused",
             Part::Etcd,
             changed_by_flag,
         ),
         of(
-            "removed::renewal_writes_no_tombstone_for_vip_restored_by_edit",
+            "removed::certificate_renewal_does_not_mark_manually_restored_vip_as_removed",
             Part::Etcd,
             renewal,
         ),

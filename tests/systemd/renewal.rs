@@ -10,7 +10,7 @@ use crate::recipes::trial_of;
 use crate::site::Outcome;
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let name = "leader_with_voters_keeps_clients_through_credential_renewal";
+    let name = "clients_stay_connected_to_leader_during_credential_renewal";
     vec![trial_of(("security.md", ["web1", "web2"]), name, None, vouched_for).with_kind(ALONE)]
 }
 

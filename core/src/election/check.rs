@@ -190,14 +190,14 @@ mod tests {
     }
 
     #[test]
-    fn unlisted_session_check_is_neither_failed_nor_stale() {
+    fn check_that_agent_does_not_list_is_not_reported_as_failed_or_stale() {
         assert_eq!(verdicts("plllllc"), "PNNNNNC");
         assert_eq!(verdicts("cl"), "CN");
         assert_eq!(verdicts("pilsp"), "PPN?P");
     }
 
     #[test]
-    fn verdict_becomes_stale_without_responses_unless_check_failed() {
+    fn check_state_becomes_stale_when_agent_stops_responding() {
         assert_eq!(verdicts("piiiip"), "PPPPSP");
         assert_eq!(verdicts("mmmmm....m"), "NNNNNNNNSN");
         assert_eq!(verdicts("si...."), "CCCCCC");

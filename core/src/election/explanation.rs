@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn rewritten_text_can_still_be_shown_without_output() {
+    fn rewording_an_explanation_also_rewords_its_redacted_version() {
         let why = Explanation::quoting_output("failed: secret".into(), "failed".into());
         let why = why.map(|why| format!("probe {why}, see \"docs\""));
         assert_eq!(why.text, "probe failed: secret, see \"docs\"");

@@ -125,7 +125,7 @@ fn new_leader_waits_for_lock_delay_unless_lease_is_handed_over() {
 /// The old holder's lease is known to have lasted only until the confirmation that preceded the
 /// request. A lease that counted from the late reply could outlast a third host's wait.
 #[test]
-fn handed_over_lease_counts_from_earlier_confirmation() {
+fn handed_over_lease_is_counted_from_last_store_read_before_the_request() {
     for broken in [None, Some(Rule::HandoverCountsFromEarlierProof)] {
         let mut bench = Bench::new(Source::Key);
         let terms = Terms {
@@ -145,7 +145,7 @@ fn handed_over_lease_counts_from_earlier_confirmation() {
 /// Another host may have extended its lease with a 503 from this host's Patroni after this host
 /// last queried that Patroni.
 #[test]
-fn wait_does_not_complete_if_local_patroni_responds_503() {
+fn host_does_not_take_vip_if_local_patroni_responds_503_at_end_of_wait() {
     let mut bench = Bench::new(Source::Key);
     bench.run(4000, Some(OWN), says(200, true));
     bench.run(250, Some(OWN), says(503, false));
@@ -207,7 +207,7 @@ fn stopped_patroni_loses_vip_when_key_expires_unless_paused() {
 }
 
 #[test]
-fn only_replaced_leader_hands_over_and_only_to_one_requester() {
+fn old_leader_hands_lease_to_one_requester_only_after_being_replaced() {
     let mut bench = Bench::holder(Source::Key);
     bench.step(Event::Asked(asker(1)));
     bench.run(250, Some(OWN), says(200, true));
@@ -220,7 +220,7 @@ fn only_replaced_leader_hands_over_and_only_to_one_requester() {
 }
 
 #[test]
-fn foreign_copy_of_vip_prevents_lease_handover() {
+fn lease_is_not_handed_over_while_another_program_has_added_the_vip() {
     let mut bench = Bench::holder(Source::Key);
     bench.is_bypassed = true;
     bench.run(250, Some(Seen::Other(None)), says(503, false));
@@ -232,7 +232,7 @@ fn foreign_copy_of_vip_prevents_lease_handover() {
 }
 
 #[test]
-fn holder_hands_over_if_patroni_is_unreachable_but_not_if_store_is() {
+fn vip_holder_hands_over_on_request_when_its_patroni_is_unreachable() {
     for (source, gives) in [(Source::Patroni, true), (Source::Key, false)] {
         let mut bench = Bench::holder(source);
         bench.step(Event::Asked(asker(1)));
@@ -258,7 +258,7 @@ fn lease_is_not_resumed_after_another_leader_was_seen() {
 }
 
 #[test]
-fn stop_during_leader_change_waits_to_hand_over_lease() {
+fn host_stopped_during_patroni_leader_change_stays_to_hand_over_its_lease() {
     let mut bench = Bench::holder(Source::Key);
     bench.step(Event::Stop);
     assert_eq!(

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn group_report_has_blocker_of_first_blocked_vip() {
+    fn group_reports_the_problem_of_its_first_unusable_vip() {
         let foreign = VipReport {
             blocker: Some(Blocker::Foreign),
             ..said("1").unwrap()
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_is_not_held_while_another_vip_is_blocked() {
+    fn all_vips_of_a_group_are_removed_when_one_cannot_be_held() {
         let terms = LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10));
         let held = VipTarget::HeldUntil(Lease::new(terms, Timestamp::ZERO));
         for (target, others, expected) in [

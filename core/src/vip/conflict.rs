@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn conflict_is_always_logged_but_defended_every_ten_seconds() {
+    fn address_conflict_is_always_logged_and_defended_at_most_every_ten_seconds() {
         let start = Timestamp::from_boot(Duration::from_secs(100));
         let mut guard = AddressDefence::new(start);
         // The milliseconds since the VIP was added, and the expected reaction.
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn probe_reply_is_logged_and_does_not_delay_defence() {
+    fn conflicting_probe_reply_is_logged_without_using_up_defence_rate_limit() {
         let start = Timestamp::from_boot(Duration::from_secs(100));
         let mut guard = AddressDefence::new(start);
         assert_eq!(guard.hear(start, true), Verdict::Ignore);
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_is_announced_after_claims_and_after_conflicting_host_leaves() {
+    fn vip_is_reannounced_after_address_conflict_and_after_other_host_leaves() {
         let after = [500, 510, 520, 530, 540, 550, 560];
         assert_eq!(announced(&[], 500), after);
         assert_eq!(announced(&[5, 7], 500), [&[5, 15][..], &after].concat());

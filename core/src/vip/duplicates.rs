@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn takeover_waits_if_known_host_replies_or_all_vips_answer() {
+    fn takeover_waits_if_group_host_or_every_vip_answers_the_probe() {
         for (question, of_old_and_new_process) in [
             ("---", [false, false]),
             ("ccc", [false, false]),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn duplicate_limits_leader_to_vips_probed_as_free() {
+    fn leader_adds_only_vips_probed_as_unused_once_a_duplicate_address_is_found() {
         for (before_lock, questions, added) in [
             ("", "--?", "+++"),
             ("", "cs-", "+.+"),
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn successor_withholds_duplicates_reported_by_previous_leader() {
+    fn new_leader_skips_vips_that_previous_leader_reported_as_duplicates() {
         for (of_leader, added) in [("-s-", "+.+"), ("---", "+++")] {
             let (leader, standby) = (&mut Duplicates::default(), &mut Duplicates::default());
             lead(leader, of_leader);

@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbour_replies_decide_which_host_has_dead_port() {
+    fn standby_uses_neighbour_replies_to_tell_whether_its_own_or_leaders_link_is_dead() {
         for (neighbours, leader_reaches_one, expected) in [
             (Neighbours::Others(at(0)), None, "ammmmsdsa"),
             (Neighbours::Nobody, None, "aaaaaiiaa"),
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn proxy_reply_is_accepted_only_until_leader_has_replied() {
+    fn proxy_arp_reply_counts_as_reachable_only_until_leader_itself_has_replied() {
         let (watch, others) = (&mut watch(None), Neighbours::Others(at(0)));
         assert_eq!(play(watch, "pplplp", others), "aaamam");
         watch.hear_report(LeaderReport::default());
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_leader_port_is_reported_only_if_vip_answered_before() {
+    fn leaders_link_is_reported_dead_only_if_vip_answered_earlier() {
         let others = Neighbours::Others(at(0));
         assert_eq!(play(&mut watch(None), "-------", others), "????sss");
         assert_eq!(play(&mut watch(None), "lpppppp", others), "ammmmsd");

@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_is_withheld_if_removed_or_tombstones_are_unread() {
+    fn vip_is_not_added_if_it_has_a_tombstone_or_tombstones_are_not_yet_read() {
         let mut others = OtherMachines::new(vec![address(0), address(1)], false);
         others.note_removed(None);
         assert_eq!(ordered(&others, 2), [0; 0]);

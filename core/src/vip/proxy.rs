@@ -60,7 +60,7 @@ mod tests {
 
     /// Each row describes a kind of machine that exists on real networks.
     #[test]
-    fn proxy_is_detected_by_replies_to_control_requests() {
+    fn proxy_arp_is_detected_from_replies_for_unrelated_addresses() {
         for (what, for_own, for_others, to_probe, is_proxy) in [
             ("a holder", false, false, true, false),
             (
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn control_addresses_for_proxy_detection_skip_vips() {
+    fn addresses_used_to_detect_proxy_arp_are_never_vips() {
         let at = |last| IpAddr::from([10, 0, 0, last]);
         assert_eq!(
             far_from(at(100), |other| *other == at(100)),

@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn holder_probe_classifies_machines_by_ping_and_arp_replies() {
+    fn machine_answering_for_vip_is_classified_by_its_ping_and_arp_replies() {
         let (silence, host, stranger) = (
             Reply::Silence,
             Reply::Host(MACHINE),
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn previous_holder_is_treated_as_known_host_until_rechecked() {
+    fn previous_vip_owner_is_assumed_to_be_group_host_until_rechecked() {
         assert_eq!(survey("pc", true, false), (vec![Reply::Host(MACHINE)], 1));
         assert_eq!(
             survey("pc", true, true),

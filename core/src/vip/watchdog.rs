@@ -81,7 +81,7 @@ mod tests {
     use crate::election::lease::{Lease, LeaseTerms};
 
     #[test]
-    fn blocker_is_reported_only_if_vip_stays_down_for_lock_delay() {
+    fn watchdog_reports_failure_if_leader_cannot_add_vip_within_lock_delay() {
         let terms = LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10));
         for (version, held, is_adding, unable_at) in [
             (1, false, false, Some(3)),

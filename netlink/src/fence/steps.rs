@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn longest_timeout_within_lease_is_chosen() {
+    fn longest_nftables_timeout_that_fits_in_lease_is_chosen() {
         let step = |milliseconds| {
             let left = Duration::from_millis(milliseconds);
             within(left).map(|(number, length)| (number, length.as_millis()))
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn timeouts_are_whole_ticks_with_small_gaps() {
+    fn nftables_timeouts_are_closely_spaced_multiples_of_20_ms() {
         assert!(STEPS.is_sorted_by(|a, b| a < b && b - a <= 20.max(b / 8)));
         assert!(STEPS.iter().all(|step| step % 20 == 0));
     }

@@ -230,7 +230,7 @@ fn address_stays_ours_after_external_modification() {
 }
 
 #[test]
-fn comes_first_reflects_order_of_addition() {
+fn table_tracks_whether_vip_was_added_before_hosts_own_addresses() {
     let mut tables = Tables::default();
     let first = |tables: &Tables| tables.comes_first(3, "192.0.2.9".parse().unwrap());
     put(&mut tables, 3, "192.0.2.9/32", 3);

@@ -13,7 +13,7 @@ const V4: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 9);
 const V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 9);
 
 #[test]
-fn gratuitous_arp_golden_bytes() {
+fn gratuitous_arp_encodes_to_expected_bytes() {
     let [request, reply] = gratuitous_arp(MAC, V4).unwrap();
     #[rustfmt::skip]
     let mut expected = [
@@ -35,7 +35,7 @@ fn gratuitous_arp_golden_bytes() {
 }
 
 #[test]
-fn unsolicited_na_golden_bytes() {
+fn unsolicited_neighbour_advertisement_encodes_to_expected_bytes() {
     #[rustfmt::skip]
     let mut expected = [
         0x33, 0x33, 0x00, 0x00, 0x00, 0x01, // to all nodes
@@ -74,7 +74,7 @@ fn unsolicited_na_golden_bytes() {
 }
 
 #[test]
-fn arp_request_and_solicitation_golden_bytes() {
+fn arp_request_and_neighbour_solicitation_encode_to_expected_bytes() {
     #[rustfmt::skip]
     let expected = [
         0xff, 0xff, 0xff, 0xff, 0xff, 0xff,

@@ -167,7 +167,10 @@ fn main() -> ExitCode {
             "fence_renewal_extends_lease_but_does_not_unmute",
             fence::renewed,
         ),
-        trial("delayed_fence_renewal_is_shortened", fence::corrected),
+        trial(
+            "fence_renewal_is_shortened_if_process_pauses_before_sending_it",
+            fence::corrected,
+        ),
         trial("fence_stops_muting_released_vip", fence::released),
         trial("fence_lets_former_leader_learn_new_mac", fence::standby),
         trial("two_processes_can_share_fence", fence::shared),

@@ -60,7 +60,7 @@ fn resets(address: &mut Address, now: Timestamp) -> (Vec<u16>, Vec<u16>) {
 }
 
 #[test]
-fn previous_leaders_clients_are_reset_immediately_then_with_backoff() {
+fn new_leader_sends_tcp_resets_to_old_clients_at_once_and_repeats_with_backoff() {
     let mut address = away();
     hear(&mut address, list(1, 1, 1..4));
     assert_eq!(address.reset_at(), None, "it is another host's");
@@ -86,7 +86,7 @@ fn previous_leaders_clients_are_reset_immediately_then_with_backoff() {
 }
 
 #[test]
-fn first_reset_is_delayed_for_ipv6_vip() {
+fn first_tcp_reset_is_delayed_for_ipv6_vip() {
     let mut address = Address::new(at(0), true);
     hear(&mut address, list(1, 1, 1..2));
     address.announced(at(0));
@@ -96,7 +96,7 @@ fn first_reset_is_delayed_for_ipv6_vip() {
 }
 
 #[test]
-fn losing_vip_cancels_pending_resets() {
+fn losing_the_vip_cancels_pending_tcp_resets() {
     let mut address = away();
     hear(&mut address, list(1, 1, 1..4));
     address.announced(at(0));
@@ -184,7 +184,7 @@ fn sockets_left_by_previous_daemon_process_are_closed() {
 }
 
 #[test]
-fn second_connection_list_from_leader_discards_earlier_leaders_lists() {
+fn connection_lists_of_earlier_leaders_are_discarded_once_new_leader_has_sent_two() {
     let mut address = away();
     hear_at(&mut address, at(0), list(1, 1, 1..2));
     hear_at(&mut address, at(1000), list(2, 1, 2..3));

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn lock_is_ignored_unless_holder_owns_socket() {
+    fn file_lock_is_ignored_if_its_holder_does_not_own_the_daemon_socket() {
         for (holder, socket) in [
             (7, 8),
             (-1, 8),
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn system_uid_needs_net_admin_unless_in_another_container() {
+    fn lock_holder_is_trusted_depending_on_its_uid_and_capabilities() {
         // Each row gives the expected trust for a process without capabilities, one with
         // CAP_NET_ADMIN, and one in another container.
         for (uid, expected) in [

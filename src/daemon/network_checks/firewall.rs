@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_way_probe_failure_marks_port_closed_even_after_peer_leaves() {
+    fn port_that_peer_could_not_reach_stays_reported_as_blocked_after_peer_leaves() {
         let report = |host: &str, passes| NetworkReport {
             service_port: Some(80),
             listens: true,

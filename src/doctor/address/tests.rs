@@ -278,7 +278,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
 }
 
 #[test]
-fn vip_answering_after_leader_lost_session_is_only_warning() {
+fn vip_that_still_responds_after_leader_lost_its_session_is_only_a_warning() {
     let lost = Facts {
         leadership: Leadership {
             lost_leader: Some("web2".to_owned()),

@@ -328,7 +328,7 @@ fn node_maintenance_is_reported_with_its_reason() {
 }
 
 #[test]
-fn only_versions_before_1_15_deregister_with_service_token() {
+fn consul_versions_before_1_15_are_recognised() {
     assert!(["1.8.7", "1.14.11+ent"].into_iter().all(is_before_1_15));
     assert!(
         !["1.15.0", "1.22.1", "2.0.0", ""]

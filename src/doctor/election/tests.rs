@@ -228,7 +228,7 @@ fn drained_host_gets_advice_to_run_resume() {
 }
 
 #[test]
-fn sessionless_leader_is_recognised_only_if_local_daemon_reports_it() {
+fn leader_without_session_is_recognised_when_local_daemon_reports_it() {
     let vouching = GroupReport {
         leader: Some("web2".to_owned()),
         ..standby()
@@ -241,7 +241,7 @@ fn sessionless_leader_is_recognised_only_if_local_daemon_reports_it() {
 }
 
 #[test]
-fn missing_machine_id_is_reported_if_vouching_is_enabled() {
+fn missing_machine_id_is_reported_if_peers_may_extend_the_lease() {
     let two = || facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
     assert_eq!(bad(&two()), []);
     let mut earlier = two();
@@ -313,7 +313,7 @@ fn warning_on_leader_names_unresponsive_peer_and_port() {
 }
 
 #[test]
-fn denied_lock_read_is_problem_unless_doctor_lacks_token() {
+fn denied_lock_read_is_a_problem_when_doctor_has_a_token() {
     let denied = Failure::new(FailureKind::Denied, "Permission denied");
     let mut hidden = facts(None, &[]);
     (hidden.read.key, hidden.read.entries) = (Err(denied.clone()), Err(denied));
@@ -345,7 +345,7 @@ fn duplicate_host_name_is_reported_as_problem() {
 }
 
 #[test]
-fn non_candidate_host_is_expected_to_answer_heartbeats() {
+fn missing_heartbeat_replies_are_reported_even_for_host_that_cannot_lead() {
     let mut led = facts(
         Some((LOCK_FLAG, "web1", Some("n1"))),
         &[("web1", Some("n1"))],
@@ -361,7 +361,7 @@ fn non_candidate_host_is_expected_to_answer_heartbeats() {
 }
 
 #[test]
-fn only_denied_read_points_to_credentials() {
+fn credentials_are_blamed_only_when_store_denies_the_read() {
     for store in [&crate::wording::CONSUL, &crate::wording::ETCD] {
         for kind in [FailureKind::Denied, FailureKind::Unavailable] {
             let (mut case, failure) = (facts(None, &[]), Failure::new(kind, "failed"));
@@ -385,7 +385,7 @@ fn group_is_not_considered_new_if_store_read_fails() {
 }
 
 #[test]
-fn remedy_names_setting_that_prevents_host_from_vouching() {
+fn remedy_names_setting_that_stops_host_from_extending_leaders_lease() {
     let advice = |change: fn(&mut Candidate)| {
         let mut case = facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
         change(&mut case.entries().candidates[1]);

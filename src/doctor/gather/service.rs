@@ -186,7 +186,7 @@ mod tests {
     use super::is_store;
 
     #[test]
-    fn is_store_matches_consul_and_etcd_units_but_not_tools() {
+    fn consul_and_etcd_server_units_are_recognised_but_their_tools_are_not() {
         for unit in [
             "consul",
             "consul-agent@dc1",

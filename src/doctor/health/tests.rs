@@ -79,7 +79,7 @@ fn health_command_failing_as_other_user_is_reported_as_unknown() {
 }
 
 #[test]
-fn daemon_health_is_described_as_unknown_without_its_report() {
+fn daemon_health_is_unknown_when_daemon_provides_no_report() {
     let unheard = Facts {
         runs: true,
         ..facts(url(), Err("failed"), None)
@@ -103,7 +103,7 @@ fn unresponsive_daemon_is_reported_as_problem() {
 }
 
 #[test]
-fn unhealthy_daemon_is_reported_even_without_probe() {
+fn unhealthy_daemon_is_reported_even_if_doctor_ran_no_health_check() {
     let ill = Facts {
         probe: None,
         ..facts(url(), Ok(()), Some(false))
@@ -120,7 +120,7 @@ fn remedy_omits_systemctl_start_if_unit_is_starting() {
 }
 
 #[test]
-fn wrapper_unit_is_reported_with_its_real_unit() {
+fn health_check_on_wrapper_unit_gets_advice_to_use_real_service() {
     let judged = |shown: &str| {
         let mut findings = Findings::default();
         judge_unit("postgresql.service", &Unit(shown.to_owned()), &mut findings);

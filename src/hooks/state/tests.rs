@@ -70,7 +70,7 @@ fn reported(state: Option<HookState>) -> String {
 }
 
 #[test]
-fn leader_state_requires_known_term_and_added_vip() {
+fn leader_hook_waits_until_term_is_known_and_vip_is_added() {
     let mut follower = Follower::default();
     let after =
         |follower: &mut Follower, term, held| reported(follower.take(OWN, &leading(), term, held));
@@ -208,7 +208,7 @@ fn state(role: HookKind, term: u64, leader: &str) -> HookState {
 }
 
 #[test]
-fn next_skips_repeats_and_reports_standby_after_leader() {
+fn unchanged_state_runs_no_hook_and_standby_hook_follows_leadership() {
     let (leader, standby, fault) = (HookKind::Leader, HookKind::Standby, HookKind::Fault);
     let rows = [
         (None, (fault, 1, "a"), Some(fault)),
@@ -252,7 +252,7 @@ fn snapshot() -> Snapshot {
 }
 
 #[test]
-fn no_hook_state_after_foreign_vip_until_successor_is_known() {
+fn no_hook_runs_after_foreign_vip_is_found_until_next_leader_is_known() {
     let address = [192, 0, 2, 7].into();
     let overtaken = Status {
         occupant: Some(Occupant {

@@ -49,7 +49,7 @@ fn daemon(left: u64, is_unlisted: bool) -> GroupReport {
 }
 
 #[test]
-fn failover_applies_only_while_waiting_for_unreachable_leader() {
+fn forced_failover_is_allowed_only_while_group_waits_for_unreachable_leader() {
     let guarded = abandoned("web1", Some(NUMBER));
     let released = LockState::Released { index: 7 };
     let held = LockState::Held {
@@ -122,7 +122,7 @@ fn failover_probes_every_host_that_may_have_been_leader() {
 }
 
 #[test]
-fn failover_requires_known_vip_and_uses_interface_only_on_candidates() {
+fn forced_failover_is_refused_when_no_vip_is_known() {
     let lock = abandoned("web1", Some(NUMBER));
     let wait = |daemon: Option<&GroupReport>| plan::wait(&lock, None, daemon, &[], |_| false);
     assert_eq!(wait(None), Err(Refusal::NoAddress));

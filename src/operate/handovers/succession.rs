@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_removal_fails_only_if_leader_cancels_step_down() {
+    fn vip_removal_counts_as_failed_when_leader_cancels_its_step_down() {
         let removal_after = |reads: &[(&str, bool)]| {
             let view = GroupView {
                 session: Some(SessionId::new("old")),
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn successor_is_pending_until_it_writes_voter_list_or_history() {
+    fn handover_is_incomplete_until_successor_records_its_peers_or_the_move() {
         for (lists_voters, records_move, has_list, moved_to, is_open) in [
             (true, false, false, None, true),
             (true, false, true, None, false),

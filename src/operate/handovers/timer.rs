@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn direct_handover_reports_no_leaderless_time() {
+    fn handover_without_a_free_lock_in_between_reports_no_leaderless_time() {
         let mut timer = HandoverTimer::new(Some(SessionId::new("a")));
         assert_eq!(timer.see(ms(100), &held("a")), None);
         let passed = timer.see(ms(210), &held("b")).unwrap();

@@ -52,7 +52,7 @@ mod tests {
     use crate::operate::group::alone;
 
     #[test]
-    fn command_waits_for_voters_only_if_eligible_peer_exists() {
+    fn command_waits_for_peer_lease_support_only_if_a_suitable_peer_exists() {
         let lacks_with = |leader: Option<&str>, role: HostRole, voters: &[&str]| {
             let host = |host: &str, role| HostView {
                 host: host.to_owned(),

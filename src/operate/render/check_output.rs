@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn before_output_matches_only_messages_quoting_health_check() {
+    fn check_output_is_stripped_only_from_health_check_messages() {
         for state in [
             "check 'web' is critical",
             "check web is critical since 2026-11-22T12:04:05Z",

@@ -418,7 +418,7 @@ async fn play(
 }
 
 #[tokio::test(start_paused = true)]
-async fn command_outcome_is_unaffected_by_group_count_or_one_failed_read() {
+async fn command_result_does_not_depend_on_number_of_groups_or_one_failed_read() {
     let drain = OperatorCommand::Drain(Some("web1".to_owned()));
     let resume = OperatorCommand::Resume(Some("web1".to_owned()));
     let to = |host: &str| OperatorCommand::Switchover {
@@ -463,7 +463,7 @@ async fn assert_ends(command: OperatorCommand, daemons: Daemons, outage: Outage,
 }
 
 #[tokio::test(start_paused = true)]
-async fn switchover_survives_outage_only_after_new_leader_was_seen() {
+async fn switchover_succeeds_if_store_fails_after_new_leader_was_seen() {
     let command = OperatorCommand::Switchover {
         to: Some("web2".to_owned()),
         groups: Vec::new(),
@@ -474,7 +474,7 @@ async fn switchover_survives_outage_only_after_new_leader_was_seen() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn drain_survives_outage_only_after_new_leader_was_seen() {
+async fn drain_succeeds_if_store_fails_after_new_leader_was_seen() {
     let command = OperatorCommand::Drain(Some("web1".to_owned()));
     assert_ends(command.clone(), Daemons::Follow, Outage::AfterResult, true).await;
     assert_ends(command.clone(), Daemons::Follow, Outage::AfterWrite, false).await;
@@ -482,14 +482,14 @@ async fn drain_survives_outage_only_after_new_leader_was_seen() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn drain_fails_if_host_keeps_group_that_it_gained_meanwhile() {
+async fn drain_fails_if_host_acquires_and_keeps_another_group_during_the_drain() {
     let command = OperatorCommand::Drain(Some("web1".to_owned()));
     let (is_well, _, _) = play(&config(3), &command, Daemons::GainOneGroup, Outage::Never).await;
     assert!(!is_well);
 }
 
 #[tokio::test(start_paused = true)]
-async fn resume_survives_outage_after_its_write() {
+async fn resume_succeeds_if_store_fails_after_its_write() {
     let command = OperatorCommand::Resume(Some("web1".to_owned()));
     assert_ends(command, Daemons::HaveFollowed, Outage::AfterWrite, true).await;
 }

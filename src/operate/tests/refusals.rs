@@ -78,7 +78,7 @@ fn draining_unknown_host_lists_known_hosts() {
 }
 
 #[test]
-fn why_not_ready_is_none_for_healthy_leader_and_candidate() {
+fn healthy_leader_and_candidate_have_no_reason_for_being_unready() {
     let view = seen("desk", usual());
     let why = |host| refuse::why_not_ready(&view, host);
     assert_eq!((why("web1"), why("web2")), (None, None));

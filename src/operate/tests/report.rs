@@ -79,7 +79,7 @@ fn status_details_are_shown_only_with_verbose() {
 }
 
 #[test]
-fn shared_fix_is_printed_once() {
+fn remedy_shared_by_several_problems_is_printed_once() {
     let mut first = seen("desk", usual());
     let reason = |what, fix| State::AtRisk.because(Kind::Route, what, fix);
     first.verdict.state = State::AtRisk;
@@ -104,7 +104,7 @@ fn shared_fix_is_printed_once() {
 }
 
 #[test]
-fn group_lacks_health_check_only_if_no_host_has_one() {
+fn missing_health_check_is_reported_only_if_no_host_in_group_has_one() {
     let lacks = |checks: &[(&str, &str)]| {
         let mut group = usual();
         for (host, checks) in checks {
@@ -124,7 +124,7 @@ fn group_lacks_health_check_only_if_no_host_has_one() {
 }
 
 #[test]
-fn concurrent_readers_keep_wording_of_their_own_store() {
+fn concurrent_status_readers_each_use_consul_or_etcd_terms_of_their_own_store() {
     // Both entries use Consul's wording, because the choice also affects other tests in this
     // process.
     static STORES: [wording::Wording; 2] = [wording::CONSUL, wording::CONSUL];

@@ -87,7 +87,7 @@ fn status_predicts_takeover_time_after_leader_death() {
 }
 
 #[test]
-fn local_daemon_supplies_unfit_reason_if_session_is_shared() {
+fn local_daemon_explains_why_host_cannot_lead_when_groups_share_a_session() {
     let own = GroupReport {
         session: Some("shared".to_owned()),
         candidate: false,

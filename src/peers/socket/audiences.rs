@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leader_entry_is_removed_with_last_listener() {
+    fn subscription_to_leader_is_removed_when_its_last_listener_leaves() {
         let (mut audiences, leader) = (Audiences::default(), SessionId::new("db1"));
         audiences.join(leader.clone(), 1, 'a');
         audiences.join(leader.clone(), 2, 'b');

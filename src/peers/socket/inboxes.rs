@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn heartbeat_wakes_only_groups_of_its_leader() {
+    fn heartbeat_wakes_only_the_groups_led_by_its_sender() {
         let (mut inboxes, groups) = groups(3);
         inboxes.put_heartbeat(heartbeat(1));
         let woken = groups
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn heartbeats_of_followed_leaders_survive_eviction() {
+    fn full_heartbeat_cache_never_evicts_leaders_of_local_groups() {
         let (mut inboxes, _groups) = groups(100);
         for of in (1_000..2_000).chain(0..1_000) {
             inboxes.put_heartbeat(heartbeat(of));

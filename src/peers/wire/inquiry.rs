@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn inquiry_parses_only_exact_length_request() {
+    fn inquiry_datagram_with_wrong_length_is_rejected() {
         let inquiry = Inquiry {
             group: GroupId(1),
             nonce: 2,

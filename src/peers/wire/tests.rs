@@ -176,7 +176,7 @@ fn signing_requires_lowercase_uuid_session_ids() {
 }
 
 #[test]
-fn times_are_rounded_up() {
+fn durations_in_datagrams_are_rounded_up() {
     for (time, expected) in [
         (Duration::ZERO, 0),
         (Duration::from_nanos(1), 1),

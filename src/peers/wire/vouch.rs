@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn vouch_verifies_only_unmodified_and_with_same_secret() {
+    fn lease_promise_datagram_is_rejected_if_modified_or_signed_with_other_secret() {
         let (ours, theirs) = (Key::new(&Secret([1; 32])), Key::new(&Secret([2; 32])));
         let kinds = [
             VoterKind::Seldom,

@@ -55,7 +55,7 @@ fn join_file_from_0_5_installs_same_files_with_and_without_etcd_member() {
 }
 
 #[test]
-fn join_file_from_0_6_matches_recorded_vip_changes() {
+fn vip_changes_in_join_file_from_0_6_are_still_recognised() {
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/0.6.0");
     let (join, then) = (
         read(&samples.join("lb1.join")).unwrap(),

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn member_is_removable_only_if_majority_agrees_without_it() {
+    fn etcd_member_can_be_removed_only_if_majority_of_other_members_agree() {
         assert_eq!(["777", "7777-"].map(judge), [(true, true); 2]);
         assert_eq!(["7", "77-", "767", "777-"].map(judge), [(true, false); 4]);
         assert_eq!(["-77", "677", "--777"].map(judge), [(false, true); 3]);

@@ -81,7 +81,7 @@ mod tests {
     use crate::status::verdict::State;
 
     #[test]
-    fn problem_is_persistent_only_if_seen_at_every_check() {
+    fn problem_counts_as_persistent_after_appearing_in_every_consecutive_check() {
         let mut symptoms = Symptoms::default();
         let looks = [
             (0, Kind::StoreQuorum),

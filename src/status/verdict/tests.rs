@@ -144,7 +144,7 @@ fn assert_only(verdict: &Verdict, state: State, kind: Kind, machine: Option<&str
 }
 
 #[test]
-fn failover_estimate_includes_raft_election_only_if_leader_hosts_raft_leader() {
+fn failover_estimate_includes_raft_election_when_vip_leader_also_runs_raft_leader() {
     let sound = Site::sound().verdict();
     assert_eq!(
         (sound.state, sound.within_ms, sound.unchecked.len()),
@@ -155,7 +155,7 @@ fn failover_estimate_includes_raft_election_only_if_leader_hosts_raft_leader() {
 }
 
 #[test]
-fn group_is_not_ready_unless_store_survives_any_machine_failure() {
+fn group_is_at_risk_if_one_machine_failure_would_break_store_quorum() {
     let off = after(|site| site.servers.voters[2].is_up = Some(false));
     assert_only(&off, AtRisk, Kind::StoreQuorum, Some("a"));
     assert!(!off.replaces_leader);
@@ -229,7 +229,7 @@ fn host_report_is_ignored_if_malformed_or_from_old_session_or_role() {
 }
 
 #[test]
-fn leader_without_voters_is_at_risk() {
+fn group_is_at_risk_when_no_peer_can_extend_leaders_lease() {
     assert_only(
         &after(|site| site.keys.remove("voters")),
         AtRisk,
@@ -304,7 +304,7 @@ fn certificate_expiry_warning_scales_with_lifetime() {
 }
 
 #[test]
-fn prefer_mode_requires_healthy_leader_and_one_healthy_standby() {
+fn group_in_health_mode_prefer_is_ready_when_leader_and_a_standby_are_healthy() {
     for (hosts, state) in [(&["a"][..], AtRisk), (&["b"], Ready), (&["b", "c"], AtRisk)] {
         let verdict = after(|site| {
             for host in hosts {
@@ -356,7 +356,7 @@ fn remedy_for_missing_third_host_is_to_switch_it_on() {
 }
 
 #[test]
-fn remedy_is_to_start_daemon_if_missing_hosts_store_server_is_up() {
+fn remedy_is_to_start_daemon_when_missing_host_still_runs_its_store_server() {
     let verdict = after(|site| {
         site.stop("c");
         site.servers.voters[2].name = "c".to_owned();
@@ -366,7 +366,7 @@ fn remedy_is_to_start_daemon_if_missing_hosts_store_server_is_up() {
 }
 
 #[test]
-fn vip_firewall_is_listed_as_unchecked_without_service_port() {
+fn firewall_is_listed_as_unchecked_when_no_service_port_is_configured() {
     for is_health_port in [false, true] {
         let verdict = after(|site| {
             let network = json!({"service-port": 80, "is-health-port": is_health_port});
@@ -378,7 +378,7 @@ fn vip_firewall_is_listed_as_unchecked_without_service_port() {
 }
 
 #[test]
-fn no_standby_remedy_prefers_resuming_drained_host() {
+fn remedy_for_missing_standby_is_to_resume_the_drained_host() {
     let verdict = after(|site| {
         site.stop("b");
         site.keys.insert("drain/c".to_owned(), json!(""))
@@ -436,7 +436,7 @@ fn reason_codes_of_versions_0_7_and_0_8_are_unchanged() {
 }
 
 #[test]
-fn remedy_for_manual_vip_mentions_wait_for_lost_leader() {
+fn remedy_for_manually_added_vip_suggests_forced_failover_if_old_leader_is_awaited() {
     for list in [None, Some(ListNumber(NonZero::<u32>::MIN))] {
         let mut verdict = judge(&Facts {
             election: Some(Election {
@@ -463,7 +463,7 @@ fn remedy_for_manual_vip_mentions_wait_for_lost_leader() {
 }
 
 #[test]
-fn leaderless_verdict_is_unknown_while_another_host_has_manual_vip() {
+fn leaderless_group_is_unknown_while_another_host_has_manually_added_vip() {
     let why = crate::status::reported::Statement::read("", &["foreign-address".to_owned()]);
     let verdict = judge(&Facts {
         election: Some(Election {
@@ -564,7 +564,7 @@ fn remedies_suggest_init_and_join_only_for_private_etcd() {
 }
 
 #[test]
-fn monitoring_line_mentions_manual_vip_even_if_another_group_is_worse() {
+fn monitoring_line_mentions_manually_added_vip_even_if_another_group_is_worse() {
     let down = Verdict::of(State::Down.because(Kind::NoLeader, "nobody leads", "switch on lb1"));
     let mut served = down.clone();
     served.add_hand_made("192.0.2.10", None, true);
@@ -576,7 +576,7 @@ fn monitoring_line_mentions_manual_vip_even_if_another_group_is_worse() {
 }
 
 #[test]
-fn reason_from_json_gets_general_kind_and_keeps_unknown_code() {
+fn reason_parsed_from_json_keeps_code_unknown_to_this_version() {
     let written = Down.because(Kind::NotUp, "what", "remedy");
     let read: Reason = serde_json::from_value(json!(written)).unwrap();
     assert!(written.is(Kind::NotUp) && written.is(Kind::NoAddress));

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn source_prefers_same_subnet_and_skips_vips_and_tentative() {
+    fn probe_source_address_is_in_same_subnet_and_never_a_vip_or_tentative() {
         for (own, asked, expected) in [
             ("10.1.0.1/24 10.0.0.1/24", "10.0.0.9", "10.0.0.1 near"),
             ("10.1.0.1/24 10.2.0.1/24", "10.0.0.9", "10.1.0.1"),

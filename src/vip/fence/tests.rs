@@ -120,7 +120,7 @@ async fn release(fence: &AddressFence<Kernel>, address: IpAddr) {
 
 /// The test runs all its tasks on one thread, as the daemon does for all groups.
 #[tokio::test]
-async fn blocked_fence_change_delays_only_its_own_vip() {
+async fn blocked_nftables_update_for_one_vip_does_not_delay_other_vips() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
     let end = clock::now() + WAIT_TIMEOUT;
@@ -157,7 +157,7 @@ async fn blocked_fence_change_delays_only_its_own_vip() {
 }
 
 #[tokio::test]
-async fn unmute_waits_until_kernel_releases_vip() {
+async fn unblocking_a_vip_waits_until_kernel_has_applied_the_change() {
     let (kernel, fence) = open();
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();
@@ -171,7 +171,7 @@ async fn unmute_waits_until_kernel_releases_vip() {
 }
 
 #[tokio::test]
-async fn mute_at_fails_if_kernel_is_busy_past_lease_end() {
+async fn setting_fence_deadline_fails_if_kernel_stays_busy_beyond_lease_end() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
     for _ in 0..2 {
@@ -183,7 +183,7 @@ async fn mute_at_fails_if_kernel_is_busy_past_lease_end() {
 }
 
 #[tokio::test]
-async fn failed_restore_is_reported_until_it_succeeds() {
+async fn failure_to_restore_nftables_rules_is_reported_until_retry_succeeds() {
     let (kernel, fence) = open();
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();
@@ -220,7 +220,7 @@ async fn failed_restore_is_reported_until_it_succeeds() {
 
 /// A restarted daemon may find its VIP on the interface, but does not know when its lease expires.
 #[tokio::test]
-async fn inherited_vip_is_muted_after_fence_is_restored() {
+async fn vip_of_previous_process_is_blocked_when_nftables_rules_are_restored() {
     let (kernel, fence) = open();
     fence.inherit(&eth0(), address());
     let removed = async {
@@ -236,7 +236,7 @@ async fn inherited_vip_is_muted_after_fence_is_restored() {
 }
 
 #[tokio::test]
-async fn exempt_vip_is_released_again_after_restore() {
+async fn exempt_vip_stays_unblocked_when_nftables_rules_are_restored() {
     let (kernel, fence) = open();
     let [gone, fenced_again] = ["192.0.2.10", "192.0.2.11"].map(|address| address.parse().unwrap());
     for address in [address(), gone, fenced_again] {
@@ -258,7 +258,7 @@ async fn exempt_vip_is_released_again_after_restore() {
 }
 
 #[tokio::test]
-async fn prolong_does_not_block_and_pins_vip_later() {
+async fn extending_fence_deadline_does_not_block_while_kernel_is_busy() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
     fence
@@ -271,7 +271,7 @@ async fn prolong_does_not_block_and_pins_vip_later() {
 }
 
 #[tokio::test]
-async fn stale_prolong_does_not_override_newer_lease_end() {
+async fn outdated_extension_does_not_override_newer_fence_deadline() {
     let (_, fence) = open();
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn lifetime_exceeds_lease_only_with_fence() {
+    fn address_lifetime_may_exceed_lease_only_with_nftables_fence() {
         assert_eq!(seconds(request(0, 1900, true)), Some(3));
         assert_eq!(seconds(request(0, 1900, false)), Some(1));
     }
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn configured_lifetime_is_refreshed_at_fixed_half_intervals() {
+    fn configured_address_lifetime_is_refreshed_at_half_its_length() {
         for (added, lease) in [(100, 0), (4900, 0), (100, 1), (4900, 1)] {
             let mut given = quiet(added, true)[lease].grant().unwrap();
             let mut renewed = Vec::new();
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn covered_until_agrees_with_is_met_by() {
+    fn predicted_refresh_time_matches_check_whether_address_lifetime_suffices() {
         let kinds: [fn(u64) -> Request; 2] =
             [|now| request(now, 790, true), |now| quiet(now, true)[0]];
         for request in kinds {
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn configured_lifetime_is_shortened_when_fence_is_lost() {
+    fn address_lifetime_is_shortened_when_nftables_fence_is_lost() {
         for (before, after) in quiet(0, true).into_iter().zip(quiet(100, false)) {
             assert!(!after.is_met_by(before.grant().unwrap()));
             assert_eq!([before, after].map(seconds), [Some(10), Some(1)]);

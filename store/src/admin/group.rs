@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_entry_still_drains_or_registers_host() {
+    fn malformed_drain_or_candidate_entry_still_takes_effect() {
         let keys = vec![
             key("web/candidates/gone", "", None),
             key("web/candidates/odd", "?", Some("s")),

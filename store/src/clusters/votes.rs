@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn reload_keeps_majority_cluster_and_can_resolve_tie() {
+    fn config_reload_keeps_chosen_cluster_and_can_resolve_a_tie() {
         for (before, labels, after, expected) in [
             ("A1 B1", "DEF", "D2 E2 F1", "F"),
             ("A1 B2", "B", "B2", "B"),

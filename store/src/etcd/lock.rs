@@ -350,7 +350,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn overwritten_trigger_key_does_not_give_free_lock_to_our_session() {
+    fn overwriting_leader_key_does_not_make_our_session_holder_of_a_free_lock() {
         let key = |name: &str, value: &str, changed, lease| KeyValue {
             key: name.to_owned(),
             value: value.into(),

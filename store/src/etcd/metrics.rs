@@ -83,7 +83,7 @@ mod tests {
     /// The metrics pages are synthetic, with values taken from the source code of these etcd
     /// versions.
     #[test]
-    fn peers_with_positive_count_are_connected_in_every_etcd_version() {
+    fn connected_peers_are_parsed_from_metrics_of_each_etcd_version() {
         for (version, heartbeat) in [("3.5.16", 60), ("3.6.14", 40), ("3.7.1", 4)] {
             let page = format!(
                 r#"etcd_network_active_peers{{Local="a",Remote="b"}} 0

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn endpoint_is_obsolete_only_if_responding_endpoints_match_member_addresses() {
+    fn dead_endpoint_is_reported_as_obsolete_if_it_is_not_a_cluster_member() {
         let at = |last: u8| IpAddr::from([192, 0, 2, last]);
         let count = |endpoints: [(u8, bool); 2]| {
             let endpoints = endpoints.map(|(last, has_answered)| (Some(at(last)), has_answered));

@@ -510,7 +510,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn dead_member_with_long_hedge_delay_fails_at_most_one_call() {
+    async fn dead_member_is_avoided_after_one_call_even_if_that_call_times_out() {
         for (timeout, expected) in [(4, Some('2')), (1, None)] {
             let transport = three_members();
             let call = async |member: &Member| match member.label.chars().last().unwrap() {

@@ -52,7 +52,7 @@ fn deposed(leader: &str, second: u64) -> Event {
 }
 
 #[test]
-fn witness_adds_cause_before_or_after_new_leader() {
+fn third_host_can_record_failover_cause_before_or_after_new_leader_writes() {
     let (witness, new) = ([deposed("a", 4)], [began(5, Some("a"), Sign::Released)]);
     assert_eq!(
         after(&[("c", &witness), ("b", &new)]),
@@ -65,7 +65,7 @@ fn witness_adds_cause_before_or_after_new_leader() {
 }
 
 #[test]
-fn late_cause_from_witness_is_not_added_to_next_move() {
+fn failover_cause_recorded_late_is_not_attached_to_the_next_move() {
     let writes: [(_, &[_]); 4] = [
         ("a", &[began(5, Some("a"), Sign::Released)]),
         ("c", &[deposed("a", 4)]),
@@ -76,7 +76,7 @@ fn late_cause_from_witness_is_not_added_to_next_move() {
 }
 
 #[test]
-fn planned_move_does_not_inherit_silence_that_leader_survived() {
+fn planned_move_is_not_blamed_on_earlier_heartbeat_loss() {
     for (event, cause) in [
         (Event::Switchover(None), "a>b a switchover was requested"),
         (Event::Drained, "a>b a was drained"),
@@ -205,7 +205,7 @@ fn history_from_released_versions_round_trips() {
 }
 
 #[test]
-fn switchover_names_only_the_author_of_its_own_request() {
+fn history_attributes_switchover_only_to_user_who_made_that_request() {
     let requesters = Requesters {
         drain: None,
         switchover: Some((7, "ada@a".to_owned())),

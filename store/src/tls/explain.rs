@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn unfit_ca_is_reported_as_cause() {
+    fn invalid_ca_certificate_is_reported_as_cause_of_tls_error() {
         let error = format!("{INVALID}{UNFIT}'ca' lacks CA:TRUE");
         let causes = Server::Etcd.explain(&error, false, true).unwrap().causes;
         assert!(matches!(causes[..], [Cause::Tls { .. }, Cause::UnfitCa]));

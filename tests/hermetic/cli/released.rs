@@ -129,7 +129,7 @@ fn meaning(cli: &Cli) -> String {
 }
 
 #[test]
-fn command_lines_keep_their_meaning() {
+fn command_lines_of_earlier_releases_keep_their_meaning() {
     for line in LINES.trim().lines() {
         let (typed, expected) = line.split_once(" => ").unwrap();
         let cli = good(&Vec::from_iter(typed.split_whitespace()));
@@ -138,7 +138,7 @@ fn command_lines_keep_their_meaning() {
 }
 
 #[test]
-fn setup_lines_are_accepted_and_start_no_daemon() {
+fn setup_commands_of_earlier_releases_parse_without_starting_daemon() {
     for line in SETUP.trim().lines() {
         let cli = good(&Vec::from_iter(line.split_whitespace()));
         assert!(cli.command.is_none() && !cli.is_daemon(), "{line}");
@@ -148,7 +148,7 @@ fn setup_lines_are_accepted_and_start_no_daemon() {
 /// Both orders occur: `vip-elector-renew` puts a subcommand before a unit's flags, and a command
 /// that reuses a running daemon's flags puts them first.
 #[test]
-fn every_command_accepts_flags_of_daemon_on_either_side() {
+fn daemon_flags_are_accepted_before_and_after_every_subcommand() {
     // Skip the flags that select the config source, which have their own rules for being combined.
     let apart = ["Configuration files", "Instead of a file"].map(Some);
     let flags = vip_elector::cli::daemon_flags();

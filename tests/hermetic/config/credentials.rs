@@ -64,7 +64,7 @@ fn explicit_settings_override_systemd_credentials() {
 }
 
 #[test]
-fn explicit_certificate_is_not_paired_with_systemd_credential_key() {
+fn explicit_certificate_is_not_paired_with_key_from_systemd_credentials() {
     let refusal = all()
         .file("/cert", PEM_CERTIFICATE)
         .variable("CONSUL_CLIENT_CERT", "/cert")

@@ -89,7 +89,7 @@ fn invalid_consul_address_is_rejected_with_advice() {
 /// A URL path in `dcs-endpoints` is ignored to match vip-manager, which does not support a proxy in
 /// front of Consul.
 #[test]
-fn url_path_is_ignored_only_in_dcs_endpoints() {
+fn url_path_is_ignored_in_dcs_endpoints_but_kept_in_consul_address() {
     let (proxy, plain) = ("http://127.0.0.1:8500/v1/kv", "http://127.0.0.1:8500");
     let by_file = Host::minimal(&format!("dcs-endpoints: {proxy}\n"));
     let by_variable = Host::minimal("").variable("VIP_DCS_ENDPOINTS", proxy);

@@ -62,7 +62,7 @@ fn store_is_selected_by_flag_variable_or_file() {
 }
 
 #[test]
-fn missing_dcs_type_means_etcd_unless_endpoint_has_consul_port() {
+fn dcs_type_defaults_to_etcd_or_to_consul_if_endpoint_has_consul_port() {
     let with = |endpoint| Host::with_file(format!("trigger-key: a\ndcs-endpoints: {endpoint}\n"));
     let config = with("http://10.0.0.1:2379").good();
     assert_eq!(config.store, StoreKind::Etcd);
@@ -183,7 +183,7 @@ const SHARED: &str = "dcs-endpoints: [https://a:2379, b]\netcd-user: reader\netc
      etcd-ca-file: /ca\netcd-cert-file: /unread\netcd-key-file: /unread\n";
 
 #[test]
-fn vip_manager_etcd_credentials_are_ignored_except_ca() {
+fn etcd_credentials_of_vip_manager_are_ignored_but_its_ca_is_used() {
     let config = etcd(SHARED).file("/ca", PEM_CA).good();
     assert!(config.access.http_auth.is_none() && config.access.tls.identity.is_none());
     assert_eq!(config.access.tls.roots, [PEM_CA.as_bytes()]);
@@ -191,7 +191,7 @@ fn vip_manager_etcd_credentials_are_ignored_except_ca() {
 }
 
 #[test]
-fn own_etcd_credentials_are_used_and_silence_warnings() {
+fn etcd_credentials_in_vip_elector_settings_are_used_without_warnings() {
     let config = etcd(SHARED)
         .variable("ETCDCTL_USER", "vip")
         .variable("CREDENTIALS_DIRECTORY", "/c")

@@ -111,7 +111,7 @@ fn empty_health_value_in_file_is_refused() {
 }
 
 #[test]
-fn empty_flag_or_check_id_only_warns() {
+fn empty_health_flag_or_check_id_causes_warning_rather_than_error() {
     for (name, ..) in CHECKS {
         assert_warns(&own("").argument(format!("--{name}=")), name, "empty");
     }
@@ -121,7 +121,7 @@ fn empty_flag_or_check_id_only_warns() {
 }
 
 #[test]
-fn repeated_health_flag_is_refused_if_value_is_lost() {
+fn repeated_health_flag_is_rejected_if_it_would_drop_a_check() {
     let others = [
         ("health-ca-file", "/a", "/b"),
         ("health-fall", "1", "2"),
@@ -142,7 +142,7 @@ fn repeated_health_flag_is_refused_if_value_is_lost() {
 }
 
 #[test]
-fn repeated_flag_is_accepted_if_no_health_value_is_lost() {
+fn repeated_health_flag_is_accepted_if_last_value_includes_earlier_ones() {
     for arguments in [
         &["--health-port=1", "--health-port", "1"][..],
         &["--health-port=", "--health-port=1"],
@@ -175,7 +175,7 @@ fn overridden_health_check_causes_warning() {
 }
 
 #[test]
-fn health_environment_variable_warns_unless_also_given_as_flag() {
+fn unsupported_health_environment_variable_causes_warning() {
     for variable in ["VIP_HEALTH_UNIT", "VIP_ELECTOR_HEALTH_UNIT"] {
         let host = own("").variable(variable, "a");
         assert_warns(&host, "health-unit", "is not read");

@@ -24,7 +24,7 @@ fn machine_file_supplies_host_name_ip_and_interface() {
 }
 
 #[test]
-fn interface_is_inferred_only_with_machine_file_and_unique_subnet() {
+fn interface_is_inferred_from_vip_subnet_when_machine_file_exists() {
     let whole = SHARED.replace("machine-file", "#") + "dcs-type: consul\n";
     assert!(host(&whole).refusal().contains("interface"));
 
@@ -45,7 +45,7 @@ fn interface_is_inferred_only_with_machine_file_and_unique_subnet() {
 }
 
 #[test]
-fn local_file_overrides_shared_file_except_trigger_key() {
+fn local_file_overrides_shared_config_but_cannot_change_trigger_key() {
     let with = |local| host(SHARED).file("/etc/v/local/api.yml", local);
     let config =
         with("interface: bond0\nvip-elector: {priority: 7, peer-listen: '10.2.0.1:9'}").good();

@@ -296,7 +296,7 @@ fn short_lock_delay_causes_no_config_warning() {
 }
 
 #[test]
-fn lock_delay_exceeds_vip_manager_interval_or_warns() {
+fn lock_delay_not_longer_than_vip_manager_interval_causes_warning() {
     for (interval, typed, lock_delay, warned) in [
         ("1000", None, 2000, 0),
         ("250", None, 1250, 0),

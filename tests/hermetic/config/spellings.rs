@@ -12,7 +12,7 @@ fn with_own(line: &str) -> Host {
 }
 
 #[test]
-fn other_spelling_in_file_or_flag_gives_same_settings() {
+fn equivalent_value_spellings_in_file_or_flag_give_same_settings() {
     for (name, typed, canonical) in [
         ("log-level", "DEBUG", "debug"),
         ("health-mode", "Prefer", "prefer"),
@@ -38,7 +38,7 @@ fn other_spelling_in_file_or_flag_gives_same_settings() {
 }
 
 #[test]
-fn other_spelling_in_environment_gives_same_settings() {
+fn equivalent_value_spellings_in_environment_give_same_settings() {
     for (variable, typed, canonical) in [
         ("VIP_DCS_TYPE", "ETCD", "etcd"),
         ("VIP_MANAGER_TYPE", "Basic", "basic"),

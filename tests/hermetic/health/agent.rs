@@ -25,7 +25,7 @@ async fn polled(agent: &Server) {
 }
 
 #[tokio::test]
-async fn critical_check_without_output_is_tolerated_only_after_agent_disconnect() {
+async fn critical_check_without_output_is_tolerated_right_after_agent_disconnect() {
     for (trouble, expected) in [
         (server::BREAK, Health::Unknown),
         (500, Health::Bad(CRITICAL.into())),

@@ -154,7 +154,7 @@ fn sighup_during_startup_is_deferred_and_then_handled() {
 }
 
 #[test]
-fn commands_use_loaded_config_if_only_file_has_typo() {
+fn commands_use_config_of_running_daemon_when_sole_config_file_has_typo() {
     for flag in ["--vip-manager-config=a.yml", "--config-dir=."] {
         let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
         let folder = folder.path();
@@ -268,7 +268,7 @@ fn doctor_reports_typo_once_and_checks_running_daemon() {
 }
 
 #[test]
-fn doctor_prints_findings_that_daemons_share_once() {
+fn doctor_prints_finding_only_once_when_several_daemons_share_it() {
     // Only root can read a running daemon's flags from `/proc`.
     if !geteuid().is_root() {
         return;

@@ -85,7 +85,7 @@ fn status_and_history_cover_all_daemons() {
 }
 
 #[test]
-fn vip_selects_its_daemon() {
+fn vip_argument_selects_the_daemon_that_manages_it() {
     let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
     let folder = folder.path();
     let _daemons = [1, 2].map(|number| start(folder, number, "consul", &consul.url));

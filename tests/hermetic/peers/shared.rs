@@ -67,7 +67,7 @@ async fn shared_heartbeat_is_sent_once_and_received_by_all_groups() {
 /// A stopping voter waits until the heartbeats show that no group still has a short lease, so a
 /// shared heartbeat must carry the shortest timeout.
 #[tokio::test]
-async fn shared_heartbeat_carries_shortest_recent_timeout_of_any_group() {
+async fn heartbeat_shared_by_groups_advertises_their_shortest_timeout() {
     let interval = Duration::from_millis(200);
     let (ours, theirs) = (Host::new().await, Host::new().await);
     let (contact, mut hearer, _, _) = theirs.deliver();
@@ -224,7 +224,7 @@ async fn newest_heartbeat_is_delivered_before_query_about_leader() {
 }
 
 #[tokio::test]
-async fn queries_rotate_among_few_groups_of_large_process() {
+async fn queries_about_leader_wake_only_a_few_groups_in_rotation() {
     let Host { contact, post, .. } = Host::new().await;
     let interval = Duration::from_secs(60);
     let listens_to = Some(heartbeat(1).leader);

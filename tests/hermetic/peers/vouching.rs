@@ -16,7 +16,7 @@ fn asking(sequence: u64, question: u64) -> Datagram {
 }
 
 #[tokio::test]
-async fn vouch_is_accepted_only_from_requested_voter() {
+async fn lease_promise_is_accepted_only_from_peer_that_was_asked() {
     let voter = Host::new().await;
     voter.post.set_beside_store_leader(true);
     let (leader, mut leader_box, counts, _) = Host::new().await.deliver();
@@ -39,7 +39,7 @@ async fn vouch_is_accepted_only_from_requested_voter() {
 }
 
 #[tokio::test]
-async fn groups_sharing_secret_vouch_in_one_datagram() {
+async fn lease_promises_of_groups_sharing_a_secret_are_sent_in_one_datagram() {
     const GROUPS: u64 = 3;
     let interval = Duration::from_millis(100);
     let voter = Host::new().await;
@@ -86,7 +86,7 @@ async fn groups_sharing_secret_vouch_in_one_datagram() {
 }
 
 #[tokio::test]
-async fn socket_vouches_only_while_delegated_and_informs_group() {
+async fn socket_task_answers_lease_requests_for_group_until_group_takes_over_again() {
     let interval = Duration::from_secs(60);
     let Host { contact, post, .. } = Host::new().await;
     let mut voter = post.open_shared(&contact.secret, interval, GroupId(1));

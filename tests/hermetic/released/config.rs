@@ -8,7 +8,7 @@ use super::release::{EARLY_V0_6, EARLY_V0_7, Release, V0_1, V0_2, V0_3, V0_4, V0
 use crate::config::Host;
 
 #[test]
-fn options_keep_their_values() {
+fn options_of_earlier_releases_keep_their_values() {
     for name in [
         "every-option",
         "older-names",

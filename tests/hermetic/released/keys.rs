@@ -28,7 +28,7 @@ fn later(moment: &str) -> impl Iterator<Item = Keys> {
 }
 
 #[test]
-fn held_lock_names_leader_and_voter_list() {
+fn held_lock_from_earlier_release_yields_leader_and_peer_list() {
     for (release, keys) in full_groups() {
         let group = keys.group();
         let list = group.voters.map(|read| read.voters.number);
@@ -65,7 +65,7 @@ fn voters(keys: &Keys) -> Voters {
 }
 
 #[test]
-fn voter_list_has_machine_and_address_of_each_host() {
+fn peer_list_from_earlier_release_has_machine_id_and_address_of_each_host() {
     for (release, keys) in full_groups().filter(|(release, _)| ![V0_1, V0_2].contains(release)) {
         let (voters, web3) = (voters(&keys), &keys.group().candidates[1]);
         assert!(voters.is_direct, "{release:?}");
@@ -79,7 +79,7 @@ fn voter_list_has_machine_and_address_of_each_host() {
 /// Version 0.2 wrote voter lists without addresses. Such a list still restricts who may take the
 /// lock, so its number and timings must be parsed.
 #[test]
-fn voter_list_without_addresses_is_parsed() {
+fn peer_list_without_addresses_is_parsed() {
     let voters = voters(&Keys::load(V0_2, "consul.json"));
     assert_eq!(voters.number.0.get(), 2_973_061_579);
     assert_eq!(voters.lock_delay, Duration::from_millis(500));
@@ -87,7 +87,7 @@ fn voter_list_without_addresses_is_parsed() {
 }
 
 #[test]
-fn leader_only_voter_list_makes_others_wait() {
+fn peer_list_naming_only_the_leader_makes_other_hosts_wait_ten_minutes() {
     let keys = Keys::load(V0_5, "etcd-alone.json");
     let voters = voters(&keys);
     assert_eq!(voters.hosts.len(), 1);
@@ -97,7 +97,7 @@ fn leader_only_voter_list_makes_others_wait() {
 }
 
 #[test]
-fn candidates_and_witnesses_are_read() {
+fn candidate_and_witness_entries_of_earlier_releases_are_parsed() {
     for (release, keys) in full_groups() {
         let group = keys.group();
         let hosts = group.candidates.iter().chain(&group.witnesses);
@@ -121,7 +121,7 @@ fn candidates_and_witnesses_are_read() {
 }
 
 #[test]
-fn members_and_known_hosts_are_read() {
+fn member_and_known_host_entries_of_earlier_releases_are_parsed() {
     for (_, keys) in full_groups().filter(|(release, _)| ![V0_1, V0_2].contains(release)) {
         let group = keys.group();
         let members = Vec::from_iter(group.members.iter().map(|member| &*member.value));
@@ -132,7 +132,7 @@ fn members_and_known_hosts_are_read() {
 }
 
 #[test]
-fn drains_are_read() {
+fn drain_entries_of_earlier_releases_are_parsed() {
     for (release, keys) in full_groups() {
         assert_eq!(keys.group().drained, ["web2"]);
         let of_host = (release != V0_1).then(|| "vip-elector/drain/web5".to_owned());
@@ -162,7 +162,7 @@ fn status_command_shows_stored_drains() {
 }
 
 #[test]
-fn switchover_request_is_read() {
+fn switchover_request_of_earlier_release_is_parsed() {
     for keys in later("switchover").chain(Keys::of_release(V0_1)) {
         assert_eq!(keys.group().request.unwrap().to.as_deref(), Some("web3"));
     }

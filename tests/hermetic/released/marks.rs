@@ -17,7 +17,7 @@ fn marks(keys: &Keys, last: u8) -> (Option<bool>, bool) {
 }
 
 #[test]
-fn held_and_retired_vips_are_read() {
+fn active_and_retired_vip_records_of_earlier_release_are_parsed() {
     let keys = Keys::load(EARLY_V0_7, "etcd.json");
     assert_eq!(marks(&keys, 100), (Some(true), false));
     assert_eq!(marks(&keys, 101), (None, true));
@@ -32,7 +32,7 @@ fn held_and_retired_vips_are_read() {
 }
 
 #[test]
-fn resumed_vip_counts_as_new() {
+fn vip_resumed_after_retirement_is_treated_as_newly_added() {
     for file in ["consul-marks.json", "etcd-marks.json"] {
         let keys = Keys::load(V0_7, file);
         assert_eq!(marks(&keys, 100), (Some(true), false));
@@ -55,7 +55,7 @@ fn vips_that_join_removed_or_restored_are_read() {
 }
 
 #[test]
-fn retire_and_resume_write_same_keys() {
+fn retire_and_resume_commands_write_same_keys_as_earlier_release() {
     let sample = V0_7.json("consul-marks.json");
     let consul = Consul::start(&json!({"key": [], "below": sample}).to_string());
     consul.run("retire --ip 10.77.0.100");

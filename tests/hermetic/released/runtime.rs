@@ -53,7 +53,7 @@ fn lock_file_and_socket_keep_their_names() {
 }
 
 #[test]
-fn stored_session_is_adopted_unless_it_released_lock() {
+fn session_saved_by_earlier_release_is_reused_if_it_has_not_released_the_lock() {
     let directory = tempfile::tempdir().unwrap();
     let runtime = RuntimeDirectory::of(directory.path().to_str());
     let path = path(directory.path(), ".session");

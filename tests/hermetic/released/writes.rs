@@ -19,7 +19,7 @@ use super::stores::{Keys, binding};
 use super::{KEY, TIMEOUT, assert_has};
 
 #[tokio::test]
-async fn lock_and_voter_list_are_unchanged() {
+async fn lock_and_peer_list_are_written_as_in_previous_release() {
     // The newest sample of a leader-only voter list is that of 0.5.
     let leader_only = Keys::load(V0_5, "etcd-alone.json");
     for keys in Keys::of_release(PREVIOUS).into_iter().chain([leader_only]) {

@@ -246,7 +246,7 @@ fn overview_describes_each_kind_of_problem() {
 }
 
 #[test]
-fn lost_machine_is_one_problem() {
+fn lost_machine_is_reported_as_a_single_problem() {
     let mut group = led("a", &["web1", "web2"], &[]);
     hears(&mut group, Answer::Group(entries(&["web1"], &[])));
     let board = board([group]);
@@ -308,7 +308,7 @@ fn lock(state: LockState) -> LockRead {
 }
 
 #[test]
-fn start_time_of_preexisting_leader_comes_from_voter_list() {
+fn start_time_of_already_running_leader_is_read_from_its_peer_list() {
     let mut group = standby("a");
     let number = ListNumber(std::num::NonZero::new(3).unwrap());
     let mut since = |list| {

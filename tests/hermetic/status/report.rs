@@ -102,7 +102,7 @@ fn said(group: &Snapshot) -> (String, Option<String>, Option<String>) {
 }
 
 #[test]
-fn reason_for_not_leading_is_dated_from_its_onset() {
+fn reason_for_not_leading_shows_the_time_when_it_began() {
     let mut group = group("key", true);
     let mut second = 5;
     let mut when = |change: fn(&mut Status), why: &str, since: Option<u64>, word: Option<&str>| {

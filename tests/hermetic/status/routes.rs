@@ -76,7 +76,7 @@ fn readyz_requires_candidacy_and_livez_requires_running_loop() {
 }
 
 #[test]
-fn readyz_names_problems_that_do_not_decide_its_status() {
+fn readyz_body_lists_problems_that_do_not_affect_its_status_code() {
     let mut preferring = leader("a");
     then(&mut preferring, |status| {
         status.health = Health::Failing {

@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn summary_uses_last_move_and_longest_gap() {
+    fn summary_of_vip_moves_reports_total_time_and_longest_gap() {
         let start = Instant::now();
         let at = |milliseconds| start + Duration::from_millis(milliseconds);
         let address = |last| IpAddr::from([10, 77, 0, last]);

@@ -63,7 +63,7 @@ fn main() -> ExitCode {
         || many_groups().map_err(|error| chain(error.as_ref()).into()),
     ));
     trials.push(Trial::test(
-        "outage_is_unavailability_unless_consul_was_down",
+        "outage_counts_as_unavailability_only_while_consul_is_up",
         || available().map_err(|error| chain(error.as_ref()).into()),
     ));
     trials.push(Trial::test(
@@ -75,11 +75,11 @@ fn main() -> ExitCode {
         || on_etcd().map_err(|error| chain(error.as_ref()).into()),
     ));
     trials.push(Trial::test(
-        "undeclared_split_brain_fails_otherwise_passing_test",
+        "test_harness_fails_a_test_that_causes_unexpected_split_brain",
         unannounced_overlap,
     ));
     trials.push(Trial::test(
-        "pause_logged_only_by_daemon_causes_no_retry",
+        "failed_test_is_not_retried_merely_because_daemon_logged_a_pause",
         logged_pause,
     ));
     runner::main(&[Part::Consul, Part::Etcd], trials)

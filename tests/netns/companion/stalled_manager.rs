@@ -26,12 +26,32 @@ pub(super) fn trials() -> Vec<Trial> {
         Trial::test(name, move || run_on(store, manager_type, test))
     };
     vec![
-        trial("refuses_moves_on_consul", Consul, "basic", refuses_moves),
-        trial("refuses_moves_on_etcd", Etcd, "basic", refuses_moves),
-        trial("shows_two_holders_on_consul", Consul, "basic", fails),
-        trial("shows_two_holders_on_etcd", Etcd, "basic", fails),
+        trial(
+            "causes_switchover_and_drain_to_be_refused_on_consul",
+            Consul,
+            "basic",
+            refuses_moves,
+        ),
+        trial(
+            "causes_switchover_and_drain_to_be_refused_on_etcd",
+            Etcd,
+            "basic",
+            refuses_moves,
+        ),
+        trial(
+            "is_reported_as_split_brain_on_consul",
+            Consul,
+            "basic",
+            fails,
+        ),
+        trial("is_reported_as_split_brain_on_etcd", Etcd, "basic", fails),
         trial("is_ignored_with_hetzner", Consul, "hetzner", with_hetzner),
-        trial("is_not_blamed_for_lo", Consul, "basic", with_copy_on_lo),
+        trial(
+            "is_not_reported_for_vip_copy_on_loopback",
+            Consul,
+            "basic",
+            with_copy_on_lo,
+        ),
     ]
 }
 

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn next_step_clears_events_and_keeps_counters() {
+    fn one_time_status_events_are_cleared_at_next_step_and_counters_are_kept() {
         let mut notes = StatusNotes {
             overwritten: 1,
             handed_to: Some("web2".into()),

@@ -87,7 +87,7 @@ fn ms(millis: u64) -> Duration {
 }
 
 #[test]
-fn no_request_is_sent_until_vip_is_reported_off() {
+fn no_store_request_is_sent_at_startup_until_vip_is_known_to_be_absent() {
     let mut bench = Bench::start(LeaseTerms::managed(D, T));
     assert!(bench.under_way.is_empty());
     bench.on();
@@ -100,7 +100,7 @@ fn no_request_is_sent_until_vip_is_reported_off() {
 }
 
 #[test]
-fn non_lock_key_stops_machine_before_session_is_created() {
+fn election_stops_without_creating_session_if_key_is_not_a_lock() {
     let mut bench = Bench::start(LeaseTerms::companion(D, T));
     bench.answer_read(not_a_lock(5));
     assert_eq!(
@@ -119,7 +119,7 @@ fn overwritten_lock_is_marked_abandoned_after_holder_is_gone() {
 }
 
 #[test]
-fn lease_starts_at_request_not_at_response() {
+fn lease_is_counted_from_when_the_request_was_sent() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
     let asked_at = bench.now;
@@ -136,7 +136,7 @@ fn lease_starts_at_request_not_at_response() {
 }
 
 #[test]
-fn acquire_answered_after_lease_end_makes_no_leader() {
+fn host_does_not_lead_if_acquire_response_arrives_after_lease_would_have_ended() {
     let mut bench = Bench::standby(LeaseTerms::managed(ms(1000), T));
     bench.answer_read(released(6));
     bench.pass(ms(941));
@@ -165,7 +165,7 @@ fn vip_is_removed_exactly_at_lease_end() {
 }
 
 #[test]
-fn expired_leader_leads_again_after_fresh_confirmation() {
+fn leader_with_expired_lease_leads_again_after_store_confirms_its_lock() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     while bench.leads() {
         bench.pass(ms(100));
@@ -186,7 +186,7 @@ fn expired_leader_leads_again_after_fresh_confirmation() {
 }
 
 #[test]
-fn leader_confirms_lock_three_times_per_vip_lifetime() {
+fn leader_rechecks_its_lock_three_times_per_vip_lifetime() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     let mut confirms = 0;
     for _ in 0..1000 {
@@ -200,7 +200,7 @@ fn leader_confirms_lock_three_times_per_vip_lifetime() {
 }
 
 #[test]
-fn release_waits_for_current_report_that_vip_is_off() {
+fn lock_is_released_only_after_vip_removal_is_confirmed() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     let stale = bench.machine.vip_order().unwrap().version;
     bench.step(Event::Stop);
@@ -230,7 +230,7 @@ fn release_waits_for_current_report_that_vip_is_off() {
 }
 
 #[test]
-fn released_lock_is_acquired_on_watch_result_alone() {
+fn standby_acquires_lock_as_soon_as_watch_shows_it_released() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(released(7))));
@@ -238,7 +238,7 @@ fn released_lock_is_acquired_on_watch_result_alone() {
 }
 
 #[test]
-fn wait_for_abandoned_lock_starts_at_read_response() {
+fn lock_delay_is_counted_from_read_response_that_shows_lock_abandoned() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -328,7 +328,7 @@ fn standby_waits_for_leaders_longer_lock_delay() {
 }
 
 #[test]
-fn missing_key_is_created_before_wait_begins() {
+fn standby_creates_missing_lock_key_before_waiting_out_lock_delay() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(missing(6));
     assert!(bench.asks(Kind::MarkAbandoned));
@@ -344,7 +344,7 @@ fn missing_key_is_created_before_wait_begins() {
 }
 
 #[test]
-fn stop_sends_release_after_unanswered_acquire() {
+fn stopping_host_releases_lock_if_its_acquire_got_no_response() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
@@ -359,7 +359,7 @@ fn stop_sends_release_after_unanswered_acquire() {
 }
 
 #[test]
-fn late_acquire_is_found_by_watch_and_confirmed_by_read() {
+fn host_leads_after_timed_out_acquire_once_a_read_shows_it_holds_the_lock() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
@@ -371,7 +371,7 @@ fn late_acquire_is_found_by_watch_and_confirmed_by_read() {
 }
 
 #[test]
-fn response_to_failed_request_does_not_extend_lease() {
+fn late_response_to_request_that_already_failed_does_not_extend_lease() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.pass(ms(334));
     let confirm = bench.remove(Kind::Read).unwrap();
@@ -403,7 +403,7 @@ fn session_renewal_does_not_extend_lease() {
 }
 
 #[test]
-fn leader_without_voters_steps_down_when_session_is_gone() {
+fn leader_without_peer_support_steps_down_when_its_session_ends() {
     let mut bench = Bench::leader(LeaseTerms::managed(ms(9000), T));
     bench.pass(ms(3400));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
@@ -417,7 +417,7 @@ fn leader_without_voters_steps_down_when_session_is_gone() {
 }
 
 #[test]
-fn unanswered_session_creation_is_looked_up_before_retry() {
+fn host_looks_for_its_session_before_retrying_timed_out_creation() {
     let mut bench = Bench::start(LeaseTerms::companion(D, T));
     bench.answer_read(missing(5));
     bench.answer(Kind::CreateSession, Err(failure(FailureKind::Unavailable)));
@@ -449,7 +449,7 @@ fn session_creation_is_retried_while_check_is_missing_or_critical() {
 }
 
 #[test]
-fn liveness_check_passes_while_health_check_blocks_session() {
+fn liveness_check_is_still_refreshed_while_failing_health_check_prevents_a_session() {
     for (kind, is_alive) in [
         (FailureKind::CheckCritical, true),
         (FailureKind::CheckPending, true),
@@ -478,7 +478,7 @@ fn liveness_check_passes_while_health_check_blocks_session() {
 }
 
 #[test]
-fn blocked_standby_does_not_acquire_lock() {
+fn standby_does_not_acquire_lock_while_it_cannot_hold_the_vip() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.blocked();
     bench.answer_read(released(6));
@@ -488,7 +488,7 @@ fn blocked_standby_does_not_acquire_lock() {
 }
 
 #[test]
-fn blocked_leader_releases_lock_and_delays_next_acquire() {
+fn leader_releases_lock_when_it_can_no_longer_hold_the_vip() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.blocked();
     bench.off();

@@ -53,7 +53,7 @@ fn forty(leader: &str, ready: &[(&str, i32)]) -> Vec<Standing> {
 }
 
 #[test]
-fn reclaim_requires_higher_configured_and_advertised_priority() {
+fn host_preempts_only_if_its_configured_and_current_priority_are_both_higher() {
     for (own, leader, outranks) in [
         (0, -1, true),
         (0, 0, false),
@@ -70,7 +70,7 @@ fn reclaim_requires_higher_configured_and_advertised_priority() {
 }
 
 #[test]
-fn reclaim_backs_off_only_if_leader_may_refuse() {
+fn preemption_backs_off_only_if_leader_may_refuse_it() {
     for (leader_may_refuse, expected) in [(true, [1, 11, 31, 71]), (false, [1, 11, 21, 31])] {
         let group = Standing {
             leader_may_refuse,
@@ -83,7 +83,7 @@ fn reclaim_backs_off_only_if_leader_may_refuse() {
 }
 
 #[test]
-fn reclaim_is_skipped_if_vip_was_or_is_unreachable() {
+fn host_does_not_preempt_if_vip_was_or_is_unreachable() {
     let status = Status {
         ending: Some(Ending::Unanswered("web2".to_owned())),
         ..Status::default()
@@ -96,7 +96,7 @@ fn reclaim_is_skipped_if_vip_was_or_is_unreachable() {
 }
 
 #[test]
-fn reclaim_delay_restarts_after_demotion_and_requests_are_rate_limited() {
+fn preempt_delay_restarts_when_hosts_priority_drops_briefly() {
     let reclaim = &mut Reclaim::default();
     let asked = (0..25).filter(|second| {
         let own = if *second == 3 { -DEMOTION } else { 0 };
@@ -106,7 +106,7 @@ fn reclaim_delay_restarts_after_demotion_and_requests_are_rate_limited() {
 }
 
 #[test]
-fn each_expired_lease_doubles_reclaim_hold_down() {
+fn each_expired_lease_doubles_wait_before_host_preempts() {
     let (reclaim, group) = (&mut Reclaim::default(), &mut led_by_other(0, -1));
     let waits = [0, 100, 200, 1000].map(|expired_at| {
         group.expired_leases += 1;
@@ -116,7 +116,7 @@ fn each_expired_lease_doubles_reclaim_hold_down() {
 }
 
 #[test]
-fn reclaim_is_delayed_while_vip_reachability_is_unknown() {
+fn preemption_is_delayed_while_vip_reachability_is_unknown() {
     let (reclaim, group) = (&mut Reclaim::default(), &mut led_by_other(0, -1));
     group.address_answers = None;
     let asked = [0, 5, 10].map(|second| reclaims(reclaim, second, 0, group));
@@ -124,7 +124,7 @@ fn reclaim_is_delayed_while_vip_reachability_is_unknown() {
 }
 
 #[test]
-fn spread_moves_groups_in_small_batches_without_repeats() {
+fn rebalancing_moves_groups_in_small_batches_without_repeats() {
     let groups = forty(OWN, &[(OWN, 0), ("web2", 0)]);
     let times = [Duration::ZERO, SETTLED, SETTLED + PACE / 2, SETTLED + PACE];
     let [at_once, first, meanwhile, second] = spread(&groups, times);
@@ -137,7 +137,7 @@ fn spread_moves_groups_in_small_batches_without_repeats() {
 }
 
 #[test]
-fn spread_skips_recently_moved_remotely_led_and_higher_priority_groups() {
+fn rebalancing_skips_groups_just_moved_or_led_elsewhere_or_preferring_this_host() {
     let mut moved_here = forty(OWN, &[(OWN, 0), ("web2", 0)]);
     moved_here
         .iter_mut()

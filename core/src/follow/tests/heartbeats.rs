@@ -82,7 +82,7 @@ impl Bench {
 }
 
 #[test]
-fn holder_without_store_keeps_vip_until_peer_promise_ends() {
+fn vip_holder_survives_store_outage_as_long_as_peer_promises_not_to_take_over() {
     let mut bench = Bench::with_short_lease();
     bench.hear(IDLE, 20, 0);
     bench.run(19_000, None, says(200, true));
@@ -92,7 +92,7 @@ fn holder_without_store_keeps_vip_until_peer_promise_ends() {
 }
 
 #[test]
-fn new_leader_waits_out_own_promise_and_announced_lease_length() {
+fn new_leader_waits_until_lease_that_it_granted_to_peer_has_expired() {
     for (silence, short_for, wait) in [(0, 48, 19_750), (20_000, 48, 1000), (20_000, 0, 4000)] {
         let mut bench = Bench::of_pair();
         bench.hear(Claim::Lease, 0, short_for);
@@ -102,7 +102,7 @@ fn new_leader_waits_out_own_promise_and_announced_lease_length() {
 }
 
 #[test]
-fn idle_peer_ends_wait_early_except_after_store_outage() {
+fn new_leader_takes_vip_early_when_peer_reports_that_it_holds_no_lease() {
     for (silence, holds) in [(0, true), (5000, false)] {
         let mut bench = Bench::of_pair();
         bench.hear(Claim::Lease, 0, 0);
@@ -114,7 +114,7 @@ fn idle_peer_ends_wait_early_except_after_store_outage() {
 }
 
 #[test]
-fn rival_patroni_leader_ends_lease_unless_store_confirms_it() {
+fn leader_drops_vip_in_store_outage_if_another_patroni_claims_to_be_leader() {
     for seen in [None, Some(OWN)] {
         let mut bench = Bench::with_short_lease();
         bench.hear(IDLE, 20, 0);
@@ -126,7 +126,7 @@ fn rival_patroni_leader_ends_lease_unless_store_confirms_it() {
 }
 
 #[test]
-fn expired_lease_resumes_after_second_confirmation_of_unchanged_key() {
+fn host_regains_vip_quickly_after_short_outage_if_leader_key_is_unchanged() {
     for (index, silence, wait) in [(7, 2000, 250), (6, 2000, 4000), (7, 4250, 4000)] {
         let mut bench = Bench::with_short_lease();
         bench.run(250, Some(Seen::Own { index }), None);
@@ -145,7 +145,7 @@ fn expired_lease_resumes_after_second_confirmation_of_unchanged_key() {
 /// Before it promised, the peer may have waited out the short lease of 1 s and started a lease of
 /// its own.
 #[test]
-fn late_promise_does_not_lengthen_short_lease() {
+fn late_peer_acknowledgement_does_not_extend_short_lease() {
     for (delay, holds) in [(500, true), (1500, false)] {
         let mut bench = Bench::of_pair();
         bench.run(250, Some(OWN), None);
@@ -159,7 +159,7 @@ fn late_promise_does_not_lengthen_short_lease() {
 }
 
 #[test]
-fn last_holder_regains_vip_without_leader_key_once_peer_is_idle() {
+fn last_holder_regains_vip_without_leader_key_once_peer_reports_having_no_lease() {
     let mut bench = Bench::with_short_lease();
     bench.step(Event::Paused(true));
     bench.run(5000, None, None);
@@ -187,7 +187,7 @@ fn sole_primary_keeps_vip_without_store_unless_paused() {
 }
 
 #[test]
-fn idle_report_ends_only_promises_made_to_same_process() {
+fn peer_report_of_no_lease_does_not_shorten_wait_if_it_comes_from_another_process() {
     let (pending, idle, idle_of_another) = (
         (1 << 100, Claim::Pending),
         ((1 << 100) + 1, IDLE),

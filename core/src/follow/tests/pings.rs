@@ -65,7 +65,7 @@ fn ping_reply_is_remembered_when_wait_restarts() {
 }
 
 #[test]
-fn holder_that_gave_up_vip_needs_eight_unanswered_pings() {
+fn host_that_gave_up_vip_retakes_it_only_after_eight_unanswered_pings() {
     let mut bench = Bench::about_to_ping();
     bench.ping(false);
     bench.step(Event::GiveUp);

@@ -136,7 +136,7 @@ fn wait_survives_lost_read_on_slow_store() {
 /// The store may have served the first read immediately, and the second one just before its
 /// response arrived.
 #[test]
-fn wait_restarts_if_store_restore_fits_between_two_reads() {
+fn wait_restarts_if_gap_between_reads_is_long_enough_to_hide_a_restore() {
     for (took, holds) in [(2400, true), (2600, false)] {
         let mut bench = Bench::new(Source::Key);
         bench.run(4000, Some(OWN), says(200, true));
@@ -153,7 +153,7 @@ fn wait_restarts_if_store_restore_fits_between_two_reads() {
 }
 
 #[test]
-fn confirmation_sent_before_end_of_wait_does_not_complete_it() {
+fn wait_for_vip_is_not_completed_by_read_sent_before_the_wait_ended() {
     for broken in [None, Some(Rule::WaitEndsWithLaterProof)] {
         let terms = Terms {
             source: Source::Key,

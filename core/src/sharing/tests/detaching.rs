@@ -31,13 +31,13 @@ fn session_is_destroyed_once_if_both_groups_leave_together() {
 }
 
 #[test]
-fn first_group_destroys_shared_session_if_rule_is_disabled() {
+fn leaving_group_destroys_shared_session_when_safety_rule_is_disabled() {
     let mut bench = Bench::sharing(&[A, B], "s1").breaking(Rule::OneGroupEndsNoOther);
     bench.by_request(A, destroy("s1"), Ok(Answer::Done));
 }
 
 #[test]
-fn detach_sends_no_request_if_rule_is_disabled() {
+fn group_leaves_shared_session_without_request_when_safety_rule_is_disabled() {
     let mut bench = Bench::sharing(&[A, B], "s1").breaking(Rule::LeavingIsProven);
     assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
 }
@@ -45,7 +45,7 @@ fn detach_sends_no_request_if_rule_is_disabled() {
 /// Each case is an earlier change, its result, and whether that result lets the group leave the
 /// shared session without a further request.
 #[test]
-fn successful_release_that_deletes_candidate_entry_skips_detach() {
+fn group_leaves_shared_session_without_extra_request_after_clean_release() {
     let successor = || crate::election::call::Successor {
         session: id("t1"),
         value: "other".to_owned(),
@@ -93,7 +93,7 @@ fn successful_release_that_deletes_candidate_entry_skips_detach() {
 }
 
 #[test]
-fn abandoned_release_does_not_skip_detach() {
+fn group_still_detaches_from_shared_session_if_its_release_was_cancelled() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     let ticket = bench.ask(A, release("s1"));
     let batch = bench.only();
@@ -188,7 +188,7 @@ fn denied_detach_is_retried_without_deleting_candidate_entry() {
 }
 
 #[test]
-fn ended_group_detaches_from_shared_session() {
+fn group_detaches_from_shared_session_when_it_ends() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.ask(A, Call::Read);
     bench.ask(
@@ -230,7 +230,7 @@ fn unshared_session_of_ended_group_is_left_to_expire() {
 /// The store may apply a request so late that a session which the group has left holds the group's
 /// lock or candidate entry again.
 #[test]
-fn group_detaches_again_if_old_session_holds_its_keys() {
+fn group_detaches_again_if_session_that_it_left_still_holds_its_keys() {
     let held = || lock(Some("s1"), 8);
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
@@ -359,7 +359,7 @@ fn memory_stays_bounded_while_groups_start_and_end() {
 }
 
 #[test]
-fn withdrawal_followed_by_read_of_free_lock_skips_detach() {
+fn group_needs_no_detach_request_after_deregistering_and_seeing_lock_free() {
     let done = |change| (Call::Change(change), Ok(Answer::Done));
     let withdraw = || done(Change::UnregisterCandidate(id("s")));
     let free = || (Call::Read, shown(LockState::Released { index: 7 }));
@@ -394,7 +394,7 @@ fn withdrawal_followed_by_read_of_free_lock_skips_detach() {
 }
 
 #[test]
-fn read_sent_before_withdrawal_does_not_skip_detach() {
+fn group_still_detaches_if_its_last_read_predates_its_deregistration() {
     let mut bench = Bench::sharing(&[A, B], "s");
     bench.ask(A, Call::Read);
     let read = bench.only();

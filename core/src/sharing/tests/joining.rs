@@ -19,7 +19,7 @@ fn new_group_shares_existing_session_with_same_settings() {
 }
 
 #[test]
-fn new_group_gets_newest_session_if_all_are_filled() {
+fn new_group_joins_newest_of_several_shared_sessions() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
     bench.by_request(A, create(), created("s2"));
@@ -63,7 +63,7 @@ fn restarted_group_never_gets_its_previous_session() {
 }
 
 #[test]
-fn previous_process_session_is_used_only_by_adopting_groups() {
+fn session_of_previous_process_is_reused_only_by_groups_that_had_it() {
     let adoptable = PreviousSession::Adoptable {
         name: "old".to_owned(),
         session: id("s0"),
@@ -284,7 +284,7 @@ fn recent_liveness_refresh_is_reused_by_other_groups() {
 }
 
 #[test]
-fn session_refusal_for_health_check_is_briefly_cached_per_class() {
+fn session_refused_for_failing_check_is_briefly_cached_for_groups_with_same_settings() {
     for kind in [FailureKind::CheckMissing, FailureKind::CheckCritical] {
         let mut bench = Bench::default();
         for (group, class) in [(A, ONE), (B, ONE), (C, TWO)] {

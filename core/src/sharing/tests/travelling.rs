@@ -293,7 +293,7 @@ fn duplicate_response_is_ignored() {
 /// Each case has the calls of two groups, and whether they share a request: first within one
 /// session class, then across two classes.
 #[test]
-fn equivalent_calls_in_one_session_class_share_one_request() {
+fn equivalent_calls_from_groups_with_same_session_settings_share_one_request() {
     let named = |name: &str| Call::FindSession {
         name: name.to_owned(),
         id: None,
@@ -413,7 +413,7 @@ fn recent_session_renewal_is_reused_by_other_groups() {
 }
 
 #[test]
-fn release_jumps_long_queue_but_not_own_groups_changes() {
+fn lock_release_skips_the_queue_without_overtaking_its_own_groups_writes() {
     let groups: Vec<_> = (1..=1000).map(LocalGroupId).collect();
     let mut bench = Bench::sharing(&groups, "s");
     for group in groups[1..].iter().rev() {

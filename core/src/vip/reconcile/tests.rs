@@ -57,7 +57,7 @@ fn leftover_vip_is_removed_at_startup() {
 }
 
 #[test]
-fn kept_vip_is_neither_refreshed_nor_removed() {
+fn vip_inherited_from_previous_process_is_left_to_expire_until_lease_is_known() {
     let mut world = World::new();
     world.order = VipOrder::first(VipTarget::Kept);
     world.ours_until = Some(world.now + ms(2000));
@@ -110,7 +110,7 @@ fn vip_without_kernel_lease_is_permanent_until_daemon_removes_it() {
 }
 
 #[test]
-fn each_confirmation_refreshes_short_vip_lifetime() {
+fn each_lease_extension_refreshes_short_vip_lifetime() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
@@ -127,7 +127,7 @@ fn each_confirmation_refreshes_short_vip_lifetime() {
 
 /// With thousands of VIPs, a refresh after every confirmation would keep the kernel busy.
 #[test]
-fn long_vip_lifetime_is_not_refreshed_on_every_confirmation() {
+fn long_vip_lifetime_is_not_refreshed_on_every_lease_extension() {
     let mut world = World::new();
     let terms = LeaseTerms::managed(ms(10_000), ms(10_000));
     world.hold(terms);
@@ -143,7 +143,7 @@ fn long_vip_lifetime_is_not_refreshed_on_every_confirmation() {
 }
 
 #[test]
-fn working_fence_keeps_vip_up_until_long_lease_ends() {
+fn vip_stays_up_until_end_of_long_lease_when_nftables_fence_works() {
     for (lock_delay, lacks_fence) in [(2500, false), (3000, false), (10_000, false), (3000, true)] {
         let mut world = World::new();
         world.lacks_fence = lacks_fence;
@@ -168,7 +168,7 @@ fn working_fence_keeps_vip_up_until_long_lease_ends() {
 /// The VIP's lifetime should cover about the lock-delay minus the margin and the kernel's lateness
 /// of 1.3 s, although lifetimes are whole seconds and timers fire late.
 #[test]
-fn vip_is_refreshed_as_late_as_unconfirmed_lease_allows() {
+fn vip_lifetime_gets_a_last_refresh_as_late_as_expiring_lease_allows() {
     for late in [0, 1, 40] {
         for (lock_delay, last_refresh) in [(3000, 570), (10_000, 7500)] {
             let mut world = World::new();
@@ -187,7 +187,7 @@ fn vip_is_refreshed_as_late_as_unconfirmed_lease_allows() {
 }
 
 #[test]
-fn final_refresh_of_lease_is_not_repeated() {
+fn last_refresh_of_vip_lifetime_before_lease_ends_happens_only_once() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
@@ -276,7 +276,7 @@ fn vip_refreshed_after_lease_end_is_removed() {
 }
 
 #[test]
-fn blocker_is_reported_and_vip_is_removed() {
+fn vip_is_removed_and_reason_reported_when_interface_goes_down() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
@@ -310,7 +310,7 @@ fn disabled_ipv6_is_reported_before_host_leads() {
 }
 
 #[test]
-fn foreign_vip_copy_blocks_standby_but_not_leader() {
+fn vip_added_by_another_program_disqualifies_host_only_while_it_is_not_leader() {
     let mut world = World::new();
     world.hold(strict());
     world.foreign = Some(24);
@@ -329,7 +329,7 @@ fn foreign_vip_copy_blocks_standby_but_not_leader() {
 }
 
 #[test]
-fn failed_add_is_tried_three_times_then_blocks_host_temporarily() {
+fn host_is_temporarily_unfit_after_adding_vip_fails_three_times() {
     let mut world = World::new();
     world.refuses = true;
     world.hold(strict());
@@ -398,7 +398,7 @@ fn tentative_vip_is_announced_after_duplicate_address_detection() {
 }
 
 #[test]
-fn detected_duplicate_address_blocks_host_temporarily() {
+fn host_is_temporarily_unfit_after_duplicate_address_is_detected() {
     let duplicate = |world: &mut World| {
         let Some(Blocker::Refused(why)) = world.report().blocker else {
             panic!("{:?}", world.report())
@@ -459,7 +459,7 @@ fn lease_is_checked_again_between_probe_and_add() {
 }
 
 #[test]
-fn answered_probe_prevents_add_and_blocks_host_temporarily() {
+fn vip_is_not_added_if_another_machine_answers_the_probe() {
     let mut world = World::new();
     world.asks = true;
     world.answered = true;
@@ -479,7 +479,7 @@ fn answered_probe_prevents_add_and_blocks_host_temporarily() {
 }
 
 #[test]
-fn first_add_skips_kernel_read_but_removal_is_verified() {
+fn kernel_state_is_reread_after_removing_vip_and_not_before_first_add() {
     let mut world = World::new();
     world.settle();
     world.looks = 0;
@@ -498,7 +498,7 @@ fn first_add_skips_kernel_read_but_removal_is_verified() {
 }
 
 #[test]
-fn failed_add_rereads_kernel_and_finds_foreign_copy() {
+fn failed_add_reveals_that_another_program_has_added_the_vip() {
     let mut world = World::new();
     world.settle();
     world.foreign = Some(32);
@@ -508,7 +508,7 @@ fn failed_add_rereads_kernel_and_finds_foreign_copy() {
 }
 
 #[test]
-fn foreign_copy_that_replaced_expired_vip_is_not_removed() {
+fn address_added_by_another_program_after_vip_expired_is_not_removed() {
     let mut world = World::new();
     let lease = world.hold(strict());
     world.steps.clear();
@@ -523,7 +523,7 @@ fn foreign_copy_that_replaced_expired_vip_is_not_removed() {
 }
 
 #[test]
-fn foreign_copy_added_while_host_was_blocked_is_left_alone() {
+fn address_added_by_another_program_while_host_was_unfit_is_left_alone() {
     let mut world = World::new();
     world.hold(LeaseTerms::managed(ms(10_000), ms(10_000)));
     world.ours_until = None;

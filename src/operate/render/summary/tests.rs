@@ -112,7 +112,7 @@ fn each_problem_is_listed_once_with_affected_groups() {
 }
 
 #[test]
-fn summary_without_store_counts_only_locally_led_groups() {
+fn summary_counts_only_groups_led_by_this_host_when_store_is_unreachable() {
     let mut groups = groups();
     for group in &mut groups {
         group.lock = Lock::Unknown;

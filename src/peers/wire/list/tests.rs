@@ -44,7 +44,7 @@ fn signed(mut bytes: Vec<u8>) -> Vec<u8> {
 }
 
 #[test]
-fn list_layout_matches_documentation() {
+fn connection_list_wire_format_matches_documentation() {
     let clients = vec![
         connection(5432, "198.51.100.7:40000"),
         connection(80, "198.51.100.8:40001"),
@@ -75,7 +75,7 @@ fn list_layout_matches_documentation() {
 }
 
 #[test]
-fn part_with_flipped_bit_or_truncation_is_rejected() {
+fn corrupted_or_truncated_connection_list_datagram_is_rejected() {
     let whole = sealed("192.0.2.9", vec![connection(80, "198.51.100.8:40001")]).remove(0);
     for place in 0..8 * whole.len() {
         let mut bytes = whole.clone();
@@ -91,7 +91,7 @@ fn part_with_flipped_bit_or_truncation_is_rejected() {
 
 /// A sender that knows the secret may still make mistakes.
 #[test]
-fn malformed_part_is_rejected_despite_valid_signature() {
+fn malformed_connection_list_datagram_is_rejected_despite_valid_signature() {
     let good = sealed("192.0.2.9", vec![connection(80, "198.51.100.8:40001")]).remove(0);
     assert!(read(&signed(good.clone())).is_some());
     for (place, value, why) in [

@@ -16,7 +16,7 @@ fn with(settings: [Value; 3]) -> Verdict {
 }
 
 #[test]
-fn differing_lock_delays_are_at_risk_only_if_set_explicitly() {
+fn different_lock_delays_put_group_at_risk_when_configured_explicitly() {
     let set = |millis: u64| json!({"lock-delay-ms": millis, "sets-lock-delay": true});
     let default = |millis: u64| json!({"lock-delay-ms": millis});
     let differing = with([set(2000), default(850), set(2000)]);
@@ -36,7 +36,7 @@ fn differing_lock_delays_are_at_risk_only_if_set_explicitly() {
 }
 
 #[test]
-fn host_lacking_leaders_health_check_is_noted_but_ready() {
+fn group_stays_ready_with_a_note_when_host_lacks_leaders_health_check() {
     let has = |checks: &[&str]| json!({"checks": checks});
     let (port, both) = (has(&["health-port"]), has(&["health-port", "check-id"]));
     let lacking = with([both.clone(), port.clone(), both.clone()]);

@@ -75,7 +75,7 @@ fn verdict_names_next_migration_step_while_keepalived_holds_vip() {
 }
 
 #[test]
-fn verdict_names_unconfigured_machines_unless_some_host_is_unfit() {
+fn verdict_lists_machines_not_yet_set_up_when_all_other_hosts_can_lead() {
     let verdict = before_first(without(&["a", "b"]), None);
     let said = verdict.reasons[0].to_string();
     assert!(

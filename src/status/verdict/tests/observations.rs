@@ -38,7 +38,7 @@ fn without_leader(fields: &Value, unfit: &BTreeMap<String, Statement>) -> Verdic
 }
 
 #[test]
-fn wait_for_lost_leader_is_down_only_if_vip_does_not_reply() {
+fn group_waiting_for_lost_leader_is_down_when_vip_does_not_respond() {
     let silent = json!({"address": "192.0.2.10", "is-one-of-several": false, "since": ""});
     let (new, lasting) = (json!([]), json!(["no-standby"]));
     for (answered_by, unanswered, lasting, state) in [
@@ -91,7 +91,7 @@ fn verdict_is_unknown_if_leader_may_lack_vip() {
 }
 
 #[test]
-fn permission_advice_is_immediate_and_not_given_for_timeout() {
+fn denied_permission_gets_advice_at_once_but_timeout_does_not() {
     let daemon = daemon(&json!({"host-report": {"lasting": []}}));
     let reason = |servers: Result<StoreHealth, String>| {
         let facts = Facts {

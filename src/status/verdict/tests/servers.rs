@@ -58,7 +58,7 @@ fn broken_link_puts_three_servers_at_risk_but_not_five() {
 }
 
 #[test]
-fn command_reports_slow_server_only_if_daemon_confirms() {
+fn status_command_reports_slow_server_after_daemon_confirms_it() {
     let look = health(|health| {
         (health.slow, health.links_unchecked) = (names("sb sc"), Some("one look".into()))
     });
@@ -102,7 +102,7 @@ fn remedy_never_suggests_switching_on_running_machine() {
 }
 
 #[test]
-fn store_outage_is_blamed_on_servers_only_without_quorum() {
+fn store_outage_is_blamed_on_servers_when_they_have_lost_quorum() {
     let cause = |health| {
         store::cause_of_silence(&Facts {
             servers: Some(&Ok(health)),
@@ -192,7 +192,7 @@ fn verdict_is_unknown_if_store_shows_lock_but_cannot_commit() {
 }
 
 #[test]
-fn last_running_machine_blames_down_servers_before_own_network() {
+fn last_running_machine_reports_down_servers_before_its_own_network_problems() {
     let health = health(|health| {
         health.servers.voters.reverse();
         for server in &mut health.servers.voters {
@@ -213,7 +213,7 @@ fn last_running_machine_blames_down_servers_before_own_network() {
 }
 
 #[test]
-fn command_reports_slow_server_if_daemon_found_it_unreachable() {
+fn status_command_reports_slow_server_that_daemon_found_unreachable() {
     let look = health(|health| health.slow = names("sc"));
     let daemon = ServerFaults::of(&health(switch_c_off), None);
     assert_eq!(ServerFaults::of(&look, Some(&daemon)).slow, ["sc"]);

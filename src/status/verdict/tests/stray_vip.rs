@@ -17,18 +17,18 @@ fn verdict(host: &str, has_entry: bool, reported_at: u64) -> Verdict {
 }
 
 #[test]
-fn stray_vip_makes_verdict_down_even_if_host_is_not_candidate() {
+fn vip_left_on_non_leader_marks_group_down_even_if_that_host_cannot_lead() {
     for has_entry in [true, false] {
         assert_only(&verdict("c", has_entry, 990), Down, Kind::TwoHolders, None);
     }
 }
 
 #[test]
-fn stray_vip_report_of_non_candidate_expires() {
+fn report_of_leftover_vip_expires_for_host_that_cannot_lead() {
     assert_eq!(verdict("c", false, 930).state, Ready);
 }
 
 #[test]
-fn stray_vip_report_is_ignored_once_its_host_leads() {
+fn report_of_leftover_vip_is_ignored_once_that_host_becomes_leader() {
     assert_eq!(verdict("a", true, 990).state, Ready);
 }

@@ -69,7 +69,7 @@ fn unsupported_version_on_any_host_puts_group_at_risk() {
 }
 
 #[test]
-fn supported_or_malformed_version_changes_nothing() {
+fn supported_or_malformed_version_does_not_put_group_at_risk() {
     let versions = json!([
         "0.8.0",
         "0.10.0",
@@ -91,7 +91,7 @@ fn supported_or_malformed_version_changes_nothing() {
 }
 
 #[test]
-fn old_version_in_entry_without_session_is_not_reported() {
+fn old_version_is_not_reported_for_host_without_a_session() {
     for (session, expected) in [(Some("b"), &[B_IS_OLD][..]), (None, &[])] {
         let entry = Entry {
             value: br#"{"priority":0,"lock_delay_ms":3000,"version":"0.7.0"}"#.into(),
@@ -104,7 +104,7 @@ fn old_version_in_entry_without_session_is_not_reported() {
 }
 
 #[test]
-fn upgraded_daemon_ignores_old_entry_of_adopted_session() {
+fn upgraded_daemon_ignores_old_version_in_its_own_stale_store_entry() {
     let mut site = Site::sound();
     site.set_version("b", json!("0.7.0"));
     let with = |daemon| messages(&site.entries(), Some(&daemon));
@@ -115,7 +115,7 @@ fn upgraded_daemon_ignores_old_entry_of_adopted_session() {
 }
 
 #[test]
-fn old_local_daemon_is_reported_without_entry() {
+fn outdated_local_daemon_is_reported_even_if_it_is_not_registered_in_store() {
     let (mut site, old) = (Site::sound(), daemon("b", Some("0.7.0")));
     site.stop("b");
     assert_eq!(messages(&site.entries(), Some(&old)), [B_IS_OLD]);

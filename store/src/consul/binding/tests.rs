@@ -166,7 +166,7 @@ async fn timed_out_registration_is_not_repeated_if_agent_applied_it() {
 }
 
 #[tokio::test]
-async fn role_update_is_postponed_while_servers_are_slow() {
+async fn update_of_role_tag_is_postponed_while_consul_servers_are_slow() {
     let tags = Arc::new(Mutex::new(Vec::new()));
     let registered = Arc::clone(&tags);
     let script = move |line: &str, body: &[u8]| {

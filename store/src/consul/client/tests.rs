@@ -242,7 +242,7 @@ async fn denied_request_does_not_switch_endpoint() {
 /// Only a consistent read proves that there is a majority. The answer to a stale read may come from
 /// any server.
 #[tokio::test]
-async fn answered_from_tracks_only_consistent_reads() {
+async fn last_responding_endpoint_is_recorded_only_for_consistent_reads() {
     let first = Server::start(Behavior::KeepAlive(ABSENT.into()));
     let second = Server::start(Behavior::KeepAlive(ABSENT.into()));
     let client = client(&[first.url()]);

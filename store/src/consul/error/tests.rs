@@ -289,7 +289,7 @@ fn request(operation: Operation, doing: &str) -> Request {
 }
 
 #[test]
-fn causes_are_read_from_consuls_text_and_not_from_our_message() {
+fn failure_cause_is_parsed_only_from_consuls_response_text() {
     let long = "x".repeat(2000);
     let missing_long = format!("Missing check '{long}' registration");
     for (words, expected) in [
@@ -330,7 +330,7 @@ fn causes_are_read_from_consuls_text_and_not_from_our_message() {
 }
 
 #[test]
-fn summary_of_refusal_names_only_the_check() {
+fn summary_of_refused_session_names_the_failing_check() {
     for (words, expected) in [
         (
             "rpc error making call: Check 'db' is in critical state",

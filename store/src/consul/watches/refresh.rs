@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn retrying_group_keeps_queue_position_until_it_expires() {
+    async fn group_keeps_its_place_in_refresh_queue_for_limited_time_when_it_retries() {
         let refresh = Refresh::default();
         assert_eq!(refresh.queue("a"), 1);
         assert!(refresh.begins());

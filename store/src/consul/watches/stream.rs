@@ -223,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listing_pause_grows_with_host_count() {
+    fn pause_between_key_listings_grows_with_host_count() {
         let pauses = |kib: usize| {
             [3, 5, 10, 100].map(|hosts| pause_after(kib * 1024, hosts, Duration::ZERO).as_millis())
         };
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn listing_pause_grows_with_consul_latency_up_to_limit() {
+    fn pause_between_key_listings_grows_with_consul_latency_up_to_limit() {
         let pause = |took| pause_after(8_000 * 1024, 3, Duration::from_millis(took)).as_secs();
         assert_eq!([0, 1000, 1500, 2000, 60_000].map(pause), [2, 2, 3, 4, 4]);
     }

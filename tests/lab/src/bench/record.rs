@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn one_late_or_missing_takeover_exceeds_limit() {
+    fn one_late_or_missing_takeover_fails_the_time_limit() {
         for (second, expected) in [(Some(900.0), true), (Some(3600.0), false), (None, false)] {
             let runs = vec![run(Some(900.0), 0.0), run(second, 0.0)];
             let report = FaultReport::of("kill".to_owned(), "kill".to_owned(), runs);
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn microseconds_are_not_lost() {
+    fn recorded_times_keep_microsecond_precision() {
         assert_eq!(milliseconds(Duration::from_nanos(1_234_567)), 1.235);
     }
 }

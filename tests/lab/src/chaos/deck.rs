@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_fault_and_target_is_dealt_equally_often() {
+    fn every_fault_and_target_is_drawn_equally_often() {
         let all: Vec<Card> = Kind::ALL.into_iter().flat_map(cards).collect();
         for seed in 0..50 {
             let mut deck = Deck::new(seed);
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn only_selected_kinds_are_dealt() {
+    fn only_selected_fault_kinds_are_drawn() {
         let mut deck = Deck::new(1).only(&[Kind::ClockSteps, Kind::Drain]);
         let kinds: Vec<Kind> = (0..20)
             .flat_map(|_| deck.deal())
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn dealt_kinds_are_exactly_those_store_supports() {
+    fn drawn_fault_kinds_are_exactly_those_that_the_store_supports() {
         for store in [Store::Consul, Store::Etcd] {
             let mut deck = Deck::new(1).on(store);
             let dealt: Vec<Fault> = (0..200).flat_map(|_| deck.deal()).collect();
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn paired_faults_are_compatible_and_frequent() {
+    fn faults_are_often_drawn_in_pairs_and_pairs_are_compatible() {
         let mut deck = Deck::new(1);
         let rounds: Vec<Vec<Fault>> = (0..400).map(|_| deck.deal()).collect();
         let pairs = rounds.iter().filter(|round| round.len() == 2);

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fault_excuses_only_affected_hosts() {
+    fn fault_marks_only_the_hosts_it_affects_as_impaired() {
         let hosts = ["web1", "web2", "web3"].map(Arc::from);
         let now = Instant::now();
         let hurt = |kind: Kind| {

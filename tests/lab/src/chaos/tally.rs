@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn tally_shares_overlap_but_prefers_single_fault_outages() {
+    fn summary_takes_outage_times_from_single_fault_rounds_where_possible() {
         let rows = tally(&[
             round(&[(Kind::Kill, false)], 10, 0),
             round(&[(Kind::Kill, false), (Kind::Crash, true)], 30, 2),

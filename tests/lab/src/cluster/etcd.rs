@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lease_is_session_only_with_lock_or_candidate_entry() {
+    fn etcd_lease_counts_as_session_only_if_it_holds_lock_or_candidate_entry() {
         let key = |key: &str, value: &str, lease: Option<&str>| Key {
             key: key.to_owned(),
             value: Some(value.to_owned()),

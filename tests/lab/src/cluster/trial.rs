@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn stall_excuses_neither_split_brain_nor_persistent_failure() {
+    fn test_still_fails_after_machine_stall_if_failure_persists_or_is_split_brain() {
         let failed = Err("it moved\nthe machine stood still for 450 ms".to_owned());
         assert_eq!(
             result_after([failure(Some(450), false)]),

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn too_few_samples_do_not_pass() {
+    fn leak_check_fails_with_too_few_samples() {
         assert!(!is_flat((0..11).map(|_| 1.0), NONE));
         assert!(is_flat((0..12).map(|_| 1.0), NONE));
     }

@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn tenures_pair_each_addition_with_its_removal() {
+    fn each_vip_addition_is_paired_with_its_removal_on_the_same_host() {
         let clock = Clock(Instant::now());
         let event = |at, host: &str, change| AddressEvent {
             at: clock.at(at),

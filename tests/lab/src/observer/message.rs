@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_every_message_of_a_datagram() {
+    fn parser_reads_every_netlink_message_in_a_datagram() {
         let gone = message(libc::RTM_DELADDR, &[(IFA_LOCAL, &[10, 77, 0, 200])]);
         let link = message(libc::RTM_NEWLINK, &[]);
         let v6 = Ipv6Addr::LOCALHOST.octets();
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_the_own_end_of_a_point_to_point_link() {
+    fn parser_uses_local_address_of_point_to_point_link() {
         let attributes: [(u16, &[u8]); 2] =
             [(IFA_ADDRESS, &[10, 0, 0, 2]), (IFA_LOCAL, &[10, 0, 0, 1])];
         let datagram = message(libc::RTM_NEWADDR, &attributes);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn stops_at_a_truncated_message() {
+    fn parser_ignores_truncated_netlink_message() {
         let whole = message(libc::RTM_NEWADDR, &[(IFA_LOCAL, &[10, 0, 0, 1])]);
         for length in 0..whole.len() {
             assert_eq!(parse(&whole[..length]), []);

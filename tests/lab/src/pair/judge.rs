@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn weight_warning_excuses_only_documented_difference() {
+    fn import_warning_about_weights_permits_only_the_documented_keepalived_difference() {
         let rank = |priority| Rank {
             priority,
             state: None,

@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn pass_requires_exactly_one_passed_test() {
+    fn test_output_counts_as_pass_only_if_exactly_one_test_passed() {
         assert!(passed(PASSED));
         let result = |counts: &str| PASSED.replace("1 passed; 0 failed; 0 ignored", counts);
         for counts in [
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn output_without_failure_report_yields_none() {
+    fn no_failure_message_is_extracted_from_output_without_failure_report() {
         for printed in [
             "",
             "\nrunning 1 test\n",

@@ -55,7 +55,7 @@ consul_raft_apply 40
 ";
 
     #[test]
-    fn old_and_new_consul_metrics_are_counted_once() {
+    fn requests_are_counted_once_when_consul_exports_old_and_new_metric_names() {
         assert_eq!(count(OLD), 7.0);
         let both = format!(
             "{OLD}consul_api_http_count{{method=\"GET\",path=\"v1_kv_\"}} 6\n\

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn one_unexpected_verdict_fails_check() {
+    fn check_fails_if_any_host_reports_unexpected_status() {
         let expected = Expected::AtRisk(&["no-standby"]);
         let right = || says("at-risk", None, Some("no-standby"));
         assert_eq!(expected.check(&[right(), right()]), Ok(()));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn outage_must_meet_shortest_predicted_time() {
+    fn outage_must_not_exceed_shortest_predicted_failover_time() {
         let promised = promise(&[5000, 900].map(|time| says("ready", Some(time), None))).unwrap();
         for (outage, is_served, is_kept) in
             [(900, true, true), (901, true, false), (200, false, false)]

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn single_ready_verdict_limits_outage() {
+    fn round_fails_if_outage_exceeds_time_predicted_by_any_ready_status() {
         assert_eq!(broken(&record(&["at-risk", "ready"], 26_000..28_000)), "");
         assert_eq!(
             broken(&record(&["at-risk", "ready"], 26_000..28_001)),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn predicted_time_applies_only_to_later_outage() {
+    fn predicted_failover_time_does_not_apply_to_earlier_outage() {
         assert_eq!(broken(&record(&["ready"], 1000..9000)), "");
         assert_eq!(
             broken(&record(&["ready"], 24_000..28_000)),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn ready_or_at_risk_is_wrong_during_long_outage() {
+    fn ready_or_at_risk_status_is_flagged_as_wrong_during_long_outage() {
         for (state, asked, mistake) in [
             ("ready", 12_000, "denied outage of 12 s"),
             ("at-risk", 12_000, "denied outage of 12 s"),

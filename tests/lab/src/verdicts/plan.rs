@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn victim_is_running_and_usually_worst_case() {
+    fn host_chosen_for_power_failure_is_running_and_usually_the_worst_to_lose() {
         let plans = plans(1);
         assert!(
             plans

@@ -31,7 +31,9 @@ fn main() -> ExitCode {
             Trial::test("vip_on_two_hosts_is_measured_as_overlap", || {
                 check(known_overlap)
             }),
-            Trial::test("vip_on_crashed_host_is_not_overlap", || check(dead_host)),
+            Trial::test("vip_on_crashed_host_does_not_count_as_split_brain", || {
+                check(dead_host)
+            }),
             Trial::test("client_uses_stale_arp_entry_until_flushed", || {
                 check(stale_neighbour)
             }),

@@ -36,7 +36,7 @@ fn proven(lock_delays: [Duration; 2]) -> Invariants {
 }
 
 #[test]
-fn two_vip_holders_violate_invariant_but_one_does_not() {
+fn invariant_check_fails_when_two_hosts_have_the_vip() {
     let (invariants, now) = (proven([3 * SECOND; 2]), 11 * SECOND);
     let check = |hosts: [Seen; 2]| invariants.check(now, &hosts, CountedViolations::All);
     assert_eq!(check([off(), up(10 * SECOND)]), Ok(Excused::Nothing));
@@ -47,7 +47,7 @@ fn two_vip_holders_violate_invariant_but_one_does_not() {
 }
 
 #[test]
-fn lease_ends_one_lock_delay_after_confirmation() {
+fn invariant_check_fails_when_vip_outlives_lease_of_one_lock_delay() {
     let invariants = proven([3 * SECOND; 2]);
     let hosts = [up(10 * SECOND), off()];
     let check = |now| invariants.check(now, &hosts, CountedViolations::All);
@@ -57,7 +57,7 @@ fn lease_ends_one_lock_delay_after_confirmation() {
 }
 
 #[test]
-fn late_vip_expiry_is_excused_only_for_dead_daemon_with_short_lock_delay() {
+fn invariant_check_tolerates_late_vip_expiry_of_dead_daemon_with_short_lock_delay() {
     let dead = Seen {
         running_since: None,
         ..up(10 * SECOND)
@@ -76,7 +76,7 @@ fn late_vip_expiry_is_excused_only_for_dead_daemon_with_short_lock_delay() {
 }
 
 #[test]
-fn late_vip_expiry_is_not_excused_if_daemon_failure_ended_session() {
+fn invariant_check_rejects_late_vip_expiry_if_daemons_death_ended_its_session() {
     let (lock_delay, gone) = (2 * SECOND, 10 * SECOND + SECOND / 10);
     let now = 10 * SECOND + lock_delay + SECOND;
     let dead = Seen {
@@ -102,7 +102,7 @@ fn late_vip_expiry_is_not_excused_if_daemon_failure_ended_session() {
 }
 
 #[test]
-fn unknown_lock_delay_excuses_split_brain_only_after_key_deletion() {
+fn invariant_check_tolerates_split_brain_if_key_deletion_hid_leaders_lock_delay() {
     let mut invariants = proven([10 * SECOND, 3 * SECOND]);
     let younger = |told| Seen {
         known_lock_delay: told,
@@ -125,7 +125,7 @@ fn unknown_lock_delay_excuses_split_brain_only_after_key_deletion() {
 }
 
 #[test]
-fn restore_excuses_split_brain_only_if_host_could_not_detect_it() {
+fn invariant_check_tolerates_split_brain_after_undetectable_restore() {
     let (restored, early, late) = (11 * SECOND, 10 * SECOND, 12 * SECOND);
     let check = |shows, gets: &dyn Fn(&mut Restored)| {
         let mut invariants = proven([3 * SECOND; 2]);
@@ -163,7 +163,7 @@ fn restore_excuses_split_brain_only_if_host_could_not_detect_it() {
 }
 
 #[test]
-fn data_loss_excuses_split_brain_only_if_voters_extended_lease() {
+fn invariant_check_tolerates_split_brain_after_data_loss_if_peers_extended_lease() {
     let lost = 11 * SECOND;
     let check = |now, knew| {
         let mut invariants = proven([3 * SECOND; 2]);
@@ -188,7 +188,7 @@ fn data_loss_excuses_split_brain_only_if_voters_extended_lease() {
 }
 
 #[test]
-fn index_reuse_and_list_deletion_excuse_only_leader_unconfirmed_since() {
+fn invariant_check_tolerates_split_brain_if_leader_missed_index_reuse_or_list_deletion() {
     let check = |happen: fn(&mut Invariants, Duration), at: u32, now: u32| {
         let mut invariants = proven([3 * SECOND; 2]);
         happen(&mut invariants, at * SECOND);
@@ -208,7 +208,7 @@ fn index_reuse_and_list_deletion_excuse_only_leader_unconfirmed_since() {
 }
 
 #[test]
-fn deleted_voter_list_excuses_split_brain_until_voter_reads_lock() {
+fn invariant_check_tolerates_split_brain_until_voter_notices_deleted_voter_list() {
     let check = |added: u32, read: u32| {
         let mut invariants = proven([3 * SECOND; 2]);
         invariants.list_deleted(11 * SECOND);
@@ -227,7 +227,7 @@ fn deleted_voter_list_excuses_split_brain_until_voter_reads_lock() {
 }
 
 #[test]
-fn removed_fence_excuses_split_brain_for_one_vip_lifetime() {
+fn invariant_check_tolerates_split_brain_briefly_after_nftables_rules_are_removed() {
     let invariants = proven([SECOND; 2]);
     let end = 11 * SECOND;
     let check = |now, forsaken_since| {
@@ -253,7 +253,7 @@ fn removed_fence_excuses_split_brain_for_one_vip_lifetime() {
 }
 
 #[test]
-fn store_migration_excuses_split_brain_only_across_different_stores() {
+fn invariant_check_tolerates_split_brain_between_hosts_using_different_stores() {
     let check = |are_moved: [bool; 2]| {
         let hosts = are_moved.map(|is_moved| Seen {
             is_moved,

@@ -47,7 +47,7 @@ fn answers(kernel: &Kernel, at: u64) -> bool {
 }
 
 #[test]
-fn duplicate_add_fails_and_refresh_recreates_expired_vip() {
+fn simulated_kernel_rejects_duplicate_add_and_recreates_expired_vip_on_refresh() {
     let mut kernel = Kernel::default();
     let first = take(&mut kernel, 0, ADD).unwrap().unwrap();
     assert!((ms(980)..=ms(2_300)).contains(&first.at));
@@ -63,7 +63,7 @@ fn duplicate_add_fails_and_refresh_recreates_expired_vip() {
 }
 
 #[test]
-fn vip_is_unmuted_until_removed_fence_is_restored() {
+fn expired_vip_answers_again_while_nftables_fence_is_removed() {
     let mut kernel = leased(15);
     take(&mut kernel, 0, ADD).unwrap();
     assert!(answers(&kernel, 2_919) && !answers(&kernel, 2_920));
@@ -83,7 +83,7 @@ fn vip_is_unmuted_until_removed_fence_is_restored() {
 }
 
 #[test]
-fn removed_fence_is_no_excuse_if_vip_expires_within_lease() {
+fn removed_fence_is_not_recorded_as_hazard_if_vip_expires_within_lease() {
     let mut kernel = leased(0);
     take(&mut kernel, 0, ADD).unwrap();
     kernel.fence.remove();
@@ -92,7 +92,7 @@ fn removed_fence_is_no_excuse_if_vip_expires_within_lease() {
 }
 
 #[test]
-fn held_rtnl_blocks_vip_expiry_but_fence_still_mutes() {
+fn fence_silences_vip_while_rtnl_lock_keeps_kernel_from_expiring_it() {
     let mut kernel = leased(0);
     let expiry = take(&mut kernel, 0, ADD).unwrap().unwrap();
     kernel.hold_rtnl();

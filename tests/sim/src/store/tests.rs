@@ -106,7 +106,7 @@ fn restore_clears_running_lock_delays() {
 }
 
 #[test]
-fn data_loss_resets_index_and_restore_raises_it_above_snapshot() {
+fn simulated_store_index_resets_on_data_loss_and_exceeds_snapshot_after_restore() {
     let (mut store, snapshot) = (held(D), held(D));
     store.apply(SECOND, &Command::LoseData).unwrap();
     assert_eq!(store, Store::new());

@@ -11,7 +11,7 @@ use crate::violations::assert_no_violation;
 const STORES: [StoreKind; 2] = [StoreKind::Consul, StoreKind::Etcd];
 
 #[test]
-fn planned_moves_never_leave_vip_behind() {
+fn planned_handover_never_happens_while_old_leader_still_has_vip() {
     for store in STORES {
         let broken = None;
         let tally = assert_no_violation(0..200, RunOptions { store, broken });
@@ -27,7 +27,7 @@ fn planned_moves_never_leave_vip_behind() {
 }
 
 #[test]
-fn disabled_vip_manager_rules_are_detected() {
+fn simulation_finds_violation_when_a_vip_manager_safety_rule_is_disabled() {
     let expected = [Violation::MovedWithVip(0), Violation::Unsettled];
     for store in STORES {
         for (rule, expected) in rules::election::COMPANION.into_iter().zip(expected) {

@@ -24,7 +24,7 @@ fn random_schedules_exercise_all_election_inputs_except_three() {
         .copied()
         .filter(|input| !tally.has_given(*input));
     // Other tests cover these inputs: the module `companion` the first,
-    // `voter_of_short_lease_withdraws_before_it_stops` the second, and the next test the third.
+    // `standby_withdraws_before_stopping_if_leaders_short_lease_depends_on_it` the second, and the next test the third.
     let expected = [Given::Looked, Given::Withdraw, Given::AddressLost];
     assert_eq!(Vec::from_iter(missing), expected);
 }
@@ -68,7 +68,7 @@ fn losing_udp_address_violates_no_invariant() {
 }
 
 #[test]
-fn leader_whose_script_warns_hands_over_to_passing_host() {
+fn leader_hands_over_to_healthy_host_when_its_check_script_warns() {
     let tally = assert_adapted_stay_right(StoreKind::Consul, |schedule| {
         let mut has_warning = false;
         for timed in &mut schedule.faults {

@@ -75,27 +75,27 @@ fn assert_address_lost_without(rule: KernelRule) {
 }
 
 #[test]
-fn busy_kernel_causes_split_brain_with_all_kernel_rules_disabled() {
+fn busy_kernel_causes_split_brain_when_all_safeguards_are_disabled() {
     assert_two_holders_without(KernelRule::EveryKernelRule);
 }
 
 #[test]
-fn fence_that_stops_muting_early_causes_split_brain() {
+fn split_brain_occurs_if_fence_is_lifted_before_vip_is_removed() {
     assert_two_holders_without(KernelRule::MuteUntilGone);
 }
 
 #[test]
-fn fencing_only_short_leases_causes_split_brain() {
+fn split_brain_occurs_if_fence_is_used_only_for_short_leases() {
     assert_two_holders_without(KernelRule::FenceAtEveryLockDelay);
 }
 
 #[test]
-fn fence_renewed_only_by_vip_task_mutes_healthy_leader() {
+fn healthy_leader_loses_vip_if_fence_renewal_depends_on_blocked_vip_task() {
     assert_address_lost_without(KernelRule::FenceFollowsOrders);
 }
 
 #[test]
-fn vip_task_using_stale_desired_state_removes_healthy_leaders_vip() {
+fn healthy_leader_loses_vip_if_vip_task_acts_on_stale_desired_state() {
     assert_address_lost_without(KernelRule::NewestOrder);
 }
 

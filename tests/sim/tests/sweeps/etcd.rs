@@ -62,7 +62,7 @@ fn random_schedules_cause_no_split_brain() {
 }
 
 #[test]
-fn reading_lock_before_group_starts_causes_no_split_brain() {
+fn no_split_brain_occurs_when_locks_are_prefetched_at_startup() {
     let options = world::RunOptions {
         looks_ahead: true,
         ..one(None)
@@ -112,7 +112,7 @@ fn is_caught(simulation: impl Simulation) -> bool {
 }
 
 #[test]
-fn disabling_any_rule_relevant_to_etcd_is_detected() {
+fn simulation_on_etcd_finds_violation_when_any_safety_rule_is_disabled() {
     let applies = |rule: &Rule| why_never_noticed(STORE, *rule).is_none() && !has_own_test(*rule);
     let of_one = rules::election::ALL.into_iter().filter(applies);
     let of_several = rules::election::SHARED.into_iter();

@@ -41,7 +41,7 @@ const NOTICED_LATE: [(Rule, u64); 7] = [
 ];
 
 #[test]
-fn disabling_any_patroni_mode_rule_is_detected() {
+fn simulation_finds_violation_when_any_patroni_mode_safety_rule_is_disabled() {
     let is_missed = |rule: &Rule| {
         let begin = NOTICED_LATE
             .iter()
@@ -60,7 +60,7 @@ fn disabling_any_patroni_mode_rule_is_detected() {
         .is_empty()
     };
     // Other rules mask this one in the simulation, so the core's unit test
-    // `handed_over_lease_counts_from_earlier_confirmation` covers it instead.
+    // `handed_over_lease_is_counted_from_last_store_read_before_the_request` covers it instead.
     let rules = rules::follower::ALL
         .into_iter()
         .filter(|rule| *rule != Rule::HandoverCountsFromEarlierProof);

@@ -65,7 +65,7 @@ pub(crate) fn is_noticed(
 }
 
 #[test]
-fn dead_ports_vip_conflicts_and_reclaims_violate_no_invariant() {
+fn invariants_hold_with_dead_links_address_conflicts_and_preemption() {
     for store in STORES {
         let options = RunOptions {
             store,
@@ -86,7 +86,7 @@ fn dead_ports_vip_conflicts_and_reclaims_violate_no_invariant() {
 }
 
 #[test]
-fn disabling_any_probe_or_reclaim_rule_is_detected() {
+fn simulation_finds_violation_when_any_probe_or_preemption_rule_is_disabled() {
     for store in STORES {
         for (rule, kind) in NOTICED_AS {
             assert!(

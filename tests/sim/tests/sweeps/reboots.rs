@@ -62,7 +62,7 @@ fn reboot_that_breaks_store_quorum_causes_no_outage_or_split_brain() {
 }
 
 #[test]
-fn disabling_any_quorum_warning_rule_is_detected() {
+fn simulation_finds_violation_when_any_quorum_warning_rule_is_disabled() {
     for mut options in on_both_stores() {
         for (rule, kind) in NOTICED_AS {
             options.broken = Some(rule);
@@ -76,7 +76,7 @@ fn disabling_any_quorum_warning_rule_is_detected() {
 }
 
 #[test]
-fn disabling_non_voter_wait_causes_split_brain_after_reboot() {
+fn reboot_causes_split_brain_if_non_voters_skip_their_long_wait() {
     for mut options in on_both_stores() {
         options.counted_violations = CountedViolations::Overlap;
         for rule in [Rule::UnlistedWaitsLonger, Rule::LeaseWithinUnlistedWait] {

@@ -77,7 +77,7 @@ fn groups_sharing_sessions_and_requests_violate_no_invariant() {
 
 /// `cargo lab simulate --many --rules` prints the first failing schedule for each rule.
 #[test]
-fn disabling_any_multi_group_rule_is_detected() {
+fn simulation_finds_violation_when_any_multi_group_safety_rule_is_disabled() {
     let is_caught = |rule: &Rule| {
         let broken = Some(*rule);
         let swept = sweep(

@@ -99,7 +99,7 @@ fn at_least_quarter_of_schedules_use_timing_written_by_init() {
 
 /// A process with many groups reads their locks before the groups start.
 #[test]
-fn reading_lock_before_group_starts_causes_no_split_brain() {
+fn no_split_brain_occurs_when_locks_are_prefetched_at_startup() {
     let options = RunOptions {
         looks_ahead: true,
         ..RunOptions::default()
@@ -134,7 +134,7 @@ const NOTICED_LATE: [(Rule, u64); 19] = [
 ];
 
 #[test]
-fn disabling_any_election_rule_is_detected() {
+fn simulation_finds_violation_when_any_election_safety_rule_is_disabled() {
     let is_caught = |rule: &Rule| {
         let late = NOTICED_LATE.iter().find(|(late, _)| late == rule);
         let begin = late.map_or(SLICE.start, |(_, begin)| *begin);

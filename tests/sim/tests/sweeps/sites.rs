@@ -49,7 +49,7 @@ fn vip_change_never_takes_address_used_by_another_server() {
 }
 
 #[test]
-fn stale_vip_record_causes_conflict_when_change_is_reverted() {
+fn reverting_vip_change_causes_address_conflict_if_old_records_are_not_cleared() {
     for store in STORES {
         let (rule, kind) = (
             ModelRule::RecordIsTakenBack,

@@ -39,7 +39,7 @@ fn leader_is_stable_if_store_responds_within_one_second() {
 }
 
 #[test]
-fn rejecting_late_confirmations_prevents_stable_leader_on_slow_store() {
+fn simulation_finds_no_stable_leader_if_slow_store_responses_are_discarded() {
     for store in STORES {
         let options = RunOptions {
             store,

@@ -164,7 +164,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn isolation_starts_only_with_heartbeats_and_they_do_not_end_it() {
+    fn standby_stays_marked_as_partitioned_when_heartbeats_arrive() {
         let mut connectivity = Connectivity::new(at(0));
         connectivity.set_isolated(true, false);
         assert!(!connectivity.is_cut_off());

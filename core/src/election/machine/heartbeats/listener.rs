@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn depose_waits_for_consistent_read_and_hold_off() {
+    fn standby_reads_lock_consistently_before_deposing_silent_leader() {
         let mut listener = hearing(Duration::from_millis(50));
         assert!(!listener.is_ready_to_depose(at(300), at(200)) && listener.wants_proof());
         listener.proven(at(300));

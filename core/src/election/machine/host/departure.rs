@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_of_several_groups_needs_permit_unless_store_is_unreachable() {
+    fn stopping_group_waits_for_its_turn_when_process_runs_several_groups() {
         let mut departure = Departure::default();
         assert!(departure.take_permit(&Pacing::SINGLE, false).is_some());
         assert!(departure.take_permit(&Pacing::SEVERAL, true).is_some());

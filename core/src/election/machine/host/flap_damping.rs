@@ -123,7 +123,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn hold_down_starts_with_second_flap_and_doubles_up_to_limit() {
+    fn backoff_starts_at_second_vip_failure_and_doubles_up_to_limit() {
         let mut flaps = FlapDamping::new(at(0));
         let hold_downs = [(); 9].map(|()| {
             flaps.record_flap(at(0), at(0), Blocker::InterfaceDown);

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn healthy_host_is_unknown_until_drain_is_read() {
+    fn health_is_unknown_until_host_has_read_whether_it_is_drained() {
         let mut health = HostHealth::new(Health::Good);
         assert_eq!(health.overall(true), Health::Unknown);
         assert_eq!(health.overall(false), Health::Good);
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn drain_outlasts_session() {
+    fn host_stays_drained_when_it_cannot_reread_its_drain_state() {
         let mut health = HostHealth::new(Health::Good);
         health.record_drain(true);
         health.recheck_drain();

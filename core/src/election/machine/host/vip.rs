@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn outdated_report_does_not_show_vip_as_off() {
+    fn outdated_report_does_not_count_as_proof_of_vip_removal() {
         let first = VipOrder::first(VipTarget::Absent);
         let mut vip = Vip::new(Some(first));
         vip.record_report(off(first.version));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn absent_target_cannot_become_kept_again() {
+    fn order_to_remove_vip_is_not_overridden_by_order_to_keep_it() {
         let mut vip = Vip::new(Some(VipOrder::first(VipTarget::Kept)));
         vip.set_target(VipTarget::Absent);
         vip.set_target(VipTarget::Kept);

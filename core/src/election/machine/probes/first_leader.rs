@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_is_unused_once_probes_go_unanswered_for_failover_time() {
+    fn vip_counts_as_unused_after_probes_go_unanswered_for_one_failover_time() {
         let mut wait = FirstLeader::default();
         probe(&mut wait, 0, None);
         probe(&mut wait, 12_000, None);
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn gap_between_probes_restarts_wait() {
+    fn long_gap_between_probes_restarts_wait_before_first_election() {
         let mut wait = FirstLeader::default();
         probe(&mut wait, 0, None);
         probe(&mut wait, 60_000, None);

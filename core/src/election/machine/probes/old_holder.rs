@@ -236,7 +236,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn clearance_needs_recent_unanswered_probe() {
+    fn takeover_is_allowed_only_after_a_recent_probe_of_the_vip_got_no_reply() {
         let mut holder = OldHolder::default();
         let is_clear = |holder: &OldHolder| {
             matches!(holder.clearance(at(30), Duration::ZERO), Clearance::Given)

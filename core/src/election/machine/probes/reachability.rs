@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn vip_unreachable_on_previous_leader_does_not_move_again() {
+    fn new_leader_keeps_unreachable_vip_if_it_was_unreachable_on_previous_leader() {
         let mut standby = AddressReachability::after(&PreviousSession::Nothing);
         standby.record_finding(
             at(0),

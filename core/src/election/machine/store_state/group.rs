@@ -318,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flapping_host_keeps_only_its_last_three_arrivals() {
+    fn only_last_three_join_times_of_a_flapping_host_are_remembered() {
         let mut group = Group::default();
         let at = |second| Timestamp::from_boot(Duration::from_secs(second));
         group.record_arrival(at(0), "db1");
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn each_host_goes_first_in_equal_share_of_groups() {
+    fn each_host_has_first_turn_at_the_lock_in_an_equal_share_of_groups() {
         let mut first: BTreeMap<&str, u32> = BTreeMap::new();
         for group in 0..3_000 {
             let hosts = ["db1", "db2", "db3"];

@@ -610,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn older_state_in_consistent_read_starts_restore_wait() {
+    fn consistent_read_with_lower_index_is_detected_as_snapshot_restore() {
         let mut history = History::default();
         assert_eq!(
             history.record_lock_state(at(0), &held(9, "theirs"), basis()),
@@ -624,7 +624,7 @@ mod tests {
     }
 
     #[test]
-    fn read_overtaken_by_watch_is_no_restore() {
+    fn read_overtaken_by_newer_watch_result_is_not_mistaken_for_snapshot_restore() {
         let mut history = History::default();
         history.record_lock_state(at(15), &held(9, "theirs"), basis());
         assert_eq!(

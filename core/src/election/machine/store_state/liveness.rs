@@ -137,7 +137,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn check_is_passed_only_after_sign_of_life() {
+    fn liveness_check_is_refreshed_only_after_daemon_shows_sign_of_life() {
         let (mut liveness, mut outbox) = (Liveness::default(), Outbox::new(&terms()));
         let ttl = Some(Duration::from_secs(2));
         liveness.registered(at(0));

@@ -115,7 +115,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn holder_is_queried_once_and_longest_lock_delay_is_kept() {
+    fn longest_lock_delay_seen_on_any_lock_holder_determines_the_wait() {
         let (mut delays, mut outbox) = (LockDelays::default(), Outbox::new(&terms()));
         let (holder, long) = (SessionId::new("theirs"), Duration::from_secs(15));
         delays.query(at(0), &holder);

@@ -143,7 +143,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn only_response_from_server_ends_outage() {
+    fn store_outage_is_cleared_by_successful_read_and_not_by_watch_result() {
         let mut problems = StoreProblems::default();
         problems.record(
             StoreOperation::Renewing,
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn retried_feature_stays_reported_until_session_begins() {
+    fn denied_feature_stays_in_status_until_next_session_begins() {
         let mut problems = StoreProblems::default();
         problems.disable_if_refused(Feature::Voters, &Err(failure(FailureKind::Unavailable)));
         assert!(problems.allows(Feature::Voters));

@@ -114,7 +114,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn predecessor_is_searched_for_only_once() {
+    fn session_of_previous_process_is_searched_for_only_once() {
         let earlier = Contact {
             secret: contact(9).secret,
             ..contact(1)
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn used_name_is_not_repeated() {
+    fn each_new_session_gets_a_new_name() {
         let mut sessions = OwnSessions::default();
         assert_eq!(sessions.next_name("key"), "key-0");
         sessions.use_name();

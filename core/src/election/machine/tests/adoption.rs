@@ -4,7 +4,7 @@
 use super::*;
 
 #[test]
-fn adopted_session_leads_after_confirmation() {
+fn restarted_leader_reuses_its_session_and_leads_once_a_read_shows_its_lock() {
     let mut bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
     let target = |bench: &Bench| bench.machine.vip_order().unwrap().target;
     assert_eq!(target(&bench), VipTarget::Kept);
@@ -42,7 +42,7 @@ fn vip_is_removed_if_adopted_session_lacks_lock() {
 }
 
 #[test]
-fn missing_or_mismatched_session_is_neither_adopted_nor_destroyed() {
+fn previous_session_is_left_alone_if_it_is_missing_or_does_not_match() {
     for found in [None, Some(SessionId::new("somebody's"))] {
         let mut bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
         bench.on();
@@ -97,7 +97,7 @@ fn leftover_session_is_destroyed_before_new_one_is_created() {
 }
 
 #[test]
-fn session_record_follows_creation_release_and_destruction() {
+fn session_state_is_saved_at_creation_release_and_destruction() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.step(Event::Stop);
     bench.off();
@@ -124,7 +124,7 @@ fn session_record_follows_creation_release_and_destruction() {
 }
 
 #[test]
-fn unwritable_session_record_replaces_release_with_destroy() {
+fn stopping_leader_destroys_session_instead_of_releasing_if_state_file_is_unwritable() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     bench.remembers = false;
     bench.step(Event::Stop);

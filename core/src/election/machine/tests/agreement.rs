@@ -93,7 +93,7 @@ fn host_with_different_vips_acquires_once_others_are_gone() {
 }
 
 #[test]
-fn voter_with_different_vips_frees_lock_instead_of_acquiring() {
+fn standby_with_different_vips_frees_dead_leaders_lock_for_other_hosts() {
     let mut bench = after(None, &[], left(9, "web2", Some(NUMBER)));
     let mut read = group(10, &[("web3", &[9])]);
     read.voters = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], D).voters;

@@ -78,7 +78,7 @@ impl Site {
 }
 
 #[test]
-fn warned_leader_keeps_vip_without_store_until_vouching_limit() {
+fn leader_warned_of_quorum_loss_keeps_vip_without_store_for_limited_time() {
     let mut site = Site::alone();
     assert_eq!(site.listed(), ["web1"]);
     assert!(site.bench.asks(Kind::DropSwitchover));
@@ -89,7 +89,7 @@ fn warned_leader_keeps_vip_without_store_until_vouching_limit() {
 }
 
 #[test]
-fn unwarned_leader_writes_no_leader_only_list() {
+fn leader_without_peers_or_quorum_warning_loses_vip_in_store_outage() {
     let mut site = Site::backed();
     site.run(ms(4_000), &[]);
     assert_eq!(site.list, None);
@@ -98,7 +98,7 @@ fn unwarned_leader_writes_no_leader_only_list() {
 }
 
 #[test]
-fn leader_only_list_applies_only_after_store_confirms_it() {
+fn leader_cannot_rely_on_itself_as_sole_voter_until_store_accepts_that_list() {
     let mut site = Site::backed();
     site.run(ms(4_000), &[]);
     site.warn();
@@ -109,7 +109,7 @@ fn leader_only_list_applies_only_after_store_confirms_it() {
 }
 
 #[test]
-fn warning_is_deleted_once_stopping_host_leaves_voter_list() {
+fn quorum_warning_is_deleted_once_leader_no_longer_depends_on_stopping_host() {
     let mut site = Site::backed();
     site.warn();
     site.run(ms(1_000), &[2]);
@@ -122,14 +122,14 @@ fn warning_is_deleted_once_stopping_host_leaves_voter_list() {
 }
 
 #[test]
-fn leader_only_list_is_removed_if_store_keeps_quorum() {
+fn leader_stops_being_its_own_sole_voter_if_store_keeps_quorum() {
     let mut site = Site::alone();
     site.run(ms(30_000), &[]);
     assert_eq!(site.list, None);
 }
 
 #[test]
-fn unconfirmed_list_with_new_voter_ends_self_vouching() {
+fn leader_stops_extending_its_own_lease_once_it_tries_to_add_another_voter() {
     let mut site = Site::alone();
     (0..20).for_each(|_| site.prove(&[2]));
     assert_eq!(written(&site.bench).unwrap().1, ["web1", "web2"]);
@@ -138,7 +138,7 @@ fn unconfirmed_list_with_new_voter_ends_self_vouching() {
 }
 
 #[test]
-fn self_vouching_leader_survives_session_loss_but_not_failed_check() {
+fn leader_that_is_its_own_sole_voter_survives_session_loss_while_healthy() {
     let Site {
         mut bench,
         index,
@@ -154,7 +154,7 @@ fn self_vouching_leader_survives_session_loss_but_not_failed_check() {
 }
 
 #[test]
-fn unanswered_deletion_of_warning_is_retried() {
+fn deletion_of_quorum_warning_is_retried_after_timeout() {
     let mut site = Site::alone();
     site.bench
         .answer(Kind::DropSwitchover, Err(failure(FailureKind::Unavailable)));

@@ -17,7 +17,7 @@ fn leader(candidates: Vec<Candidate>) -> Bench {
 }
 
 #[test]
-fn leader_skips_neighbour_probe_if_standby_replies_or_none_exists() {
+fn leader_does_not_probe_neighbours_while_standby_replies_or_no_standby_exists() {
     let (mut heard, mut alone) = (leader(all()), leader(vec![ours()]));
     for _ in 0..20 {
         heard.step(vouches(3, heard.now));
@@ -28,7 +28,7 @@ fn leader_skips_neighbour_probe_if_standby_replies_or_none_exists() {
 }
 
 #[test]
-fn cut_off_leader_keeps_leading_but_withdraws_candidacy() {
+fn partitioned_leader_keeps_leading_and_deletes_its_candidate_entry() {
     for (found, is_cut_off) in [
         (Neighbours::Nobody, true),
         (Neighbours::Alone, true),
@@ -95,7 +95,7 @@ fn deposes(bench: &mut Bench, hears: bool, found: impl Fn(Timestamp) -> Neighbou
 }
 
 #[test]
-fn unheard_leader_is_deposed_only_if_cut_off_and_standby_is_not() {
+fn connected_standby_deposes_partitioned_leader_that_sent_no_heartbeats() {
     assert!(deposes(&mut standby(true), false, Neighbours::Others));
     assert!(!deposes(&mut standby(false), false, Neighbours::Others));
     for found in [
@@ -111,7 +111,7 @@ fn unheard_leader_is_deposed_only_if_cut_off_and_standby_is_not() {
 }
 
 #[test]
-fn cut_off_leader_with_unreachable_vip_is_deposed_despite_heartbeats() {
+fn partitioned_leader_with_unreachable_vip_is_deposed_despite_heartbeats() {
     let mut bench = standby(true);
     assert!(!deposes(&mut bench, true, Neighbours::Others));
     let (leader, found) = (
@@ -128,7 +128,7 @@ fn cut_off_leader_with_unreachable_vip_is_deposed_despite_heartbeats() {
 }
 
 #[test]
-fn late_neighbour_probe_leaves_sessionless_leader_no_overdue_deadline() {
+fn leader_without_session_does_not_busy_loop_after_late_neighbour_probe_result() {
     let mut bench = leader(all());
     confirmed_for(&mut bench, 5_200);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
@@ -153,7 +153,7 @@ fn deposed_leader_probes_its_neighbours() {
 }
 
 #[test]
-fn cut_off_host_deletes_entry_written_despite_error() {
+fn partitioned_host_deletes_its_candidate_entry_even_if_writing_it_timed_out() {
     let mut bench = Bench::with(vouching(), Vec::new());
     bench.answer(
         Kind::RegisterCandidate,
@@ -166,7 +166,7 @@ fn cut_off_host_deletes_entry_written_despite_error() {
 }
 
 #[test]
-fn isolated_standby_is_cut_off_despite_heartbeats() {
+fn isolated_standby_reports_itself_partitioned_even_while_heartbeats_arrive() {
     let mut bench = standby(false);
     bench.step(isolation(true));
     assert!(!bench.machine.status().cut_off, "that leader may be dead");
@@ -179,7 +179,7 @@ fn isolated_standby_is_cut_off_despite_heartbeats() {
 }
 
 #[test]
-fn host_without_neighbour_replies_stays_cut_off_despite_heartbeats() {
+fn standby_stays_partitioned_despite_heartbeats_while_no_neighbour_replies() {
     // Without a third machine to probe, this host cannot tell whether its own network port or the
     // leader's is dead.
     for (found, stays) in [(Neighbours::Nobody, true), (Neighbours::Alone, false)] {
@@ -201,7 +201,7 @@ fn host_without_neighbour_replies_stays_cut_off_despite_heartbeats() {
 }
 
 #[test]
-fn neighbour_reply_clears_isolation_of_new_leader() {
+fn leader_stops_reporting_itself_partitioned_when_a_neighbour_replies() {
     let mut bench = leader(all());
     bench.machine.core.connectivity.set_isolated(true, true);
     confirmed_for(&mut bench, 2_000);
@@ -211,7 +211,7 @@ fn neighbour_reply_clears_isolation_of_new_leader() {
 }
 
 #[test]
-fn leader_probes_neighbours_once_when_standby_misses_vip() {
+fn leader_probes_its_neighbours_once_when_a_standby_suspects_it_has_failed() {
     let mut bench = leader(all());
     confirmed_for(&mut bench, 1_100);
     for _ in 0..3 {
@@ -228,7 +228,7 @@ fn leader_probes_neighbours_once_when_standby_misses_vip() {
 }
 
 #[test]
-fn one_missed_probe_deposes_only_cut_off_leader() {
+fn partitioned_leader_is_deposed_after_a_single_unanswered_vip_probe() {
     for (is_missed, is_leader_cut_off) in [(true, true), (true, false), (false, true)] {
         let mut bench = standby(is_leader_cut_off);
         assert!(!deposes(&mut bench, true, Neighbours::Others));

@@ -40,7 +40,7 @@ pub(super) fn fenced(bench: &mut Bench) {
 }
 
 #[test]
-fn short_lock_delay_is_published_only_after_fence_enforces_it() {
+fn short_lock_delay_is_published_only_after_nftables_enforces_the_short_lease() {
     let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
     assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
@@ -53,7 +53,7 @@ fn short_lock_delay_is_published_only_after_fence_enforces_it() {
 /// At a lock-delay of 2.4 s, the fence already enforces the long lease. That must not be mistaken
 /// for enforcing the short lease.
 #[test]
-fn fence_on_long_lease_does_not_allow_short_lock_delay() {
+fn short_lock_delay_is_not_published_while_nftables_enforces_only_the_long_lease() {
     let terms = LeaseTerms::managed(ms(2_400), T).with_fence();
     let terms = terms.with_direct_lock_delay(DIRECT_LOCK_DELAY);
     let mut bench = leading_beside_voters(terms);
@@ -74,7 +74,7 @@ fn fence_on_long_lease_does_not_allow_short_lock_delay() {
 }
 
 #[test]
-fn lock_delay_stays_long_without_fence() {
+fn lock_delay_stays_long_without_nftables_fence() {
     let (mut bench, _) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
     assert_eq!(bench.lease().terms().lock_delay(), D);
@@ -143,7 +143,7 @@ pub(super) fn direct_leader() -> (Bench, ListNumber) {
 }
 
 #[test]
-fn read_under_fast_takeover_list_does_not_extend_lease() {
+fn reading_the_lock_does_not_extend_lease_while_fast_takeover_is_enabled() {
     let (mut bench, number) = direct_leader();
     let end = bench.lease().end();
     while bench.now < end.before(ms(20)) {
@@ -156,7 +156,7 @@ fn read_under_fast_takeover_list_does_not_extend_lease() {
 }
 
 #[test]
-fn missing_voter_switches_leader_to_long_lease_in_one_write() {
+fn leader_switches_to_long_lease_when_one_voter_stops_replying() {
     let (mut bench, _) = direct_leader();
     silence(&mut bench, ms(400), &[2]);
     assert_eq!(announced(&bench), Some(D));
@@ -198,7 +198,7 @@ fn status_names_candidate_that_does_not_reply() {
 }
 
 #[test]
-fn expired_short_lease_is_regained_only_by_write() {
+fn leader_needs_a_successful_write_to_lead_again_after_short_lease_expires() {
     let (mut bench, number) = direct_leader();
     bench.pass(bench.lease().left(bench.now));
     for request in [Kind::Read, Kind::SetVoters] {
@@ -218,7 +218,7 @@ fn expired_short_lease_is_regained_only_by_write() {
 /// The store might still apply a voter list whose write got no response, until the lock's index
 /// changes.
 #[test]
-fn unanswered_voter_list_is_superseded_when_no_longer_wanted() {
+fn timed_out_write_of_voter_list_is_overwritten_when_list_becomes_outdated() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     calm(&mut bench, number, ms(500), &[2]);
@@ -256,7 +256,7 @@ fn new_leader_enables_fast_takeover_without_any_pause() {
 }
 
 #[test]
-fn voter_added_before_fence_report_does_not_delay_fast_takeover() {
+fn fast_takeover_is_enabled_without_delay_when_a_second_voter_joins_early() {
     let mut bench = leading_beside_voters(terms());
     silence(&mut bench, ms(400), &[2]);
     bench.answer_read(held(8, "ours"));
@@ -270,7 +270,7 @@ fn voter_added_before_fence_report_does_not_delay_fast_takeover() {
 }
 
 #[test]
-fn failed_fast_takeover_list_is_not_resent_at_once() {
+fn failed_write_that_enables_fast_takeover_is_not_retried_immediately() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     calm(&mut bench, number, ms(300), &[2, 3]);
@@ -281,7 +281,7 @@ fn failed_fast_takeover_list_is_not_resent_at_once() {
 /// A voter list with the short lock-delay may be active even though the response to its write was
 /// lost.
 #[test]
-fn lease_stays_short_while_fast_takeover_list_may_be_active() {
+fn lease_stays_short_while_timed_out_write_may_have_enabled_fast_takeover() {
     let (mut bench, number) = announcing();
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     // A candidate with vouching turned off appears, so the leader no longer wants any voter list.
@@ -305,7 +305,7 @@ fn fenced_vip_lifetime_ends_shortly_after_lease() {
 }
 
 #[test]
-fn leader_without_replies_keeps_fast_takeover_list_until_store_responds() {
+fn leader_that_hears_no_peer_keeps_fast_takeover_enabled_until_store_responds() {
     let (mut bench, number) = direct_leader();
     calm_at(&mut bench, guarded(10, "ours", number), ms(1_500), &[2, 3]);
     silence(&mut bench, ms(600), &[]);
@@ -335,7 +335,7 @@ fn switchover_waits_until_target_replies_to_heartbeats() {
 }
 
 #[test]
-fn leader_without_replies_writes_at_once_if_store_is_slow() {
+fn leader_that_hears_no_peer_disables_fast_takeover_at_once_if_store_is_slow() {
     let (mut bench, _) = direct_leader();
     bench.machine.core.backing.record_proof_time(ms(450));
     silence(&mut bench, ms(600), &[]);
@@ -343,7 +343,7 @@ fn leader_without_replies_writes_at_once_if_store_is_slow() {
 }
 
 #[test]
-fn standbys_are_not_presumed_dead_if_refusing_or_long_unheard() {
+fn silent_standby_is_not_presumed_dead_if_leader_health_is_stale_or_silence_is_long() {
     for (health, time) in [(Health::Stale, ms(700)), (Health::Good, T + ms(200))] {
         let (bench, _) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
         let mut core = bench.machine.core;

@@ -40,7 +40,7 @@ fn takes_over_after(bench: &mut Bench, index: u64) -> Option<u64> {
 }
 
 #[test]
-fn voter_takes_over_one_lock_delay_after_last_promise() {
+fn standby_takes_over_one_lock_delay_after_last_acknowledged_heartbeat() {
     let mut bench = voter(true);
     assert_eq!(takes_over_after(&mut bench, 7), Some(860));
     assert!(!bench.asks(Kind::Depose));
@@ -49,7 +49,7 @@ fn voter_takes_over_one_lock_delay_after_last_promise() {
 }
 
 #[test]
-fn drained_voter_delays_freeing_lock_only_for_other_voters() {
+fn drained_standby_gives_other_standbys_time_to_take_dead_leaders_lock_first() {
     let hosts = [("web2", 2), ("web1", 1), ("web3", 3)];
     for (count, expected) in [(2, 860), (3, 1190)] {
         let mut bench = voter_among(&hosts[..count], true, vec!["web1".to_owned()]);
@@ -60,7 +60,7 @@ fn drained_voter_delays_freeing_lock_only_for_other_voters() {
 /// Other groups may share the leader's session and be close to their own fast takeovers. Ending the
 /// session would restart their waits.
 #[test]
-fn voter_does_not_depose_when_list_vanishes_before_holder_changes() {
+fn standby_does_not_destroy_leaders_session_when_voter_list_disappears() {
     let mut bench = voter(true);
     for step in 0..80 {
         bench.pass(ms(10));
@@ -77,7 +77,7 @@ fn voter_does_not_depose_when_list_vanishes_before_holder_changes() {
 }
 
 #[test]
-fn voter_does_not_depose_while_its_takeover_is_in_flight() {
+fn standby_does_not_destroy_leaders_session_while_its_takeover_is_in_flight() {
     let mut bench = voter(true);
     while !bench.asks(Kind::TakeOver) {
         bench.pass(ms(10));
@@ -103,7 +103,7 @@ fn standby_status_names_leader_whose_heartbeats_are_missing() {
 }
 
 #[test]
-fn voter_does_not_take_held_lock_under_ordinary_list() {
+fn standby_does_not_take_held_lock_while_fast_takeover_is_disabled() {
     assert_eq!(takes_over_after(&mut voter(false), 7), None);
 }
 
@@ -116,7 +116,7 @@ fn write_by_leader_restarts_takeover_wait() {
 
 /// The whole network was down, and the voter's first reads still hang when it recovers.
 #[test]
-fn leader_heard_after_network_outage_gets_lock_delay_to_write() {
+fn standby_delays_takeover_if_it_hears_leader_again_after_network_outage() {
     for (is_heard, expected) in [(false, 200), (true, 850)] {
         let mut bench = voter(true);
         bench.pass(ms(2_000));
@@ -139,7 +139,7 @@ fn leader_heard_after_network_outage_gets_lock_delay_to_write() {
 /// All hosts were paused and their sessions have ended. With `is_back`, the last leader has a new
 /// session after half a second.
 #[test]
-fn returned_last_leader_goes_first_but_dead_one_causes_no_delay() {
+fn standby_lets_previous_leader_acquire_first_if_it_returns_with_new_session() {
     for (is_heard, was_answered_by_socket, is_back, expected) in [
         (false, false, false, 860),
         (true, false, false, 860),
@@ -185,7 +185,7 @@ fn returned_last_leader_goes_first_but_dead_one_causes_no_delay() {
 /// The last leader's network port may receive but not send. The leader then reaches the store
 /// through another network, but no client reaches the leader.
 #[test]
-fn last_leader_without_heartbeats_gets_no_head_start() {
+fn previous_leader_gets_no_head_start_if_its_heartbeats_are_missing() {
     // A standby whose own probe got no reply was cut off itself, so the missing heartbeats say
     // nothing about the leader.
     for (is_answered, is_heard_again, has_head_start) in [

@@ -67,7 +67,7 @@ fn drained_leader_releases_lock_even_without_standby() {
 }
 
 #[test]
-fn resumed_sole_candidate_acquires_lock_at_once() {
+fn only_candidate_acquires_lock_immediately_when_its_drain_ends() {
     let mut bench = drained_alone();
     bench.answer_drained(21, vec![], &[]);
     assert!(bench.asks(Kind::Acquire));
@@ -89,7 +89,7 @@ fn drained_standby_withdraws_candidacy_until_resumed() {
 }
 
 #[test]
-fn host_reads_drains_before_acquiring_free_lock() {
+fn host_checks_whether_it_is_drained_before_acquiring_free_lock() {
     let mut bench = before_the_first_look();
     assert!(bench.asks(Call::WatchGroup { index: 0 }));
     bench.pass(ms(500));
@@ -104,7 +104,7 @@ fn host_reads_drains_before_acquiring_free_lock() {
 }
 
 #[test]
-fn new_session_rereads_drains_before_acquiring() {
+fn host_rechecks_whether_it_is_drained_after_creating_new_session() {
     let mut bench = Bench::leading(options(), others());
     bench.step(Event::Health(Health::Bad("no answer".into())));
     bench.off();
@@ -126,7 +126,7 @@ fn new_session_rereads_drains_before_acquiring() {
 }
 
 #[test]
-fn host_acquires_lock_after_three_failed_drain_reads() {
+fn host_acquires_lock_anyway_after_failing_three_times_to_read_drain_state() {
     let mut bench = before_the_first_look();
     for tries in 1..=3 {
         assert!(!bench.asks(Kind::Acquire), "before try {tries}");
@@ -147,7 +147,7 @@ fn host_is_not_drained_if_drain_read_is_denied() {
 }
 
 #[test]
-fn restarted_leader_keeps_leading_until_it_reads_its_drain() {
+fn restarted_leader_keeps_leading_until_it_learns_that_it_is_drained() {
     let mut bench = Bench::of(Params {
         options: options(),
         previous_session: adoptable(),

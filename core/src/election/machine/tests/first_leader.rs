@@ -62,7 +62,7 @@ fn asks_within(bench: &mut Bench, millis: u64, answers: bool) -> bool {
 }
 
 #[test]
-fn first_leader_acquires_after_one_failover_time_without_replies() {
+fn first_election_waits_until_vip_probes_go_unanswered_for_one_failover_time() {
     for (liveness_ttl, failover) in [(Some(D), 7_000), (None, 24_000)] {
         let mut bench = seeing_with(left(5, VACANT, None), liveness_ttl);
         assert!(!asks_within(&mut bench, failover - 100, false));
@@ -71,7 +71,7 @@ fn first_leader_acquires_after_one_failover_time_without_replies() {
 }
 
 #[test]
-fn wait_starts_only_when_delayed_first_probe_ends() {
+fn wait_before_first_election_starts_when_first_probe_completes() {
     let mut bench = first();
     assert!(bench.probe.is_some());
     bench.pass(T);
@@ -80,7 +80,7 @@ fn wait_starts_only_when_delayed_first_probe_ends() {
 }
 
 #[test]
-fn probe_reply_extends_wait_to_slowest_failover() {
+fn wait_before_first_election_grows_the_longer_another_machine_answers_for_vip() {
     for (answers, silent) in [(1, 24), (61, 84), (1_001, 624)] {
         let mut bench = first();
         assert!(!asks_within(&mut bench, answers * 1_000, true));
@@ -92,7 +92,7 @@ fn probe_reply_extends_wait_to_slowest_failover() {
 }
 
 #[test]
-fn process_pause_restarts_first_leader_wait() {
+fn process_pause_restarts_wait_before_first_election() {
     let mut bench = first();
     assert!(!asks_within(&mut bench, 3_000, false));
     bench.now = bench.now + T;
@@ -101,7 +101,7 @@ fn process_pause_restarts_first_leader_wait() {
 }
 
 #[test]
-fn store_outage_does_not_count_towards_first_leader_wait() {
+fn store_outage_does_not_count_towards_wait_before_first_election() {
     let mut bench = first();
     assert!(!asks_within(&mut bench, 5_000, true));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::Unavailable)));
@@ -112,7 +112,7 @@ fn store_outage_does_not_count_towards_first_leader_wait() {
 }
 
 #[test]
-fn store_outage_between_probes_restarts_wait() {
+fn store_outage_between_probes_restarts_wait_before_first_election() {
     let mut bench = first();
     assert!(!asks_within(&mut bench, 5_000, false));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::Unavailable)));
@@ -123,7 +123,7 @@ fn store_outage_between_probes_restarts_wait() {
 }
 
 #[test]
-fn refused_liveness_check_does_not_shorten_wait() {
+fn wait_before_first_election_is_long_if_liveness_check_is_denied() {
     let mut params = params(LeaseTerms::managed(D, T));
     (params.options.probes, params.options.liveness_ttl) = (true, Some(D));
     let mut bench = Bench::of(params);
@@ -177,7 +177,7 @@ fn beside_keepalived(to: Option<&str>) -> Bench {
 }
 
 #[test]
-fn only_switchover_target_starts_wait_while_keepalived_has_vip() {
+fn switchover_target_completes_its_initial_wait_while_keepalived_still_has_vip() {
     for (to, millis, answers, is_prepared) in [
         (Some("web1"), 25_000, false, true),
         (Some("web1"), 23_000, false, false),
@@ -194,7 +194,7 @@ fn only_switchover_target_starts_wait_while_keepalived_has_vip() {
 }
 
 #[test]
-fn prepared_host_waits_lock_delay_if_key_is_recreated() {
+fn switchover_target_waits_one_lock_delay_if_lock_key_is_recreated() {
     let mut bench = beside_keepalived(Some("web1"));
     assert!(!asks_within(&mut bench, 25_000, false));
     bench.answer(Kind::Watch, Ok(Answer::Lock(left(9, VACANT, None))));
@@ -248,7 +248,7 @@ fn rejoin(bench: &mut Bench, lock: LockRead) {
 }
 
 #[test]
-fn conflict_ends_first_tenure_only_during_skipped_wait() {
+fn first_leader_that_skipped_initial_wait_steps_down_on_early_address_conflict() {
     for is_claim in [true, false] {
         for (mut bench, millis, stays) in [
             (leading_within(prepared(), 10), 0, false),
@@ -268,7 +268,7 @@ fn conflict_ends_first_tenure_only_during_skipped_wait() {
 }
 
 #[test]
-fn first_leader_restarts_wait_after_stepping_down_for_conflict() {
+fn first_leader_repeats_initial_wait_after_stepping_down_for_address_conflict() {
     let mut bench = retracting();
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(held(8, "ours"));
@@ -286,7 +286,7 @@ fn first_leader_restarts_wait_after_stepping_down_for_conflict() {
 }
 
 #[test]
-fn unknown_holder_blocks_acquire_even_if_lock_reset_fails() {
+fn host_does_not_acquire_while_unknown_machine_has_vip_even_if_lock_reset_failed() {
     let mut bench = retracting();
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(released(9));
@@ -296,7 +296,7 @@ fn unknown_holder_blocks_acquire_even_if_lock_reset_fails() {
 }
 
 #[test]
-fn switchover_is_deleted_if_vip_moves_to_other_machine() {
+fn switchover_request_is_deleted_if_another_machine_takes_the_vip() {
     let mut bench = prepared();
     bench.off();
     assert!(!asks_within(&mut bench, 10, true));
@@ -306,7 +306,7 @@ fn switchover_is_deleted_if_vip_moves_to_other_machine() {
 }
 
 #[test]
-fn withdrawn_switchover_does_not_shorten_wait() {
+fn cancelled_switchover_does_not_shorten_wait_before_first_election() {
     let mut bench = prepared();
     bench.answer_group(7, vec![], None);
     bench.off();
@@ -314,7 +314,7 @@ fn withdrawn_switchover_does_not_shorten_wait() {
 }
 
 #[test]
-fn only_switchover_target_can_reset_key_to_never_led() {
+fn standby_repeats_initial_wait_when_switchover_target_resets_the_lock() {
     for (named, waits) in [("web2", true), ("web3", false)] {
         let mut bench = beside_keepalived(Some(named));
         bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
@@ -326,7 +326,7 @@ fn only_switchover_target_can_reset_key_to_never_led() {
 }
 
 #[test]
-fn unknown_holder_blocks_standby_only_after_short_first_tenure() {
+fn standby_yields_to_unknown_vip_owner_if_first_leader_lasted_only_briefly() {
     for (seconds, heeds) in [(1, true), (700, false)] {
         let mut bench = beside_keepalived(Some("web2"));
         bench.machine.core.params.options.asks_before_adding = true;

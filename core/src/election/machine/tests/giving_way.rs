@@ -78,7 +78,7 @@ fn leader_with_stale_health_leads_until_handover_is_possible() {
 }
 
 #[test]
-fn voter_drops_yielding_leader_only_if_healthy_host_can_acquire() {
+fn healthy_standby_stops_extending_lease_of_leader_that_offers_to_step_down() {
     for (is_well, store_answers) in [(true, true), (true, false), (false, true)] {
         let mut bench = after_a_loss(&BOTH);
         let alone = GroupRead {
@@ -104,7 +104,7 @@ fn voter_drops_yielding_leader_only_if_healthy_host_can_acquire() {
 }
 
 #[test]
-fn voter_stops_vouching_after_seeing_new_tenure() {
+fn standby_stops_extending_old_leaders_lease_after_seeing_a_new_leader() {
     for (next, is_same_tenure) in [
         (held(9, "clone"), false),
         (guarded(9, "again", NUMBER), true),
@@ -118,7 +118,7 @@ fn voter_stops_vouching_after_seeing_new_tenure() {
 }
 
 #[test]
-fn voter_vouches_for_unseen_leader_until_read_shows_another() {
+fn standby_extends_lease_of_unknown_leader_until_read_shows_different_lock_holder() {
     let mut bench = Bench::of(Params {
         options: vouching(),
         ..params(LeaseTerms::managed(D, T))
@@ -141,7 +141,7 @@ fn voter_vouches_for_unseen_leader_until_read_shows_another() {
 }
 
 #[test]
-fn voter_refuses_after_first_read_shows_lock_without_voter_list() {
+fn new_standby_refuses_to_extend_lease_if_abandoned_lock_has_no_voter_list() {
     for (list, vouches) in [(Some(NUMBER), true), (None, false)] {
         let mut bench = Bench::of(Params {
             options: vouching(),
@@ -156,7 +156,7 @@ fn voter_refuses_after_first_read_shows_lock_without_voter_list() {
 /// This host's session holds the lock again, so the host will lead without an acquire. It could not
 /// keep a promise not to take the lock.
 #[test]
-fn voter_refuses_after_restore_returns_lock_to_it() {
+fn standby_stops_extending_leaders_lease_when_restore_gives_it_the_lock() {
     let mut bench = Bench::with(vouching(), all());
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
     assert!(vouches_for_theirs(&mut bench));
@@ -174,7 +174,7 @@ fn voter_refuses_after_restore_returns_lock_to_it() {
 }
 
 #[test]
-fn voter_refuses_after_seeing_key_missing() {
+fn standby_stops_extending_leaders_lease_after_lock_key_is_deleted() {
     let mut bench = after_a_loss(&BOTH);
     bench.answer(Kind::Watch, Ok(Answer::Lock(missing(9))));
     bench.answer_read(missing(9));
@@ -185,7 +185,7 @@ fn voter_refuses_after_seeing_key_missing() {
 /// The leader may have relied on this host before this host's restart, so this process has never
 /// seen the leader's session in the lock.
 #[test]
-fn leader_refused_during_vacancy_stays_refused_under_next_holder() {
+fn standby_keeps_refusing_to_extend_old_leaders_lease_after_another_host_takes_lock() {
     for (holder, vouches) in [("next", false), ("theirs", true)] {
         let mut bench = Bench::of(Params {
             options: vouching(),
@@ -205,7 +205,7 @@ fn leader_refused_during_vacancy_stays_refused_under_next_holder() {
 }
 
 #[test]
-fn voter_promise_starts_no_earlier_than_heartbeat_arrival() {
+fn standby_counts_lock_delay_from_arrival_time_of_last_heartbeat() {
     let mut bench = after_a_loss(&BOTH);
     let mut late = heartbeat(1);
     if let Event::Heard { at, .. } = &mut late {
@@ -219,7 +219,7 @@ fn voter_promise_starts_no_earlier_than_heartbeat_arrival() {
 }
 
 #[test]
-fn former_leader_with_shared_session_tells_voters_to_stop() {
+fn former_leader_that_shares_its_session_tells_peers_to_stop_extending_its_lease() {
     let (mut bench, list) = backed();
     *bench.pacing() = Pacing::SEVERAL;
     end_session(&mut bench, list);
@@ -254,7 +254,7 @@ fn after_finding(mut bench: Bench, found: Reachability, is_missed: bool) -> Benc
 }
 
 #[test]
-fn only_dead_port_ends_vouching_for_sessionless_leader_early() {
+fn standby_stops_extending_lease_of_leader_that_lost_its_session_and_network_link() {
     let silent = Reachability::SilentSince(Timestamp::ZERO);
     for (found, is_missed, health, vouches) in [
         (silent, true, Health::Good, false),
@@ -274,7 +274,7 @@ fn only_dead_port_ends_vouching_for_sessionless_leader_early() {
 }
 
 #[test]
-fn unlisted_standby_reports_leaders_dead_port_to_voters() {
+fn non_voting_standby_tells_voters_when_leaders_network_link_is_dead() {
     for is_missed in [true, false] {
         let bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
         let bench = after_finding(bench, Reachability::SilentSince(Timestamp::ZERO), is_missed);

@@ -54,7 +54,7 @@ fn handed_over() -> Bench {
 }
 
 #[test]
-fn leader_awaiting_permit_deletes_candidate_entry_only_in_handover() {
+fn leader_keeps_its_candidate_entry_while_waiting_for_its_turn_to_hand_over() {
     for reason in [Event::Stop, Event::Health(Health::Drained)] {
         let mut bench = registered(standby(others()).elected());
         bench.step(reason);
@@ -81,7 +81,7 @@ fn leader_awaiting_permit_deletes_candidate_entry_only_in_handover() {
 }
 
 #[test]
-fn permit_is_held_until_successor_acknowledges_handover() {
+fn concurrency_permit_is_held_until_successor_acknowledges_handover() {
     let mut bench = handed_over();
     hear_given(&mut bench, "of web2", "of web2");
     bench.pass(ms(100));
@@ -113,7 +113,7 @@ fn successor_acknowledges_handover_once_after_adding_vip() {
 }
 
 #[test]
-fn stopping_standby_waits_for_permit_unless_store_is_unreachable() {
+fn stopping_standby_deregisters_when_it_gets_its_turn_or_times_out() {
     for has_turn in [true, false] {
         let mut bench = registered(standby(others()));
         bench.step(Event::Stop);
@@ -128,7 +128,7 @@ fn stopping_standby_waits_for_permit_unless_store_is_unreachable() {
 }
 
 #[test]
-fn stopping_candidate_waits_for_slow_store_to_show_handover() {
+fn stopping_standby_waits_for_slow_store_in_case_lock_was_just_handed_to_it() {
     let mut bench = registered(Bench::paced_with(Pacing::SEVERAL, large(), others()));
     // The longest response time of the store at which a leader can still hold the VIP.
     let slowest = bench.machine.core.params.terms.longest_answer();
@@ -191,7 +191,7 @@ fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
 /// Without staggering, three hosts that start together would all try to acquire all locks, and two
 /// in three requests would fail.
 #[test]
-fn equal_candidates_stagger_acquires_of_new_lock() {
+fn hosts_of_equal_priority_try_to_acquire_a_new_lock_at_different_times() {
     let beside = |number| vec![ours(), candidate(&format!("web{number}"), 0)];
     let turns: Vec<Duration> = (2..10).map(beside).map(turn_at_the_start).collect();
     let (first, second) = (turns.iter().min(), turns.iter().max());
@@ -208,7 +208,7 @@ fn failover_does_not_wait_for_candidate_entries() {
 }
 
 #[test]
-fn groups_joined_at_different_times_renew_together() {
+fn groups_started_at_different_times_renew_their_sessions_at_the_same_instant() {
     let second_renewal = |late| {
         let mut bench = registered(standby(others()));
         // Delay the first renewal, as if the group had started later.

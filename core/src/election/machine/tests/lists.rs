@@ -25,7 +25,7 @@ fn until_written(bench: &mut Bench, read: &LockRead, hosts: &[u8]) -> ListNumber
 }
 
 #[test]
-fn outdated_read_does_not_discard_voter_list_in_flight() {
+fn outdated_read_does_not_lengthen_lease_while_fast_takeover_is_being_enabled() {
     let lock_delay = |broken| {
         let mut bench = leading_beside_voters(terms());
         bench.break_rule(broken);
@@ -51,7 +51,7 @@ fn outdated_read_does_not_discard_voter_list_in_flight() {
 }
 
 #[test]
-fn fast_takeover_list_is_written_only_over_another_list() {
+fn fast_takeover_is_enabled_only_after_an_ordinary_voter_list_is_stored() {
     let second_try = |broken| {
         let mut bench = leading_beside_voters(terms());
         bench.break_rule(broken);
@@ -69,7 +69,7 @@ fn fast_takeover_list_is_written_only_over_another_list() {
 }
 
 #[test]
-fn lock_reacquired_after_lease_expiry_keeps_short_lease() {
+fn leader_keeps_short_lease_when_it_reacquires_lock_after_lease_expiry() {
     let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
     silence(&mut bench, ms(200), &[2, 3]);
     fenced(&mut bench);
@@ -96,7 +96,7 @@ fn lock_reacquired_after_lease_expiry_keeps_short_lease() {
 }
 
 #[test]
-fn voters_cannot_revive_expired_lease() {
+fn peer_acknowledgements_cannot_revive_an_expired_lease() {
     let (mut bench, _) = backed();
     bench.now = bench.lease().end().before(ms(1));
     bench.step(vouches(2, bench.now));
@@ -106,7 +106,7 @@ fn voters_cannot_revive_expired_lease() {
 }
 
 #[test]
-fn listed_voter_extends_lease_after_its_entry_is_gone() {
+fn voter_still_extends_lease_after_its_candidate_entry_is_deleted() {
     let (mut bench, _) = backed();
     silence(&mut bench, D, &[2, 3]);
     bench.pass(ms(2_000));

@@ -62,7 +62,7 @@ fn after_proof(terms: LeaseTerms) -> (Bench, Timestamp) {
 }
 
 #[test]
-fn wait_starts_from_read_made_before_machine_started() {
+fn lock_delay_is_counted_from_read_made_before_election_started() {
     let (mut bench, answered) = after_proof(LeaseTerms::managed(D, T));
     assert!(!bench.asks(Kind::Read), "it need not look again");
     let left = (answered + D).since(bench.now);

@@ -63,7 +63,7 @@ fn change_session(bench: &mut Bench, created: Result<Answer, Failure>) {
 }
 
 #[test]
-fn voter_without_session_registers_as_member_and_frees_lock() {
+fn standby_without_session_still_frees_dead_leaders_lock_for_other_hosts() {
     let mut bench = standby_at(1);
     change_session(&mut bench, Err(failure(FailureKind::CheckCritical)));
     bench.answer_read(guarded(7, "theirs", NUMBER));
@@ -77,7 +77,7 @@ fn voter_without_session_registers_as_member_and_frees_lock() {
 }
 
 #[test]
-fn last_leader_frees_lock_only_after_its_vip_is_off() {
+fn former_leader_frees_abandoned_lock_only_after_removing_its_vip() {
     let (mut bench, list) = backed();
     end_session(&mut bench, list);
     bench.lose(Kind::Read);
@@ -105,7 +105,7 @@ fn wait_for_abandoned_lock_survives_session_change() {
 }
 
 #[test]
-fn unlisted_host_waits_as_long_as_voter_list_states() {
+fn non_voter_waits_for_the_time_stated_in_voter_list_before_taking_over() {
     let mut bench = after_a_loss(&WITHOUT_US);
     let until = bench.now + UNLISTED_WAIT * 2;
     let mut read = listing(9, NUMBER, &WITHOUT_US, D);
@@ -118,7 +118,7 @@ fn unlisted_host_waits_as_long_as_voter_list_states() {
 }
 
 #[test]
-fn forced_failover_is_followed_by_long_lock_delay() {
+fn host_waits_full_lock_delay_after_forced_failover() {
     let mut bench = after_a_loss(&WITHOUT_US);
     show(&mut bench, 9, all(), Vec::new());
     show_lock(&mut bench, left(9, FORCED, None));
@@ -129,7 +129,7 @@ fn forced_failover_is_followed_by_long_lock_delay() {
 }
 
 #[test]
-fn host_added_to_leaders_final_list_waits_as_voter() {
+fn host_made_voter_just_before_leader_died_waits_only_one_lock_delay() {
     let earlier = ListNumber(NonZero::new(8).unwrap());
     let mut bench = standby_at(1);
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", earlier))));
@@ -140,7 +140,7 @@ fn host_added_to_leaders_final_list_waits_as_voter() {
 }
 
 #[test]
-fn clone_of_voter_waits_as_unlisted_host() {
+fn clone_of_a_voter_does_not_get_the_voters_short_takeover_wait() {
     for (at, broken, asks) in [
         (1, None, true),
         (9, None, false),
@@ -156,7 +156,7 @@ fn clone_of_voter_waits_as_unlisted_host() {
 }
 
 #[test]
-fn duplicate_trigger_value_is_reported_until_other_host_is_gone() {
+fn duplicate_host_name_is_reported_until_other_host_is_gone() {
     let twin = Candidate {
         value: "web1".to_owned(),
         contact: Some(contact(9)),
@@ -173,7 +173,7 @@ fn duplicate_trigger_value_is_reported_until_other_host_is_gone() {
 }
 
 #[test]
-fn host_has_member_entry_only_while_not_candidate() {
+fn host_registers_as_plain_member_while_it_is_unfit_to_lead() {
     let mut bench = standby_at(1);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     assert!(!bench.asks(Kind::RegisterMember));
@@ -248,7 +248,7 @@ fn renamed_voter_is_listed_under_new_name() {
 /// clone would match the listed name and machine ID too, although only the original host has
 /// vouched.
 #[test]
-fn list_entry_without_address_makes_no_host_a_voter() {
+fn host_does_not_count_itself_as_voter_if_list_lacks_its_ip_address() {
     let mut bench = standby_at(1);
     let mut read = listing(7, NUMBER, &WITH_US, D);
     for host in &mut read.voters.as_mut().unwrap().voters.hosts {
@@ -292,7 +292,7 @@ fn renamed_host_deletes_its_old_member_entry() {
 }
 
 #[test]
-fn withdrawing_host_still_vouches_but_is_no_candidate() {
+fn host_that_withdraws_its_candidacy_still_extends_leaders_lease() {
     let mut bench = standby_at(1);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Withdraw);

@@ -56,7 +56,7 @@ fn time_until_free(bench: &mut Bench) -> Duration {
 }
 
 #[test]
-fn vip_is_new_only_if_group_has_records_but_not_for_it() {
+fn vip_counts_as_new_if_store_records_only_other_vips_for_the_group() {
     for (waits, keys, new) in [
         (true, &[][..], 0),
         (true, &[("held/10.0.0.1", "y"), ("held/10.0.0.2", "y")], 0),
@@ -73,7 +73,7 @@ fn vip_is_new_only_if_group_has_records_but_not_for_it() {
 }
 
 #[test]
-fn host_with_only_new_vips_is_blocked_until_wait_ends() {
+fn host_whose_vips_are_all_new_cannot_lead_until_probes_show_them_unused() {
     let mut bench = host(true, &[("held/10.0.0.9", "y"), ("removed/10.0.0.1", "")]);
     assert!(bench.machine.status().blocker.is_some());
     assert!(time_until_free(&mut bench) > T * 2 + D);
@@ -81,7 +81,7 @@ fn host_with_only_new_vips_is_blocked_until_wait_ends() {
 }
 
 #[test]
-fn probe_reply_or_process_pause_restarts_wait() {
+fn wait_for_new_vip_restarts_after_probe_reply_or_process_pause() {
     let mut bench = host(true, &[("held/10.0.0.9", "y")]);
     time_until_free(&mut bench);
     probe(&mut bench, Some(SERVER));
@@ -94,7 +94,7 @@ fn probe_reply_or_process_pause_restarts_wait() {
 }
 
 #[test]
-fn lost_carrier_restarts_wait_and_stops_probes() {
+fn wait_for_new_vip_restarts_when_interface_loses_carrier() {
     let mut bench = host(true, &[("held/10.0.0.9", "y")]);
     time_until_free(&mut bench);
     bench.blocked();
@@ -103,7 +103,7 @@ fn lost_carrier_restarts_wait_and_stops_probes() {
 }
 
 #[test]
-fn leader_clears_records_of_unconfigured_vips_once_per_tenure() {
+fn leader_clears_store_records_of_vips_missing_from_its_config_only_once() {
     let keys = |more: &[(&str, &str)]| {
         let all = [("held/10.0.0.1", "y"), ("held/10.0.0.2", "y")];
         let key = |(name, content): &(&str, &str)| ((*name).into(), content.as_bytes().into());
@@ -137,7 +137,7 @@ fn leader_clears_records_of_unconfigured_vips_once_per_tenure() {
 }
 
 #[test]
-fn wait_for_used_vip_survives_change_of_other_record() {
+fn wait_for_vip_in_use_is_not_shortened_when_record_of_another_vip_changes() {
     let mut bench = host(true, &[("held/10.0.0.1", "y")]);
     for _ in 0..5 {
         probe(&mut bench, Some(SERVER));
@@ -181,7 +181,7 @@ fn show_group(bench: &mut Bench, index: u64, leader: Option<&[u8]>, records: &[R
 }
 
 #[test]
-fn single_probe_mode_prefers_records_to_leaders_entry() {
+fn vip_records_override_leaders_vip_list_in_deciding_which_vips_are_new() {
     let assert_new = |leader: Option<&[u8]>, records: &[Record], new: &[u8]| {
         let bench = plain_standby(leader, records);
         let found = &bench.machine.new_addresses().all;
@@ -198,14 +198,14 @@ fn single_probe_mode_prefers_records_to_leaders_entry() {
 }
 
 #[test]
-fn first_records_of_group_make_no_vip_new() {
+fn no_vip_is_probed_as_new_when_group_writes_its_first_vip_record() {
     let mut bench = plain_standby(None, &[]);
     show_group(&mut bench, 8, None, &[(1, true)]);
     assert_eq!(bench.new_address_probe, None);
 }
 
 #[test]
-fn one_unanswered_probe_frees_vips_in_single_probe_mode() {
+fn new_vip_counts_as_unused_after_one_unanswered_probe_in_single_probe_mode() {
     let mut bench = plain_standby(Some(&[9]), &[]);
     assert!(bench.machine.status().blocker.is_some());
     assert_eq!(bench.new_address_probe, Some(true));
@@ -214,7 +214,7 @@ fn one_unanswered_probe_frees_vips_in_single_probe_mode() {
 }
 
 #[test]
-fn used_vip_waits_and_does_not_hold_back_free_vip() {
+fn new_vip_that_is_in_use_does_not_delay_another_that_is_unused() {
     let mut bench = plain_standby(Some(&[9]), &[]);
     probe(&mut bench, Some(SERVER));
     let new = bench.machine.new_addresses();
@@ -227,7 +227,7 @@ fn used_vip_waits_and_does_not_hold_back_free_vip() {
 }
 
 #[test]
-fn used_vip_stays_new_when_leaders_entry_names_it() {
+fn new_vip_found_in_use_stays_held_back_even_if_leader_lists_it() {
     let mut bench = plain_standby(Some(&[1]), &[(1, true)]);
     probe(&mut bench, Some(SERVER));
     show_group(&mut bench, 8, Some(&[1, 2]), &[(1, true)]);
@@ -240,7 +240,7 @@ fn used_vip_stays_new_when_leaders_entry_names_it() {
 }
 
 #[test]
-fn reply_of_leader_that_names_vip_starts_no_wait() {
+fn new_vip_is_not_held_back_if_probe_reply_comes_from_leader_that_serves_it() {
     let cases: [(&[u8], _, _); 5] = [
         (&[2], ReplySource::Unknown, 0),
         (&[1, 2], ReplySource::Leader, 0),
@@ -256,7 +256,7 @@ fn reply_of_leader_that_names_vip_starts_no_wait() {
 }
 
 #[test]
-fn replies_of_group_host_do_not_lengthen_wait() {
+fn probe_replies_from_host_of_same_group_do_not_lengthen_wait_for_new_vip() {
     let needed_after = |count, source| {
         let mut bench = plain_standby(Some(&[1]), &[]);
         for _ in 0..count {
@@ -270,7 +270,7 @@ fn replies_of_group_host_do_not_lengthen_wait() {
 }
 
 #[test]
-fn record_of_one_vip_does_not_restart_probe_of_another() {
+fn storing_record_for_one_vip_does_not_restart_probing_of_another() {
     let mut bench = plain_standby(Some(&[9]), &[]);
     probe(&mut bench, None);
     show_group(&mut bench, 8, Some(&[9]), &[(1, true)]);

@@ -52,7 +52,7 @@ fn takes_after(bench: &mut Bench, lock: &LockRead, is_held: impl Fn(u128) -> boo
 }
 
 #[test]
-fn old_leader_replying_until_lease_end_does_not_delay_takeover() {
+fn takeover_is_not_delayed_if_old_leader_answers_probes_only_until_its_lease_ends() {
     let mut bench = voter();
     assert_eq!(
         takes_after(&mut bench, &guarded(7, "theirs", NUMBER), |at| at < 800),
@@ -63,7 +63,7 @@ fn old_leader_replying_until_lease_end_does_not_delay_takeover() {
 }
 
 #[test]
-fn old_holder_blocks_takeover_and_is_reported_until_next_leader() {
+fn standby_does_not_take_over_while_previous_leader_still_answers_probes() {
     let mut bench = voter();
     assert_eq!(
         takes_after(&mut bench, &guarded(7, "theirs", NUMBER), |_| true),
@@ -89,7 +89,7 @@ fn probe_reply_delays_takeover_by_full_lock_delay() {
 }
 
 #[test]
-fn new_process_probes_throughout_its_wait() {
+fn newly_started_daemon_keeps_probing_vip_while_it_waits_out_lock_delay() {
     assert_eq!(
         takes_after(&mut new_process(), &abandoned(6), |_| false),
         Some(3_040)
@@ -102,7 +102,7 @@ fn new_process_probes_throughout_its_wait() {
 }
 
 #[test]
-fn unknown_hosts_block_until_group_is_known_or_failover_forced() {
+fn probe_replies_from_unknown_machines_count_until_all_group_hosts_are_known() {
     for (watched, value, knows) in [(1, "web2", false), (25, "web2", true), (1, FORCED, true)] {
         let mut bench = asking(Bench::with(options(), others()));
         bench.pass(Duration::from_secs(watched));
@@ -135,7 +135,7 @@ fn probe_result_from_before_process_pause_is_discarded() {
 }
 
 #[test]
-fn successor_of_handover_skips_probe() {
+fn host_that_receives_handover_leads_without_probing_the_vip() {
     let mut bench = voter();
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(8, "ours"))));
     bench.answer_read(held(8, "ours"));
@@ -156,7 +156,7 @@ fn lapsed() -> Bench {
 }
 
 #[test]
-fn expired_leader_probes_before_leading_again() {
+fn leader_whose_lease_expired_probes_vip_before_leading_again() {
     let mut bench = lapsed();
     answer(&mut bench, false);
     bench.answer_read(held(8, "ours"));
@@ -165,7 +165,7 @@ fn expired_leader_probes_before_leading_again() {
 
 /// A slow store responds to several reads at once, in any order.
 #[test]
-fn later_read_answered_first_needs_no_second_probe() {
+fn responses_arriving_out_of_order_do_not_force_a_second_vip_probe() {
     for (is_first_lost, pause, leads) in
         [(false, 100, true), (true, 100, false), (false, 2100, false)]
     {
@@ -189,7 +189,7 @@ fn later_read_answered_first_needs_no_second_probe() {
 }
 
 #[test]
-fn lock_holder_blocked_by_probe_releases_instead_of_handing_over() {
+fn stopping_lock_holder_releases_without_handover_if_another_machine_has_vip() {
     let mut bench = lapsed();
     answer(&mut bench, true);
     assert!(!bench.asks(Kind::Read));
@@ -209,7 +209,7 @@ fn leader_that_finds_vip_in_use_releases_instead_of_handing_over() {
 }
 
 #[test]
-fn foreign_vip_copy_turns_every_handover_into_release() {
+fn leader_releases_lock_without_handover_if_another_program_added_the_vip() {
     type Reason = fn(&mut Bench);
     let reasons: [(&str, Reason); 7] = [
         ("stop", |bench| bench.step(Event::Stop)),
@@ -254,7 +254,7 @@ fn foreign_vip_copy_turns_every_handover_into_release() {
 }
 
 #[test]
-fn status_drops_old_holder_after_probing_stops() {
+fn status_stops_naming_conflicting_machine_once_probing_has_stopped() {
     let mut bench = new_process();
     takes_after(&mut bench, &abandoned(6), |_| true);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));

@@ -47,7 +47,7 @@ fn heartbeat(sequence: u64) -> Event {
 }
 
 #[test]
-fn standby_denied_group_watch_stops_monitoring_heartbeats() {
+fn standby_stops_monitoring_heartbeats_when_its_group_watch_is_denied() {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(1));
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
@@ -60,7 +60,7 @@ fn standby_denied_group_watch_stops_monitoring_heartbeats() {
 /// A new leader's first heartbeat arrives before Consul shows it as the lock's holder. If that
 /// leader dies at once, no other heartbeat follows.
 #[test]
-fn heartbeat_received_before_lock_change_starts_monitoring() {
+fn standby_monitors_new_leader_whose_heartbeat_arrived_before_the_lock_changed() {
     let mut bench = Bench::with(listening(), others());
     bench.step(Event::Heard {
         at: bench.now,
@@ -84,7 +84,7 @@ fn heartbeat_received_before_lock_change_starts_monitoring() {
 }
 
 #[test]
-fn leader_denied_group_watch_keeps_sending_heartbeats() {
+fn leader_keeps_sending_heartbeats_when_its_group_watch_is_denied() {
     let mut bench = Bench::leading(listening(), others());
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
     bench.sent.clear();
@@ -139,7 +139,7 @@ fn in_doubt() -> Bench {
 }
 
 #[test]
-fn standby_sends_no_query_to_its_own_old_entry() {
+fn standby_does_not_query_its_own_stale_candidate_entry_as_a_peer() {
     let before = Candidate {
         session: SessionId::new("ours before"),
         ..ours()
@@ -213,7 +213,7 @@ fn sole_standby_deposes_leader_only_if_neighbour_replies() {
 }
 
 #[test]
-fn cut_off_standby_withdraws_candidacy_until_neighbour_replies() {
+fn partitioned_standby_withdraws_candidacy_until_a_neighbour_replies() {
     let mut bench = in_doubt();
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Neighbours(Neighbours::LeaderHost));
@@ -247,7 +247,7 @@ fn standby_without_any_heartbeat_probes_its_neighbours() {
 }
 
 #[test]
-fn cut_off_standby_acquires_abandoned_lock_last() {
+fn partitioned_standby_lets_other_hosts_acquire_abandoned_lock_first() {
     for (neighbours, last) in [(Neighbours::Nobody, true), (Neighbours::LeaderHost, false)] {
         let mut bench = in_doubt();
         bench.answer_read(held(6, "theirs"));
@@ -262,7 +262,7 @@ fn cut_off_standby_acquires_abandoned_lock_last() {
 }
 
 #[test]
-fn cut_off_standby_acquires_released_lock_last() {
+fn partitioned_standby_lets_other_hosts_acquire_released_lock_first() {
     for (neighbours, last) in [(Neighbours::Nobody, true), (Neighbours::LeaderHost, false)] {
         let mut bench = in_doubt();
         bench.answer_read(held(6, "theirs"));
@@ -340,7 +340,7 @@ fn reply_with_wrong_query_id_is_ignored() {
 }
 
 #[test]
-fn standby_with_new_address_ignores_missing_heartbeats_until_next_one() {
+fn standby_does_not_depose_leader_for_heartbeats_missed_after_own_address_change() {
     let mut bench = in_doubt();
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
@@ -416,7 +416,7 @@ fn replayed_heartbeat_does_not_keep_leader_alive() {
 }
 
 #[test]
-fn candidate_answers_query_about_leader_once_if_it_hears_leader() {
+fn standby_that_hears_leader_answers_each_peer_query_about_it_once() {
     let mut bench = Bench::with(listening(), others());
     bench.step(said("of web2", 3, Message::Question));
     assert!(bench.sent.is_empty(), "it does not hear it");
@@ -435,7 +435,7 @@ fn candidate_answers_query_about_leader_once_if_it_hears_leader() {
 }
 
 #[test]
-fn standby_does_not_depose_again_within_hold_off() {
+fn standby_does_not_depose_a_leader_again_during_cooldown() {
     let mut bench = Bench::with(listening(), others());
     let misses = |bench: &mut Bench, sequence| {
         if bench.asks(Kind::Read) {
@@ -508,7 +508,7 @@ fn heartbeat_timeout_covers_daemon_restart_and_vip_expiry() {
 }
 
 #[test]
-fn handover_notification_prompts_read_and_only_read_gives_lease() {
+fn handover_notification_makes_successor_read_the_lock_before_leading() {
     let given = |from: &str, to: &str, group| Event::Heard {
         at: Timestamp::from_boot(Duration::MAX),
         from: FROM,
@@ -555,7 +555,7 @@ fn leader_notifies_successor_after_handover() {
 }
 
 #[test]
-fn resigning_group_with_shared_session_sends_heartbeats_for_limited_time() {
+fn resigning_leader_keeps_sending_heartbeats_briefly_if_its_session_is_shared() {
     let beats = |bench: &Bench| {
         let beat = |said: &&Datagram| matches!(said.message, Message::Heartbeat { .. });
         bench.sent.iter().filter(beat).count()

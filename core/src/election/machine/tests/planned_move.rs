@@ -81,7 +81,7 @@ impl Leader {
 }
 
 #[test]
-fn switchover_is_refused_while_vip_stays() {
+fn switchover_is_refused_if_vip_manager_does_not_remove_the_vip() {
     let mut leader = Leader::switching_over();
     leader.run(1_900);
     assert!(leader.is_leaving && !leader.bench.asks(Kind::DropSwitchover));
@@ -105,7 +105,7 @@ fn switchover_hands_over_as_soon_as_vip_is_gone() {
 }
 
 #[test]
-fn harmless_copy_delays_switchover_only_once() {
+fn switchover_proceeds_after_one_wait_if_remaining_vip_copy_is_harmless() {
     let mut leader = Leader::switching_over();
     leader.vip = (Some(REMOVAL_TIME), false);
     leader.run(1_900);
@@ -115,7 +115,7 @@ fn harmless_copy_delays_switchover_only_once() {
 }
 
 #[test]
-fn failed_write_is_retried_without_giving_up_lock() {
+fn leader_keeps_lock_and_retries_if_write_that_starts_switchover_fails() {
     let mut leader = Leader::switching_over();
     let (stays_for, is_seen) = leader.vip;
     leader.bench.step(Event::Looked { stays_for, is_seen });
@@ -126,7 +126,7 @@ fn failed_write_is_retried_without_giving_up_lock() {
 }
 
 #[test]
-fn refused_drain_is_retried_until_vip_is_removed() {
+fn drained_leader_retries_handover_until_vip_manager_removes_the_vip() {
     let mut leader = Leader::draining();
     leader.run(30_000);
     assert!(leader.bench.leads() && !leader.is_leaving);
@@ -137,7 +137,7 @@ fn refused_drain_is_retried_until_vip_is_removed() {
 }
 
 #[test]
-fn new_drain_after_withdrawal_is_tried_at_once() {
+fn repeating_a_cancelled_drain_starts_handover_without_backoff() {
     let mut leader = Leader::draining();
     leader.run(3_000);
     leader.bench.answer_drained(101, others(), &[]);
@@ -147,7 +147,7 @@ fn new_drain_after_withdrawal_is_tried_at_once() {
 }
 
 #[test]
-fn refused_preemption_backs_off() {
+fn preemption_is_retried_with_backoff_while_vip_manager_keeps_the_vip() {
     let mut leader = Leader::new(Some(ms(4_000)));
     leader.run(90_000);
     assert!(leader.bench.leads());
@@ -155,7 +155,7 @@ fn refused_preemption_backs_off() {
 }
 
 #[test]
-fn stop_and_failed_check_are_never_refused() {
+fn stopping_or_unhealthy_leader_releases_lock_even_if_vip_is_not_removed() {
     let failed = Event::Health(Health::Bad("down".into()));
     for event in [Event::Stop, failed] {
         // Send the event while the leader waits for vip-manager, and after the leader has refused
@@ -172,7 +172,7 @@ fn stop_and_failed_check_are_never_refused() {
 }
 
 #[test]
-fn key_vacated_by_delayed_write_is_restored() {
+fn leader_rewrites_its_key_if_a_delayed_write_marked_it_vacant() {
     let mut leader = Leader::new(None);
     (leader.index, leader.is_leaving) = (20, true);
     leader.run(3_000);

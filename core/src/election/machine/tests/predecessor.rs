@@ -36,7 +36,7 @@ fn seeing(entry: Candidate) -> Bench {
 }
 
 #[test]
-fn session_of_entry_with_our_name_and_address_is_destroyed() {
+fn host_destroys_old_session_registered_under_its_own_name_and_address() {
     let bench = seeing(entry("web1", contact(1, 0), "old"));
     let old = SessionId::new("old");
     let destroys = |(_, call): &(_, Call)| *call == Call::DestroySession(old.clone());
@@ -45,7 +45,7 @@ fn session_of_entry_with_our_name_and_address_is_destroyed() {
 }
 
 #[test]
-fn sessions_of_clone_other_host_and_this_process_are_kept() {
+fn session_cleanup_spares_clones_other_hosts_and_the_current_process() {
     for entry in [
         entry("web1", contact(2, 0), "clone"),
         entry("web2", contact(1, 0), "neighbour"),
@@ -67,7 +67,7 @@ fn old_session_is_destroyed_again_while_it_blocks_our_entry() {
 }
 
 #[test]
-fn process_with_session_record_does_not_search_entries() {
+fn host_that_remembers_its_previous_session_does_not_search_for_leftover_sessions() {
     let mut bench = seeing(entry("web2", contact(2, 0), "theirs"));
     let params = &mut bench.machine.core.params;
     params.options.first_contact = Some(contact(1, 1));
@@ -78,7 +78,7 @@ fn process_with_session_record_does_not_search_entries() {
 }
 
 #[test]
-fn entry_appearing_after_first_read_is_not_destroyed() {
+fn session_with_our_name_is_not_destroyed_if_it_appears_after_startup() {
     let mut bench = seeing(entry("web2", contact(2, 0), "theirs"));
     bench.pass(ms(20));
     bench.answer_group(7, vec![entry("web1", contact(1, 0), "twin")], None);

@@ -23,7 +23,7 @@ fn preempting() -> Options {
 }
 
 #[test]
-fn entry_priority_follows_check_even_after_late_write() {
+fn published_priority_is_corrected_when_delayed_write_contradicts_health_check() {
     let mut bench = Bench::with(options(), vec![]);
     fail(&mut bench);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
@@ -37,7 +37,7 @@ fn entry_priority_follows_check_even_after_late_write() {
 }
 
 #[test]
-fn failing_leader_hands_over_only_to_passing_standby() {
+fn leader_with_failing_check_hands_over_only_to_standby_whose_check_passes() {
     for options in [options(), preempting()] {
         let mut bench = Bench::leading(options, beside(1000 - DEMOTION));
         fail(&mut bench);
@@ -68,7 +68,7 @@ fn preempt_delay_starts_when_check_passes_again() {
 }
 
 #[test]
-fn only_failing_leader_accepts_switchover_to_failing_host() {
+fn healthy_leader_refuses_switchover_to_host_with_failing_check() {
     for fails in [false, true] {
         let mut bench = Bench::leading(options(), beside(-DEMOTION));
         confirmed_for(&mut bench, 1_000);
@@ -91,7 +91,7 @@ fn only_failing_leader_accepts_switchover_to_failing_host() {
 }
 
 #[test]
-fn failing_host_acquires_free_lock_after_passing_hosts() {
+fn host_with_failing_check_lets_healthy_hosts_acquire_free_lock_first() {
     let mut bench = Bench::with(options(), beside(-1000));
     fail(&mut bench);
     bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));

@@ -306,7 +306,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2000, ..ProptestConfig::default() })]
 
     #[test]
-    fn vip_needs_live_lease_and_release_needs_vip_off(
+    fn random_events_never_leave_vip_up_without_lease_or_during_lock_release(
         ops in ops(),
         lock_delay in prop_oneof![Just(ms(1000)), Just(ms(3000)), Just(ms(12_000))],
         before in prop_oneof![Just(PreviousSession::Nothing), Just(adoptable()), Just(PreviousSession::Leftover { name: "before-0".into(), session: None })],

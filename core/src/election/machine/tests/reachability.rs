@@ -106,7 +106,7 @@ fn standby_reports_vip_reachability_to_leader_periodically() {
 }
 
 #[test]
-fn standby_sends_no_report_without_result_for_current_leader() {
+fn standby_reports_no_vip_reachability_until_it_has_probed_current_leader() {
     let mut bench = Bench::with(giving_up(), with_leader());
     finds(&mut bench, "an earlier one", Some(Reachability::Answers));
     bench.pass(ms(1_000));
@@ -172,7 +172,7 @@ fn leader_hands_over_after_vip_stays_unreachable_for_all_standbys() {
 }
 
 #[test]
-fn leader_stays_if_one_standby_reaches_vip_or_handover_is_unavailable() {
+fn leader_keeps_vip_if_one_standby_reaches_it_or_handover_is_impossible() {
     let mut bench = Bench::leading(giving_up(), others());
     for _ in 0..10 {
         told(&mut bench, "of web2", 60);
@@ -221,7 +221,7 @@ fn takes_over(found: Reachability, options: Options) -> Bench {
 }
 
 #[test]
-fn vip_reachability_outranks_failing_prefer_check() {
+fn unreachable_vip_moves_even_to_standby_with_failing_check() {
     let failing = candidate("web2", -crate::election::candidate::DEMOTION);
     let mut bench = Bench::leading(giving_up(), vec![ours(), failing]);
     told(&mut bench, "of web2", 60);
@@ -238,7 +238,7 @@ fn vip_reachability_outranks_failing_prefer_check() {
 }
 
 #[test]
-fn unreachable_vip_moves_once_until_reachable_for_ten_minutes() {
+fn unreachable_vip_does_not_move_again_until_it_was_reachable_for_ten_minutes() {
     let silent = Reachability::SilentSince(Timestamp::ZERO);
     let mut bench = takes_over(silent, giving_up());
     for _ in 0..30 {
@@ -269,7 +269,7 @@ fn unreachable_vip_moves_once_until_reachable_for_ten_minutes() {
 }
 
 #[test]
-fn vip_reachable_on_previous_leader_may_move() {
+fn unreachable_vip_is_handed_over_if_it_was_reachable_on_previous_leader() {
     let mut bench = takes_over(Reachability::Answers, giving_up());
     told(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 6_100);

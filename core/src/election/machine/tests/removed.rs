@@ -61,7 +61,7 @@ fn host_does_not_acquire_if_all_its_vips_have_tombstones() {
 }
 
 #[test]
-fn new_process_waits_for_tombstones_unless_read_is_denied() {
+fn new_daemon_reads_vip_tombstones_before_acquiring_lock() {
     let mut bench = beside_a_free_lock();
     for _ in 0..4 {
         answer_next_look(&mut bench, Err(failure(FailureKind::Unavailable)));
@@ -72,7 +72,7 @@ fn new_process_waits_for_tombstones_unless_read_is_denied() {
 }
 
 #[test]
-fn restarted_leader_keeps_leading_while_removed_vip_is_up() {
+fn restarted_leader_keeps_leading_until_its_tombstoned_vips_are_taken_down() {
     let mut bench = host(adoptable());
     bench.on();
     bench.answer(

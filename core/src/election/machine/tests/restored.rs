@@ -31,7 +31,7 @@ fn restored(bench: &mut Bench, key: LockRead) {
 }
 
 #[test]
-fn restored_abandoned_lock_needs_new_wait() {
+fn standby_waits_lock_delay_again_when_restore_brings_back_abandoned_lock() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     bench.pass(D + ms(9));
@@ -41,7 +41,7 @@ fn restored_abandoned_lock_needs_new_wait() {
 }
 
 #[test]
-fn wait_restarts_if_only_refused_acquire_showed_other_leader() {
+fn lock_delay_restarts_when_acquire_is_refused_because_lock_is_held() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D + ms(10));
@@ -52,7 +52,7 @@ fn wait_restarts_if_only_refused_acquire_showed_other_leader() {
 }
 
 #[test]
-fn restored_released_lock_needs_lock_delay_wait() {
+fn standby_waits_lock_delay_when_restore_brings_back_released_lock() {
     let mut bench = standby();
     restored(&mut bench, released(6));
     bench.pass(D + ms(9));
@@ -62,7 +62,7 @@ fn restored_released_lock_needs_lock_delay_wait() {
 }
 
 #[test]
-fn restored_own_lock_needs_wait_and_new_confirmation() {
+fn host_waits_lock_delay_before_leading_when_restore_gives_it_the_lock() {
     let mut bench = standby();
     restored(&mut bench, held(6, "ours"));
     bench.pass(D + ms(9));
@@ -73,7 +73,7 @@ fn restored_own_lock_needs_wait_and_new_confirmation() {
 }
 
 #[test]
-fn forgotten_leader_with_unknown_lock_delay_gets_maximum_wait() {
+fn standby_waits_maximum_lock_delay_after_restore_if_leaders_delay_is_unknown() {
     for key in [released(6), abandoned(5)] {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(held(9, "theirs"));
@@ -92,7 +92,7 @@ fn forgotten_leader_with_unknown_lock_delay_gets_maximum_wait() {
 /// The acquire checks the lock's index. It succeeds although another host has taken the lock since,
 /// so the store must have been restored in between.
 #[test]
-fn acquire_applied_to_restored_state_waits_before_leading() {
+fn host_waits_before_leading_if_its_acquire_succeeded_only_because_of_a_restore() {
     let answers: [fn(&mut Bench); 2] = [
         |bench| bench.answer(Kind::Acquire, Ok(Answer::Done)),
         |bench| {
@@ -118,7 +118,7 @@ fn acquire_applied_to_restored_state_waits_before_leading() {
 
 /// No process uses the restored session any more, and all hosts would have to wait for its TTL.
 #[test]
-fn restored_own_session_holding_lock_is_destroyed() {
+fn host_destroys_its_old_session_when_restore_revives_it_as_lock_holder() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.pass(T);
@@ -140,7 +140,7 @@ fn restored_own_session_holding_lock_is_destroyed() {
 /// Otherwise the new session could not write this host's candidate entry until the restored
 /// session's TTL had expired.
 #[test]
-fn restored_own_session_holding_candidate_entry_is_destroyed() {
+fn host_destroys_its_old_session_when_restore_revives_its_candidate_entry() {
     let mut bench = Bench::with(options(), others());
     bench.pass(T);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
@@ -161,7 +161,7 @@ fn restored_own_session_holding_candidate_entry_is_destroyed() {
 /// This process has never used the restored session, but the session's candidate entry identifies
 /// this host.
 #[test]
-fn restored_session_of_earlier_process_is_destroyed() {
+fn host_destroys_session_of_its_previous_process_when_restore_revives_it() {
     let elsewhere = ours().contact.map(|own| Contact {
         address: ([10, 0, 0, 9], 8547).into(),
         ..own
@@ -192,7 +192,7 @@ fn restored_session_of_earlier_process_is_destroyed() {
 /// Another host has taken the lock since the restore, and so has waited for the leader that the
 /// store forgot. This host need not wait any longer.
 #[test]
-fn restore_wait_ends_when_other_host_leads() {
+fn wait_after_snapshot_restore_ends_once_another_host_has_led() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.answer(
@@ -222,7 +222,7 @@ fn read_in_flight_during_restore_is_repeated() {
 /// Two snapshots are restored in a row. The first shows another leader, and the second shows the
 /// lock as ours again, at the index that the watch has last seen.
 #[test]
-fn lock_restored_to_last_seen_index_prompts_read() {
+fn host_rereads_lock_when_restore_returns_it_to_last_watched_index() {
     let mut bench = Bench::leading(options(), others());
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(41, "ours"))));
     bench.pass(ms(400));
@@ -236,7 +236,7 @@ fn lock_restored_to_last_seen_index_prompts_read() {
 
 /// A lagging server shows an old state in a watch, but no consistent read does.
 #[test]
-fn stale_watch_result_starts_no_restore_wait() {
+fn stale_watch_result_is_not_mistaken_for_snapshot_restore() {
     let mut bench = standby();
     bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(6))));
     bench.answer_read(released(10));
@@ -264,7 +264,7 @@ fn begun_anew() -> Bench {
 }
 
 #[test]
-fn released_lock_needs_no_wait_once_wiped_store_has_had_leader() {
+fn released_lock_is_acquired_at_once_if_a_host_has_led_since_store_was_wiped() {
     let mut bench = begun_anew();
     let released = created_anew(released(5));
     bench.answer(Kind::Watch, Ok(Answer::Lock(released)));
@@ -274,7 +274,7 @@ fn released_lock_needs_no_wait_once_wiped_store_has_had_leader() {
 /// The leader has rewritten an overwritten key, so its voter list no longer guards the lock. The
 /// leader still relies on that list, unless it deletes it.
 #[test]
-fn unlisted_wait_applies_after_store_wipe_even_without_guard() {
+fn non_voter_keeps_its_long_wait_after_key_is_overwritten_and_store_is_wiped() {
     for (is_deleted, wait) in [(false, UNLISTED_WAIT), (true, D)] {
         let mut bench = Bench::with(vouching(), all());
         bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -320,14 +320,14 @@ fn counted_again() -> Bench {
 }
 
 #[test]
-fn restore_with_reused_indexes_causes_only_one_wait() {
+fn host_waits_only_once_after_restore_that_makes_store_reuse_indexes() {
     let mut bench = counted_again();
     bench.answer(Kind::Watch, Ok(Answer::Lock(again(released(8)))));
     assert!(bench.asks(Kind::Acquire));
 }
 
 #[test]
-fn second_restore_to_undone_state_causes_new_wait() {
+fn host_waits_again_when_second_restore_brings_back_state_undone_by_the_first() {
     let mut bench = counted_again();
     restored(&mut bench, again(released(899)));
     bench.pass(D + ms(9));
@@ -338,7 +338,7 @@ fn second_restore_to_undone_state_causes_new_wait() {
 
 /// This host has missed the restore, and the later tenure that has reused the same indexes.
 #[test]
-fn different_abandoned_lock_at_same_index_restarts_wait() {
+fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(again(abandoned(6)));
     bench.pass(D - ms(100));
@@ -361,7 +361,7 @@ fn different_abandoned_lock_at_same_index_restarts_wait() {
 
 /// Deleting a key manually uncovers an older key of this host, whose index is slightly higher.
 #[test]
-fn only_lock_taken_after_restore_ends_wait() {
+fn wait_after_restore_is_not_ended_by_lock_that_predates_the_restore() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(again(held(20, "theirs")));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -381,7 +381,7 @@ fn only_lock_taken_after_restore_ends_wait() {
 /// Consul has lost all data, and a snapshot from before that loss is restored while another host
 /// leads. The snapshot's index is higher than the current one.
 #[test]
-fn snapshot_from_before_store_wipe_causes_wait() {
+fn host_waits_lock_delay_when_snapshot_from_before_store_wipe_is_restored() {
     for created in [1, 7] {
         let mut bench = begun_anew();
         let released = LockRead {
@@ -415,7 +415,7 @@ fn lock_freed_after_restore_still_needs_lock_delay_wait() {
 }
 
 #[test]
-fn tenure_that_leaves_lock_index_unchanged_causes_wait() {
+fn standby_waits_lock_delay_if_another_host_led_without_changing_lock_index() {
     for free in [released, abandoned] {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(abandoned(6));
@@ -432,7 +432,7 @@ fn tenure_that_leaves_lock_index_unchanged_causes_wait() {
 }
 
 #[test]
-fn own_late_acquire_does_not_end_restore_wait() {
+fn wait_after_restore_continues_when_own_delayed_acquire_succeeds() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     bench.pass(ms(200));
@@ -444,7 +444,7 @@ fn own_late_acquire_does_not_end_restore_wait() {
 }
 
 #[test]
-fn other_hosts_late_acquire_does_not_end_restore_wait() {
+fn wait_after_restore_continues_when_another_hosts_delayed_acquire_succeeds() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     for state in [held(12, "theirs"), released(13)] {
@@ -459,7 +459,7 @@ fn other_hosts_late_acquire_does_not_end_restore_wait() {
 }
 
 #[test]
-fn stop_during_restore_wait_sends_no_release() {
+fn host_does_not_release_lock_if_stopped_while_waiting_after_restore() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D + ms(10));
@@ -471,7 +471,7 @@ fn stop_during_restore_wait_sends_no_release() {
 }
 
 #[test]
-fn voter_keeps_promise_when_its_late_acquire_is_applied() {
+fn standby_honours_lease_it_extended_even_if_its_delayed_acquire_succeeds() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     for index in [21, 8] {
@@ -493,7 +493,7 @@ fn voter_keeps_promise_when_its_late_acquire_is_applied() {
 /// A handover to this host looks like a restore too, if an earlier acquire of this host got no
 /// response.
 #[test]
-fn wait_after_late_acquire_ends_when_other_host_leads() {
+fn wait_after_suspected_restore_ends_once_another_host_has_led() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));

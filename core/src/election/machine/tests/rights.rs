@@ -25,7 +25,7 @@ fn standby_without_rights() -> Bench {
 }
 
 #[test]
-fn new_session_reports_no_feature_that_only_earlier_session_lacked() {
+fn permission_errors_are_cleared_from_status_when_new_session_starts() {
     let mut bench = standby_without_rights();
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
@@ -35,7 +35,7 @@ fn new_session_reports_no_feature_that_only_earlier_session_lacked() {
 }
 
 #[test]
-fn surviving_session_becomes_candidate_when_rights_return() {
+fn host_registers_as_candidate_with_same_session_when_permissions_return() {
     let mut bench = standby_without_rights();
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
     assert!(bench.machine.status().lost.is_empty());
@@ -68,7 +68,7 @@ fn feature_that_is_still_denied_is_reported_again_and_not_retried() {
 }
 
 #[test]
-fn denied_acquire_is_forgotten_when_rights_return() {
+fn denied_acquire_is_cleared_from_status_when_permissions_return() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, denied());
@@ -81,7 +81,7 @@ fn denied_acquire_is_forgotten_when_rights_return() {
 }
 
 #[test]
-fn denial_for_ended_session_does_not_hide_critical_check() {
+fn permission_error_of_ended_session_does_not_hide_critical_check_in_status() {
     let mut bench = Bench::standby(LeaseTerms::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, denied());
@@ -105,7 +105,7 @@ fn joining_without_liveness_check() -> Bench {
 }
 
 #[test]
-fn liveness_check_is_retried_after_denied_session() {
+fn liveness_check_is_registered_again_after_session_creation_is_denied() {
     let mut bench = joining_without_liveness_check();
     bench.answer(Kind::CreateSession, denied());
     bench.pass(ms(100));
@@ -115,7 +115,7 @@ fn liveness_check_is_retried_after_denied_session() {
 }
 
 #[test]
-fn session_without_liveness_check_reports_that_until_it_ends() {
+fn status_keeps_reporting_that_session_has_no_liveness_check() {
     let mut bench = joining_without_liveness_check();
     bench.answer(Kind::CreateSession, created());
     bench.answer(Kind::Read, denied());

@@ -57,7 +57,7 @@ fn preferred() -> Bench {
 }
 
 #[test]
-fn hold_down_grows_with_each_failure_to_hold_vip() {
+fn backoff_grows_with_each_failure_to_hold_vip() {
     let mut bench = preferred();
     let pauses = [0; 9].map(|_| {
         fails(&mut bench);
@@ -67,7 +67,7 @@ fn hold_down_grows_with_each_failure_to_hold_vip() {
 }
 
 #[test]
-fn long_tenure_resets_hold_down() {
+fn backoff_is_reset_after_host_has_led_for_a_long_time() {
     let mut bench = preferred();
     for _ in 0..3 {
         fails(&mut bench);
@@ -84,7 +84,7 @@ fn long_tenure_resets_hold_down() {
 }
 
 #[test]
-fn host_in_hold_down_acquires_free_lock_after_others() {
+fn host_that_repeatedly_lost_vip_lets_others_acquire_free_lock_first() {
     let mut bench = preferred();
     fails(&mut bench);
     fails(&mut bench);
@@ -109,7 +109,7 @@ fn stuck(terms: LeaseTerms) -> Bench {
 }
 
 #[test]
-fn stuck_muted_vip_ends_session_and_blocks_new_one() {
+fn host_gives_up_its_session_while_fenced_vip_cannot_be_removed() {
     let mut bench = stuck(LeaseTerms::managed(D, T).with_fence());
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.pass(T);
@@ -119,7 +119,7 @@ fn stuck_muted_vip_ends_session_and_blocks_new_one() {
 }
 
 #[test]
-fn stuck_muted_vip_does_not_delay_stop() {
+fn shutdown_does_not_wait_for_fenced_vip_that_cannot_be_removed() {
     let mut bench = stuck(LeaseTerms::managed(D, T).with_fence());
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.step(Event::Stop);
@@ -127,7 +127,7 @@ fn stuck_muted_vip_does_not_delay_stop() {
 }
 
 #[test]
-fn session_is_kept_while_stuck_vip_is_not_muted() {
+fn host_keeps_its_session_while_unfenced_vip_cannot_be_removed() {
     let mut bench = stuck(LeaseTerms::managed(D, T));
     bench.pass(T);
     assert!(!bench.asks(Kind::DestroySession));

@@ -86,7 +86,7 @@ fn leader_survives_any_latency_within_lease_limit() {
 }
 
 #[test]
-fn lost_confirmation_does_not_delay_next_one() {
+fn lost_lock_check_response_does_not_delay_next_check() {
     let mut bench = Bench::leader(LeaseTerms::managed(D, T));
     let interval = LeaseTerms::managed(D, T).confirm_interval();
     let reads = |bench: &Bench| {
@@ -114,7 +114,7 @@ fn lost_confirmation_does_not_delay_next_one() {
 }
 
 #[test]
-fn liveness_check_passes_although_renewals_are_always_late() {
+fn liveness_check_is_still_refreshed_when_every_session_renewal_is_slow() {
     let alive = Options {
         liveness_ttl: Some(D),
         ..options()
@@ -144,7 +144,7 @@ fn liveness_check_passes_although_renewals_are_always_late() {
 }
 
 #[test]
-fn session_is_adopted_although_lookup_outlasts_confirm_interval() {
+fn restarted_daemon_reuses_its_session_even_if_lookup_is_slow() {
     let bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
     let mut slow = Slow::new(bench, ms(600));
     slow.pass(ms(700));
@@ -153,7 +153,7 @@ fn session_is_adopted_although_lookup_outlasts_confirm_interval() {
 
 /// Our session holds the lock, but each confirmation arrives too late for holding the VIP.
 #[test]
-fn host_with_only_late_confirmations_hands_over_if_standby_exists() {
+fn lock_holder_hands_over_to_standby_if_store_responses_are_always_too_late() {
     let others = takeover::others();
     for (candidates, gives_up) in [(others, true), (vec![takeover::ours()], false)] {
         let mut bench = Bench::with(options(), candidates);
@@ -188,7 +188,7 @@ fn host_with_only_late_confirmations_hands_over_if_standby_exists() {
 }
 
 #[test]
-fn late_acquire_response_gives_lease_only_with_working_fence() {
+fn slow_acquire_makes_host_leader_only_if_nftables_fence_works() {
     let plain = LeaseTerms::managed(D, T);
     for (terms, works, leads) in [
         (plain.with_fence(), true, true),
@@ -215,7 +215,7 @@ fn late_acquire_response_gives_lease_only_with_working_fence() {
 
 /// Each lease ends before the next confirmation arrives, so the VIP would otherwise flap forever.
 #[test]
-fn host_gives_up_lock_if_each_lease_ends_before_next_confirmation() {
+fn leader_gives_up_lock_if_lease_keeps_expiring_before_store_responds() {
     let terms = LeaseTerms::managed(D, T).with_fence();
     let mut bench = Bench::leading_by(terms, options(), takeover::others());
     bench.machine.observe(Observation::Fence { works: true });

@@ -49,7 +49,7 @@ fn hearing(voter: (&str, u64), patience: Duration) -> Bench {
 }
 
 #[test]
-fn only_listed_voter_of_short_lease_delays_its_stop() {
+fn standby_delays_its_shutdown_if_leaders_short_lease_depends_on_it() {
     let backs = |voter, patience| hearing(voter, patience).machine.backs_quick_leader();
     assert!(backs(OURS, ms(400)));
     assert!(!backs(OURS, ms(600)));
@@ -59,7 +59,7 @@ fn only_listed_voter_of_short_lease_delays_its_stop() {
 /// Heartbeats are late on a busy host, which is when the leader most needs time to switch to a long
 /// lease.
 #[test]
-fn voter_still_backs_short_lease_if_heartbeat_is_late() {
+fn standby_still_knows_that_leader_depends_on_it_when_a_heartbeat_is_late() {
     let mut bench = hearing(OURS, ms(400));
     for _ in 0..35 {
         bench.pass(ms(10));
@@ -69,7 +69,7 @@ fn voter_still_backs_short_lease_if_heartbeat_is_late() {
 }
 
 #[test]
-fn former_leader_vouches_for_successor_unless_stopping() {
+fn former_leader_extends_successors_lease_unless_it_is_shutting_down() {
     let ill = Event::Health(Health::Bad("it is ill".into()));
     for (reason, vouches) in [(ill, 1), (Event::Stop, 0)] {
         let mut bench = Bench::leading(vouching(), all());
@@ -82,7 +82,7 @@ fn former_leader_vouches_for_successor_unless_stopping() {
 }
 
 #[test]
-fn stopping_standby_keeps_vouching() {
+fn standby_keeps_extending_leaders_lease_while_shutting_down() {
     let mut bench = standby();
     bench.step(Event::Stop);
     hear(&mut bench, ms(400));
@@ -91,7 +91,7 @@ fn stopping_standby_keeps_vouching() {
 
 /// A drained host still vouches, but stores no heartbeat, so it must go by the voter list.
 #[test]
-fn non_candidate_voter_detects_short_lease_from_voter_list() {
+fn drained_host_learns_from_voter_list_that_leaders_short_lease_depends_on_it() {
     for (lock_delay, backs) in [(Duration::from_millis(500), true), (D, false)] {
         let mut bench = standby();
         let mut read = listing(7, NUMBER, &[LEADER, OURS], lock_delay);

@@ -340,7 +340,7 @@ fn counted(asked: &[String]) -> String {
 }
 
 #[test]
-fn every_event_in_every_state_does_what_the_snapshot_says() {
+fn state_transition_table_matches_snapshot() {
     let mut table = String::new();
     for (state, make) in STATES {
         let bench = make();

@@ -176,7 +176,7 @@ fn leader_hands_over_to_best_candidate_after_vip_is_off() {
 }
 
 #[test]
-fn rejected_handover_falls_back_to_release_but_unanswered_one_does_not() {
+fn leader_falls_back_to_releasing_lock_when_store_rejects_handover() {
     for kind in [
         FailureKind::Changed,
         FailureKind::SessionGone,
@@ -219,7 +219,7 @@ fn unhealthy_leader_hands_over_and_does_not_reacquire() {
 }
 
 #[test]
-fn unknown_health_blocks_acquire_but_does_not_end_tenure() {
+fn unknown_health_prevents_election_and_does_not_depose_current_leader() {
     let unknown = Options {
         health: Health::Unknown,
         ..options()
@@ -245,7 +245,7 @@ fn successor_leads_after_one_consistent_read() {
 }
 
 #[test]
-fn leader_follows_only_valid_switchover_from_its_own_tenure() {
+fn leader_ignores_switchover_request_that_is_invalid_or_predates_its_election() {
     let request = |index, to: Option<&str>| {
         Some(Request {
             index,
@@ -285,7 +285,7 @@ fn leader_follows_only_valid_switchover_from_its_own_tenure() {
 }
 
 #[test]
-fn switchover_waits_for_handover_permit() {
+fn switchover_waits_for_concurrency_permit() {
     let mut bench = Bench::paced_with(Pacing::SEVERAL, options(), others()).elected();
     bench.pass(ms(400));
     bench.answer_read(held(30, "ours"));
@@ -397,7 +397,7 @@ fn quick_session_changes_are_not_considered_flapping() {
 }
 
 #[test]
-fn better_candidates_acquire_abandoned_lock_first() {
+fn higher_priority_candidates_acquire_abandoned_lock_first() {
     let acquires_after = |candidates| {
         let mut bench = Bench::with(options(), candidates);
         bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(8))));
@@ -418,7 +418,7 @@ fn better_candidates_acquire_abandoned_lock_first() {
 }
 
 #[test]
-fn liveness_check_precedes_session_and_is_refreshed_only_after_responses() {
+fn liveness_check_is_refreshed_only_after_session_renewal_succeeds() {
     let alive = Options {
         liveness_ttl: Some(D),
         ..options()
@@ -482,7 +482,7 @@ fn session_is_created_without_denied_liveness_check() {
 
 /// Aligned instants let the process batch the reads of many groups.
 #[test]
-fn groups_confirm_locks_at_shared_instants() {
+fn groups_align_their_lock_checks_to_the_same_instants() {
     let many = Pacing {
         confirm_slots: 4,
         ..Pacing::SEVERAL

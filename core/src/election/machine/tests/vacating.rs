@@ -38,7 +38,7 @@ fn handover_waits_until_vip_manager_removes_vip() {
 }
 
 #[test]
-fn leader_without_vip_hands_over_without_vacating_key() {
+fn leader_hands_over_immediately_if_vip_manager_has_not_added_the_vip() {
     let mut bench = stopped();
     look(&mut bench, false);
     assert!(bench.asks(Kind::HandOver) && !bench.asks(Kind::Vacate));
@@ -75,7 +75,7 @@ fn session_is_kept_alive_while_waiting_for_vip_manager() {
 }
 
 #[test]
-fn failed_vacate_write_destroys_session_instead_of_handing_over() {
+fn leader_destroys_its_session_if_it_cannot_mark_key_vacant_before_handover() {
     let mut bench = stopped();
     look(&mut bench, true);
     bench.answer(Kind::Vacate, Err(failure(FailureKind::Unavailable)));

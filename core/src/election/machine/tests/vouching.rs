@@ -147,7 +147,7 @@ pub(super) fn with_voters(mut bench: Bench, voter: VoterKind) -> (Bench, ListNum
 }
 
 #[test]
-fn batched_voter_replies_extend_lease_unless_dated_in_future() {
+fn peer_acknowledgement_with_future_timestamp_does_not_extend_lease() {
     let prolongs = |early: Duration| {
         let (mut bench, _) = backed();
         bench.pass(ms(500));
@@ -213,7 +213,7 @@ fn leader_survives_store_outage_while_all_voters_reply() {
 /// Otherwise the process might exit before its last group gets a handover permit, and leave that
 /// group's VIP behind.
 #[test]
-fn stop_during_store_outage_needs_no_permit() {
+fn leader_stopping_during_store_outage_steps_down_without_waiting_for_its_turn() {
     let (mut bench, _) = backed();
     *bench.pacing() = Pacing::SEVERAL;
     bench.step(Event::Stop);
@@ -224,7 +224,7 @@ fn stop_during_store_outage_needs_no_permit() {
 }
 
 #[test]
-fn voters_do_not_extend_lease_beyond_vouching_limit() {
+fn leader_steps_down_after_maximum_store_outage_even_if_all_peers_reply() {
     let (mut bench, _) = backed();
     silence(&mut bench, UNLISTED_WAIT - Duration::from_secs(8), &[2, 3]);
     assert!(bench.leads());
@@ -233,7 +233,7 @@ fn voters_do_not_extend_lease_beyond_vouching_limit() {
 }
 
 #[test]
-fn sessionless_leader_reacquires_lock_without_dropping_vip() {
+fn leader_that_lost_its_session_reacquires_lock_without_dropping_vip() {
     let (mut bench, list) = backed();
     let version = bench.machine.vip_order().unwrap().version;
     end_session(&mut bench, list);
@@ -257,7 +257,7 @@ fn sessionless_leader_reacquires_lock_without_dropping_vip() {
 }
 
 #[test]
-fn sessionless_leader_steps_down_if_check_is_critical_or_removed() {
+fn leader_that_lost_its_session_steps_down_if_check_is_critical_or_removed() {
     for (kind, leads) in [
         (FailureKind::CheckPending, true),
         (FailureKind::CheckMissing, true),
@@ -273,7 +273,7 @@ fn sessionless_leader_steps_down_if_check_is_critical_or_removed() {
 }
 
 #[test]
-fn sessionless_leader_steps_down_if_other_host_may_have_led() {
+fn leader_that_lost_its_session_steps_down_if_another_host_may_have_led() {
     for read in [
         missing(10),
         left(10, VACANT, Some(NUMBER)),
@@ -292,7 +292,7 @@ fn sessionless_leader_steps_down_if_other_host_may_have_led() {
 }
 
 #[test]
-fn voter_list_of_other_process_is_replaced_before_leading() {
+fn lock_holder_overwrites_voter_list_left_by_another_process_before_leading() {
     let mut bench = Bench::leading(vouching(), all());
     bench.pass(ms(350));
     bench.step(vouches(2, bench.now));
@@ -308,7 +308,7 @@ fn voter_list_of_other_process_is_replaced_before_leading() {
 }
 
 #[test]
-fn reinstalled_host_replaces_its_old_contact() {
+fn leader_uses_new_peer_address_of_a_reinstalled_host() {
     let mut bench = leading_beside_voters(LeaseTerms::managed(D, T));
     let anew = Candidate {
         value: "web2".to_owned(),
@@ -322,7 +322,7 @@ fn reinstalled_host_replaces_its_old_contact() {
 }
 
 #[test]
-fn candidate_without_vouching_prevents_voter_list() {
+fn leader_writes_no_voter_list_if_a_candidate_cannot_extend_leases() {
     let mut bench = Bench::leading(vouching(), vec![ours(), voter(2), candidate("old", 0)]);
     bench.pass(ms(350));
     bench.step(vouches(2, bench.now));
@@ -337,7 +337,7 @@ fn candidate_without_vouching_prevents_voter_list() {
 }
 
 #[test]
-fn raft_leader_host_is_not_listed_if_other_host_replies() {
+fn host_running_raft_leader_is_not_chosen_as_voter_if_another_host_replies() {
     for (others, expected) in [(vec![2, 3], ["web1", "web3"]), (vec![2], ["web1", "web2"])] {
         let mut bench = Bench::leading(vouching(), all());
         bench.pass(ms(350));
@@ -451,7 +451,7 @@ pub(super) fn heartbeat(question: u64) -> Event {
 }
 
 #[test]
-fn voter_waits_one_lock_delay_after_its_promise() {
+fn standby_waits_one_lock_delay_after_acknowledging_a_heartbeat() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.pass(ms(2_000));
     bench.step(heartbeat(77));
@@ -463,7 +463,7 @@ fn voter_waits_one_lock_delay_after_its_promise() {
 }
 
 #[test]
-fn only_voter_that_hears_lock_holder_delegates_vouching() {
+fn heartbeat_replies_are_delegated_to_socket_only_while_lock_holder_is_heard() {
     let hearing = |options| {
         let mut bench = Bench::with(options, all());
         assert!(!bench.machine.only_vouches(), "it has heard nobody");
@@ -492,7 +492,7 @@ fn only_voter_that_hears_lock_holder_delegates_vouching() {
 }
 
 #[test]
-fn unlisted_host_waits_for_vouching_limit() {
+fn non_voter_waits_out_leaders_longest_possible_lease_before_taking_over() {
     // A list entry with our name but another machine ID does not make this host a voter.
     for others in [[("web2", 2), ("web3", 3)], [("web2", 2), ("web1", 9)]] {
         let mut bench = after_a_loss(&others);
@@ -505,7 +505,7 @@ fn unlisted_host_waits_for_vouching_limit() {
 
 /// The leader may rely on the newer voter list, whatever the restored store shows.
 #[test]
-fn host_only_on_restored_list_waits_as_unlisted() {
+fn host_waits_as_non_voter_if_only_an_older_restored_list_names_it() {
     let newer = ListNumber(NonZero::new(8).unwrap());
     for (hosts, wait) in [
         ([("web2", 2), ("web3", 3)], UNLISTED_WAIT),
@@ -535,7 +535,7 @@ fn host_only_on_restored_list_waits_as_unlisted() {
 /// The restored store has forgotten the voter list, so no list guards the lock that replaces the
 /// missing key.
 #[test]
-fn deleted_key_does_not_end_wait_of_unlisted_host() {
+fn non_voter_keeps_waiting_when_lock_key_is_deleted() {
     let mut bench = Bench::with(vouching(), all());
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(21, "theirs", NUMBER))));
     let shows = |bench: &mut Bench, read: LockRead| {
@@ -559,7 +559,7 @@ fn deleted_key_does_not_end_wait_of_unlisted_host() {
 /// The store was restored, and the key has changed since. So the key's index is higher than any
 /// before, but it refers to a voter list from the snapshot.
 #[test]
-fn older_list_does_not_shorten_wait_of_unlisted_host() {
+fn older_voter_list_does_not_shorten_takeover_wait_of_non_voter() {
     let newer = ListNumber(NonZero::new(8).unwrap());
     let mut bench = Bench::with(vouching(), all());
     show_voters(&mut bench, 20, newer, &[("web2", 2), ("web3", 3)]);
@@ -594,7 +594,7 @@ fn unhealthy_voter_frees_lock_for_other_hosts() {
 }
 
 #[test]
-fn voter_stops_vouching_for_sessionless_leader_after_grace_period() {
+fn standby_stops_extending_lease_of_leader_without_session_after_grace_period() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     let mut question = 0;
     for _ in 0..160 {
@@ -614,7 +614,7 @@ fn voter_stops_vouching_for_sessionless_leader_after_grace_period() {
 }
 
 #[test]
-fn overwritten_lock_is_guarded_by_voter_list_again_before_wait() {
+fn standby_relinks_voter_list_to_lock_after_key_is_overwritten_or_deleted() {
     for read in [missing(9), left(9, "by hand", None)] {
         let mut bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
         bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));

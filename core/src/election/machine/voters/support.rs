@@ -480,7 +480,7 @@ mod tests {
     use crate::election::voters::VoterKind;
 
     #[test]
-    fn lease_follows_slowest_voter_once_list_is_confirmed() {
+    fn lease_is_extended_from_oldest_voter_reply_once_voter_list_is_stored() {
         let (params, own) = (web1(), SessionId::new("ours"));
         let basis = ListBasis {
             obstacle: None,

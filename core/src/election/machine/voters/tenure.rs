@@ -112,7 +112,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn switch_to_long_lease_respects_vouching_limit() {
+    fn switching_to_long_lease_does_not_exceed_maximum_time_without_store() {
         let seconds = Duration::from_secs;
         let long = LeaseTerms::managed(seconds(3), seconds(10))
             .with_fence()
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_extend_only_live_lease() {
+    fn peer_acknowledgements_extend_lease_only_before_it_expires() {
         let mut tenure = Tenure::new(Lease::new(terms(), at(0)), None);
         tenure.vouch(at(1000), at(1000));
         assert_eq!(tenure.lease().confirmed_at(), at(1000));

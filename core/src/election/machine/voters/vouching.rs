@@ -134,7 +134,7 @@ mod tests {
     use crate::election::machine::tests::fixtures::*;
 
     #[test]
-    fn earlier_tenure_gets_no_promise() {
+    fn standby_does_not_extend_lease_of_an_earlier_leader() {
         let (first, second) = (SessionId::new("first"), SessionId::new("second"));
         let mut vouching = Vouching::default();
         vouching.see(&held(5, "first").state);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn last_promise_never_moves_back() {
+    fn time_of_last_lease_acknowledgement_never_moves_backwards() {
         let mut vouching = Vouching::default();
         vouching.promise(at(20));
         vouching.promise(at(10));

@@ -32,7 +32,7 @@ fn state(world: &mut World) -> (bool, bool) {
 }
 
 #[test]
-fn removed_vip_returns_after_short_pause_if_host_address_remains() {
+fn externally_removed_vip_is_added_again_if_hosts_own_address_remains() {
     let mut world = leader(250);
     world.ours_until = None;
     world.settle();
@@ -41,7 +41,7 @@ fn removed_vip_returns_after_short_pause_if_host_address_remains() {
 }
 
 #[test]
-fn vip_returns_with_host_address_without_step_down() {
+fn leader_restores_vip_without_stepping_down_when_its_own_address_returns() {
     let mut world = emptied(250);
     world.pass(ms(290));
     assert_eq!(state(&mut world), (false, false));
@@ -50,7 +50,7 @@ fn vip_returns_with_host_address_without_step_down() {
 }
 
 #[test]
-fn lost_host_address_is_tolerated_for_lock_delay_or_carrier_delay() {
+fn leader_tolerates_loss_of_its_own_address_for_lock_delay_or_carrier_delay() {
     for (lock_delay, waits) in [(250, 300), (850, 850), (2_000, 2_000)] {
         let mut world = emptied(lock_delay);
         world.pass(ms(waits - 10));
@@ -61,7 +61,7 @@ fn lost_host_address_is_tolerated_for_lock_delay_or_carrier_delay() {
 }
 
 #[test]
-fn interface_without_addresses_blocks_host_temporarily() {
+fn host_is_temporarily_unfit_when_interface_loses_all_addresses() {
     let mut world = emptied(250);
     world.pass(ms(300));
     assert_eq!(state(&mut world), (false, true));

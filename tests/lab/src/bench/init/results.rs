@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_quorum_excuses_missing_failover_but_not_split_brain() {
+    fn benchmark_accepts_missing_failover_when_store_has_lost_quorum() {
         assert!(cost(None).passes(Row::CrashWithoutWitness));
         assert!(!cost(None).passes(Row::RebootWithoutWitness));
         let doubled = Cost {

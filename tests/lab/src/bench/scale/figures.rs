@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_per_group_and_handover_ratio_are_limited() {
+    fn benchmark_fails_if_memory_per_group_or_handover_time_exceeds_limit() {
         assert_eq!(
             bad(vec![row(10, 9_000, 900.0), row(1000, 56_520, 500.0)]),
             Vec::<String>::new()
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn standby_memory_uses_largest_row_that_has_standby() {
+    fn standby_memory_is_computed_from_largest_run_that_had_a_standby() {
         let shared = Row {
             is_shared: true,
             standing_by: None,
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_vips_overlaps_and_missing_measurements_fail() {
+    fn benchmark_fails_on_lost_vip_split_brain_or_missing_measurement() {
         let mut one = row(1, 8_000, 5.0);
         one.kill.as_mut().unwrap().lost = 1;
         one.stops[0].overlap = 0.5;

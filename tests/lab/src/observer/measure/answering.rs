@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn answering_period_spans_first_reply_to_last_answered_ping() {
+    fn host_counts_as_answering_from_its_first_reply_to_its_last_answered_ping() {
         let clock = Clock(Instant::now());
         let questions = questions(&clock, 30);
         let found = |answered: &[u64]| {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn late_reply_to_old_ping_is_not_overlap() {
+    fn late_reply_to_old_ping_does_not_count_as_split_brain() {
         let clock = Clock(Instant::now());
         let (questions, mut all) = (questions(&clock, 30), Vec::new());
         let (a, b) = ("a".into(), "b".into());
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn host_with_vip_that_stops_replying_is_mute() {
+    fn host_that_has_vip_and_stops_replying_is_reported_as_muted() {
         let clock = Clock(Instant::now());
         let questions = questions(&clock, 30);
         let answered = series(&clock, "a", (0..=5).chain(20..=21));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn host_is_not_mute_while_no_pings_are_sent() {
+    fn host_is_not_reported_as_muted_while_no_pings_are_sent() {
         let clock = Clock(Instant::now());
         let tenures = [clock.span("a", 0, None)];
         let delayed = [0, 10, 20, 200, 210].map(|at| clock.at(at));

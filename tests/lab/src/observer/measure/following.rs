@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn client_disconnected_before_fault_is_ignored() {
+    fn reconnect_measurement_ignores_client_that_disconnected_before_the_fault() {
         let clock = Clock(Instant::now());
         let lost = [(1, 0, Some("a")), (5, 0, None), (40, 0, Some("b"))];
         let lost = follow(&clock, &contacts(&clock, &lost));
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn connection_to_old_host_is_misled_only_after_vip_removal() {
+    fn reconnecting_to_old_host_counts_as_misrouted_only_after_its_vip_is_removed() {
         let clock = Clock(Instant::now());
         let back = |at| [(1, 0, Some("a")), (12, 0, None), (at, 0, Some("a"))];
         let misled = |at| follow(&clock, &contacts(&clock, &back(at))).misled;

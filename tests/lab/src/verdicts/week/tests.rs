@@ -67,7 +67,7 @@ fn week(event: Event) -> Record {
 }
 
 #[test]
-fn violating_any_rule_fails_week() {
+fn simulated_week_fails_if_status_reports_break_any_accuracy_rule() {
     let with = |count, said| {
         let mut week = week(PAUSE);
         week.statements[..count].fill(said);
@@ -101,7 +101,7 @@ fn violating_any_rule_fails_week() {
 }
 
 #[test]
-fn week_fails_on_event_error_or_unserved_client() {
+fn simulated_week_fails_if_an_event_fails_or_client_is_never_served() {
     let mut week = week(PAUSE);
     week.service.clear();
     week.errors.push("reload".to_owned());
@@ -112,7 +112,7 @@ fn week_fails_on_event_error_or_unserved_client() {
 }
 
 #[test]
-fn down_is_false_only_during_steady_service() {
+fn down_status_counts_as_false_alarm_only_while_vip_is_steadily_served() {
     for (during, is_false) in [
         (13_000..19_000, true),
         (12_999..19_000, false),
@@ -131,7 +131,7 @@ fn down_is_false_only_during_steady_service() {
 }
 
 #[test]
-fn ready_is_required_after_grace_period_and_during_packet_loss() {
+fn status_must_be_ready_after_grace_period_and_during_packet_loss() {
     for (event, during, is_due) in [
         (PAUSE, 9000..9999, true),
         (PAUSE, 9000..10_001, false),
@@ -150,7 +150,7 @@ fn ready_is_required_after_grace_period_and_during_packet_loss() {
 }
 
 #[test]
-fn advice_must_be_allowlisted_and_match_event() {
+fn advice_in_status_is_flagged_unless_allowlisted_for_the_current_event() {
     let restart = Event::Restart(Role::Standby);
     let start = "lb2 is up, so start vip-elector there, or run `vip-elector status` there if it \
                  is already running";

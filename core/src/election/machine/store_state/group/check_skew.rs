@@ -139,21 +139,21 @@ mod tests {
     }
 
     #[test]
-    fn first_handover_does_not_wait_for_interval() {
+    fn first_handover_for_failing_check_uses_shortest_delay() {
         let skew = after('a', &[(0, "ab"), (1, "AB")]);
         assert_eq!(skew.wait(Some(seconds(10))), SHORTEST_WAIT);
         assert_eq!(skew.wait(None), SHORTEST_WAIT);
     }
 
     #[test]
-    fn successor_of_failing_leader_waits_for_one_interval() {
+    fn second_handover_for_failing_check_waits_one_check_interval() {
         let skew = after('A', &[]);
         assert_eq!(skew.wait(Some(seconds(10))), seconds(11));
         assert_eq!(skew.wait(Some(seconds(1))), SHORTEST_WAIT);
     }
 
     #[test]
-    fn unknown_interval_is_estimated_only_after_shared_failure() {
+    fn handover_waits_for_estimated_check_interval_after_two_hosts_failed_together() {
         let separate = [(0, "ab"), (5, "Ab"), (25, "ab"), (30, "aB")];
         assert_eq!(after('A', &separate).wait(None), SHORTEST_WAIT);
         let shared = [
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_with_unknown_start_does_not_shorten_estimate() {
+    fn check_interval_estimate_ignores_failure_whose_start_was_not_seen() {
         assert_eq!(after('A', &[(0, "AB"), (1, "aB")]).wait(None), seconds(31));
     }
 }

@@ -6,7 +6,7 @@ use super::*;
 
 /// The third loss has a lower index, and so is itself a restore.
 #[test]
-fn restore_is_detected_after_only_confirmation_showed_lost_lock() {
+fn former_leader_does_not_lead_at_once_when_restore_returns_lock_it_had_lost() {
     let losses = [
         (abandoned(42), Kind::Acquire),
         (missing(42), Kind::MarkAbandoned),
@@ -29,7 +29,7 @@ fn restore_is_detected_after_only_confirmation_showed_lost_lock() {
 }
 
 #[test]
-fn unseen_state_of_deleted_key_is_treated_as_restore() {
+fn standby_assumes_restore_when_deleted_key_reappears_in_a_state_it_never_saw() {
     // If Consul serves several groups in one read, it returns no index for a missing key.
     let on_consul = [held(9, "theirs"), missing(1), released(10)];
     let on_etcd = [held(9, "theirs"), missing(12), released(10)].map(again);
@@ -51,7 +51,7 @@ fn unseen_state_of_deleted_key_is_treated_as_restore() {
 }
 
 #[test]
-fn state_of_deleted_key_stays_old_after_key_is_recreated() {
+fn restore_of_deleted_key_is_detected_even_after_key_was_recreated() {
     let leads = [released(10), held(10, "ours")].map(|unseen| {
         let mut bench = Bench::standby(LeaseTerms::managed(D, T));
         bench.answer_read(held(9, "theirs"));

@@ -12,7 +12,7 @@ use crate::regressions::{assert_stays_right, host, ms, schedule};
 /// The agent reports the liveness check as critical at 11.2 s, just as the daemon refreshes it. The
 /// daemon is killed only after its session has ended, so the split brain is excused as hazard H1.
 #[test]
-fn checker_excuses_split_brain_if_session_ended_before_kill() {
+fn invariant_check_tolerates_split_brain_if_session_ended_before_daemon_was_killed() {
     let hosts = [
         HostPlan {
             direct: None,
@@ -49,7 +49,7 @@ fn checker_excuses_split_brain_if_session_ended_before_kill() {
 /// Host 0 misses both its successor and the restore, which is hazard H12. The resulting split brain
 /// must stay excused when the store then loses its data.
 #[test]
-fn split_brain_excused_by_restore_stays_excused_after_data_loss() {
+fn split_brain_tolerated_after_restore_is_still_tolerated_after_data_loss() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (8_000, 15_000, Fault::Restore),
@@ -65,7 +65,7 @@ fn split_brain_excused_by_restore_stays_excused_after_data_loss() {
 /// The replacement machine refreshes the liveness check of the old machine's session. That session
 /// keeps the lock for up to twice its TTL, which a new raft leader restarts.
 #[test]
-fn outage_bound_allows_for_ttl_of_orphaned_session() {
+fn allowed_outage_includes_ttl_of_orphaned_session() {
     let hosts = [shipped_host(0)];
     let faults = [
         (10_000, 10_200, Fault::Replace { whom: Host(0) }),
@@ -78,7 +78,7 @@ fn outage_bound_allows_for_ttl_of_orphaned_session() {
 /// After a quorum warning, the leader lists only itself as voter, and is frozen beyond its lease.
 /// Its next lease comes from a new lock confirmation, so it is no violation.
 #[test]
-fn checker_accepts_new_lease_of_sole_voter_leader_after_freeze() {
+fn invariant_check_accepts_new_lease_of_frozen_leader_that_has_no_other_voters() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         lock_delay: ms(2_000),
         direct: Some(ms(2_000)),
@@ -109,7 +109,7 @@ fn checker_accepts_new_lease_of_sole_voter_leader_after_freeze() {
 /// The leader's `prefer` check passes for 50 ms, so the leader correctly restarts its wait before
 /// handing over.
 #[test]
-fn brief_prefer_check_recovery_restarts_handover_deadline() {
+fn brief_recovery_of_health_check_restarts_handover_deadline() {
     let hosts = [0, 1, 2].map(shipped_host);
     let failure = Fault::FailPreferredCheck { whom: Host(0) };
     let faults = [(9_190, 11_180, failure), (11_230, 30_000, failure)];

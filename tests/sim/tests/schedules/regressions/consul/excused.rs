@@ -20,7 +20,7 @@ fn assert_counted(schedule: &Schedule, outage: &str) {
 /// The leader receives no responses, but its session renewals still reach the store, and no host
 /// monitors heartbeats.
 #[test]
-fn outage_is_excused_if_lock_holder_gets_no_store_responses() {
+fn simulation_tolerates_outage_if_lock_holder_gets_no_store_responses() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [(10_000, 70_000, cut_agent(Leader, Ways::In))];
     assert_counted(
@@ -32,7 +32,7 @@ fn outage_is_excused_if_lock_holder_gets_no_store_responses() {
 /// The restarted daemon refreshes the liveness check of the old session, which it does not know of,
 /// and which no candidate entry names.
 #[test]
-fn outage_is_excused_if_raft_elections_restart_orphaned_session_ttl() {
+fn simulation_tolerates_outage_if_raft_elections_keep_orphaned_session_alive() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         liveness_ttl: Some(ms(3_000)),
         ..bare_host(number)
@@ -48,7 +48,7 @@ fn outage_is_excused_if_raft_elections_restart_orphaned_session_ttl() {
 /// Host 1 has seen a leader, but its query for that leader's lock-delay was lost. So it waits for
 /// the maximum possible lock-delay.
 #[test]
-fn outage_is_excused_during_maximum_lock_delay_after_restore() {
+fn simulation_tolerates_outage_during_maximum_lock_delay_after_restore() {
     let hosts = [
         HostPlan {
             lock_delay: ms(5_000),

@@ -28,7 +28,7 @@ fn delayed_acquire_fails_if_key_changed_meanwhile() {
 /// first response. The bug: the leader assumed that the write had failed, and relied on host 1
 /// alone.
 #[test]
-fn leader_treats_rejected_voter_list_as_possibly_committed() {
+fn leader_assumes_that_rejected_write_of_voter_list_may_have_been_committed() {
     let hosts = [host(0), host(1), host(2)];
     let doubling = NetworkConditions {
         twice: 1.0,

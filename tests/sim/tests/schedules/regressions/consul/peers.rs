@@ -47,7 +47,7 @@ fn leader_is_not_deposed_twice_if_watch_precedes_takeover_response() {
 /// A leader with a dead port is deposed before it has checked its own connectivity. The bug: its
 /// fast clock ended its wait first, so it won the lock again.
 #[test]
-fn deposed_leader_with_dead_port_does_not_reacquire_lock() {
+fn deposed_leader_with_dead_network_link_does_not_reacquire_lock() {
     let hosts = [
         HostPlan {
             direct: None,
@@ -70,7 +70,7 @@ fn deposed_leader_with_dead_port_does_not_reacquire_lock() {
 /// The leader's port receives but does not send. The bug: it took its successor's heartbeats as
 /// evidence that the port works, so preemption gave it the lock back.
 #[test]
-fn deposed_leader_with_receive_only_port_does_not_preempt() {
+fn deposed_leader_whose_link_can_only_receive_does_not_preempt() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         lock_delay: ms(2_000),
         priority: if number == 0 { 2 } else { 0 },
@@ -87,7 +87,7 @@ fn deposed_leader_with_receive_only_port_does_not_preempt() {
 /// The deposed leader learns that it is cut off while it still leads without the lock. The bug:
 /// that left a deadline that was never cleared, and so a busy loop.
 #[test]
-fn deposed_leader_with_dead_port_does_not_busy_loop() {
+fn deposed_leader_with_dead_network_link_does_not_busy_loop() {
     let hosts = [0, 1].map(|number| HostPlan {
         direct: None,
         ..host(number)
@@ -100,7 +100,7 @@ fn deposed_leader_with_dead_port_does_not_busy_loop() {
 /// leader. The bug: it assumed that it knew its group, and ignored probe replies from that store's
 /// next leader.
 #[test]
-fn migrated_host_still_detects_vip_holder_of_old_store() {
+fn host_moved_to_new_store_still_detects_that_old_stores_leader_has_vip() {
     let hosts = [
         host(0),
         host(1),
@@ -130,7 +130,7 @@ fn migrated_host_still_detects_vip_holder_of_old_store() {
 /// Host 0 has led, but does not know the other hosts' addresses. The bug: it ignored the probe
 /// reply from the frozen leader's kernel.
 #[test]
-fn host_without_heartbeats_heeds_probe_reply_of_frozen_leader() {
+fn standby_with_heartbeats_disabled_waits_while_frozen_leader_answers_probes() {
     let hosts = [0, 1].map(|number| HostPlan {
         direct: None,
         peer_interval: None,

@@ -67,7 +67,7 @@ fn host_that_notices_restore_distrusts_restored_voter_list() {
 /// Host 2 is removed from the voter list after the snapshot, and misses the restore because the
 /// leader's session then ends. The bug: it waited only as long as a voter.
 #[test]
-fn removed_voter_that_misses_restore_does_not_lead_early() {
+fn host_dropped_from_voter_list_does_not_lead_early_after_unnoticed_restore() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (8_000, 16_000, Fault::Restore),
@@ -81,7 +81,7 @@ fn removed_voter_that_misses_restore_does_not_lead_early() {
 /// Host 2 misses the first restore, and notices the second. The bug: it mistook the voter list from
 /// the first restore for the current leader's list.
 #[test]
-fn removed_voter_does_not_lead_early_after_two_restores() {
+fn host_dropped_from_voter_list_does_not_lead_early_after_two_restores() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (8_000, 16_000, Fault::Restore),
@@ -186,7 +186,7 @@ fn cloned_hosts_do_not_destroy_each_others_sessions() {
 /// gives it its session and lock back. The bug: the new daemon assumed that the VIP had been
 /// answering all along, and skipped the probe for other holders.
 #[test]
-fn restarted_leader_probes_before_unmuting_long_muted_vip() {
+fn restarted_leader_probes_for_other_owners_before_reactivating_fenced_vip() {
     let hosts = [0, 1].map(|number| HostPlan {
         address_lifetime: 15,
         ..host(number)

@@ -7,7 +7,7 @@ use super::*;
 /// ends at the same index. It resumes after its wait is over, and takes the lock with that index
 /// before reading anything (hazard H12).
 #[test]
-fn split_brain_is_excused_if_restore_reuses_lock_index() {
+fn simulation_tolerates_split_brain_if_restore_makes_etcd_reuse_lock_index() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (2_000, 6_000, Fault::Restore),

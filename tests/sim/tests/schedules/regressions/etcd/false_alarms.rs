@@ -7,7 +7,7 @@ use super::*;
 /// treated that read as the newest state, and so did not excuse host 0's acquire with a reused
 /// index.
 #[test]
-fn checker_ignores_reordered_read_when_excusing_index_reuse() {
+fn reordered_read_causes_no_false_violation_when_etcd_reuses_an_index() {
     let hosts = [0, 1].map(|number| HostPlan {
         lock_delay: ms(1_500),
         ..bare_host(number)
@@ -31,7 +31,7 @@ fn checker_ignores_reordered_read_when_excusing_index_reuse() {
 /// etcd raises the 1 s TTL to 2 s. The session then ends just before the fast takeover, and the
 /// voters restart their wait.
 #[test]
-fn takeover_bound_allows_for_minimum_etcd_ttl() {
+fn allowed_takeover_time_accounts_for_minimum_etcd_ttl() {
     let hosts = [0, 1, 2].map(|number| HostPlan {
         lock_delay: ms(2_000),
         direct: Some(ms(2_000)),
@@ -45,7 +45,7 @@ fn takeover_bound_allows_for_minimum_etcd_ttl() {
 /// Host 1 cannot know host 0's lock-delay, leads too early, and releases the lock. The checker's
 /// bug: it blamed host 2 for trusting that release.
 #[test]
-fn excused_split_brain_stays_excused_when_lock_is_passed_on() {
+fn tolerated_split_brain_causes_no_false_violation_when_lock_is_passed_on() {
     let hosts = [
         HostPlan {
             lock_delay: ms(6_000),
@@ -73,7 +73,7 @@ fn excused_split_brain_stays_excused_when_lock_is_passed_on() {
 /// The split brain of hosts 0 and 2 is excused, because host 0's voter list was deleted. The
 /// checker's bug: it dropped the excuse when host 0 added its removed VIP again.
 #[test]
-fn excused_split_brain_stays_excused_when_old_leader_adds_vip_again() {
+fn tolerated_split_brain_causes_no_false_violation_when_old_leader_re_adds_vip() {
     let hosts = [
         host(0),
         host(1),
@@ -94,7 +94,7 @@ fn excused_split_brain_stays_excused_when_old_leader_adds_vip_again() {
 /// Host 1 loses its candidate entry in a takeover, and so gets no heartbeats. Its watch stays at an
 /// unreachable member until it has deposed host 0, which happens only in the model.
 #[test]
-fn checker_allows_depose_caused_by_watch_on_unreachable_member() {
+fn deposing_leader_because_watch_is_stuck_causes_no_false_violation() {
     let hosts = [
         HostPlan {
             starts: ms(1_000),
@@ -115,7 +115,7 @@ fn checker_allows_depose_caused_by_watch_on_unreachable_member() {
 /// checker's bug: it assumed that host 0 already knew a watch response that it handled only
 /// afterwards.
 #[test]
-fn checker_ignores_watch_response_handled_after_acquire() {
+fn watch_response_processed_after_acquire_causes_no_false_violation() {
     let hosts = [
         HostPlan {
             lock_delay: ms(12_000),
@@ -143,7 +143,7 @@ fn checker_ignores_watch_response_handled_after_acquire() {
 /// a voter list with an index that etcd has forgotten (hazard H12). The checker's bug: it assumed
 /// that host 0 already knew the confirmation, because that had arrived.
 #[test]
-fn checker_ignores_confirmation_handled_after_voter_list_write() {
+fn lock_read_processed_after_voter_list_write_causes_no_false_violation() {
     let hosts = [0, 1].map(|number| HostPlan {
         direct: Some(ms(2_000)),
         liveness_ttl: Some(ms(4_000)),

@@ -23,7 +23,7 @@ fn second_restore_to_higher_index_is_detected() {
 /// its own did. The bug: host 0 mistook that abandoned lock for the one that it had already waited
 /// out.
 #[test]
-fn different_abandoned_lock_at_same_index_restarts_wait() {
+fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
     let hosts = [bare_host(0), bare_host(1)];
     let faults = [
         (2_000, 6_000, Fault::Restore),
@@ -83,7 +83,7 @@ fn key_deletion_after_restore_does_not_end_non_voter_wait() {
 /// The deletion leaves only the snapshot's trigger key, which reads as a lock with a higher index.
 /// The bug: host 0, which is not a voter, mistook that for a new leader and cut its wait short.
 #[test]
-fn old_lock_uncovered_by_deletion_is_not_mistaken_for_new_leader() {
+fn old_key_left_after_partial_deletion_is_not_mistaken_for_new_leader() {
     let hosts = [
         HostPlan {
             starts: ms(5_000),
@@ -107,7 +107,7 @@ fn old_lock_uncovered_by_deletion_is_not_mistaken_for_new_leader() {
 /// A frozen etcd member holds back host 1's first acquire until a restore has made it valid again.
 /// The bug: host 1, which is not a voter, assumed that the old leader had been waited out.
 #[test]
-fn own_delayed_acquire_after_restore_does_not_end_wait() {
+fn wait_after_restore_continues_when_own_delayed_acquire_succeeds() {
     let hosts = [
         HostPlan {
             liveness_ttl: None,
@@ -137,7 +137,7 @@ fn own_delayed_acquire_after_restore_does_not_end_wait() {
 /// Host 0's first acquire is lost, so a later handover looks as if a restore had let that acquire
 /// through. The bug: later leaders did not end host 0's ten-minute wait.
 #[test]
-fn wait_after_handover_mistaken_for_restore_ends_with_next_leader() {
+fn wait_caused_by_mistaking_handover_for_restore_ends_once_another_host_leads() {
     let hosts = [host(0), host(1), host(2)];
     let faults = [
         (2_900, 3_200, cut_from_etcd(0)),
@@ -154,7 +154,7 @@ fn wait_after_handover_mistaken_for_restore_ends_with_next_leader() {
 /// Host 1 takes over, and a restore gives the lock back to host 0. The bug: while waiting for host
 /// 1's lease to end, host 0 kept extending it as a voter.
 #[test]
-fn voter_stops_extending_lease_when_restore_returns_its_lock() {
+fn standby_stops_extending_leaders_lease_when_restore_gives_it_the_lock() {
     let hosts = [host(0), host(1)];
     let faults = [
         (7_000, 12_000, Fault::Restore),
@@ -167,7 +167,7 @@ fn voter_stops_extending_lease_when_restore_returns_its_lock() {
 /// Host 0's watches are lost, so it sees its successor only in a consistent read. The bug: when the
 /// last deletion made it read its restored lock, it led at once.
 #[test]
-fn lock_loss_seen_only_by_consistent_read_is_remembered_after_restore() {
+fn former_leader_does_not_lead_at_once_when_restore_returns_lock_it_had_lost() {
     let hosts = [
         HostPlan {
             lock_delay: ms(6_000),
@@ -206,7 +206,7 @@ fn former_leader_does_not_release_restored_lock_on_stop() {
 /// The leader loses contact with its voter and switches to a long lease. A restore then brings back
 /// its voter list for a fast takeover. The bug: the voter took over after the short lock-delay.
 #[test]
-fn restored_voter_list_allows_no_fast_takeover_during_long_lease() {
+fn restoring_old_voter_list_does_not_allow_fast_takeover_during_long_lease() {
     let hosts = [host(0), host(1)];
     let faults = [
         (7_000, 9_000, Fault::Restore),

@@ -36,7 +36,7 @@ fn restarted_voter_does_not_extend_lease_after_voter_list_deletion() {
 /// contact with its voter just before a non-voter may lead. The bug: it switched back to a long
 /// lease, which lasted beyond that time.
 #[test]
-fn switch_to_long_lease_does_not_exceed_limit_without_store() {
+fn switching_to_long_lease_does_not_exceed_maximum_time_without_store() {
     let hosts = [host(0), host(1)];
     let faults = [
         (8_000, 9_700, cut_heartbeats(0, 1)),
