@@ -4,21 +4,21 @@ use std::time::Duration;
 
 use divan::Bencher;
 use vip_core::election::call::{Answer, Call, OpId};
-use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::lease::{Lease, LeaseParams};
 use vip_core::election::machine::{Action, Event, Machine, Options, Params};
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::session::SessionId;
-use vip_core::election::target::{VipOrder, VipTarget};
+use vip_core::election::target::{DesiredVipState, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::election::words::StoreWords;
+use vip_core::election::store_nouns::StoreNouns;
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Observed, ObservedLink, OwnAddress, Reconciler};
 use vip_store::consul::kv::{Entry, KeyRead};
 use vip_store::consul::lock::LOCK_FLAG;
 
-const TERMS: LeaseTerms = LeaseTerms::companion(Duration::from_secs(1), Duration::from_secs(10));
+const TERMS: LeaseParams = LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10));
 const NOW: Timestamp = Timestamp::from_boot(Duration::from_secs(1000));
 
 fn main() {
@@ -48,9 +48,9 @@ fn op(actions: &[Action], is_wanted: fn(&Call) -> bool) -> OpId {
         | Action::Vouch { .. }
         | Action::Probe { .. }
         | Action::ProbeNewAddresses { .. }
-        | Action::AskForHolder { .. }
-        | Action::LookForAddress
-        | Action::AskNeighbours { .. } => None,
+        | Action::ProbeForHolder { .. }
+        | Action::CheckAddress
+        | Action::ProbeNeighbours { .. } => None,
     });
     named.unwrap_or(OpId(0))
 }
@@ -59,13 +59,13 @@ fn op(actions: &[Action], is_wanted: fn(&Call) -> bool) -> OpId {
 fn standby() -> (Machine, OpId) {
     let params = Params {
         pacing: Pacing::SINGLE.into(),
-        words: &StoreWords::CONSUL,
-        terms: TERMS,
+        nouns: &StoreNouns::CONSUL,
+        lease_params: TERMS,
         value: "web1".into(),
         session_name: "bench".into(),
         group: GroupId(1),
         previous_session: PreviousSession::Nothing,
-        proven: None,
+        confirmed_lock: None,
         options: Options::default(),
     };
     let (mut machine, actions) = Machine::start(params, NOW, 1);
@@ -109,9 +109,9 @@ fn watch_to_acquire(bencher: Bencher) {
 /// Measures the time from the start of a lease to the step that adds the VIP.
 #[divan::bench]
 fn lease_to_add(bencher: Bencher) {
-    let terms = LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10));
+    let terms = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
     let target = VipTarget::HeldUntil(Lease::new(terms, NOW));
-    let order = VipOrder { version: 1, target };
+    let order = DesiredVipState { version: 1, target };
     let link = Some(ObservedLink {
         up: true,
         mac: None,
@@ -126,7 +126,7 @@ fn lease_to_add(bencher: Bencher) {
     bencher
         .with_inputs(|| {
             let mut reconciler = Reconciler::new(Announcing::of([192, 0, 2, 1].into()));
-            reconciler.looked(NOW, seen.clone(), OwnAddress::default());
+            reconciler.record_observed(NOW, seen.clone(), OwnAddress::default());
             reconciler
         })
         .bench_values(|mut reconciler| reconciler.next(NOW, &order));

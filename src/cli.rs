@@ -135,8 +135,8 @@ impl Cli {
     }
 
     /// Returns the VIP given to `retire --ip` or `resume --ip`.
-    pub(crate) fn marked_address(&self) -> Option<IpAddr> {
-        let marked = self.marked()?;
+    pub(crate) fn tombstone_address(&self) -> Option<IpAddr> {
+        let marked = self.tombstone_argument()?;
         let (address, prefix) = marked.split_once('/').unwrap_or((marked, "0"));
         prefix.parse::<u8>().ok().and(address.parse().ok())
     }
@@ -144,10 +144,10 @@ impl Cli {
     /// Returns the raw value of `--ip` if it names the VIP to retire or resume. Together with
     /// `--interface`, `--ip` instead defines a group without a config file, as it does for the
     /// daemon.
-    fn marked(&self) -> Option<&str> {
-        let marks = matches!(self.command, Some(Command::Retire | Command::Resume));
+    fn tombstone_argument(&self) -> Option<&str> {
+        let takes_vip = matches!(self.command, Some(Command::Retire | Command::Resume));
         let is_alone = self.flags.get(INTERFACE.name).is_none() && !self.follows();
-        self.flags.get(IP.name).filter(|_| marks && is_alone)
+        self.flags.get(IP.name).filter(|_| takes_vip && is_alone)
     }
 
     /// Returns the group names given as positional arguments.

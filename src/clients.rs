@@ -64,7 +64,7 @@ enum Command {
     Group(Group, Vec<IpAddr>),
     Announced(IpAddr),
     Left(IpAddr),
-    Heard(Part),
+    Received(Part),
     Finish(oneshot::Sender<()>),
 }
 
@@ -80,9 +80,9 @@ impl Clients {
                  hang; allow this process to open netlink sockets, or set --reset-clients=off"
             );
         });
-        let (words, heard) = channel();
+        let (command_tx, received) = channel();
         let parts = Arc::new(AtomicUsize::new(0));
-        let worker = Worker::new(netlink, connections.ok()?, heard, Arc::clone(&parts));
+        let worker = Worker::new(netlink, connections.ok()?, received, Arc::clone(&parts));
         let thread = thread::Builder::new().name("clients".to_owned());
         let started = thread.spawn(move || worker.run()).inspect_err(|error| {
             warn!(
@@ -92,7 +92,7 @@ impl Clients {
             );
         });
         started.ok().map(|_| Self {
-            commands: words,
+            commands: command_tx,
             parts,
         })
     }
@@ -100,24 +100,24 @@ impl Clients {
     /// Registers a group's VIPs with the worker. The state of VIPs that are already registered is
     /// kept.
     pub(crate) fn set_addresses(&self, group: Group, addresses: Vec<IpAddr>) {
-        self.say(Command::Group(group, addresses));
+        self.send(Command::Group(group, addresses));
     }
 
     /// Notifies the worker that this host has added a VIP and announced it on the network.
     pub(crate) fn announced(&self, address: IpAddr) {
-        self.say(Command::Announced(address));
+        self.send(Command::Announced(address));
     }
 
     /// Notifies the worker that a VIP was removed from this host.
     pub(crate) fn left(&self, address: IpAddr) {
-        self.say(Command::Left(address));
+        self.send(Command::Left(address));
     }
 
     /// Passes one datagram of a connection list, received from a group's leader, to the worker. It
     /// is dropped if the queue is full.
-    pub(crate) fn heard(&self, part: Part) {
+    pub(crate) fn received(&self, part: Part) {
         if self.parts.fetch_add(1, Ordering::Relaxed) < PARTS {
-            self.say(Command::Heard(part));
+            self.send(Command::Received(part));
         } else {
             self.parts.fetch_sub(1, Ordering::Relaxed);
         }
@@ -127,14 +127,14 @@ impl Clients {
     /// exits.
     pub(crate) async fn finish(&self) {
         let (done, finished) = oneshot::channel();
-        self.say(Command::Finish(done));
+        self.send(Command::Finish(done));
         // An error only means that the worker thread has already exited.
         let _ = finished.await;
     }
 
-    fn say(&self, word: Command) {
+    fn send(&self, command: Command) {
         // Sending fails only after `finish`, when the thread has ended.
-        let _ = self.commands.send(word);
+        let _ = self.commands.send(command);
     }
 }
 

@@ -1,27 +1,27 @@
 //! Dispatches the command line to a subcommand or to the daemon, and provides its configuration.
 //!
-//! The daemon uses only its own flags and environment (see `typed.rs`). `doctor`, `acl-policy`,
+//! The daemon uses only its own flags and environment (see `load_config.rs`). `doctor`, `acl-policy`,
 //! `check-config` and the operator commands may instead use the settings of a running daemon.
 //! `target.rs` loads the configuration and creates the store client for `doctor` and the operator
 //! commands.
 
 mod check;
 mod examine;
-mod key_alone;
-mod marks;
+mod key_only;
+mod tombstones;
 mod monitor;
 mod operator;
 mod serve;
 mod status;
 mod target;
-mod typed;
+mod load_config;
 
 use std::process::ExitCode;
 
 use anyhow::Context;
 
-pub use self::monitor::refuse_check;
-pub use self::serve::tell_systemd;
+pub use self::monitor::report_check_usage_error;
+pub use self::serve::report_failure_to_systemd;
 use crate::cli::{self, Cli, Command, output};
 use crate::config::Problems;
 use crate::operate::{self, OperatorCommand, Reload, SettingsError};
@@ -39,11 +39,11 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
     }
     let host_name = prepare(cli)?;
     let cli = &target::resolve_vips(cli, &host_name);
-    if let Some(address) = cli.marked_address() {
-        return marks::run(cli, address, &host_name);
+    if let Some(address) = cli.tombstone_address() {
+        return tombstones::run(cli, address, &host_name);
     }
     let host = cli.names.first().cloned();
-    let operate = |order| operator::run(cli, &order, &host_name);
+    let operate = |command| operator::run(cli, &command, &host_name);
     let done = match cli.command {
         None | Some(Command::Follow) => serve::run(cli, host_name),
         Some(Command::CheckConfig) => print(&check::description(cli, &host_name)?),
@@ -75,7 +75,7 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
 /// Prefixes `error` with any local fault that is found on a machine running the private etcd. Such
 /// a fault may be the real cause: with a wrong clock, even loading the configuration fails.
 fn with_local_cause(error: anyhow::Error) -> anyhow::Error {
-    match crate::private_etcd::local_trouble() {
+    match crate::private_etcd::local_problem() {
         Some(trouble) => error.context(format!("{trouble}\nin addition")),
         None => error,
     }
@@ -87,7 +87,7 @@ fn prepare(cli: &Cli) -> anyhow::Result<String> {
     if !cli.is_daemon() {
         crate::daemon::unblock_hangup()?;
     }
-    typed::host_name()
+    load_config::host_name()
 }
 
 /// Returns whether [`run`] failed because no config file or group was specified, by flag or by

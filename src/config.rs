@@ -15,7 +15,7 @@ pub mod duration;
 mod file;
 mod files;
 mod flags;
-mod folder;
+mod directory;
 mod follow;
 mod group;
 mod hooks;
@@ -67,7 +67,7 @@ pub(crate) use self::access::renewal::Disk;
 pub use self::address_options::AddressOptions;
 use self::describe::{Fixed, Lines};
 pub use self::flags::Flags;
-pub(crate) use self::folder::{Stray, has_service};
+pub(crate) use self::directory::{DirectoryWarning, has_service};
 pub(crate) use self::follow::Follow;
 pub use self::hooks::{HookKind, Hooks};
 use self::loader::{Mode, load_up_to};
@@ -78,7 +78,7 @@ pub(crate) use self::port_clash::port_clash;
 pub use self::probe::{Probe, ProbeTarget};
 pub use self::report::Problems;
 pub(crate) use self::report::{Fault, Problem, Warning, WarningKind, capped};
-pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MOST_GROUPS};
+pub(crate) use self::scale::{LongTimes, MANY_GROUPS, MAX_GROUPS};
 
 pub(crate) use self::short_lease::ShortLeaseObstacle;
 pub use self::text::keyword;
@@ -152,7 +152,7 @@ pub struct Config {
     pub(crate) has_machine_file: bool,
     /// Warnings about other files in the config file's directory, such as a leftover copy. Only
     /// collected for a config file that sets `machine-file`.
-    pub(crate) strays: Vec<Stray>,
+    pub(crate) directory_warnings: Vec<DirectoryWarning>,
     /// The additional settings of Patroni mode (`vip-elector follow`); `None` in election mode. In
     /// Patroni mode there is exactly one group, and it takes no lock.
     pub(crate) follow: Option<Follow>,
@@ -327,7 +327,7 @@ impl<'a> Sources<'a> {
 
 /// Reads and checks the whole configuration. All problems are reported together.
 pub fn load(flags: &Flags, sources: &Sources<'_>) -> Result<Config, Problems> {
-    load_up_to(MOST_GROUPS, Mode::Strict, flags, sources)
+    load_up_to(MAX_GROUPS, Mode::Strict, flags, sources)
 }
 
 /// Like `load`, but does not read the Consul token or the etcd password. For commands that only
@@ -336,14 +336,14 @@ pub(crate) fn load_without_secrets(
     flags: &Flags,
     sources: &Sources<'_>,
 ) -> Result<Config, Problems> {
-    load_up_to(MOST_GROUPS, Mode::WithoutSecrets, flags, sources)
+    load_up_to(MAX_GROUPS, Mode::WithoutSecrets, flags, sources)
 }
 
 /// Like [`load`], but for the flags and files of an already running daemon: empty and repeated
 /// health options are tolerated. Version 0.8 accepts those, and operators must still be able to
 /// inspect and drain a 0.8 daemon whose upgrade was refused because of them.
 pub(crate) fn load_active(flags: &Flags, sources: &Sources<'_>) -> Result<Config, Problems> {
-    load_up_to(MOST_GROUPS, Mode::Active, flags, sources)
+    load_up_to(MAX_GROUPS, Mode::Active, flags, sources)
 }
 
 impl Config {
@@ -393,7 +393,7 @@ impl Config {
     /// directory.
     pub(crate) fn all_warnings(&self) -> impl Iterator<Item = String> {
         let own = self.warnings.iter().map(ToString::to_string);
-        own.chain(self.strays.iter().map(ToString::to_string))
+        own.chain(self.directory_warnings.iter().map(ToString::to_string))
     }
 
     /// Drops the values that [`Config::describe`] prints; the warnings stay. With many groups,

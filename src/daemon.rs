@@ -11,10 +11,10 @@ mod enrol;
 mod follow;
 mod group_runtime;
 mod groups;
-mod held;
+mod vip_records;
 mod history;
-mod host;
-mod knock;
+mod instance_lock;
+mod port_probe;
 mod leftovers;
 mod links;
 mod moves;
@@ -35,7 +35,7 @@ pub(crate) mod store;
 mod stray_vips;
 mod supervisor;
 mod threads;
-mod words;
+mod host_reasons;
 
 use std::io;
 
@@ -43,9 +43,9 @@ use nix::sys::signal::{SigSet, Signal as Number};
 use thiserror::Error;
 
 pub(crate) use self::descriptors::{OpenFiles, TooFewFiles};
-pub(crate) use self::host::claimed_by;
+pub(crate) use self::instance_lock::claimed_by;
 pub(crate) use self::own_files::Reread;
-pub(crate) use self::plan::{direct_terms, terms, unfenced_terms};
+pub(crate) use self::plan::{fast_takeover_lease_params, terms, unfenced_lease_params};
 use self::services::Services;
 use self::store::AccessError;
 use self::threads::WorkerThreads;
@@ -85,10 +85,10 @@ pub(crate) enum Error {
     AlreadyRunning(lock::Error),
     /// Another process on this host already manages one of the configured VIPs.
     #[error(transparent)]
-    AddressTaken(#[from] host::Taken),
+    AddressTaken(#[from] instance_lock::Taken),
     /// Another process already runs the groups of `--config-dir`.
     #[error(transparent)]
-    DirectoryTaken(#[from] host::DirectoryTaken),
+    DirectoryTaken(#[from] instance_lock::DirectoryTaken),
     /// `--kernel-lease=off` is set, but the kernel cannot tag addresses with a protocol ID. Without
     /// that tag, a later process could not recognise a VIP that has no lifetime as ours.
     #[error(
@@ -136,7 +136,7 @@ pub(crate) enum Error {
 /// Fails if the daemon cannot start, or cannot continue or shut down cleanly.
 pub(crate) fn run(mut config: Config, reread: Reread, logging: Logging) -> Result<(), Error> {
     wording::choose(config.wording());
-    wording::aim_at(&config.access.endpoints);
+    wording::set_endpoints(&config.access.endpoints);
     let runtime = threads::runtime().map_err(Error::Threads)?;
     if std::process::id() == 1 {
         orphans::collect().map_err(Error::Threads)?;
@@ -150,7 +150,7 @@ pub(crate) fn run(mut config: Config, reread: Reread, logging: Logging) -> Resul
             None => elector::supervise(config, threads, services).await,
         }
     });
-    repeats.tell_all();
+    repeats.log_suppressed();
     // Shut down without waiting for DNS lookups that are still running.
     runtime.shutdown_background();
     ended

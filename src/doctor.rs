@@ -27,7 +27,7 @@ mod pauses;
 mod repeats;
 pub mod report;
 pub(crate) mod restart;
-mod series;
+mod etcd_version;
 mod service;
 mod speed;
 mod subject;
@@ -84,10 +84,10 @@ pub(crate) fn prepare(
     user: Option<(u32, u32)>,
 ) -> Result<Examination, Error> {
     let stops = gather::health::stops_of_keepalived(&config, user).map_err(Error::Runtime)?;
-    see_that_names_can_be_looked_up(&config)?;
-    let host = gather::host::look(&config);
+    check_dns_thread(&config)?;
+    let host = gather::host::gather(&config);
     Ok(Examination {
-        service: gather::service::look(&config, &host),
+        service: gather::service::gather(&config, &host),
         config,
         mistakes,
         rejected,
@@ -132,14 +132,14 @@ pub(crate) fn run(
 /// Returns a problem finding for each vip-elector service that failed to start.
 ///
 /// The other checks may not reveal the cause, because root can read files that a service cannot.
-pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
+pub(crate) fn failed_start_findings(failures: &[String]) -> Vec<report::Finding> {
     let mut findings = Findings::of(None);
     for failure in failures {
         let starts = "fix this error, and systemd will start the service again";
         let remedy = if failure.contains(private_etcd::KEY) {
             format!(
                 "{starts}; to let the service read the key, {}",
-                service::open_private_key()
+                service::private_key_advice()
             )
         } else if crate::wording::store().is_private {
             starts.to_owned()
@@ -155,7 +155,7 @@ pub(crate) fn judge_failed_starts(failures: &[String]) -> Vec<report::Finding> {
 
 /// Returns a problem finding for each other vip-elector service on this host that is enabled but
 /// not running.
-pub(crate) fn judge_stopped(services: &[crate::status::verdict::Reason]) -> Vec<report::Finding> {
+pub(crate) fn stopped_service_findings(services: &[crate::status::verdict::Reason]) -> Vec<report::Finding> {
     let mut findings = Findings::of(None);
     for service in services {
         findings.problem(Subject::Service, &service.what, &service.remedy);
@@ -165,7 +165,7 @@ pub(crate) fn judge_stopped(services: &[crate::status::verdict::Reason]) -> Vec<
 
 /// Checks that a thread can be spawned for DNS lookups, if any store endpoint or health check URL
 /// contains a host name. Tokio would panic if it could not spawn that thread.
-fn see_that_names_can_be_looked_up(config: &Config) -> Result<(), Error> {
+fn check_dns_thread(config: &Config) -> Result<(), Error> {
     let has_name = |url: &url::Url| url.domain().is_some();
     let mut endpoints = config.access.endpoints.iter();
     let mut probed = config.probe.iter().flat_map(|probe| probe.what.parts());

@@ -10,7 +10,7 @@
 //! are abandoned, and the VIP task removes the VIP.
 
 mod actions;
-pub(crate) mod journal;
+pub(crate) mod transition_log;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -28,14 +28,14 @@ use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::{GroupId, Reachability};
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{Occupant, Outcome, Phase, Status};
-use vip_core::election::target::{VipOrder, VipReport, VipTarget};
+use vip_core::election::target::{DesiredVipState, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_store::Store;
 
 pub(crate) use self::actions::Probes;
 pub use self::actions::SessionRecorder;
 use self::actions::{ActionRunner, next_answer, next_known};
-use crate::peers::{Heard, News, Peers, UNKNOWN_LEADER};
+use crate::peers::{Received, PeerUpdate, Peers, UNKNOWN_LEADER};
 use crate::status::snapshot::{EventSummary, NOTICE_INTERVAL, Snapshot};
 use crate::system::keepalived;
 
@@ -72,7 +72,7 @@ pub struct Environment<S, C, M, O> {
 #[derive(Debug)]
 pub struct Link {
     /// Sends the desired state of the VIP.
-    pub orders: watch::Sender<VipOrder>,
+    pub orders: watch::Sender<DesiredVipState>,
     /// Receives the actual state of the VIP, as the kernel reports it.
     pub reports: watch::Receiver<Option<VipReport>>,
 }
@@ -88,7 +88,7 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
     probes: Option<Box<dyn Probes>>,
 ) -> impl Future<Output = Outcome> + Send + use<S, C, M, O> {
     params.options.probes &= probes.is_some();
-    params.options.asks_before_adding &= probes.is_some();
+    params.options.probes_before_adding &= probes.is_some();
     params.options.new_address_check = probes.as_ref().map(|probes| probes.new_address_check());
     let Environment {
         store,
@@ -106,7 +106,7 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
 
     let mut runner = ActionRunner::new(group, store, memory, peers, probes);
     runner.carry_out(&machine, actions);
-    runner.write_note();
+    runner.write_record();
     let mut driver = Driver {
         machine,
         runner,
@@ -115,14 +115,14 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         health,
         stop,
         stopping: false,
-        notice_ends: None,
+        stop_deadline: None,
         has_withdrawn: false,
         pacing,
         published_at: Timestamp::ZERO,
         found_without_store: None,
         group_id,
         store_notice_due: Timestamp::ZERO,
-        countdown: journal::Countdown::default(),
+        countdown: transition_log::Countdown::default(),
         snapshot_tx: snapshot,
         turns,
         turn: None,
@@ -144,7 +144,7 @@ struct Driver<S, C, M, O> {
     stopping: bool,
     /// While the request to stop is held back, the deadline for passing it to the machine. See
     /// [`Pacing::stop_notice`].
-    notice_ends: Option<Timestamp>,
+    stop_deadline: Option<Timestamp>,
     /// Whether the machine has been sent `Event::Withdraw`, which announces the delayed request to
     /// stop.
     has_withdrawn: bool,
@@ -156,7 +156,7 @@ struct Driver<S, C, M, O> {
     /// The earliest time at which this leader may again notify the other hosts that it cannot reach
     /// the store.
     store_notice_due: Timestamp,
-    countdown: journal::Countdown,
+    countdown: transition_log::Countdown,
     snapshot_tx: watch::Sender<Snapshot>,
     turns: Arc<Semaphore>,
     turn: Option<HandoverPermit>,
@@ -186,7 +186,7 @@ enum HandoverPermit {
 }
 
 impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
-    fn note_checks(&self) {
+    fn record_checks(&self) {
         let passes = *self.health.borrow() == Health::Good;
         self.snapshot_tx.send_if_modified(|snapshot| {
             snapshot.passes_checks = passes;
@@ -199,7 +199,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             snapshot.loop_interval = self.pacing.loop_interval;
             false
         });
-        self.note_checks();
+        self.record_checks();
         self.publish(EventSummary::default(), self.machine.status());
         loop {
             let stopped = if let Phase::Stopped(outcome) = &self.snapshot_tx.borrow().status.phase {
@@ -210,36 +210,36 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             if let Some(outcome) = stopped {
                 // The process may exit once this returns, so wait until all session records are
                 // written.
-                while self.runner.notes.next().await.is_some() {}
+                while self.runner.record_writes.next().await.is_some() {}
                 return outcome;
             }
             // Yield to other tasks regularly, so that a bug in which the machine always asks to be
             // called at once cannot starve them.
             tokio::task::consume_budget().await;
             let is_over =
-                |at: &mut _| self.clock.now() >= *at || !self.machine.backs_quick_leader();
-            if self.notice_ends.take_if(is_over).is_some() {
+                |at: &mut _| self.clock.now() >= *at || !self.machine.vouches_for_short_lease();
+            if self.stop_deadline.take_if(is_over).is_some() {
                 self.turn(None, Some(Event::Stop));
                 continue;
             }
-            if self.notice_ends.is_some() && !std::mem::replace(&mut self.has_withdrawn, true) {
+            if self.stop_deadline.is_some() && !std::mem::replace(&mut self.has_withdrawn, true) {
                 self.turn(None, Some(Event::Withdraw));
                 continue;
             }
             if self.machine.only_vouches() && !self.stopping {
-                self.runner.peers.give_proxy();
+                self.runner.peers.delegate_vouching();
             }
 
             let deadline = self.machine.deadline();
             let is_reported = self.is_silence_reported(deadline);
             let asleep_at = self.clock.now();
             let wake_at = match is_reported {
-                true => self.machine.deadline_while_heard(),
+                true => self.machine.deadline_without_heartbeats(),
                 false => deadline,
             };
             let event = self.next_event(wake_at.map(|(at, _)| at)).await;
             if matches!(event, Some(Event::Health(_))) {
-                self.note_checks();
+                self.record_checks();
             }
             // The shared socket may have vouched for the leader on this group's behalf. The machine
             // must learn of that promise before it decides anything.
@@ -271,7 +271,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         let now = self.clock.now();
         let pulse = now + self.pacing.loop_interval;
 
-        let wake_at = [deadline, self.notice_ends].into_iter().flatten();
+        let wake_at = [deadline, self.stop_deadline].into_iter().flatten();
         // The machine may return a deadline that has long passed. Clamp it, so that it is not
         // recorded as a pause of the process.
         let wake_at = wake_at.fold(pulse, Timestamp::min).max(now);
@@ -291,15 +291,15 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             biased;
             _ = &mut self.stop, if !self.stopping => {
                 self.stopping = true;
-                self.give_notice()
+                self.announce_stop()
             }
-            Some((op, (kept, failure))) = self.runner.notes.next() => {
-                self.runner.noted(failure);
+            Some((op, (kept, failure))) = self.runner.record_writes.next() => {
+                self.runner.record_written(failure);
                 Some(Event::Remembered { op, kept })
             }
             Some(rival) = async { self.claims.as_mut()?.recv().await } => Some(Event::Probed(Some(rival))),
             report = next_report(self.link.as_mut()) => Some(Event::Vip(report)),
-            () = next_turn(&mut self.turn), if self.machine.wants_turn() => Some(Event::Turn),
+            () = next_permit(&mut self.turn), if self.machine.wants_permit() => Some(Event::Permit),
             (op, result) = next_known(&mut self.runner.known) => Some(Event::Completed { op, result }),
             Some((op, took, result)) = self.runner.calls.next() => {
                 if let Some((timed, took)) = took {
@@ -311,12 +311,12 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 Some(Event::Completed { op, result })
             }
             health = next_health(&mut self.health) => Some(Event::Health(health)),
-            news = self.runner.peers.news(listens_to) => match news {
-                News::Heard(heard) => Some(heard.into()),
-                News::Silence => None,
-                News::Moved(contact) => Some(Event::Moved(contact)),
-                News::Reachability { leader, found } => Some(self.record_finding(leader, found)),
-                News::Vouched(answers) => Some(Event::Vouched(answers)),
+            news = self.runner.peers.next_update(listens_to) => match news {
+                PeerUpdate::Received(heard) => Some(heard.into()),
+                PeerUpdate::Silence => None,
+                PeerUpdate::Moved(contact) => Some(Event::Moved(contact)),
+                PeerUpdate::Reachability { leader, found } => Some(self.record_finding(leader, found)),
+                PeerUpdate::Vouched(answers) => Some(Event::Vouched(answers)),
             },
             found = next_answer(&mut self.runner.neighbours) => Some(Event::Neighbours(found)),
             found = next_answer(&mut self.runner.probe) => Some(found),
@@ -330,12 +330,12 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     ///
     /// Returns `Event::Stop` if the request is not held back. Otherwise returns the leader's newest
     /// unprocessed heartbeat, if any, which shows whether its lease is short.
-    fn give_notice(&mut self) -> Option<Event> {
+    fn announce_stop(&mut self) -> Option<Event> {
         let Some(notice) = self.pacing.stop_notice else {
             return Some(Event::Stop);
         };
-        self.runner.peers.give_notice();
-        self.notice_ends = Some(self.clock.now() + notice);
+        self.runner.peers.announce_stop();
+        self.stop_deadline = Some(self.clock.now() + notice);
         let leader = self.machine.listens_to()?;
         self.runner.peers.unheard(leader).map(Event::from)
     }
@@ -366,16 +366,16 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             }
         }
         let event = event.or_else(|| due.map(|_| Event::DeadlineReached));
-        let mut said = EventSummary::default();
+        let mut summary = EventSummary::default();
         self.snapshot_tx.send_if_modified(|snapshot| {
-            said = snapshot.record_loop_run(now, event.as_ref());
+            summary = snapshot.record_loop_run(now, event.as_ref());
             false
         });
         let Some(event) = event else { return };
         let leads = matches!(self.snapshot_tx.borrow().status.phase, Phase::Leading(_));
         let is_beat = leads && matches!(event, Event::DeadlineReached | Event::Vouched(_));
-        let status_delay = if matches!(event, Event::Heard { .. }) {
-            self.pacing.heard_status_delay
+        let status_delay = if matches!(event, Event::Received { .. }) {
+            self.pacing.datagram_status_delay
         } else if matches!(event, Event::Vouched(_)) {
             self.pacing.vouched_status_delay
         } else {
@@ -384,7 +384,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         // Most of a leader's steps only send a heartbeat, or extend the lease from the voters'
         // replies. Publishing the status is deferred for those.
         let status_delay = match self.step(now, event) == Effect::OnlyDatagrams && is_beat {
-            true => self.pacing.heard_status_delay,
+            true => self.pacing.datagram_status_delay,
             false => status_delay,
         };
         if !status_delay.is_zero() && now < self.published_at + status_delay {
@@ -395,11 +395,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.follow_address(&mut status);
         {
             let (group, before) = (&self.runner.group, &self.snapshot_tx.borrow().status);
-            journal::log_pause(group, now.since(due.unwrap_or(now)), before, &status);
-            journal::log(group, now, before, &status);
+            transition_log::log_pause(group, now.since(due.unwrap_or(now)), before, &status);
+            transition_log::log(group, now, before, &status);
             self.countdown.log(group, now, &status);
         }
-        self.publish(said, status);
+        self.publish(summary, status);
         self.send_store_notice(now);
     }
 
@@ -423,12 +423,12 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     fn follow_address(&mut self, status: &mut Status) {
         let (rank, standbys) = self.machine.rank_among_standbys(status.holder.as_ref());
         self.runner.peers.set_rank(rank, standbys);
-        let trouble = status.trouble.as_ref();
+        let problem = status.problem.as_ref();
         // Probe without a known leader only during an outage or a long wait, not just before a
         // takeover. A proxy's late reply could be mistaken for a reply to the takeover's own probe.
         let is_unknown = status.holder.is_none()
             && !matches!(status.phase, Phase::Leading(_))
-            && (trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
+            && (problem.is_some_and(|problem| problem.kind == FailureKind::Unavailable)
                 || self.snapshot_tx.borrow().waits_for_lost_leader(status));
         let unknown = is_unknown.then(|| SessionId::new(UNKNOWN_LEADER));
         self.found_without_store.take_if(|_| !is_unknown);
@@ -490,30 +490,30 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             let actions = self.machine.step(now, Event::Completed { op, result });
             self.runner.carry_out(&self.machine, actions);
         }
-        self.runner.write_note();
+        self.runner.write_record();
         self.listen_for_claims();
         if let Some(probes) = &self.runner.probes {
             let machine = &self.machine;
-            probes.note_marks(removed_addresses(machine), machine.new_addresses());
+            probes.record_tombstones(removed_addresses(machine), machine.new_addresses());
         }
         // Publish the desired state after the actions, so that the heartbeat is sent before the
         // VIP's lifetime is refreshed.
-        if let (Some(link), Some(order)) = (&self.link, self.machine.vip_order()) {
+        if let (Some(link), Some(order)) = (&self.link, self.machine.desired_vip_state()) {
             link.orders.send_if_modified(|last| {
                 let is_new = *last != order;
-                is_quiet &= !is_new || prolongs(last, &order);
+                is_quiet &= !is_new || only_extends_lease(last, &order);
                 *last = order;
                 is_new
             });
         } else {
             is_quiet = false;
         }
-        if self.machine.wants_turn() {
+        if self.machine.wants_permit() {
             let turns = &self.turns;
             self.turn.get_or_insert_with(|| {
                 HandoverPermit::Awaited(Arc::clone(turns).acquire_owned().boxed())
             });
-        } else if !self.machine.uses_turn() {
+        } else if !self.machine.uses_permit() {
             self.turn = None;
         }
         match is_quiet {
@@ -531,7 +531,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         if !self.machine.heeds_claims() {
             // Keep the receiver while stepping down. Claims come in bursts, and dropping it would
             // let the rest of a burst trigger an announcement while the VIP is being removed.
-            self.claims.take_if(|_| !self.machine.uses_turn());
+            self.claims.take_if(|_| !self.machine.uses_permit());
         } else if self.claims.is_none() {
             self.claims = self
                 .runner
@@ -544,7 +544,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     /// Updates only the leader's lease in the published status. A short lease would otherwise
     /// appear expired before the next full status is published.
     fn publish_lease(&self) {
-        let Some(VipTarget::HeldUntil(lease)) = self.machine.vip_order().map(|order| order.target)
+        let Some(VipTarget::HeldUntil(lease)) = self.machine.desired_vip_state().map(|order| order.target)
         else {
             return;
         };
@@ -552,7 +552,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             // Do not update a lease whose parameters have changed. The log must detect that change
             // by comparing the next full status with this one.
             if let Phase::Leading(shown) = &mut snapshot.status.phase
-                && shown.terms() == lease.terms()
+                && shown.params() == lease.params()
             {
                 *shown = lease;
             }
@@ -561,39 +561,39 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     }
 
     /// Publishes the status of the machine.
-    fn publish(&self, said: EventSummary, status: Status) {
+    fn publish(&self, summary: EventSummary, status: Status) {
         let now = self.clock.time_of_day();
         let update = |snapshot: &mut Snapshot| {
             let is_in_use = snapshot.has_foreign_address || status.occupant.is_some();
             snapshot.is_beside_keepalived = is_in_use && keepalived::runs();
-            snapshot.update_status(now, said, status)
+            snapshot.update_status(now, summary, status)
         };
         if self.snapshot_tx.send_if_modified(update)
             && let Some(probes) = &self.runner.probes
         {
-            probes.hear_reports(&self.snapshot_tx.borrow());
+            probes.record_reports(&self.snapshot_tx.borrow());
         }
     }
 }
 
 /// Returns whether the desired state `next` differs from `last` only by an extended lease.
-fn prolongs(last: &VipOrder, next: &VipOrder) -> bool {
+fn only_extends_lease(last: &DesiredVipState, next: &DesiredVipState) -> bool {
     let (VipTarget::HeldUntil(was), VipTarget::HeldUntil(is)) = (&last.target, &next.target) else {
         return false;
     };
     last.version == next.version
-        && was.terms() == is.terms()
+        && was.params() == is.params()
         && was.confirmed_at() < is.confirmed_at()
 }
 
-impl From<Heard> for Event {
-    fn from(Heard { at, from, said }: Heard) -> Self {
-        Self::Heard { at, from, said }
+impl From<Received> for Event {
+    fn from(Received { at, from, datagram: summary }: Received) -> Self {
+        Self::Received { at, from, received: summary }
     }
 }
 
 /// Waits for the permit that this group needs to give up its lock. Cancel safe.
-async fn next_turn(turn: &mut Option<HandoverPermit>) {
+async fn next_permit(turn: &mut Option<HandoverPermit>) {
     match turn {
         Some(HandoverPermit::Awaited(permit)) => {
             *turn = Some(HandoverPermit::Taken(permit.await.ok()))

@@ -5,7 +5,7 @@
 //! to the store and to Patroni, using the member list in `cluster.rs`. `peers.rs` exchanges
 //! datagrams with the daemons on the other members. `report.rs` produces the status and the log.
 
-pub(crate) mod answers;
+pub(crate) mod reachability;
 mod cluster;
 pub(crate) mod driver;
 pub(crate) mod hetzner;

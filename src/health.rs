@@ -13,7 +13,7 @@ mod checks;
 mod command;
 mod drain;
 mod host;
-mod judge;
+mod evaluate;
 mod parts;
 mod poll;
 mod polled;
@@ -36,9 +36,9 @@ use vip_store::consul::Client;
 use vip_store::consul::own_agent::OwnAgent;
 
 use self::checks::Report;
-pub(crate) use self::checks::look_for_maintenance;
-use self::judge::Wanted;
-pub(crate) use self::judge::{Warning, is_of_check};
+pub(crate) use self::checks::read_maintenance;
+use self::evaluate::Wanted;
+pub(crate) use self::evaluate::{Warning, is_of_check};
 use self::parts::Parts;
 pub(crate) use self::poll::GroupCheck;
 pub use self::poll::GroupChecks;
@@ -224,14 +224,14 @@ async fn publish_sums(
 ) {
     let mut subscriptions = groups.healths.subscribe();
     loop {
-        let of_host = judge::sum(
+        let of_host = evaluate::sum(
             parts
                 .each_mut()
                 .map(|part| part.borrow_and_update().clone()),
         );
         let polled = checks.borrow_and_update().clone();
         let with = |check: &GroupCheck| {
-            judge::sum([of_host.clone(), check.counted(polled.get(&check.id))])
+            evaluate::sum([of_host.clone(), check.counted(polled.get(&check.id))])
         };
         let Wanted { check_id, mode } = sources.borrow_and_update().wanted();
         let common = check_id.map(|id| GroupCheck {

@@ -21,7 +21,7 @@ pub(crate) type Events = BTreeMap<(String, String), Vec<Event>>;
 #[derive(Debug, Default)]
 pub(crate) struct Histories {
     pub(crate) unwritten: Mutex<Events>,
-    pub(crate) has_news: Notify,
+    pub(crate) has_unwritten: Notify,
     /// The groups whose history the status page has requested.
     pub(crate) wanted: Mutex<BTreeSet<String>>,
     pub(crate) is_wanted: Notify,
@@ -30,7 +30,7 @@ pub(crate) struct Histories {
 }
 
 impl Histories {
-    fn note(&self, group: &str, host: &str, event: Event) {
+    fn record(&self, group: &str, host: &str, event: Event) {
         let mut unwritten = lock(&self.unwritten);
         let events = unwritten
             .entry((group.to_owned(), host.to_owned()))
@@ -39,11 +39,11 @@ impl Histories {
             events.remove(0);
         }
         events.push(event);
-        self.has_news.notify_one();
+        self.has_unwritten.notify_one();
     }
 
     /// Returns the group's cached history, if any, and requests a fresh read in the background.
-    fn ask(&self, group: &str) -> Option<Vec<Move>> {
+    fn request_moves(&self, group: &str) -> Option<Vec<Move>> {
         lock(&self.wanted).insert(group.to_owned());
         self.is_wanted.notify_one();
         lock(&self.read).get(group).cloned()

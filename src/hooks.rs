@@ -62,7 +62,7 @@ pub(crate) enum FirstReport {
 }
 
 /// Runs the hooks for each change of this host's role in a group, until the group's driver exits.
-pub(crate) async fn tell(
+pub(crate) async fn run_hooks(
     hooks: watch::Receiver<Hooks>,
     mut group: watch::Receiver<Snapshot>,
     from: FirstReport,

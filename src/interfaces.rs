@@ -18,15 +18,15 @@ static NETLINK: OnceLock<Arc<Netlink>> = OnceLock::new();
 /// `None`.
 pub(crate) async fn follow(netlink: Option<Arc<Netlink>>) {
     if let Some(netlink) = netlink.or_else(|| Netlink::open().ok().map(Arc::new)) {
-        let _ = netlink.look(|_| ()).await;
+        let _ = netlink.read_fresh(|_| ()).await;
         let _ = NETLINK.set(netlink);
     }
 }
 
 /// Applies `read` to the cached kernel tables. Returns `None` if there is no cache, or if it would
 /// first need a netlink dump.
-pub(crate) fn glance<T>(read: impl FnOnce(&Tables) -> T) -> Option<T> {
-    NETLINK.get()?.glance(read)
+pub(crate) fn read_cached<T>(read: impl FnOnce(&Tables) -> T) -> Option<T> {
+    NETLINK.get()?.read_cached(read)
 }
 
 /// Creates a TCP socket for connecting to `service` through the interface that `interface` selects.
@@ -40,7 +40,7 @@ pub(crate) fn tcp_socket(
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
-    let link = glance(|tables| interface(tables).cloned()).flatten();
+    let link = read_cached(|tables| interface(tables).cloned()).flatten();
     if let Some(port) = link.filter(|link| link.table.is_some()) {
         socket.bind_device(Some(port.name.as_bytes()))?;
     }
@@ -53,7 +53,7 @@ pub(crate) fn flags(name: &str) -> nix::Result<Option<InterfaceFlags>> {
     // Check the cache first, because the ioctl would try to load a kernel module if the interface
     // does not exist.
     Ok(
-        match glance(|tables| Some(tables.link(name)?.name.clone())) {
+        match read_cached(|tables| Some(tables.link(name)?.name.clone())) {
             Some(Some(name)) => {
                 vip_netlink::interface_flags(&name).map(InterfaceFlags::from_bits_truncate)
             }
@@ -73,14 +73,14 @@ pub(crate) fn lacks_address(address: IpAddr) -> bool {
 
 /// Returns whether this host has `address`, or `None` if the addresses cannot be read.
 pub(crate) fn finds(address: IpAddr) -> Option<bool> {
-    glance(|tables| tables.count(address) > 0)
+    read_cached(|tables| tables.count(address) > 0)
         .or_else(|| Some(getifaddrs().ok()?.any(|one| ip(&one) == Some(address))))
 }
 
 /// Returns whether this host has `address` on an interface other than `lo` or a dummy interface,
 /// where load balancers keep a copy on every host. Returns `false` if the addresses cannot be read.
 pub(crate) fn exposes_address(address: IpAddr) -> bool {
-    let in_tables = glance(|tables| {
+    let in_tables = read_cached(|tables| {
         let mut links = tables.links().filter(|link| link.has_neighbours());
         links.any(|link| tables.at(link.index, address).next().is_some())
     });

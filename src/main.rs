@@ -28,7 +28,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             if error.use_stderr()
-                && let Some(status) = commands::refuse_check(&error.to_string())
+                && let Some(status) = commands::report_check_usage_error(&error.to_string())
             {
                 return status;
             }
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
                 false => error.print(),
             };
             if error.use_stderr() {
-                commands::tell_systemd(&error.to_string());
+                commands::report_failure_to_systemd(&error.to_string());
             }
             return cli::exit_code(&error).into();
         }
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
     }
     commands::run(&cli).unwrap_or_else(|error| {
         if cli.is_daemon() {
-            commands::tell_systemd(&format!("{error:#}"));
+            commands::report_failure_to_systemd(&format!("{error:#}"));
         }
         let format = cli.flags.get("log-format").map(keyword);
         let in_go = cli.is_daemon() && format.as_deref() == Some("go");

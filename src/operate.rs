@@ -12,7 +12,7 @@ mod group;
 mod handovers;
 mod history;
 mod local;
-mod marks;
+mod tombstones;
 mod pick;
 mod rebalance;
 mod refuse;
@@ -41,27 +41,27 @@ pub(crate) use self::consent::Consent;
 pub use self::group::data::GroupData;
 pub(crate) use self::group::inspect::Examined;
 pub use self::group::inspect::Inspector;
-pub use self::group::survey::survey;
+pub use self::group::build_view::build_view;
 pub(crate) use self::group::view::HostRole;
-pub use self::group::view::{GroupView, HostView, Survey};
+pub use self::group::view::{GroupView, HostView, GroupsReport};
 pub(crate) use self::history::show_history;
 use self::local::control::directories;
-pub(crate) use self::local::daemon_files::configuration_in_force;
-use self::local::in_force::{self, GroupsInForce};
+pub(crate) use self::local::daemon_files::loaded_configuration;
+use self::local::active_groups::{self, ActiveGroups};
 pub use self::local::names::known_names;
 pub(crate) use self::local::report as ask_daemon;
 pub use self::local::report_in;
-pub(crate) use self::local::service::how_to_check;
-pub(crate) use self::local::service::{failed_starts, installed_files, look_at_machine};
+pub(crate) use self::local::service::check_config_hint;
+pub(crate) use self::local::service::{failed_starts, installed_files, start_machine_check};
 pub(crate) use self::local::settings::names_a_group;
 pub(crate) use self::local::settings::{Settings, SettingsError};
 pub(crate) use self::local::settings::{stopped_daemons, stopped_services};
-pub(crate) use self::marks::mark;
+pub(crate) use self::tombstones::set_tombstone;
 pub(crate) use self::pick::listed;
 pub(crate) use self::reload::Reload;
 pub(crate) use self::render::reasons::without_numbers;
 pub use self::render::report::show;
-pub(crate) use self::render::summary::FEW;
+pub(crate) use self::render::summary::MAX_DETAILED_GROUPS;
 pub(crate) use self::status::page::open_page;
 pub(crate) use self::status::reader::StatusReader;
 pub(crate) use self::status::show_status;
@@ -72,14 +72,14 @@ use crate::status::verdict::Verdict;
 use crate::wording;
 
 /// The default polling interval for commands that wait for something.
-const PACE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The maximum number of group names that a message lists.
-pub(crate) const NAMED: usize = 5;
+pub(crate) const MAX_LISTED_GROUPS: usize = 5;
 
 /// The advice for a group that was not found, possibly because its config file is invalid and no
 /// local daemon runs it.
-const NAME_ITS_KEY: &str =
+const TRIGGER_KEY_HINT: &str =
     "if the group's config file has errors, select the group with --trigger-key instead";
 
 /// An operator command that modifies the state in the store.
@@ -141,7 +141,7 @@ pub enum Error {
     },
     /// The store is unreachable.
     #[error("{0}")]
-    Silent(String),
+    Unreachable(String),
     /// The command cannot work or has had no effect, or the store has refused a request.
     #[error("{0}")]
     Refused(String),
@@ -153,7 +153,7 @@ pub enum Error {
     #[error(
         "the drain was not applied, because other hosts were drained at the same time; try again"
     )]
-    Overtaken,
+    ConcurrentDrain,
     /// No group matches the name that the operator gave.
     #[error("{0}")]
     NoSuchGroup(String),
@@ -162,7 +162,7 @@ pub enum Error {
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         match failure.kind == FailureKind::Unavailable {
-            true => Self::Silent(failure.message),
+            true => Self::Unreachable(failure.message),
             false => Self::Refused(failure.message),
         }
     }
@@ -171,14 +171,14 @@ impl From<Failure> for Error {
 impl Error {
     fn of_drain(failure: Failure) -> Self {
         match failure.kind == FailureKind::Changed {
-            true => Self::Overtaken,
+            true => Self::ConcurrentDrain,
             false => failure.into(),
         }
     }
 
     /// Appends `more` to the error message, for the variants that contain a free-form message.
     fn and(mut self, more: &str) -> Self {
-        if let Self::Refused(why) | Self::Silent(why) | Self::NoSuchGroup(why) = &mut self {
+        if let Self::Refused(why) | Self::Unreachable(why) | Self::NoSuchGroup(why) = &mut self {
             let separator = if why.ends_with('?') { " " } else { "; " };
             *why = format!("{why}{separator}{more}");
         }
@@ -186,7 +186,7 @@ impl Error {
     }
 }
 
-/// Runs an operator command, and returns whether it succeeded for all groups. `mistakes` lists the
+/// Runs an operator command, and returns whether it succeeded for all groups. `config_errors` lists the
 /// errors in config files that were skipped when `config` was loaded.
 ///
 /// # Errors
@@ -195,24 +195,24 @@ impl Error {
 pub(crate) fn run(
     store: Result<impl Admin, AccessError>,
     config: &Config,
-    mistakes: Option<&Problems>,
-    order: &OperatorCommand,
+    config_errors: Option<&Problems>,
+    command: &OperatorCommand,
     place: &CommandContext<'_>,
 ) -> Result<bool, Error> {
     wording::choose(config.wording());
-    let active = active_groups(config, mistakes, place.has_daemon);
+    let active = active_groups(config, config_errors, place.has_daemon);
     if let Some(warning) = &active.warning {
         warn(warning);
     }
     let operator = Operator {
         inspector: Inspector::new(store?),
         groups: &active.groups,
-        place,
+        context: place,
     };
-    match runtime()?.block_on(operator.carry_out(order)) {
-        Ok(has_worked) => Ok(has_worked && (active.missing == 0 || !order.is_for_all())),
-        Err(error @ Error::NoSuchGroup(_)) if active.missing > 0 => Err(error.and(NAME_ITS_KEY)),
-        Err(error @ Error::Silent(_)) => Err(error.and(&nothing_moves())),
+    match runtime()?.block_on(operator.execute(command)) {
+        Ok(has_worked) => Ok(has_worked && (active.missing == 0 || !command.is_for_all())),
+        Err(error @ Error::NoSuchGroup(_)) if active.missing > 0 => Err(error.and(TRIGGER_KEY_HINT)),
+        Err(error @ Error::Unreachable(_)) => Err(error.and(&store_outage_warning())),
         Err(error) => Err(error),
     }
 }
@@ -225,17 +225,17 @@ pub(crate) fn run(
 /// Fails if the drain would be refused, the operator declines it, or the store cannot be read.
 pub(crate) fn check_drain(
     config: &Config,
-    mistakes: Option<&Problems>,
+    config_errors: Option<&Problems>,
     named: Option<&str>,
     place: &CommandContext<'_>,
 ) -> Result<Consent, Error> {
     wording::choose(config.wording());
-    let active = active_groups(config, mistakes, place.has_daemon);
+    let active = active_groups(config, config_errors, place.has_daemon);
     let operator = Operator {
         // A client's connections belong to one runtime, so the real drain cannot share this client.
         inspector: Inspector::new(store::client(config)?),
         groups: &active.groups,
-        place,
+        context: place,
     };
     runtime()?.block_on(operator.check_drain(named))
 }
@@ -249,12 +249,12 @@ pub(crate) fn verdicts(
 }
 
 /// Returns the groups in `config`, adjusted to match what this host's daemon is actually running.
-fn active_groups(config: &Config, mistakes: Option<&Problems>, has_daemon: bool) -> GroupsInForce {
+fn active_groups(config: &Config, config_errors: Option<&Problems>, has_daemon: bool) -> ActiveGroups {
     // In Patroni mode there is only the configured group, so the daemon is not queried.
     let elected = config.groups.iter().filter(|_| config.follow.is_none());
     let keys = Vec::from_iter(elected.map(|group| group.name()));
     let reports = local::reports(&directories(), &keys);
-    in_force::groups(config, mistakes, reports, has_daemon)
+    active_groups::groups(config, config_errors, reports, has_daemon)
 }
 
 /// Runs `work` for all items at once, each in its own thread, so that a store or daemon that does
@@ -289,7 +289,7 @@ fn runtime() -> Result<ManuallyDrop<Runtime>, Error> {
 }
 
 /// Returns the warning that is appended to a command's error if the store is unreachable.
-fn nothing_moves() -> String {
+fn store_outage_warning() -> String {
     format!(
         "no VIP can move while {} is unreachable, so do not stop vip-elector on any host",
         wording::store().title
@@ -309,27 +309,27 @@ impl OperatorCommand {
 struct Operator<'a, S> {
     inspector: Inspector<S>,
     groups: &'a [Arc<Group>],
-    place: &'a CommandContext<'a>,
+    context: &'a CommandContext<'a>,
 }
 
 impl<S: Admin> Operator<'_, S> {
-    async fn carry_out(&self, order: &OperatorCommand) -> Result<bool, Error> {
-        match order {
+    async fn execute(&self, command: &OperatorCommand) -> Result<bool, Error> {
+        match command {
             OperatorCommand::Rebalance => return self.moving_leaders(self.rebalance()).await,
             OperatorCommand::Switchover { to, groups } => {
                 if to.is_none() && groups.is_empty() {
-                    self.agree_to_move_all()?;
+                    self.confirm_move_all()?;
                 }
                 // Resolve the group names first, so that a typo is reported without contacting the
                 // store.
-                let groups = self.picked(groups)?;
+                let groups = self.select_groups(groups)?;
                 return self
                     .moving_leaders(self.switch_or_inherit(&groups, to.as_ref()))
                     .await;
             }
             OperatorCommand::Failover { groups, force } => {
                 let is_named = !groups.is_empty();
-                self.fail_over(&self.picked(groups)?, *force, is_named)
+                self.fail_over(&self.select_groups(groups)?, *force, is_named)
                     .await?;
             }
             OperatorCommand::Drain(_) if self.groups.is_empty() => {
@@ -350,7 +350,7 @@ impl<S: Admin> Operator<'_, S> {
     }
 
     /// Returns the groups with these names or virtual IPs, or all groups if there is no name.
-    fn picked(&self, names: &[String]) -> Result<Vec<Arc<Group>>, Error> {
+    fn select_groups(&self, names: &[String]) -> Result<Vec<Arc<Group>>, Error> {
         let picked = pick::named(self.groups, names).map_err(Error::NoSuchGroup)?;
         Ok(picked.into_iter().cloned().collect())
     }
@@ -367,19 +367,19 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Returns the group's view if the configuration has exactly one group. Commands use different
     /// store keys and messages in that case.
-    fn only<'v>(&self, views: &'v [GroupView]) -> Option<&'v GroupView> {
+    fn single_view<'v>(&self, views: &'v [GroupView]) -> Option<&'v GroupView> {
         views.first().filter(|_| self.groups.len() == 1)
     }
 
     /// Removes the groups whose trigger keys belong to another program, and prints a message for
     /// each. Fails instead if there is only one group and its key belongs to another program.
     fn without_foreign(&self, mut views: Vec<GroupView>) -> Result<Vec<GroupView>, Error> {
-        self.only(&views)
+        self.single_view(&views)
             .map_or(Ok(()), refuse::foreign_key)
             .map_err(Error::Refused)?;
         views.retain(|view| {
             refuse::foreign_key(view)
-                .inspect_err(|why| self.say(why))
+                .inspect_err(|why| self.print_line(why))
                 .is_ok()
         });
         Ok(views)
@@ -389,14 +389,14 @@ impl<S: Admin> Operator<'_, S> {
         &self.inspector.client
     }
 
-    fn say(&self, line: &str) {
+    fn print_line(&self, line: &str) {
         #[cfg(test)]
         if tests::catches(line) {
             return;
         }
         // Ignore write errors, so that the command completes even if stdout is closed.
         let layout = status::layout(&Cli::default());
-        let _ = write(&layout.fit(&layout.with_ages(&format!("{line}\n"))));
+        let _ = write(&layout.wrap_lines(&layout.with_ages(&format!("{line}\n"))));
     }
 }
 

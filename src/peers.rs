@@ -24,21 +24,21 @@ pub(crate) const UNKNOWN_LEADER: &str = "";
 /// An authenticated datagram from another host. It may be a replay, since duplicates are not
 /// detected here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Heard {
+pub struct Received {
     /// When the datagram arrived.
     pub at: Timestamp,
     /// The sender's address and port.
     pub from: SocketAddr,
     /// The datagram itself.
-    pub said: Datagram,
+    pub datagram: Datagram,
 }
 
 /// An update for a group from the peer socket or from the probes of the leader's VIP.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum News {
+pub enum PeerUpdate {
     /// Another host has sent a datagram. When groups share heartbeats, each group receives only
     /// some of them.
-    Heard(Heard),
+    Received(Received),
     /// The leader's heartbeats are overdue, so the group must track the heartbeat timeout itself
     /// from now on.
     Silence,
@@ -61,12 +61,12 @@ pub trait Peers: Send {
     fn send(&mut self, contact: &Contact, datagram: &Datagram);
 
     /// Replies to the heartbeat from `to` with a promise not to take the lock for one lock-delay.
-    /// `question` is the request ID from that heartbeat.
-    fn vouch(&mut self, to: SocketAddr, question: u64);
+    /// `request_id` is the request ID from that heartbeat.
+    fn vouch(&mut self, to: SocketAddr, request_id: u64);
 
     /// Lets the socket reply to the leader's heartbeats on the group's behalf, without waking the
     /// group.
-    fn give_proxy(&mut self);
+    fn delegate_vouching(&mut self);
 
     /// Stops the socket from replying to heartbeats on the group's behalf. Returns whether it has
     /// replied to any, and so promised not to take the lock.
@@ -79,17 +79,17 @@ pub trait Peers: Send {
 
     /// Makes all later heartbeat replies warn the leader that this host may not reply to every
     /// heartbeat. It is called when the group is about to stop.
-    fn give_notice(&mut self);
+    fn announce_stop(&mut self);
 
     /// Waits for the next update. Heartbeats from sessions other than `leader` are ignored. Cancel
     /// safe.
-    fn news(&mut self, leader: Option<SessionId>) -> impl Future<Output = News> + Send;
+    fn next_update(&mut self, leader: Option<SessionId>) -> impl Future<Output = PeerUpdate> + Send;
 
     /// Returns the newest heartbeat of `leader`, if the group has not received it yet. Call this
     /// before concluding that the leader's heartbeats have stopped.
-    fn unheard(&mut self, leader: &SessionId) -> Option<Heard>;
+    fn unheard(&mut self, leader: &SessionId) -> Option<Received>;
 
-    /// Returns whether [`news`](Self::news) will report when this leader's heartbeats stop, so that
+    /// Returns whether [`next_update`](Self::next_update) will report when this leader's heartbeats stop, so that
     /// the group needs no timer of its own.
     fn reports_silence_of(&self, leader: &SessionId) -> bool;
 
@@ -101,11 +101,11 @@ pub trait Peers: Send {
     fn follow_address(&mut self, leader: Option<&SessionId>);
 
     /// Returns whether no machine at all responded on the VIP's network. Changes are signalled by
-    /// [`News::Reachability`].
+    /// [`PeerUpdate::Reachability`].
     fn is_isolated(&self) -> bool;
 
     /// Returns whether the leader's VIP has just missed a probe while another machine responded.
-    /// Changes are signalled by `News::Reachability`.
+    /// Changes are signalled by `PeerUpdate::Reachability`.
     fn misses_address(&self) -> bool;
 
     /// Sets this host's position (`rank`) among the `standbys` that take turns to probe the
@@ -114,7 +114,7 @@ pub trait Peers: Send {
 
     /// Probes whether any machine responds on the VIP's network, and whether the leader's host at
     /// `leader` does. Returns `None` if no probe is possible. `within` limits the wait for replies.
-    fn ask_neighbours(
+    fn probe_neighbours(
         &self,
         leader: Option<IpAddr>,
         within: Duration,
@@ -129,15 +129,15 @@ impl<P: Peers> Peers for Option<P> {
         }
     }
 
-    fn vouch(&mut self, to: SocketAddr, question: u64) {
+    fn vouch(&mut self, to: SocketAddr, request_id: u64) {
         if let Some(peers) = self {
-            peers.vouch(to, question);
+            peers.vouch(to, request_id);
         }
     }
 
-    fn give_proxy(&mut self) {
+    fn delegate_vouching(&mut self) {
         if let Some(peers) = self {
-            peers.give_proxy();
+            peers.delegate_vouching();
         }
     }
 
@@ -149,20 +149,20 @@ impl<P: Peers> Peers for Option<P> {
         self.as_ref()?.vouched_at()
     }
 
-    fn give_notice(&mut self) {
+    fn announce_stop(&mut self) {
         if let Some(peers) = self {
-            peers.give_notice();
+            peers.announce_stop();
         }
     }
 
-    async fn news(&mut self, leader: Option<SessionId>) -> News {
+    async fn next_update(&mut self, leader: Option<SessionId>) -> PeerUpdate {
         match self {
-            Some(peers) => peers.news(leader).await,
+            Some(peers) => peers.next_update(leader).await,
             None => pending().await,
         }
     }
 
-    fn unheard(&mut self, leader: &SessionId) -> Option<Heard> {
+    fn unheard(&mut self, leader: &SessionId) -> Option<Received> {
         self.as_mut().and_then(|peers| peers.unheard(leader))
     }
 
@@ -196,14 +196,14 @@ impl<P: Peers> Peers for Option<P> {
         }
     }
 
-    fn ask_neighbours(
+    fn probe_neighbours(
         &self,
         leader: Option<IpAddr>,
         within: Duration,
     ) -> impl Future<Output = Option<Neighbours>> + Send + 'static {
         let asking = self
             .as_ref()
-            .map(|peers| peers.ask_neighbours(leader, within));
+            .map(|peers| peers.probe_neighbours(leader, within));
         async move { asking?.await }
     }
 }

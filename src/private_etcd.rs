@@ -6,8 +6,8 @@
 
 mod diagnosis;
 mod gather;
-mod last_words;
-pub(crate) mod series;
+mod exit_cause;
+pub(crate) mod minor_version;
 #[cfg(test)]
 mod tests;
 
@@ -17,7 +17,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub(crate) use self::diagnosis::{Effect, MAKE_ROOM, RENEW, Trouble};
+pub(crate) use self::diagnosis::{Effect, FREE_DISK_SPACE, RENEW, EtcdProblem};
 pub(crate) use self::gather::{address_in, has_log, wrong_source};
 use crate::system::disk::Disk;
 use crate::system::etcd;
@@ -34,25 +34,25 @@ const STORE_TIMEOUT: Duration = Duration::from_millis(3500);
 
 /// A running diagnosis of this machine. It has its own thread, because the disk may hang, and so
 /// that the store can be queried in parallel.
-pub(crate) struct Look {
-    found: Receiver<Vec<Trouble>>,
+pub(crate) struct Diagnosis {
+    found: Receiver<Vec<EtcdProblem>>,
     began: Instant,
 }
 
-impl Look {
+impl Diagnosis {
     /// Starts the diagnosis in the background. It also checks the systemd unit `daemon`, if given,
     /// and the source address used to reach the etcd `members`.
     pub(crate) fn begin(daemon: Option<String>, members: Vec<SocketAddr>) -> Self {
         let (sender, found) = mpsc::channel();
-        let look = move || {
-            sender.send(diagnosis::troubles(&gather::facts(
+        let diagnose = move || {
+            sender.send(diagnosis::problems(&gather::facts(
                 daemon.as_deref(),
                 &members,
             )))
         };
         // Ignore a failure to spawn the thread: the verdict still reports that the member is down,
         // only without the cause.
-        let _ = thread::Builder::new().spawn(look);
+        let _ = thread::Builder::new().spawn(diagnose);
         Self {
             found,
             began: Instant::now(),
@@ -61,7 +61,7 @@ impl Look {
 
     /// Waits for the diagnosis, and returns the problems in the order in which they must be fixed.
     /// Returns none after a timeout.
-    pub(crate) fn finish(self) -> Vec<Trouble> {
+    pub(crate) fn finish(self) -> Vec<EtcdProblem> {
         let left = STORE_TIMEOUT.saturating_sub(self.began.elapsed());
         self.found.recv_timeout(left).unwrap_or_default()
     }
@@ -69,16 +69,16 @@ impl Look {
 
 /// Returns a message that explains why this machine's etcd member is down or unusable, and how to
 /// fix it; `None` if no cause is found.
-pub(crate) fn local_trouble() -> Option<String> {
-    let troubles = Look::begin(None, Vec::new()).finish();
-    let trouble = troubles.iter().find(|trouble| !trouble.effect.is_later())?;
-    Some(format!("{}; {}", trouble.what, trouble.remedy))
+pub(crate) fn local_problem() -> Option<String> {
+    let problems = Diagnosis::begin(None, Vec::new()).finish();
+    let problem = problems.iter().find(|problem| !problem.effect.is_latent())?;
+    Some(format!("{}; {}", problem.what, problem.remedy))
 }
 
 /// Returns a problem if the unit's user cannot execute the first `etcd` on its path, so that the
 /// member runs a different binary than the operator may expect. This does not endanger failover.
-pub(crate) fn passed_over_program() -> Option<Trouble> {
-    closed_program().filter(|_| Path::new(SETTINGS).exists() && etcd::program().is_some())
+pub(crate) fn skipped_binary() -> Option<EtcdProblem> {
+    inaccessible_binary().filter(|_| Path::new(SETTINGS).exists() && etcd::binary().is_some())
 }
 
 /// Returns the version of the installed etcd binary, which the member would run after a restart;
@@ -91,13 +91,13 @@ pub(crate) fn next_version() -> Option<etcd::Version> {
 }
 
 /// Returns a problem if the etcd unit's user cannot execute the first `etcd` binary on its path.
-pub(crate) fn closed_program() -> Option<Trouble> {
-    etcd::closed_program().map(|path| diagnosis::of_closed_program(&path, Effect::Later))
+pub(crate) fn inaccessible_binary() -> Option<EtcdProblem> {
+    etcd::inaccessible_binary().map(|path| diagnosis::of_inaccessible_binary(&path, Effect::Latent))
 }
 
 /// Returns whether the disk with etcd's data is nearly full. This also works inside the daemon's
 /// sandbox. May block.
-pub(crate) fn lacks_room() -> bool {
+pub(crate) fn is_disk_nearly_full() -> bool {
     Path::new(DATA).exists()
         && Disk::of(DATA).is_some_and(|disk| disk.free_bytes < diagnosis::NEARLY_FULL)
 }

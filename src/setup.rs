@@ -10,7 +10,7 @@ mod edit;
 mod etcd;
 mod etcd_stop;
 mod files;
-mod fitness;
+mod member_preflight;
 mod group;
 mod init;
 mod init_changes;
@@ -19,12 +19,12 @@ mod init_steps;
 mod join;
 mod keepalived;
 mod leave;
-mod marks;
+mod tombstones;
 mod member;
 mod membership;
 mod new_address;
 mod outdated;
-mod pending;
+mod vip_changes;
 mod progress;
 mod renumber;
 mod repair;
@@ -50,7 +50,7 @@ use crate::config::capped;
 
 /// Runs the command if it is a setup command, such as `init` or `join`; otherwise returns `None`.
 pub fn run(cli: &Cli) -> Option<ExitCode> {
-    Some(match carry_out(cli.setup.clone()?) {
+    Some(match execute(cli.setup.clone()?) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let _ = writeln!(io::stderr(), "vip-elector: {error:#}");
@@ -59,7 +59,7 @@ pub fn run(cli: &Cli) -> Option<ExitCode> {
     })
 }
 
-fn carry_out(command: Setup) -> anyhow::Result<()> {
+fn execute(command: Setup) -> anyhow::Result<()> {
     crate::process::privileges::conceal_memory()?;
     crate::daemon::unblock_hangup()?;
     let runtime = || {
@@ -79,7 +79,7 @@ fn carry_out(command: Setup) -> anyhow::Result<()> {
             Ok(())
         }
         Setup::Announce { addresses } => runtime()?
-            .block_on(crate::vip::by_hand::announce(&addresses))
+            .block_on(crate::vip::manual::announce(&addresses))
             .map_err(anyhow::Error::msg),
         Setup::Import { file, name } => {
             let import = keepalived::import(&file)?;
@@ -98,13 +98,13 @@ fn carry_out(command: Setup) -> anyhow::Result<()> {
 
 /// Prints a line to stdout. Write errors are ignored, so that a closed pipe does not abort the
 /// setup halfway.
-fn say(line: impl std::fmt::Display) {
+fn print_line(line: impl std::fmt::Display) {
     let _ = output::print(&format!("{line}\n"));
 }
 
 /// Appends advice to fix the error and rerun the command, for a command that failed partway
 /// through.
-fn try_again(error: anyhow::Error) -> anyhow::Error {
+fn with_rerun_advice(error: anyhow::Error) -> anyhow::Error {
     anyhow::anyhow!("{error:#}\nfix the problem, then rerun the same command")
 }
 

@@ -3,7 +3,7 @@
 //! Field names are in kebab-case. Readers must ignore unknown fields: later versions add fields
 //! under new names, and existing fields keep their meaning.
 
-pub mod board;
+pub mod registry;
 pub mod change;
 pub(crate) mod checks;
 pub mod counters;
@@ -22,7 +22,7 @@ pub(crate) mod reported;
 mod roster;
 pub mod routes;
 pub mod serve;
-pub(crate) mod sight;
+pub(crate) mod observed_hosts;
 pub(crate) mod since;
 pub mod snapshot;
 pub mod socket;
@@ -32,7 +32,7 @@ mod tests;
 pub mod totals;
 pub mod verdict;
 pub(crate) mod why;
-pub mod words;
+pub mod host_reasons;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -220,7 +220,7 @@ impl GroupReport {
 }
 
 /// Returns a message saying that the host at `twin` has the same name as this one, and the remedy.
-pub(crate) fn twin_words(value: &str, twin: SocketAddr) -> (String, &'static str) {
+pub(crate) fn describe_twin(value: &str, twin: SocketAddr) -> (String, &'static str) {
     (
         format!("two hosts use the name {value}: this host and the host at {twin}"),
         mistakes::IF_SAME_NAME,
@@ -241,7 +241,7 @@ pub struct AddressConflict {
 
 impl AddressConflict {
     /// Returns a description of the conflict, and the remedy.
-    pub(crate) fn words(&self, group: &str) -> (String, String) {
+    pub(crate) fn describe(&self, group: &str) -> (String, String) {
         let Self {
             address,
             mac,
@@ -277,7 +277,7 @@ pub struct UnansweredAddress {
 
 impl UnansweredAddress {
     /// Returns a description of the problem, and the remedy.
-    pub(crate) fn words(&self) -> (String, &'static str) {
+    pub(crate) fn describe(&self) -> (String, &'static str) {
         let who = match (self.silent, self.asking) {
             (Some(1), Some(1)) => "the standby gets".to_owned(),
             (Some(1), Some(asking)) => format!("1 of {asking} standbys gets"),

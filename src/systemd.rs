@@ -24,7 +24,7 @@ use tracing::{debug, warn};
 use vip_base::clock;
 use vip_core::election::time::Timestamp;
 
-use crate::status::board::{Board, GroupSnapshots};
+use crate::status::registry::{StatusRegistry, GroupSnapshots};
 use crate::status::snapshot::Snapshot;
 use crate::status::{GroupReport, Role};
 
@@ -122,18 +122,18 @@ impl Systemd {
     }
 
     /// Sends a message, if there is a service manager.
-    pub fn tell(&self, word: &Notification<'_>) {
+    pub fn send_notification(&self, notification: &Notification<'_>) {
         let Some(socket) = &self.socket else { return };
-        if let Err(error) = socket.send(word.to_string().as_bytes()) {
-            debug!(%error, ?word, "cannot notify systemd");
+        if let Err(error) = socket.send(notification.to_string().as_bytes()) {
+            debug!(%error, ?notification, "cannot notify systemd");
         }
     }
 
     /// Reports the error with which the service is exiting. `systemctl status` shows it until the
     /// next start.
-    pub(crate) fn tell_failure(&self, why: &str) {
+    pub(crate) fn notify_failure(&self, why: &str) {
         let line: String = why.chars().take(MAX_REASON).collect();
-        self.tell(&Notification::Status(&line));
+        self.send_notification(&Notification::Status(&line));
     }
 
     /// Reports that a reload begins.
@@ -141,22 +141,22 @@ impl Systemd {
         // `CLOCK_MONOTONIC` always exists on Linux. If reading it failed, systemd would only
         // overlook this reload.
         let now = clock_gettime(ClockId::CLOCK_MONOTONIC).map_or(Duration::ZERO, Duration::from);
-        self.tell(&Notification::Reloading(now));
+        self.send_notification(&Notification::Reloading(now));
     }
 
     /// Keeps the status line of `systemctl status` up to date. Cancel safe. Returns only if there
     /// is no service manager.
-    pub async fn show(self, mut board: Board) {
+    pub async fn show(self, mut registry: StatusRegistry) {
         if !self.is_there() {
             return;
         }
-        let mut snapshots = board.groups();
+        let mut snapshots = registry.groups();
         let mut groups = snapshots.borrow_and_update().present.clone();
-        let (mut shown, mut checks) = (String::new(), board.checks.subscribe());
+        let (mut shown, mut checks) = (String::new(), registry.checks.subscribe());
         loop {
             tokio::select! {
-                () = news(&mut groups) => {}
-                () = board.reloaded() => {}
+                () = next_snapshot(&mut groups) => {}
+                () = registry.reloaded() => {}
                 Ok(()) = checks.changed() => {}
                 () = tokio::time::sleep(STATUS_AGE) => {}
                 () = others(&mut snapshots) => groups = snapshots.borrow_and_update().present.clone(),
@@ -167,16 +167,16 @@ impl Systemd {
                 .map(|group| {
                     group
                         .borrow_and_update()
-                        .judged(now, &checks.borrow(), BTreeMap::new())
+                        .report_with_verdict(now, &checks.borrow(), BTreeMap::new())
                 })
                 .collect();
             let mut line = line::line(&reports);
-            if let Some(refused) = board.refused_reload() {
+            if let Some(refused) = registry.refused_reload() {
                 line.push_str("; not reloaded: ");
                 line.extend(refused.why.chars().take(MAX_REASON));
             }
             if line != shown {
-                self.tell(&Notification::Status(&line));
+                self.send_notification(&Notification::Status(&line));
                 shown = line;
             }
             tokio::time::sleep(STATUS_PAUSE).await;
@@ -185,18 +185,18 @@ impl Systemd {
 
     /// Pings systemd's watchdog twice per watchdog interval, as long as the event loop of every
     /// running group makes progress. Cancel safe. Returns only if the watchdog is disabled.
-    pub async fn feed(self, board: Board) {
+    pub async fn run_watchdog(self, registry: StatusRegistry) {
         let Some(interval) = self.watchdog else {
             return;
         };
-        let snapshots = board.groups();
+        let snapshots = registry.groups();
         loop {
             let groups = snapshots.borrow().present.clone();
             let before: Vec<Timestamp> = groups.iter().map(turned_at).collect();
             tokio::time::sleep(interval / 2).await;
             let mut since = groups.iter().zip(before);
             if since.all(|(group, before)| turns(group, before, clock::now())) {
-                self.tell(&Notification::Alive);
+                self.send_notification(&Notification::Alive);
             } else {
                 warn!(
                     "a group is stalled, so watchdog notifications have stopped, and systemd \
@@ -209,7 +209,7 @@ impl Systemd {
 }
 
 /// Waits until any group publishes a new snapshot. Never completes if there are no groups.
-async fn news(groups: &mut [watch::Receiver<Snapshot>]) {
+async fn next_snapshot(groups: &mut [watch::Receiver<Snapshot>]) {
     let waiting = groups.iter_mut().map(|group| async {
         // A stopped group's channel is closed; do not treat that as an update.
         if group.changed().await.is_err() {

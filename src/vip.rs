@@ -3,14 +3,14 @@
 
 pub mod add_permits;
 pub(crate) mod announcement_queue;
-pub(crate) mod answer_monitor;
-pub(crate) mod ask;
-pub(crate) mod by_hand;
+pub(crate) mod reachability_monitor;
+pub(crate) mod probing;
+pub(crate) mod manual;
 pub(crate) mod conflict_monitor;
-pub(crate) mod conflict_questions;
+pub(crate) mod conflict_probes;
 pub(crate) mod duplicates;
 pub mod fence;
-mod journal;
+mod change_log;
 pub mod kernel;
 pub(crate) mod own_routes;
 pub(crate) mod probe;

@@ -11,7 +11,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use vip_base::lock::lock;
-use vip_core::election::words::{Sentence, StoreWords};
+use vip_core::election::store_nouns::{Sentence, StoreNouns};
 use vip_store::access::Endpoint;
 use vip_store::admin::READ_SESSIONS;
 use vip_store::text::shell_word;
@@ -48,13 +48,13 @@ pub(crate) struct Wording {
     pub(crate) health_checks: &'static str,
     /// The advice for a leader that has lost its session, as the parts before and after the
     /// leader's name.
-    pub(crate) bring_back: (&'static str, &'static str),
+    pub(crate) restore_access: (&'static str, &'static str),
     /// The advice for a store server that does not respond although its machine is running.
-    pub(crate) revive_server: &'static str,
+    pub(crate) start_server: &'static str,
     /// The port on which the store's servers talk to one another.
     pub(crate) server_port: &'static str,
     /// The advice for a store that has run out of space.
-    pub(crate) make_room: &'static str,
+    pub(crate) clear_alarm: &'static str,
     /// The advice for a store that does not show us the state of its servers.
     pub(crate) show_servers: &'static str,
     /// The time that the failover estimate allows for the store to elect a new raft leader: two
@@ -67,9 +67,9 @@ pub(crate) struct Wording {
     /// because the failover estimate would not hold.
     pub(crate) commit_limit: Duration,
     /// Whether the Go-compatible log format calls a session a "lease".
-    pub(crate) go_says_lease: bool,
+    pub(crate) go_logs_lease: bool,
     /// The store-specific terms for the messages of [`vip_core`].
-    pub(crate) core: StoreWords,
+    pub(crate) core: StoreNouns,
 }
 
 pub(crate) const CONSUL: Wording = Wording {
@@ -86,20 +86,20 @@ pub(crate) const CONSUL: Wording = Wording {
     read_sessions: Some(READ_SESSIONS),
     health_checks: "health-unit, health-port, health-url or health-command; a Consul check is \
         used only if check-id names it",
-    bring_back: (
+    restore_access: (
         "restore the Consul agent on",
         "(otherwise a healthy host takes over after 2.5 minutes, or within 20 s if the agent is \
          down and --check-id is set)",
     ),
-    revive_server: "start Consul there (check with `consul members` and `consul operator raft list-peers`)",
+    start_server: "start Consul there (check with `consul members` and `consul operator raft list-peers`)",
     server_port: "8300 by default",
-    make_room: "check the logs of the Consul servers",
+    clear_alarm: "check the logs of the Consul servers",
     show_servers: "add `node_prefix \"\" { policy = \"read\" }` to the token's policy",
     election: Duration::from_secs(30),
     has_known_timers: false,
     commit_limit: Duration::from_millis(500),
-    go_says_lease: false,
-    core: StoreWords::CONSUL,
+    go_logs_lease: false,
+    core: StoreNouns::CONSUL,
 };
 
 const GRANT_ROLE: &str = "grant the permissions that `vip-elector acl-policy` prints";
@@ -119,19 +119,19 @@ pub(crate) const ETCD: Wording = Wording {
     grant_sessions: GRANT_ROLE,
     read_sessions: None,
     health_checks: "health-unit, health-port, health-url or health-command",
-    bring_back: (
+    restore_access: (
         "restore the connection from",
         "to etcd (otherwise a healthy host takes over after 2.5 minutes)",
     ),
-    revive_server: "start etcd there (check with `etcdctl endpoint health --cluster`)",
+    start_server: "start etcd there (check with `etcdctl endpoint health --cluster`)",
     server_port: "2380 by default",
-    make_room: "for NOSPACE, compact and defragment etcd, then run `etcdctl alarm disarm`",
+    clear_alarm: "for NOSPACE, compact and defragment etcd, then run `etcdctl alarm disarm`",
     show_servers: "list all members in dcs-endpoints",
     election: Duration::from_secs(5),
     has_known_timers: false,
     commit_limit: Duration::from_millis(500),
-    go_says_lease: true,
-    core: StoreWords {
+    go_logs_lease: true,
+    core: StoreNouns {
         store: "etcd",
         account: "user",
         session_ends: "its ttl expired, or it was revoked",
@@ -142,9 +142,9 @@ pub(crate) const ETCD: Wording = Wording {
 /// timers. It avoids suggesting etcdctl, which would connect to a different etcd by default.
 pub(crate) const RETIMED_PRIVATE_ETCD: Wording = Wording {
     is_private: true,
-    revive_server: "run `sudo vip-elector doctor` there",
+    start_server: "run `sudo vip-elector doctor` there",
     server_port: "8580 by default",
-    make_room: "run `sudo vip-elector join --repair` on that machine",
+    clear_alarm: "run `sudo vip-elector join --repair` on that machine",
     ..ETCD
 };
 
@@ -191,7 +191,7 @@ pub(crate) fn choose(wording: &'static Wording) {
 }
 
 /// Sets the store endpoints to include in the commands that later messages suggest.
-pub(crate) fn aim_at(endpoints: &[Endpoint]) {
+pub(crate) fn set_endpoints(endpoints: &[Endpoint]) {
     let urls = endpoints.iter().filter_map(|endpoint| match endpoint {
         Endpoint::Http(url) => Some(url.origin().ascii_serialization()),
         Endpoint::Unix(_) => None,
@@ -201,11 +201,11 @@ pub(crate) fn aim_at(endpoints: &[Endpoint]) {
 
 /// Rewrites the key deletion command in `advice`, a message from [`vip_store`], so that it targets
 /// this process's store.
-pub(crate) fn aimed(advice: &str) -> String {
-    store().aim(advice, &endpoints())
+pub(crate) fn with_current_endpoints(advice: &str) -> String {
+    store().with_endpoints(advice, &endpoints())
 }
 
-/// Returns the endpoints for [`Wording::aim`].
+/// Returns the endpoints for [`Wording::with_endpoints`].
 pub(crate) fn endpoints() -> String {
     lock(&ENDPOINTS).clone()
 }
@@ -217,7 +217,7 @@ pub(crate) fn store() -> &'static Wording {
 
 /// Formats a message from [`vip_core`] with the current store's terms.
 pub(crate) fn of_core(message: &impl Sentence) -> String {
-    store().say(message)
+    store().render(message)
 }
 
 impl Wording {
@@ -237,7 +237,7 @@ impl Wording {
     /// For the private etcd, adds the endpoint and TLS flags to the `etcdctl del` command in
     /// `advice`. Without them, etcdctl would connect to port 2379, where the distribution's package
     /// runs a different etcd.
-    pub(crate) fn aim(&self, advice: &str, endpoints: &str) -> String {
+    pub(crate) fn with_endpoints(&self, advice: &str, endpoints: &str) -> String {
         if !self.is_private {
             return advice.to_owned();
         }
@@ -256,7 +256,7 @@ impl Wording {
         }
     }
 
-    fn say(&self, message: &impl Sentence) -> String {
+    fn render(&self, message: &impl Sentence) -> String {
         let mut text = String::new();
         // Writing to a string cannot fail.
         let _ = message.write(&mut text, &self.core);
@@ -266,7 +266,7 @@ impl Wording {
 
 #[cfg(test)]
 mod tests {
-    use vip_core::election::status::{Ending, NoVotersReason};
+    use vip_core::election::status::{StepDownReason, NoVotersReason};
     use vip_core::election::target::Blocker;
 
     use super::*;
@@ -274,29 +274,29 @@ mod tests {
     #[test]
     fn core_messages_name_etcd_when_store_is_etcd() {
         for ending in [
-            Ending::LeaseExpired,
-            Ending::KeyDeleted,
-            Ending::Unlocked,
-            Ending::Blocked(Blocker::SlowConsul),
+            StepDownReason::LeaseExpired,
+            StepDownReason::KeyDeleted,
+            StepDownReason::Unlocked,
+            StepDownReason::Blocked(Blocker::SlowConsul),
         ] {
-            let said = ETCD.say(&ending);
+            let said = ETCD.render(&ending);
             assert!(said.contains("etcd"), "{said}");
             assert_eq!(said, ending.to_string().replace("Consul", "etcd"));
         }
         assert_eq!(
-            ETCD.say(&Ending::SessionGone),
+            ETCD.render(&StepDownReason::SessionGone),
             "etcd ended the session: its ttl expired, or it was revoked"
         );
-        let not_allowed = ETCD.say(&NoVotersReason::NotAllowed);
+        let not_allowed = ETCD.render(&NoVotersReason::NotAllowed);
         assert!(not_allowed.starts_with("the user may not"), "{not_allowed}");
     }
 
     #[test]
     fn etcdctl_advice_gets_connection_flags_only_for_private_etcd() {
         let (advice, at) = ("delete it with `etcdctl del a/b`", "https://[::1]:8579");
-        assert_eq!(ETCD.aim(advice, at), advice);
+        assert_eq!(ETCD.with_endpoints(advice, at), advice);
         assert_eq!(
-            PRIVATE_ETCD.aim(advice, at),
+            PRIVATE_ETCD.with_endpoints(advice, at),
             "delete it with `sudo etcdctl --endpoints='https://[::1]:8579' --cacert=/etc/vip-elector/etcd/ca.pem \
              --cert=/etc/vip-elector/etcd/cert.pem --key=/etc/vip-elector/etcd/key.pem del a/b`"
         );
@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn host_named_consul_is_not_renamed_in_etcd_messages() {
-        let named = Ending::Preempted("Consul".to_owned());
-        assert_eq!(ETCD.say(&named), named.to_string());
+        let named = StepDownReason::Preempted("Consul".to_owned());
+        assert_eq!(ETCD.render(&named), named.to_string());
     }
 }

@@ -43,7 +43,7 @@ pub fn since_epoch() -> Duration {
 }
 
 /// Returns the CPU time that the current thread has used.
-pub fn worked() -> Duration {
+pub fn thread_cpu_time() -> Duration {
     let clock = nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID;
     nix::time::clock_gettime(clock).map_or(Duration::ZERO, Duration::from)
 }

@@ -32,12 +32,12 @@ pub mod heartbeat;
 pub(crate) mod machine;
 pub mod patroni;
 mod rules;
-pub(crate) mod terms;
+pub(crate) mod params;
 #[cfg(test)]
 mod tests;
 
-pub use self::machine::{Action, Asker, Event, Machine, Position};
+pub use self::machine::{Action, Requester, Event, Machine, Position};
 pub use self::patroni::Seen;
 pub use self::rules::Rule;
-pub use self::terms::Abilities;
-pub use self::terms::{LEAST_LOCK_DELAY, LOCK_DELAY, Source, Terms};
+pub use self::params::Abilities;
+pub use self::params::{LEAST_LOCK_DELAY, LOCK_DELAY, Source, FollowerParams};

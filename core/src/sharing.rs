@@ -50,7 +50,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use self::batches::UnderWay;
+use self::batches::InFlight;
 use self::detaching::{DETACH_TIMEOUT, PendingDetaches};
 use self::pending_calls::PendingCalls;
 use self::service::Service;
@@ -58,7 +58,7 @@ use self::session_pool::SessionPool;
 use self::shared_calls::SharedCalls;
 use self::withdrawals::Withdrawals;
 use crate::election::call::{Answer, Call, Change, Failure};
-use crate::election::note::PreviousSession;
+use crate::election::session_record::PreviousSession;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
@@ -128,7 +128,7 @@ pub struct Sharing {
     calls: PendingCalls,
     reads: VecDeque<Ticket>,
     changes: VecDeque<Ticket>,
-    under_way: BTreeMap<BatchId, UnderWay>,
+    in_flight: BTreeMap<BatchId, InFlight>,
     answers: Vec<(Ticket, Result<Answer, Failure>)>,
     /// When the last call was made, or the last result arrived.
     now: Timestamp,
@@ -196,7 +196,7 @@ impl Sharing {
 
     /// Returns the result of a call about the session or its liveness check if no request is
     /// needed, because another group has just done the same. Such calls are frequent, and this is
-    /// cheaper than [`ask`](Self::ask).
+    /// cheaper than [`enqueue`](Self::enqueue).
     pub fn known(
         &mut self,
         now: Timestamp,
@@ -224,7 +224,7 @@ impl Sharing {
 
     /// Queues a group's call, and returns its ticket. The response is later returned by
     /// [`answers`](Self::answers), in some cases immediately.
-    pub fn ask(
+    pub fn enqueue(
         &mut self,
         now: Timestamp,
         group: LocalGroupId,
@@ -299,7 +299,7 @@ impl Sharing {
                 {
                     Some(call)
                 } else if self.sessions.has_left_cleanly(group, session)
-                    || self.withdrawals.is_proven(group, session)
+                    || self.withdrawals.is_confirmed(group, session)
                 {
                     self.detached(group, session);
                     None
@@ -323,7 +323,7 @@ impl Sharing {
             (_, _) => Some(call),
         };
         match needed {
-            Some(call) => self.shared_calls.ask(ticket, group, class, call, timeout),
+            Some(call) => self.shared_calls.enqueue(ticket, group, class, call, timeout),
             None => self.answers.push((ticket, Ok(Answer::Done))),
         }
     }

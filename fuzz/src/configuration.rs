@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use vip_core::election::lease::LeaseTerms;
+use vip_core::election::lease::LeaseParams;
 use vip_elector::cli::{self, Cli};
 use vip_elector::config::{Config, Group, Problems, Sources, load};
 use vip_netlink::Label;
@@ -63,7 +63,7 @@ fn assert_timed_well(config: &Config, group: &Group) {
     assert!(session.lock_delay <= Duration::from_secs(60));
     if config.manage_vip {
         assert!(session.lock_delay >= Duration::from_secs(1));
-        let terms = LeaseTerms::managed(session.lock_delay, session.ttl);
+        let terms = LeaseParams::managed(session.lock_delay, session.ttl);
         assert!(terms.span() >= Duration::from_secs(1));
     }
     let liveness = group.liveness_ttl;

@@ -33,7 +33,7 @@ pub(crate) fn take(input: &[u8]) {
 /// must be no longer than the request, and must not parse as a request.
 fn inquired(input: &[u8]) {
     if let Some(inquiry) = Inquiry::parse(input) {
-        assert_eq!(inquiry.question(), input);
+        assert_eq!(inquiry.encode_request(), input);
         assert!(inquiry.answer().len() <= input.len());
         assert_eq!(Inquiry::parse(&inquiry.answer()), None);
     }
@@ -86,8 +86,8 @@ fn envelope(key: &Key) -> [u8; LENGTH] {
         leader: SessionId::new(UUID),
         sequence: 0,
         message: Message::Heartbeat {
-            patience: Duration::ZERO,
-            question: 0,
+            heartbeat_timeout: Duration::ZERO,
+            vouch_request: 0,
         },
     })
     .expect("its sessions are UUIDs")

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use tokio::runtime::Builder;
 use tokio::time::timeout;
 use vip_core::election::call::{Answer, Failure};
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 use vip_store::Store;
 use vip_store::access::{Access, Endpoint};
 use vip_store::admin::Admin;

@@ -11,9 +11,9 @@ use std::time::Duration;
 use vip_core::election::call::Failure;
 use vip_elector::cli::style::Style;
 use vip_elector::config::{Group, Session};
-use vip_elector::operate::{GroupView, Inspector, Survey, report_in, show, survey};
+use vip_elector::operate::{GroupView, Inspector, GroupsReport, report_in, show, build_view};
 use vip_elector::runtime::RuntimeDirectory;
-use vip_store::admin::{Admin, Note};
+use vip_store::admin::{Admin, Attribution};
 
 use crate::consul::agent::{self, Agent, TIMEOUT};
 use crate::text::{assert_line, assert_name};
@@ -70,14 +70,14 @@ fn look(agent: &Agent, daemon: &[u8]) {
         preempt_after: None,
         service_port: None,
     };
-    let (seen, took) = agent.run(looker.see(&group));
+    let (seen, took) = agent.run(looker.read_group(&group));
     assert!(took <= LONGEST, "it took {took:?}");
     match seen {
         Ok(mut seen) => {
             seen.daemon = report_in(daemon, KEY);
-            let view = survey(KEY, OWN, Some(CHECK), seen, None, (Duration::ZERO, 0));
+            let view = build_view(KEY, OWN, Some(CHECK), seen, None, (Duration::ZERO, 0));
             assert_view(&view);
-            assert_shown(Survey { groups: vec![view] });
+            assert_shown(GroupsReport { groups: vec![view] });
         }
         Err(failure) => assert_failure(&failure),
     }
@@ -103,7 +103,7 @@ fn assert_view(view: &GroupView) {
 }
 
 /// Asserts that the rendered status contains no terminal control characters from untrusted text.
-fn assert_shown(survey: Survey) {
+fn assert_shown(survey: GroupsReport) {
     let plain = show(&survey, Style::Plain);
     assert_harmless(&plain);
     let coloured = show(&survey, Style::Coloured);
@@ -124,11 +124,11 @@ fn assert_harmless(text: &str) {
 fn order(agent: &Agent, choice: u8) {
     let client = agent.client();
     let (done, took) = match choice {
-        b'd' => agent.run(client.drain(KEY, "web2", &Note::default(), &[], TIMEOUT)),
+        b'd' => agent.run(client.drain(KEY, "web2", &Attribution::default(), &[], TIMEOUT)),
         b'r' => agent.run(client.resume_each(&[KEY], "web2", TIMEOUT)),
         b'w' => agent.run(client.withdraw_switchover(KEY, 7, TIMEOUT)),
         _ => {
-            let asked = client.ask_for_switchover(KEY, Some("web2"), "ada@web1", TIMEOUT);
+            let asked = client.request_switchover(KEY, Some("web2"), "ada@web1", TIMEOUT);
             let (asked, took) = agent.run(asked);
             (asked.map(drop), took)
         }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
-use vip_core::election::lease::LeaseTerms;
+use vip_core::election::lease::LeaseParams;
 use vip_core::election::time::Timestamp;
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::board::{Board, GroupSnapshots};
+use vip_elector::status::registry::{StatusRegistry, GroupSnapshots};
 use vip_elector::status::http::{self, MAX_HEAD, Response};
 use vip_elector::status::serve::respond;
 use vip_elector::status::snapshot::{About, Snapshot};
@@ -64,13 +64,13 @@ fn assert_whole(response: &Response, with_body: bool) {
     }
 }
 
-fn board() -> Board {
+fn board() -> StatusRegistry {
     let group = |name: &str| {
         let about = About {
             group: name.to_owned(),
             value: "web1".to_owned(),
             priority: 0,
-            terms: LeaseTerms::companion(Duration::from_secs(1), Duration::from_secs(10)),
+            terms: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),
             vips: Vec::new(),
             address_counters: Arc::default(),
             hooks: Arc::default(),
@@ -84,5 +84,5 @@ fn board() -> Board {
         gone: Arc::default(),
     };
     let metrics = watch::channel(MetricsDetail::Groups).1;
-    Board::new(SystemTime::UNIX_EPOCH, metrics, watch::channel(groups).1)
+    StatusRegistry::new(SystemTime::UNIX_EPOCH, metrics, watch::channel(groups).1)
 }

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::fs;
 use std::net::IpAddr;
 
-use vip_core::election::note::{PreviousSession, SessionRecord};
+use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_core::election::session::SessionId;
 use vip_elector::runtime::RuntimeDirectory;
 use vip_elector::runtime::address::AddressFile;

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The tag outlives this process, so the next process knows which addresses it may remove. Older
 /// kernels do not store it; there [`Address::is_ours`] is true only for addresses that this process
 /// added itself.
-pub const PROTOCOL_MARK: u8 = 0x76;
+pub const PROTOCOL_ID: u8 = 0x76;
 
 /// A virtual IP (VIP), with the prefix length and options used to add it to an interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -17,7 +17,7 @@ pub struct Vip {
     address: IpAddr,
     prefix: u8,
     label: Option<Label>,
-    manner: Ipv6Options,
+    ipv6_options: Ipv6Options,
 }
 
 /// The label of an IPv4 address (`IFA_LABEL`), such as `eth0:vip`. The kernel's default label is
@@ -76,7 +76,7 @@ impl Vip {
             address,
             prefix: address_bits(address),
             label: None,
-            manner: Ipv6Options::NONE,
+            ipv6_options: Ipv6Options::NONE,
         }
     }
 
@@ -95,13 +95,13 @@ impl Vip {
 
     /// Returns this VIP with the given IPv6 options.
     #[must_use]
-    pub const fn with_ipv6_options(self, manner: Ipv6Options) -> Self {
-        Self { manner, ..self }
+    pub const fn with_ipv6_options(self, ipv6_options: Ipv6Options) -> Self {
+        Self { ipv6_options, ..self }
     }
 
     /// Returns the options that apply if the VIP is an IPv6 address.
     pub(crate) const fn ipv6_options(&self) -> Ipv6Options {
-        self.manner
+        self.ipv6_options
     }
 
     /// Returns the IP address, without the prefix length.
@@ -196,7 +196,7 @@ pub struct Address {
 impl Address {
     /// Returns whether this crate added the address, in this process or an earlier one.
     pub fn is_ours(&self) -> bool {
-        self.protocol == Some(PROTOCOL_MARK)
+        self.protocol == Some(PROTOCOL_ID)
     }
 
     /// Returns whether this is the given VIP, with the same prefix length.

@@ -102,7 +102,7 @@ impl Connections {
             port: 0,
             filter: filter::of(addresses),
         };
-        let listed = self.ask(listing, NLM_F_DUMP, &mut |message| {
+        let listed = self.send_request(listing, NLM_F_DUMP, &mut |message| {
             if let SockDiagMessage::InetResponse(found) = message {
                 let family = found.header.family;
                 let id = found.header.socket_id;
@@ -130,7 +130,7 @@ impl Connections {
             StateFlags::empty(),
             connection.id.clone(),
         );
-        match self.ask(SockDiagDestroy::new(request), NLM_F_ACK, &mut |_| {}) {
+        match self.send_request(SockDiagDestroy::new(request), NLM_F_ACK, &mut |_| {}) {
             Err(failure) if failure.errno() != Some(libc::ENOENT) => {
                 Err(failure.during(Operation::EndConnection(connection.remote)))
             }
@@ -138,7 +138,7 @@ impl Connections {
         }
     }
 
-    fn ask<T: NetlinkSerializable>(
+    fn send_request<T: NetlinkSerializable>(
         &mut self,
         request: T,
         flags: u16,
@@ -188,7 +188,7 @@ pub fn retransmissions(port: u16) -> Result<Vec<(IpAddr, u8)>, Error> {
         port,
         filter: Vec::new(),
     };
-    let listed = Connections::open()?.ask(listing, NLM_F_DUMP, &mut |message| {
+    let listed = Connections::open()?.send_request(listing, NLM_F_DUMP, &mut |message| {
         if let SockDiagMessage::InetResponse(found) = message
             && let Some(Timer::Retransmit(_, count)) = found.header.timer
         {

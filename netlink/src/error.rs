@@ -129,7 +129,7 @@ pub enum Operation {
     Watch,
     /// Listing links and addresses.
     #[error("listing links and addresses")]
-    Look,
+    List,
     /// Adding an address to an interface.
     #[error("adding {0} to {1}")]
     Add(Vip, String),
@@ -217,7 +217,7 @@ impl Operation {
             // For resets and renewals, `EPERM` may mean that a firewall dropped the packet.
             Self::Open
             | Self::Watch
-            | Self::Look
+            | Self::List
             | Self::Connections
             | Self::Reset(..)
             | Self::Renew(_) => None,

@@ -19,7 +19,7 @@ mod renewal;
 mod rules;
 pub(crate) mod ruleset;
 mod steps;
-mod trial;
+mod self_test;
 mod watch;
 
 use std::net::IpAddr;
@@ -96,7 +96,7 @@ impl Fence {
     ///
     /// The same as for [`Fence::open`], but it does not notice that `lo` is down.
     pub fn check() -> Result<(), Error> {
-        let tried = trial::apart(|| {
+        let tried = self_test::apart(|| {
             let ruleset = Ruleset::open()?;
             ruleset.make(|| Operation::OpenFence)?;
             try_element(&ruleset, &open_renewals()?)
@@ -278,7 +278,7 @@ impl Fence {
         // test address, because a failure with the real VIP would mute it.
         let refused = self.refused().take();
         if let Some((link, address)) = refused {
-            let stand_in = trial::stand_in(&self.ruleset.commits, address);
+            let stand_in = self_test::stand_in(&self.ruleset.commits, address);
             self.hold(&link, stand_in, || PAUSE)
                 .and(self.release(stand_in))?;
         }
@@ -297,7 +297,7 @@ fn open_renewals() -> Result<Renewals, Error> {
 }
 
 fn try_element(ruleset: &Ruleset, renewals: &Renewals) -> Result<(), Error> {
-    let passes = trial::passes(&ruleset.commits, renewals).map_err(unchecked)?;
+    let passes = self_test::passes(&ruleset.commits, renewals).map_err(unchecked)?;
     passes
         .then_some(())
         .ok_or_else(|| lacks(Operation::OpenFence, KernelFeature::SetTimeouts))

@@ -9,12 +9,12 @@
 //! milliseconds after its lease expires.
 //!
 //! A VIP is never left behind by accident. Each is added with a [`Lifetime`], after which the
-//! kernel removes it even if this process has died, and with [`PROTOCOL_MARK`], by which a later
+//! kernel removes it even if this process has died, and with [`PROTOCOL_ID`], by which a later
 //! process recognises it.
 //!
 //! - [`address`], [`prefix`], [`link`](mod@link), `route`, [`tables`], [`message`], [`wire`],
 //!   `ping` and [`claim`] are pure.
-//! - [`netlink`], `orders`, `request`, `mirror`, `neighbours` and [`changes`] talk to the kernel
+//! - [`netlink`], `change_socket`, `request`, `mirror`, `neighbours` and [`changes`] talk to the kernel
 //!   over netlink, [`announce`] and [`listen`] use packet sockets, [`resets`] uses a raw socket,
 //!   [`connections`] and `forwarded` use netlink again, [`fence`] uses nftables and a packet
 //!   socket, and [`sysctl`] reads `/proc`. `stamp` reads a clock, [`heap`] sets up the allocator,
@@ -37,7 +37,7 @@ pub mod message;
 mod mirror;
 mod neighbours;
 mod netlink;
-mod orders;
+mod change_socket;
 mod ping;
 mod prefix;
 mod request;
@@ -48,7 +48,7 @@ mod sysctl;
 mod tables;
 pub mod wire;
 
-pub use address::{Address, Ipv6Options, Label, Lifetime, PROTOCOL_MARK, Vip};
+pub use address::{Address, Ipv6Options, Label, Lifetime, PROTOCOL_ID, Vip};
 pub use announce::Announcer;
 pub use changes::Changes;
 pub use claim::Claim;

@@ -107,7 +107,7 @@ impl Listener {
     /// # Errors
     ///
     /// Those of [`Listener::next`].
-    pub fn take_claims(&self, mut take: impl FnMut(HeardClaim)) -> Result<bool, Error> {
+    pub fn take_claims(&self, mut take: impl FnMut(ReceivedClaim)) -> Result<bool, Error> {
         let Some(socket) = &self.socket else {
             return Ok(true);
         };
@@ -137,7 +137,7 @@ impl Listener {
 
 /// A received IP-to-MAC claim, with details of the frame that carried it.
 #[derive(Clone, Copy, Debug)]
-pub struct HeardClaim {
+pub struct ReceivedClaim {
     /// The index of the interface on which the frame arrived.
     pub interface: u32,
     /// The IP address and the MAC address that claims it.
@@ -178,7 +178,7 @@ fn open(interest: Interest) -> io::Result<AsyncFd<OwnedFd>> {
 fn receive(
     socket: &AsyncFd<OwnedFd>,
     marks_all_answers: bool,
-) -> Result<Option<HeardClaim>, Errno> {
+) -> Result<Option<ReceivedClaim>, Errno> {
     let mut frame = [0; FRAME];
     let (length, from) = match recvfrom::<LinkAddr>(socket.get_ref().as_raw_fd(), &mut frame) {
         // `ENETDOWN` means that one interface went down. The socket still receives from the others.
@@ -192,7 +192,7 @@ fn receive(
         ..claim
     });
     let interface = from.and_then(|from| u32::try_from(from.ifindex()).ok());
-    Ok(interface.zip(claim).map(|(interface, claim)| HeardClaim {
+    Ok(interface.zip(claim).map(|(interface, claim)| ReceivedClaim {
         interface,
         claim,
         is_request: is_arp_request(frame),

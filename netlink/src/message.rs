@@ -12,7 +12,7 @@ use netlink_packet_route::link::{
 };
 use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 
-use crate::address::{Address, Lifetime, PROTOCOL_MARK, Vip};
+use crate::address::{Address, Lifetime, PROTOCOL_ID, Vip};
 use crate::link::{Link, Mac};
 use crate::tables::{AddressKey, TableChange};
 
@@ -74,7 +74,7 @@ pub(crate) fn add_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMe
     message
         .attributes
         .push(AddressAttribute::Protocol(AddressProtocol::Other(
-            PROTOCOL_MARK,
+            PROTOCOL_ID,
         )));
     message
 }
@@ -134,11 +134,11 @@ pub(crate) fn table_change(message: &RouteNetlinkMessage) -> Option<TableChange>
     } else if let RouteNetlinkMessage::DelLink(message) = message {
         is_of_links(message).then_some(TableChange::LinkGone(message.header.index))
     } else if let RouteNetlinkMessage::NewAddress(message) = message {
-        Some(TableChange::Address(place(message)?, address(message)?))
+        Some(TableChange::Address(address_key(message)?, address(message)?))
     } else if let RouteNetlinkMessage::DelAddress(message) = message {
         let is_duplicate = flags(message).contains(AddressFlags::Dadfailed);
-        place(message).map(|place| TableChange::AddressGone {
-            place,
+        address_key(message).map(|address_key| TableChange::AddressGone {
+            place: address_key,
             is_duplicate,
         })
     } else {
@@ -165,7 +165,7 @@ pub(crate) fn lease_age(message: &RouteNetlinkMessage, now: u32) -> Option<(Addr
     // Allow one extra second: the kernel removes addresses late, and time has passed since the
     // dump.
     let is_lease = whole <= Lifetime::MAX.as_secs()? + 1;
-    is_lease.then_some((place(message)?, Duration::from_millis(u64::from(age) * 10)))
+    is_lease.then_some((address_key(message)?, Duration::from_millis(u64::from(age) * 10)))
 }
 
 fn times_of(message: &AddressMessage) -> Option<&CacheInfo> {
@@ -192,7 +192,7 @@ fn asks_to_announce(message: &LinkMessage) -> bool {
         .any(|attribute| asks.contains(attribute))
 }
 
-fn place(message: &AddressMessage) -> Option<AddressKey> {
+fn address_key(message: &AddressMessage) -> Option<AddressKey> {
     let (own, peer) = ends(message)?;
     let vip = Vip::new(own, message.header.prefix_len)?;
     Some(AddressKey::new(message.header.index, vip, peer))
@@ -441,13 +441,13 @@ mod tests {
         ] {
             let mut message = link_message("bond0");
             message.attributes.extend(event.map(LinkAttribute::Event));
-            let said = table_change(&RouteNetlinkMessage::NewLink(message));
+            let parsed = table_change(&RouteNetlinkMessage::NewLink(message));
             let Some(TableChange::Link {
                 asks_to_announce: asks_to_tell,
                 ..
-            }) = said
+            }) = parsed
             else {
-                panic!("{said:?}")
+                panic!("{parsed:?}")
             };
             assert_eq!(asks_to_tell, expected, "{event:?}");
         }

@@ -35,7 +35,7 @@ use tokio::io::unix::AsyncFd;
 use crate::address::Address;
 use crate::changes::{Changes, Readers};
 use crate::message;
-use crate::orders::route_socket;
+use crate::change_socket::route_socket;
 use crate::request::{Failure, Requests};
 use crate::stamp;
 use crate::tables::{AddressKey, TableChange, Tables};
@@ -125,7 +125,7 @@ impl Mirror {
 
     /// Calls `read` with up-to-date tables, dumping them from the kernel first if the cache is
     /// stale.
-    pub(crate) async fn look<T>(&self, read: impl FnOnce(&Tables) -> T) -> Result<T, Failure> {
+    pub(crate) async fn read_fresh<T>(&self, read: impl FnOnce(&Tables) -> T) -> Result<T, Failure> {
         if let Some(state) = self.caught_up()? {
             return Ok(read(&state.tables));
         }
@@ -138,11 +138,11 @@ impl Mirror {
         let links = self.requests.dump(&message::all_links()).await?;
         let addresses = self.requests.dump(&message::all_addresses()).await?;
         let mut state = self.lock();
-        let words = links
+        let table_changes = links
             .iter()
             .chain(&addresses)
             .filter_map(message::table_change);
-        state.replace(words);
+        state.replace(table_changes);
         let (stamp, now) = (stamp::now(), SystemTime::now());
         let leases = addresses.iter().filter_map(|address| {
             let (place, age) = message::lease_age(address, stamp?)?;
@@ -160,7 +160,7 @@ impl Mirror {
     }
 
     /// Calls `read` with the cached tables. Returns `None` if the cache is stale.
-    pub(crate) fn glance<T>(&self, read: impl FnOnce(&Tables) -> T) -> Option<T> {
+    pub(crate) fn read_cached<T>(&self, read: impl FnOnce(&Tables) -> T) -> Option<T> {
         let state = self.caught_up().ok()??;
         Some(read(&state.tables))
     }
@@ -203,7 +203,7 @@ impl Mirror {
             // The readiness is cleared first, so that a notification that arrives during the read
             // wakes this task again.
             ready.clear_ready();
-            match self.look(|_| ()).await {
+            match self.read_fresh(|_| ()).await {
                 Ok(()) => {}
                 Err(Failure::Disconnected) => break,
                 // The subscribers will retry the read themselves, and report the error.
@@ -267,7 +267,7 @@ impl State {
 
     fn read_messages(&mut self, length: usize) {
         let mut rest = self.message.get(..length).unwrap_or_default();
-        let mut words = Vec::new();
+        let mut table_changes = Vec::new();
         let mut unreadable = false;
         while !rest.is_empty() {
             let Ok(message) = NetlinkMessage::<RouteNetlinkMessage>::deserialize(rest) else {
@@ -279,13 +279,13 @@ impl State {
             let length = length.next_multiple_of(4);
             rest = rest.get(length.max(4)..).unwrap_or_default();
             if let NetlinkPayload::InnerMessage(message) = message.payload {
-                words.extend(message::table_change(&message));
+                table_changes.extend(message::table_change(&message));
             }
         }
         if unreadable {
             self.mark_stale();
         }
-        for word in words {
+        for word in table_changes {
             self.apply_change(word);
         }
     }
@@ -307,9 +307,9 @@ impl State {
     }
 
     /// Replaces the cached tables with the contents of a new dump.
-    fn replace(&mut self, words: impl Iterator<Item = TableChange>) {
+    fn replace(&mut self, table_changes: impl Iterator<Item = TableChange>) {
         let mut tables = self.tables.emptied();
-        for word in words {
+        for word in table_changes {
             tables.apply(word);
         }
         self.tables = tables;

@@ -68,7 +68,7 @@ impl Netlink {
         message.attributes.extend(index);
         let message = RouteNetlinkMessage::GetNeighbour(message);
         let answer = self.requests().dump(&message).await;
-        let answer = answer.map_err(|failure| failure.during(Operation::Look))?;
+        let answer = answer.map_err(|failure| failure.during(Operation::List))?;
         let neighbour = |message| {
             if let RouteNetlinkMessage::NewNeighbour(message) = message {
                 Some(message)
@@ -85,14 +85,14 @@ impl Netlink {
         let mut gateways = Vec::new();
         for destination in ANYWHERE {
             // An error means that the interface has no default route for this family.
-            let answer = self.requests().get(way_to(destination, link)).await;
+            let answer = self.requests().get(route_request(destination, link)).await;
             gateways.extend(answer.ok().as_ref().and_then(gateway));
         }
         gateways
     }
 }
 
-fn way_to(destination: IpAddr, link: &Link) -> RouteNetlinkMessage {
+fn route_request(destination: IpAddr, link: &Link) -> RouteNetlinkMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = family(destination);
     message.header.destination_prefix_length = address_bits(destination);

@@ -11,13 +11,13 @@ use netlink_packet_route::RouteNetlinkMessage;
 use netlink_packet_route::address::AddressMessage;
 use tokio::task::JoinSet;
 
-use crate::address::{Address, Lifetime, PROTOCOL_MARK, Vip};
+use crate::address::{Address, Lifetime, PROTOCOL_ID, Vip};
 use crate::changes::Changes;
 use crate::error::{Error, Operation};
 use crate::link::Link;
 use crate::message;
 use crate::mirror::Mirror;
-use crate::orders::ChangeSocket;
+use crate::change_socket::ChangeSocket;
 use crate::request::{Failure, Requests};
 use crate::route::{self, Route};
 use crate::tables::{AddressKey, Tables};
@@ -29,7 +29,7 @@ use crate::tables::{AddressKey, Tables};
 /// be cancelled, and none sits in a queue while the process is paused.
 pub struct Netlink {
     mirror: Arc<Mirror>,
-    orders: ChangeSocket,
+    change_socket: ChangeSocket,
     // Dropping this aborts the tasks that serve the dump and notification sockets.
     _tasks: JoinSet<()>,
 }
@@ -43,7 +43,7 @@ impl Netlink {
     /// Returns [`Error::Refused`] with the kernel's answer.
     pub fn open() -> Result<Self, Error> {
         let refused = |source| Error::refused(Operation::Open, source);
-        let orders = ChangeSocket::open().map_err(refused)?;
+        let change_socket = ChangeSocket::open().map_err(refused)?;
         let mut tasks = JoinSet::new();
         let requests = Requests::open(&mut tasks).map_err(refused)?;
         let mirror = Arc::new(Mirror::open(requests).map_err(refused)?);
@@ -51,7 +51,7 @@ impl Netlink {
         tasks.spawn(async move { followed.follow().await });
         Ok(Self {
             mirror,
-            orders,
+            change_socket,
             _tasks: tasks,
         })
     }
@@ -73,16 +73,16 @@ impl Netlink {
     /// # Errors
     ///
     /// Returns [`Error::NoAnswer`], [`Error::Disconnected`] or [`Error::Refused`].
-    pub async fn look<T>(&self, read: impl FnOnce(&Tables) -> T) -> Result<T, Error> {
+    pub async fn read_fresh<T>(&self, read: impl FnOnce(&Tables) -> T) -> Result<T, Error> {
         self.mirror
-            .look(read)
+            .read_fresh(read)
             .await
-            .map_err(|failure| failure.during(Operation::Look))
+            .map_err(|failure| failure.during(Operation::List))
     }
 
-    /// Like [`Netlink::look`], but never waits. Returns `None` if the cached tables are stale.
-    pub fn glance<T>(&self, read: impl FnOnce(&Tables) -> T) -> Option<T> {
-        self.mirror.glance(read)
+    /// Like [`Netlink::read_fresh`], but never waits. Returns `None` if the cached tables are stale.
+    pub fn read_cached<T>(&self, read: impl FnOnce(&Tables) -> T) -> Option<T> {
+        self.mirror.read_cached(read)
     }
 
     /// Treats an address without our protocol ID as ours from now on. This only changes the cache.
@@ -95,9 +95,9 @@ impl Netlink {
     ///
     /// # Errors
     ///
-    /// The same as for [`Netlink::look`].
+    /// The same as for [`Netlink::read_fresh`].
     pub async fn link(&self, name: &str) -> Result<Option<Link>, Error> {
-        self.look(|tables| tables.link(name).cloned()).await
+        self.read_fresh(|tables| tables.link(name).cloned()).await
     }
 
     /// Lists the IPv4 and IPv6 addresses of an interface. An interface that no longer exists has
@@ -105,10 +105,10 @@ impl Netlink {
     ///
     /// # Errors
     ///
-    /// The same as for [`Netlink::look`].
+    /// The same as for [`Netlink::read_fresh`].
     pub async fn addresses(&self, link: &Link) -> Result<Vec<Address>, Error> {
         let index = link.index;
-        self.look(|tables| tables.addresses(index).cloned().collect())
+        self.read_fresh(|tables| tables.addresses(index).cloned().collect())
             .await
     }
 
@@ -117,7 +117,7 @@ impl Netlink {
     }
 
     /// Adds a VIP to an interface for `lifetime` (`ip address add VIP dev LINK valid_lft N`),
-    /// tagged with [`crate::PROTOCOL_MARK`].
+    /// tagged with [`crate::PROTOCOL_ID`].
     ///
     /// The add is exclusive: it fails and changes nothing if the address already exists. However,
     /// IPv4 allows the same address twice with different prefix lengths, so list the addresses
@@ -218,7 +218,7 @@ impl Netlink {
     /// its interface.
     fn change_route(&self, request: RouteNetlinkMessage, flags: u16) -> Result<(), Failure> {
         let adds = matches!(request, RouteNetlinkMessage::NewRoute(_));
-        let result = self.orders.carry_out(request, flags);
+        let result = self.change_socket.carry_out(request, flags);
         match result.as_ref().err().and_then(Failure::errno) {
             Some(libc::EEXIST) if adds => Ok(()),
             Some(libc::ESRCH | libc::ENODEV) if !adds => Ok(()),
@@ -238,7 +238,7 @@ impl Netlink {
             .mirror
             .anticipate(AddressKey::exact(message.header.index, vip));
         let request = RouteNetlinkMessage::NewAddress(message);
-        match self.orders.carry_out(request, flags) {
+        match self.change_socket.carry_out(request, flags) {
             Ok(()) => {
                 expected.acknowledged(added(vip, lifetime));
                 Ok(())
@@ -263,7 +263,7 @@ impl Netlink {
     /// Returns [`Error::Permission`], [`Error::Refused`] or [`Error::NoAnswer`].
     pub fn remove(&self, link: &Link, vip: Vip) -> Result<Removed, Error> {
         let request = RouteNetlinkMessage::DelAddress(message::exact(link.index, vip));
-        let answer = self.orders.carry_out(request, 0);
+        let answer = self.change_socket.carry_out(request, 0);
         self.mirror.removed(&AddressKey::exact(link.index, vip));
         match answer {
             Ok(()) => Ok(Removed::Yes),
@@ -282,7 +282,7 @@ fn added(vip: Vip, lifetime: Lifetime) -> Address {
             .as_secs()
             .map(|seconds| Duration::from_secs(seconds.into())),
         created: None,
-        protocol: Some(PROTOCOL_MARK),
+        protocol: Some(PROTOCOL_ID),
         tentative: false,
         dad_failed: false,
         is_transient: vip.address().is_ipv6() && !vip.ipv6_options().is_source,

@@ -60,7 +60,7 @@ impl Requests {
         let _one_at_a_time = self.dump.lock().await;
         let mut tries = 1;
         loop {
-            match self.ask(message.clone(), NLM_F_DUMP).await {
+            match self.send_request(message.clone(), NLM_F_DUMP).await {
                 Err(Failure::Refused(error)) if tries < DUMP_TRIES && is_passing(&error) => {
                     tries += 1;
                     tokio::task::yield_now().await;
@@ -75,11 +75,11 @@ impl Requests {
         &self,
         message: RouteNetlinkMessage,
     ) -> Result<RouteNetlinkMessage, Failure> {
-        let answer = self.ask(message, 0).await?;
+        let answer = self.send_request(message, 0).await?;
         answer.into_iter().next().ok_or(Failure::NoAnswer)
     }
 
-    async fn ask(
+    async fn send_request(
         &self,
         message: RouteNetlinkMessage,
         flags: u16,

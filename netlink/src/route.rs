@@ -17,7 +17,7 @@ use netlink_packet_route::route::{
     RouteProtocol, RouteScope, RouteType,
 };
 
-use crate::address::{PROTOCOL_MARK, Vip};
+use crate::address::{PROTOCOL_ID, Vip};
 use crate::link::Link;
 use crate::message::family;
 use crate::prefix::network_of;
@@ -34,7 +34,7 @@ const LOCK_MTU: u32 = 1 << 2;
 /// The `RTAX_LOCK` bit for `RTAX_UNSPEC`, which locks nothing. It tags a route with a custom
 /// protocol as ours, since IPv4 compares this bit before deleting a route (Linux
 /// `fib_metrics_match`). IPv6 does not, and distinguishes routes by their metric.
-const LOCK_MARK: u32 = 1;
+const LOCK_TAG: u32 = 1;
 
 /// Builds the route to the subnet of `vip`, which must carry the subnet's prefix length.
 ///
@@ -62,7 +62,7 @@ pub(crate) fn to_network(link: &Link, vip: Vip) -> RouteMessage {
     };
     message.header.address_family = family(address);
     message.header.destination_prefix_length = prefix;
-    message.header.protocol = RouteProtocol::Other(PROTOCOL_MARK);
+    message.header.protocol = RouteProtocol::Other(PROTOCOL_ID);
     message.header.scope = scope;
     message.header.kind = RouteType::Unicast;
     let table = link.table.unwrap_or(RouteHeader::RT_TABLE_MAIN.into());
@@ -101,7 +101,7 @@ pub struct Route {
 pub struct RouteOptions {
     /// The route's scope. `None` means global with a gateway, and link without. IPv6 ignores it.
     pub scope: Option<u8>,
-    /// The route's protocol ID. `None` means [`PROTOCOL_MARK`].
+    /// The route's protocol ID. `None` means [`PROTOCOL_ID`].
     pub protocol: Option<u8>,
     /// The MTU for this route, in bytes.
     pub mtu: Option<u32>,
@@ -115,8 +115,8 @@ impl RouteOptions {
     fn metrics(self) -> Option<RouteAttribute> {
         let is_unmarked = self
             .protocol
-            .is_some_and(|protocol| protocol != PROTOCOL_MARK);
-        let mark = if is_unmarked { LOCK_MARK } else { 0 };
+            .is_some_and(|protocol| protocol != PROTOCOL_ID);
+        let mark = if is_unmarked { LOCK_TAG } else { 0 };
         let locks = mark | if self.locks_mtu { LOCK_MTU } else { 0 };
         let metrics = [
             (locks != 0).then_some(RouteMetric::Lock(locks)),
@@ -136,7 +136,7 @@ impl Route {
         let is_ipv6 = self.to.address().is_ipv6();
         message.header.address_family = family(self.to.address());
         message.header.destination_prefix_length = self.to.prefix();
-        message.header.protocol = self.options.protocol.unwrap_or(PROTOCOL_MARK).into();
+        message.header.protocol = self.options.protocol.unwrap_or(PROTOCOL_ID).into();
         message.header.scope = if let Some(scope) = self.options.scope {
             scope.into()
         } else if is_ipv6 || self.via.is_some() {

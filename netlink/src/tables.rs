@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::SystemTime;
 
-use crate::address::{Address, PROTOCOL_MARK, Vip, address_bits};
+use crate::address::{Address, PROTOCOL_ID, Vip, address_bits};
 use crate::link::{Link, Mac};
 use crate::prefix::is_covered;
 
@@ -96,7 +96,7 @@ impl Tables {
         matches!((own, first), (Some(own), Some(first)) if own < first) && address.is_ipv4()
     }
 
-    /// Returns the interfaces that have `address` with [`crate::PROTOCOL_MARK`]: those to which
+    /// Returns the interfaces that have `address` with [`crate::PROTOCOL_ID`]: those to which
     /// this process, or an earlier one, has added it.
     pub fn carriers_of(&self, address: IpAddr) -> impl Iterator<Item = &Link> {
         self.links()
@@ -141,7 +141,7 @@ impl Tables {
     /// Records that this process owns an address, even if the kernel does not store protocol IDs.
     pub(crate) fn claim(&mut self, place: AddressKey) {
         if let Some(address) = self.addresses.get_mut(&place) {
-            address.protocol = Some(PROTOCOL_MARK);
+            address.protocol = Some(PROTOCOL_ID);
             self.own.insert(place, address.created);
         }
     }
@@ -198,7 +198,7 @@ impl Tables {
             TableChange::Address(place, mut address) => {
                 self.leases.remove(&place);
                 if address.is_ours() || self.was_ours(&place, &address) {
-                    address.protocol = Some(PROTOCOL_MARK);
+                    address.protocol = Some(PROTOCOL_ID);
                     self.own.insert(place, address.created);
                 } else {
                     self.own.remove(&place);

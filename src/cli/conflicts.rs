@@ -9,7 +9,7 @@ const RELOAD: &str =
 /// Returns the error message for the first invalid combination of arguments in `cli`, if there is
 /// one.
 pub(super) fn find(cli: &Cli) -> Option<String> {
-    if cli.marked().is_some() && (cli.marked_address().is_none() || !cli.names.is_empty()) {
+    if cli.tombstone_argument().is_some() && (cli.tombstone_address().is_none() || !cli.names.is_empty()) {
         return Some(
             "--ip needs a single VIP, such as 192.0.2.10, and cannot be combined with a host name"
                 .to_owned(),
@@ -60,7 +60,7 @@ fn of_elector(cli: &Cli) -> Option<String> {
     }
     let of_group = [
         (TRIGGER_KEY.flag, has(TRIGGER_KEY.name)),
-        (IP.flag, has(IP.name) && cli.marked().is_none()),
+        (IP.flag, has(IP.name) && cli.tombstone_argument().is_none()),
         (INTERFACE.flag, has(INTERFACE.name)),
     ];
     let given = Vec::from_iter(of_group.iter().filter(|(_, is_given)| *is_given));

@@ -45,7 +45,7 @@ const CLIENTS: usize = HOLDERS * list::MAX_CONNECTIONS;
 pub(super) struct Address {
     is_ipv6: bool,
     stage: Stage,
-    heard: Heard,
+    received: ReceivedLists,
     /// The connections to reset for the first time.
     first: VecDeque<Connection>,
     /// The connections to reset again, as `(due time, connection, resets so far)`.
@@ -68,7 +68,7 @@ pub(super) enum Stage {
 
 /// The connection lists of the VIP's most recent leaders, including this host's own final list.
 #[derive(Debug, Default)]
-struct Heard {
+struct ReceivedLists {
     lists: Vec<List>,
     own: Vec<Connection>,
     own_at: Timestamp,
@@ -93,7 +93,7 @@ impl Address {
                 at: now,
                 listed: false,
             },
-            heard: Heard::default(),
+            received: ReceivedLists::default(),
             first: VecDeque::new(),
             again: BTreeSet::new(),
             known: BTreeSet::new(),
@@ -114,15 +114,15 @@ impl Address {
         if self.stage != Stage::Away {
             // The VIP is back before this host closed its own sockets, so those connections are
             // still alive and must not be reset.
-            self.heard.own.clear();
+            self.received.own.clear();
         }
         self.stage = Stage::Here;
         self.not_before = match self.is_ipv6 {
             true => now + SETTLING,
             false => now,
         };
-        let mut heard = std::mem::take(&mut self.heard);
-        for connection in heard.connections() {
+        let mut received = std::mem::take(&mut self.received);
+        for connection in received.connections() {
             if self.is_new(connection) {
                 self.first.push_back(connection);
             }
@@ -144,9 +144,9 @@ impl Address {
 
     /// Records one datagram of another leader's connection list. If this host already has the VIP,
     /// the connections are queued for reset immediately.
-    pub(super) fn heard(&mut self, now: Timestamp, part: Part) {
+    pub(super) fn received(&mut self, now: Timestamp, part: Part) {
         if self.stage != Stage::Here {
-            return self.heard.take(now, part);
+            return self.received.take(now, part);
         }
         for connection in part.connections() {
             if self.is_new(connection) {
@@ -163,7 +163,7 @@ impl Address {
 
     /// Returns the number of connection-list datagrams that are stored.
     pub(super) fn parts(&self) -> usize {
-        let lists = self.heard.lists.iter();
+        let lists = self.received.lists.iter();
         lists
             .map(|list| list.newest.len() + list.before.len())
             .sum()
@@ -215,8 +215,8 @@ impl Address {
                 true => Stage::Away,
                 false => Stage::Left { at, listed: true },
             };
-            self.heard.own = own;
-            self.heard.own_at = now;
+            self.received.own = own;
+            self.received.own_at = now;
         }
     }
 
@@ -235,7 +235,7 @@ impl Address {
     }
 }
 
-impl Heard {
+impl ReceivedLists {
     /// Stores one datagram of a leader's connection list. By the time a leader sends its second
     /// list, it has reset the clients of earlier leaders, so their lists are dropped. Until then,
     /// it is unknown which leader is the latest, and all lists are kept.

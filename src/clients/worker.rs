@@ -26,7 +26,7 @@ const INTERVAL: Duration = Duration::from_millis(1500);
 
 /// The interval between connection lists is at least this multiple of the CPU time that building
 /// them took. This limits the work to a sixtieth of one CPU.
-const REST: u32 = 60;
+const LIST_COST_FACTOR: u32 = 60;
 
 /// How many times an unchanged connection list is sent at the normal interval, since a copy may be
 /// lost, or arrive before the receiver knows the leader. After that it is sent only every
@@ -48,12 +48,12 @@ const PARTS: usize = 32;
 const LOCATE_TRIES: u32 = 50;
 
 /// The interval at which to check whether another host leads, after this host has given up a VIP.
-const LOOK: Duration = Duration::from_secs(1);
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After scanning all VIPs, the thread waits at least this multiple of the scan's CPU time before a
 /// command can trigger another scan. Otherwise it would rescan for each of thousands of groups that
 /// start or move at once.
-const REST_AFTER_LOOK: u32 = 39;
+const SCAN_COST_FACTOR: u32 = 39;
 
 /// The maximum number of connection-list datagrams stored for all VIPs together, which is about 24
 /// MB.
@@ -81,7 +81,7 @@ pub(super) struct Worker {
     remembered: usize,
     /// The advice logged for the current problem, kept so that the warning is not repeated; `None`
     /// if there is no problem.
-    trouble: Option<&'static str>,
+    problem: Option<&'static str>,
 }
 
 /// The worker's state for one VIP.
@@ -109,19 +109,19 @@ impl Worker {
     pub(super) fn new(
         netlink: Arc<Netlink>,
         connections: Connections,
-        words: Receiver<Command>,
+        command_rx: Receiver<Command>,
         waiting: Arc<AtomicUsize>,
     ) -> Self {
         Self {
             netlink,
             connections,
-            commands: words,
+            commands: command_rx,
             waiting,
             addresses: BTreeMap::new(),
             resets: [None, None],
             list_at: Timestamp::ZERO,
             remembered: 0,
-            trouble: None,
+            problem: None,
         }
     }
 
@@ -135,7 +135,7 @@ impl Worker {
                         let _ = done.send(());
                         return;
                     }
-                    Ok(word) => self.hear(word),
+                    Ok(command) => self.handle_command(command),
                     Err(RecvTimeoutError::Timeout) => break,
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
@@ -144,44 +144,44 @@ impl Worker {
         }
     }
 
-    fn hear(&mut self, word: Command) {
+    fn handle_command(&mut self, command: Command) {
         let now = clock::now();
-        match word {
+        match command {
             Command::Group(group, addresses) => {
                 for ip in addresses {
-                    let place = self.addresses.entry(ip).or_insert_with(|| ListedAddress {
+                    let listed_address = self.addresses.entry(ip).or_insert_with(|| ListedAddress {
                         group: group.clone(),
                         address: Address::new(now, ip.is_ipv6()),
                         listed: 0,
                         last_sent: None,
                         last_list: Vec::new(),
                     });
-                    place.group = group.clone();
+                    listed_address.group = group.clone();
                 }
             }
             Command::Announced(ip) => {
-                if let Some(place) = self.addresses.get_mut(&ip) {
-                    place.last_list = Vec::new();
-                    let clients = place.address.announced(now);
+                if let Some(listed_address) = self.addresses.get_mut(&ip) {
+                    listed_address.last_list = Vec::new();
+                    let clients = listed_address.address.announced(now);
                     if clients > 0 {
-                        let group = &place.group.snapshot.borrow().about.group;
+                        let group = &listed_address.group.snapshot.borrow().about.group;
                         info!(group, address = %ip, clients, "resetting the previous leader's client connections");
                     }
                 }
             }
             Command::Left(ip) => {
-                if let Some(place) = self.addresses.get_mut(&ip) {
-                    place.address.left(now);
-                    place.last_sent = None;
+                if let Some(listed_address) = self.addresses.get_mut(&ip) {
+                    listed_address.address.left(now);
+                    listed_address.last_sent = None;
                 }
             }
-            Command::Heard(part) => {
+            Command::Received(part) => {
                 self.waiting.fetch_sub(1, Ordering::Relaxed);
-                let place = self.addresses.get_mut(&part.head.address);
-                if let Some(place) = place.filter(|place| place.group.id == part.head.group)
+                let listed_address = self.addresses.get_mut(&part.head.address);
+                if let Some(listed_address) = listed_address.filter(|listed_address| listed_address.group.id == part.head.group)
                     && self.remembered < MEMORY
                 {
-                    place.address.heard(now, part);
+                    listed_address.address.received(now, part);
                     self.remembered += 1;
                 }
             }
@@ -195,37 +195,37 @@ impl Worker {
         if self.reset() {
             return (Timestamp::ZERO, clock::now() + PAUSE);
         }
-        let begun = clock::worked();
-        let of_connections = self.look();
+        let begun = clock::thread_cpu_time();
+        let of_connections = self.scan();
         let next = self.next();
         // Exclude the time spent on connections from the throttling, so that a large number of
         // clients does not delay the final list or the resets.
-        let of_addresses = clock::worked().saturating_sub(begun + of_connections);
+        let of_addresses = clock::thread_cpu_time().saturating_sub(begun + of_connections);
         let now = clock::now();
-        (now + of_addresses * REST_AFTER_LOOK, next.max(now + PAUSE))
+        (now + of_addresses * SCAN_COST_FACTOR, next.max(now + PAUSE))
     }
 
     /// Scans all VIPs, and sends the connection lists and closes the sockets that are due. Returns
     /// the CPU time spent on connections.
-    fn look(&mut self) -> Duration {
+    fn scan(&mut self) -> Duration {
         // Forget the VIPs of groups that have stopped, once their cleanup is done.
-        self.addresses.retain(|_, place| {
-            place.address.stage() != Stage::Away || place.group.snapshot.has_changed().is_ok()
+        self.addresses.retain(|_, listed_address| {
+            listed_address.address.stage() != Stage::Away || listed_address.group.snapshot.has_changed().is_ok()
         });
         let places = self.addresses.values();
-        self.remembered = places.map(|place| place.address.parts()).sum();
+        self.remembered = places.map(|listed_address| listed_address.address.parts()).sum();
         let now = clock::now();
-        let last: Vec<_> = self.due(|place| place.address.last_list_at(), now);
+        let last: Vec<_> = self.due(|listed_address| listed_address.address.last_list_at(), now);
         let mut worked = self.work_on(&last, Self::list);
         let now = clock::now();
         if now >= self.list_at {
-            let here = |place: &ListedAddress| {
-                let leads = || place.group.snapshot.borrow().leads(now);
-                (place.address.stage() == Stage::Here && leads()).then_some(now)
+            let here = |listed_address: &ListedAddress| {
+                let leads = || listed_address.group.snapshot.borrow().leads(now);
+                (listed_address.address.stage() == Stage::Here && leads()).then_some(now)
             };
             let here: Vec<_> = self.due(here, now);
             let listed = self.work_on(&here, Self::list);
-            self.list_at = clock::now() + INTERVAL.max(listed * REST);
+            self.list_at = clock::now() + INTERVAL.max(listed * LIST_COST_FACTOR);
             worked += listed;
         }
         let ended: Vec<_> = self.due(ListedAddress::end_at, clock::now());
@@ -237,16 +237,16 @@ impl Worker {
         if addresses.is_empty() {
             return Duration::ZERO;
         }
-        let begun = clock::worked();
+        let begun = clock::thread_cpu_time();
         work(self, addresses);
-        clock::worked().saturating_sub(begun)
+        clock::thread_cpu_time().saturating_sub(begun)
     }
 
     /// Completes the pending work before the process exits. Final lists are sent at once, but
     /// sockets are closed only after the usual delay, so that no client reconnects to this host.
     fn finish(&mut self) {
         let last = self.due(
-            |place| place.address.last_list_at().map(|_| Timestamp::ZERO),
+            |listed_address| listed_address.address.last_list_at().map(|_| Timestamp::ZERO),
             Timestamp::ZERO,
         );
         self.work_on(&last, Self::list);
@@ -262,24 +262,24 @@ impl Worker {
         let due = self
             .addresses
             .iter()
-            .filter(|(_, place)| at(place).is_some_and(|at| at <= now));
+            .filter(|(_, listed_address)| at(listed_address).is_some_and(|at| at <= now));
         due.map(|(ip, _)| *ip).collect()
     }
 
     fn next(&self) -> Timestamp {
         let now = clock::now();
         let mut next = now + IDLE;
-        for place in self.addresses.values() {
-            // Only a leader sends resets. While this host is not the leader, recheck every `LOOK`
+        for listed_address in self.addresses.values() {
+            // Only a leader sends resets. While this host is not the leader, recheck every `SCAN_INTERVAL`
             // instead of busy-looping on overdue resets.
-            let leads = || place.group.snapshot.borrow().leads(now);
-            let reset_at = place.address.reset_at();
-            let reset_at = reset_at.map(|at| if leads() { at } else { at.max(now + LOOK) });
-            let dues = [reset_at, place.address.last_list_at()];
+            let leads = || listed_address.group.snapshot.borrow().leads(now);
+            let reset_at = listed_address.address.reset_at();
+            let reset_at = reset_at.map(|at| if leads() { at } else { at.max(now + SCAN_INTERVAL) });
+            let dues = [reset_at, listed_address.address.last_list_at()];
             next = dues.into_iter().flatten().fold(next, Timestamp::min);
-            next = match place.address.stage() {
+            next = match listed_address.address.stage() {
                 Stage::Here => next.min(self.list_at),
-                Stage::Left { .. } => next.min(now + LOOK),
+                Stage::Left { .. } => next.min(now + SCAN_INTERVAL),
                 Stage::Away => next,
             };
         }
@@ -290,12 +290,12 @@ impl Worker {
     /// waiting.
     fn reset(&mut self) -> bool {
         let now = clock::now();
-        let (mut sent, mut trouble) = (0, None);
-        for (ip, place) in &mut self.addresses {
-            if place.address.reset_at().is_none_or(|at| at > now) {
+        let (mut sent, mut problem) = (0, None);
+        for (ip, listed_address) in &mut self.addresses {
+            if listed_address.address.reset_at().is_none_or(|at| at > now) {
                 continue;
             }
-            let snapshot = place.group.snapshot.borrow();
+            let snapshot = listed_address.group.snapshot.borrow();
             // A host that no longer leads must not reset connections. Once the VIP is removed, the
             // kernel would reject the packets too.
             if !snapshot.leads(now) {
@@ -307,10 +307,10 @@ impl Worker {
             let resets = &mut self.resets[usize::from(ip.is_ipv6())];
             let interface = self
                 .netlink
-                .glance(|tables| vrf_port(tables, *ip))
+                .read_cached(|tables| vrf_port(tables, *ip))
                 .flatten();
             while sent < RESETS
-                && let Some((connection, first)) = place.address.next_reset(now)
+                && let Some((connection, first)) = listed_address.address.next_reset(now)
             {
                 sent += 1;
                 let done = send(resets, interface, *ip, connection);
@@ -321,7 +321,7 @@ impl Worker {
                     };
                     counter.fetch_add(1, Ordering::Relaxed);
                 }
-                trouble = trouble.or(done.err());
+                problem = problem.or(done.err());
             }
             if sent >= RESETS {
                 break;
@@ -329,7 +329,7 @@ impl Worker {
         }
         match sent {
             0 => self.resets = [None, None],
-            _ => self.complain(trouble, FIREWALL),
+            _ => self.complain(problem, FIREWALL),
         }
         sent >= RESETS
     }
@@ -339,7 +339,7 @@ impl Worker {
     /// moves.
     fn is_on_other_interfaces(&self, ip: IpAddr, ours: usize) -> bool {
         for _ in 0..LOCATE_TRIES {
-            if let Some(all) = self.netlink.glance(|tables: &Tables| tables.count(ip)) {
+            if let Some(all) = self.netlink.read_cached(|tables: &Tables| tables.count(ip)) {
                 return all > ours;
             }
             // The netlink cache is unavailable while it is being reloaded, so wait and retry.
@@ -373,18 +373,18 @@ impl Worker {
         self.complain(listed.err(), SOCKETS);
         let (mut sent, mut has_changed) = (0, false);
         for (ip, connections) in found {
-            let Some(place) = self.addresses.get(&ip) else {
+            let Some(listed_address) = self.addresses.get(&ip) else {
                 continue;
             };
-            let ours = usize::from(place.address.stage() == Stage::Here);
+            let ours = usize::from(listed_address.address.stage() == Stage::Here);
             let connections = match self.is_on_other_interfaces(ip, ours) {
                 true => Vec::new(),
                 false => connections,
             };
-            if let Some(place) = self.addresses.get_mut(&ip) {
-                let before = place.listed;
-                sent = place.tell(now, ip, connections, sent);
-                has_changed |= place.listed != before;
+            if let Some(listed_address) = self.addresses.get_mut(&ip) {
+                let before = listed_address.listed;
+                sent = listed_address.send_list(now, ip, connections, sent);
+                has_changed |= listed_address.listed != before;
             }
         }
         if has_changed {
@@ -395,9 +395,9 @@ impl Worker {
     /// Updates each group's `clients_listed` metric with the total over its VIPs.
     fn count(&self) {
         let mut groups = BTreeMap::new();
-        for place in self.addresses.values() {
-            let of_group = groups.entry(place.group.id.0).or_insert((0, &place.group));
-            of_group.0 += place.listed;
+        for listed_address in self.addresses.values() {
+            let of_group = groups.entry(listed_address.group.id.0).or_insert((0, &listed_address.group));
+            of_group.0 += listed_address.listed;
         }
         for (listed, group) in groups.values() {
             let counters = &group.snapshot.borrow().about.address_counters;
@@ -415,17 +415,17 @@ impl Worker {
                 found.push(one);
             }
         });
-        let (mut sent, mut trouble) = (0, listed.err());
+        let (mut sent, mut problem) = (0, listed.err());
         for ip in addresses {
             let is_had = self.is_on_other_interfaces(*ip, 0);
-            let Some(place) = self.addresses.get_mut(ip) else {
+            let Some(listed_address) = self.addresses.get_mut(ip) else {
                 continue;
             };
             // Send the final list again, because the outage that made this host lose the VIP may
             // also have dropped the first copy.
-            let last_list = std::mem::take(&mut place.last_list);
-            sent = place.send_list(clock::now(), *ip, &last_list, sent);
-            place.address.ended();
+            let last_list = std::mem::take(&mut listed_address.last_list);
+            sent = listed_address.send_list(clock::now(), *ip, &last_list, sent);
+            listed_address.address.ended();
             if is_had {
                 continue;
             }
@@ -434,10 +434,10 @@ impl Worker {
             for one in its {
                 match self.connections.end(one) {
                     Ok(()) => ended += 1,
-                    Err(error) => trouble = Some(error),
+                    Err(error) => problem = Some(error),
                 }
             }
-            let snapshot = place.group.snapshot.borrow();
+            let snapshot = listed_address.group.snapshot.borrow();
             let counters = &snapshot.about.address_counters;
             counters
                 .connections_ended
@@ -451,23 +451,23 @@ impl Worker {
                 );
             }
         }
-        self.complain(trouble, SOCKETS);
+        self.complain(problem, SOCKETS);
     }
 
     /// Logs a warning for `error`, unless the same problem was already logged. An `error` of `None`
     /// clears the problem.
     fn complain(&mut self, error: Option<Error>, remedy: &'static str) {
-        let is_known = self.trouble == Some(remedy);
+        let is_known = self.problem == Some(remedy);
         match error {
             Some(error) if !is_known => {
-                self.trouble = Some(remedy);
+                self.problem = Some(remedy);
                 warn!(
                     error = %Chain(&error),
                     "cannot reset client connections, so clients may hang after the VIP moves; \
                      {remedy}, or set --reset-clients=off"
                 );
             }
-            None if is_known => self.trouble = None,
+            None if is_known => self.problem = None,
             Some(_) | None => {}
         }
     }
@@ -480,7 +480,7 @@ impl ListedAddress {
 
     /// Sends this VIP's connection list to the other hosts, and updates the metrics. `sent` is the
     /// number of datagrams sent since the last pause; the updated number is returned.
-    fn tell(
+    fn send_list(
         &mut self,
         now: Timestamp,
         ip: IpAddr,
@@ -549,7 +549,7 @@ impl ListedAddress {
                     .iter()
                     .flat_map(|part| hosts.iter().map(move |host| (part, host)))
                 {
-                    audience.tell(host, part);
+                    audience.send_list_part(host, part);
                     sent += 1;
                     if sent >= PARTS {
                         thread::sleep(PAUSE);

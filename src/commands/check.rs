@@ -12,7 +12,7 @@ use vip_core::election::candidate::GroupRead;
 use vip_store::access::Endpoint;
 use vip_store::validity::Validity;
 
-use super::typed;
+use super::load_config;
 use crate::cli::{self, Cli, Command};
 use crate::config::{self, Config, Flags, KernelLease, Problems, Sources};
 use crate::daemon;
@@ -30,15 +30,15 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
     let is_unnamed = |problems: &Problems| {
         problems.lack_a_file() || cli.follows() && cli.flags.config.is_empty()
     };
-    let problems = match typed::load(cli, host_name) {
+    let problems = match load_config::load(cli, host_name) {
         Err(problems) if is_unnamed(&problems) => problems,
         loaded => return describe(cli, &loaded?),
     };
     let (mut texts, mut installed) = (Vec::new(), operate::installed_files());
-    let daemons = Settings::of_running(&typed::arguments(), cli).into_iter();
+    let daemons = Settings::of_running(&load_config::arguments(), cli).into_iter();
     for settings in daemons.filter(|_| !operate::names_a_group(cli)) {
         let (cli, environment) = (&settings.cli, |name: &str| settings.environment(name));
-        let config = settings.reading(|| load(config::load, cli, &environment, host_name))??;
+        let config = settings.with_permissions(|| load(config::load, cli, &environment, host_name))??;
         installed.retain(|file| config.groups.iter().all(|group| group.file != *file));
         texts.push(format!(
             "with the flags of the running daemon:\n{}",
@@ -48,7 +48,7 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
     for file in installed {
         let mut cli = cli.clone();
         cli.add_files(vec![file.clone()]);
-        match typed::load(&cli, host_name) {
+        match load_config::load(&cli, host_name) {
             // Skip an unused copy of another config file. The output for the file that a service
             // does use warns about the copy.
             Err(problems)
@@ -61,7 +61,7 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
         texts = describe_units(host_name)?;
     }
     match texts.is_empty() {
-        true => Err(point_to_service(problems)),
+        true => Err(with_service_hint(problems)),
         false => Ok(texts.join("\n")),
     }
 }
@@ -70,7 +70,7 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
 fn describe_units(host_name: &str) -> anyhow::Result<Vec<String>> {
     let mut texts = Vec::new();
     for unit in unit::show(&DAEMONS).unwrap_or_default() {
-        if let Some(cli) = flags_of(&unit, &typed::arguments())
+        if let Some(cli) = flags_of(&unit, &load_config::arguments())
             && cli
                 .flags
                 .vip_manager_config
@@ -114,7 +114,7 @@ fn load(
     let (read, networks) = (|path: &Path| file::read(path), config::networks());
     loader(
         &cli.flags,
-        &typed::sources(host_name, environment, &read, &networks),
+        &load_config::sources(host_name, environment, &read, &networks),
     )
 }
 
@@ -125,21 +125,21 @@ fn describe(cli: &Cli, config: &Config) -> anyhow::Result<String> {
     let mut text = config.describe();
     text.extend(port_clash(cli, config).map(|clash| format!("warning: {clash}\n")));
     if cli.follows() {
-        return Ok(text + &of_kernel(config));
+        return Ok(text + &describe_kernel_support(config));
     }
     let files = daemon::OpenFiles::of(config);
     text.push_str(&format!(
         "limits: {} of {} groups, {} of this shell's {} open files, up to {} hosts in a group\n",
         config.groups.len(),
-        config::MOST_GROUPS,
+        config::MAX_GROUPS,
         files.needed,
         files.limit,
         GroupRead::MAX_CANDIDATES
     ));
-    if let Some(outlook) = takeover::outlook(config) {
+    if let Some(outlook) = takeover::describe_failover(config) {
         text.push_str(&format!("{outlook}\n"));
     }
-    text += &of_kernel(config);
+    text += &describe_kernel_support(config);
     if let Err(too_few) = files.check() {
         text.push_str(&format!(
             "warning: with the limits of this shell, the daemon would not start: {too_few}\n"
@@ -183,7 +183,7 @@ fn refuse_expired_ca(config: &Config) -> anyhow::Result<()> {
 
 /// Returns a line that states whether the kernel supports the nftables fence, or an empty string if
 /// the configuration does not use the fence.
-fn of_kernel(config: &Config) -> String {
+fn describe_kernel_support(config: &Config) -> String {
     let is_for_replicas = config
         .follow
         .as_ref()
@@ -203,18 +203,18 @@ fn of_kernel(config: &Config) -> String {
 /// Returns the output of `acl-policy`. A running daemon's flags are taken into account, because
 /// they may require additional rules.
 pub(super) fn acl_policy(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
-    let settings = Settings::of(&typed::arguments(), cli.clone())?;
+    let settings = Settings::of(&load_config::arguments(), cli.clone())?;
     let environment = |name: &str| settings.environment(name);
     // The token or the user is created from this policy, so the file with its secret may not exist yet.
     let loader = config::load_without_secrets;
-    let config = settings.reading(|| load(loader, &settings.cli, &environment, host_name))??;
+    let config = settings.with_permissions(|| load(loader, &settings.cli, &environment, host_name))??;
     Ok(acl::policy(&config))
 }
 
 /// If the error is that no config file was named, adds a hint with the `check-config` command for
 /// this host's systemd service.
-fn point_to_service(problems: Problems) -> anyhow::Error {
-    match problems.lack_a_file().then(operate::how_to_check).flatten() {
+fn with_service_hint(problems: Problems) -> anyhow::Error {
+    match problems.lack_a_file().then(operate::check_config_hint).flatten() {
         Some(how) => anyhow::Error::from(problems).context(how),
         None => problems.into(),
     }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 
 use super::target::{self, Purpose};
-use super::{print, typed, with_local_cause};
+use super::{print, load_config, with_local_cause};
 use crate::cli::Cli;
 use crate::cli::Restart;
 use crate::cli::style::Style;
@@ -28,7 +28,7 @@ struct Prepared {
 
 /// Runs the doctor. The exit status is a failure if there are problems.
 pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
-    let all = Settings::of_all(&typed::arguments(), cli)?;
+    let all = Settings::of_all(&load_config::arguments(), cli)?;
     let (report, code) = match &all[..] {
         [only] => match prepare(only, cli, host_name)? {
             Some(prepared) => examine(prepared, cli, host_name)?,
@@ -106,7 +106,7 @@ fn prepare(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Op
     let files = find(Purpose::Examine)?;
     let mistakes = files
         .as_ref()
-        .map_or_else(Some, |files| files.mistakes.as_ref());
+        .map_or_else(Some, |files| files.config_errors.as_ref());
     // If the daemon cannot use the files on disk, check the configuration that it still uses. An
     // unreadable file gets its own advice, and `--before` asks about the next process.
     let has_typo = mistakes.is_some_and(|mistakes| !mistakes.lack_permission());
@@ -117,12 +117,12 @@ fn prepare(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Op
         (true, Ok(files)) => (
             find(Purpose::ExamineActive)?,
             Some(files.config),
-            files.mistakes,
+            files.config_errors,
         ),
         (true, Err(mistakes)) => (find(Purpose::ExamineActive)?, None, Some(mistakes)),
         (false, files) => (files, None, None),
     };
-    let target = target.map_err(|problems| advise(problems, settings))?;
+    let target = target.map_err(|problems| with_config_hint(problems, settings))?;
     let has = |word| target.config.describe().contains(word);
     // Only TLS problems can block an upgrade, so skip the checks, which take seconds, if TLS is not
     // configured.
@@ -130,7 +130,7 @@ fn prepare(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Op
     if is_upgrade && !["https://", "ca-file", "ca-path"].into_iter().any(has) {
         return Ok(None);
     }
-    let mistakes = mistakes.or(target.mistakes);
+    let mistakes = mistakes.or(target.config_errors);
     Ok(Some(Prepared {
         are_files_valid: mistakes.is_none(),
         examination: doctor::prepare(target.config, mistakes, rejected, settings.user())?,
@@ -143,8 +143,8 @@ fn prepare(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Op
 fn examine(prepared: Prepared, cli: &Cli, host_name: &str) -> anyhow::Result<(Report, ExitCode)> {
     let mut report = doctor::run(&prepared.examination, prepared.store, host_name)?;
     let of_services = match prepared.has_daemon || operate::names_a_group(cli) {
-        true => doctor::judge_stopped(&operate::stopped_services(cli).unwrap_or_default()),
-        false => doctor::judge_failed_starts(&operate::failed_starts()),
+        true => doctor::stopped_service_findings(&operate::stopped_services(cli).unwrap_or_default()),
+        false => doctor::failed_start_findings(&operate::failed_starts()),
     };
     report.findings.splice(..0, of_services);
     // Call no group ready while a config file on this host is invalid.
@@ -153,7 +153,7 @@ fn examine(prepared: Prepared, cli: &Cli, host_name: &str) -> anyhow::Result<(Re
         .retain(|finding| prepared.are_files_valid || !finding.is_ready);
     let may_restart = cli
         .before
-        .map(|restart| doctor::restart::judge(restart, &mut report.findings));
+        .map(|restart| doctor::restart::evaluate(restart, &mut report.findings));
     let code = match (may_restart, report.count(Level::Problem)) {
         (Some(true), _) | (None, 0) => ExitCode::SUCCESS,
         (Some(false), _) => ExitCode::from(EXIT_NO_RESTART),
@@ -164,7 +164,7 @@ fn examine(prepared: Prepared, cli: &Cli, host_name: &str) -> anyhow::Result<(Re
 
 /// Converts configuration errors into an error with a hint, if a file is unreadable or seems to be
 /// meant for Patroni mode.
-fn advise(problems: Problems, settings: &Settings) -> anyhow::Error {
+fn with_config_hint(problems: Problems, settings: &Settings) -> anyhow::Error {
     let hint = match problems.lack_permission() {
         true if settings.has_daemon() => {
             "the service's user cannot read a file, so the next reload or restart will fail"

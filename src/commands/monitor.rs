@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 
 use super::target::{self, Purpose, Target};
-use super::{prepare, typed, with_local_cause};
+use super::{prepare, load_config, with_local_cause};
 use crate::cli::{Cli, output};
 use crate::operate::{self, Settings};
 use crate::status::verdict::{Verdict, check_line};
@@ -23,23 +23,23 @@ type Verdicts = Vec<(String, Verdict)>;
 /// background threads may still be blocked.
 pub(super) fn run(cli: &Cli) -> ExitCode {
     let (cli, (found_tx, found)) = (cli.clone(), mpsc::channel());
-    let asking = thread::Builder::new()
-        .spawn(move || found_tx.send(of_host(&cli).map_err(with_local_cause)));
-    let asking = asking.context("cannot start a thread for the check");
-    let found = asking.and_then(|_| {
-        let late = |_| {
+    let checking = thread::Builder::new()
+        .spawn(move || found_tx.send(host_verdicts(&cli).map_err(with_local_cause)));
+    let checking = checking.context("cannot start a thread for the check");
+    let found = checking.and_then(|_| {
+        let timed_out = |_| {
             anyhow!("timed out after {CHECK_TIMEOUT:?} waiting for a file, the daemon or the store")
         };
-        found.recv_timeout(CHECK_TIMEOUT).map_err(late)?
+        found.recv_timeout(CHECK_TIMEOUT).map_err(timed_out)?
     });
     report(&found.unwrap_or_else(|error| failed(String::new(), &error)))
 }
 
 /// Reports the usage error `message` as a one-line monitoring result. Returns `None`, without
 /// printing, if the command line does not contain `--check`.
-pub fn refuse_check(message: &str) -> Option<ExitCode> {
+pub fn report_check_usage_error(message: &str) -> Option<ExitCode> {
     let is_check = |word: &str| matches!(word.split('=').next(), Some("--check" | "-check"));
-    typed::arguments()
+    load_config::arguments()
         .iter()
         .find(|argument| argument.to_str().is_some_and(is_check))?;
     let what = message.split("\n\n").next()?.trim_start_matches("error: ");
@@ -62,10 +62,10 @@ fn failed(subject: String, error: &anyhow::Error) -> Verdicts {
     )]
 }
 
-fn of_host(cli: &Cli) -> anyhow::Result<Verdicts> {
+fn host_verdicts(cli: &Cli) -> anyhow::Result<Verdicts> {
     let host_name = prepare(cli)?;
     let cli = &target::resolve_vips(cli, &host_name);
-    let all = Settings::of_all(&typed::arguments(), cli)?;
+    let all = Settings::of_all(&load_config::arguments(), cli)?;
     // If no daemon is running, `all` already describes the stopped service, so do not report that
     // service twice.
     let stopped = match all.iter().any(Settings::has_daemon) {
@@ -81,7 +81,7 @@ fn of_host(cli: &Cli) -> anyhow::Result<Verdicts> {
         ))
     }));
     let mut running = Vec::new();
-    for verdicts in operate::concurrently(targets, |target| target.and_then(of_daemon))? {
+    for verdicts in operate::concurrently(targets, |target| target.and_then(daemon_verdicts))? {
         running.extend(match verdicts {
             Ok(verdicts) => verdicts,
             Err(error) if all.len() == 1 => return Err(error),
@@ -97,12 +97,12 @@ fn of_host(cli: &Cli) -> anyhow::Result<Verdicts> {
     Ok(stopped.chain(running).collect())
 }
 
-fn of_daemon((settings, target): (&Settings, Target)) -> anyhow::Result<Verdicts> {
+fn daemon_verdicts((settings, target): (&Settings, Target)) -> anyhow::Result<Verdicts> {
     let first = target.config.groups.first().cloned();
     let risk = target
-        .broken_file
+        .invalid_file
         .clone()
-        .filter(|_| target.mistakes.is_none());
+        .filter(|_| target.config_errors.is_none());
     let mut verdicts = target.into_reader(settings)?.verdicts(None)?;
     // Report invalid config files from here, because the daemon rechecks them only occasionally,
     // and never if it has many groups.

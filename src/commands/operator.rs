@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 
 use super::target::{self, Purpose, Target};
-use super::{exit_code, print, typed, with_local_cause};
+use super::{exit_code, print, load_config, with_local_cause};
 use crate::cli::Cli;
 use crate::operate::{self, CommandContext, Consent, OperatorCommand, Settings};
 
@@ -16,9 +16,9 @@ const NOTHING_DRAINED: &str = "nothing was drained";
 /// Runs an operator command. `drain`, `resume` and `retire` apply to all daemons on this host, and
 /// `switchover` to those that run the named groups. The other commands need a single daemon. Flags
 /// can select a specific daemon or configuration instead.
-pub(super) fn run(cli: &Cli, order: &OperatorCommand, host_name: &str) -> anyhow::Result<ExitCode> {
-    let typed = typed::arguments();
-    let mut all = match order {
+pub(super) fn run(cli: &Cli, command: &OperatorCommand, host_name: &str) -> anyhow::Result<ExitCode> {
+    let typed = load_config::arguments();
+    let mut all = match command {
         OperatorCommand::Drain(_) | OperatorCommand::Resume(_) | OperatorCommand::Retire(_) => {
             Settings::of_all(&typed, cli)?
         }
@@ -30,7 +30,7 @@ pub(super) fn run(cli: &Cli, order: &OperatorCommand, host_name: &str) -> anyhow
         | OperatorCommand::Rebalance => vec![Settings::of(&typed, cli.clone())?],
     };
     let covers_stopped = matches!(
-        order,
+        command,
         OperatorCommand::Drain(_) | OperatorCommand::Resume(_)
     );
     // If no daemon is running, `all` already has the only installed config file.
@@ -44,9 +44,9 @@ pub(super) fn run(cli: &Cli, order: &OperatorCommand, host_name: &str) -> anyhow
         [] => anyhow::bail!("Patroni chooses the leader on this host; use patronictl"),
         [only] => {
             let target = usable_target(only, host_name)?;
-            carry_out(only, target, order, consent(cli), host_name)?
+            execute(only, target, command, consent(cli), host_name)?
         }
-        all => carry_out_for_several(all, order, consent(cli), host_name)?,
+        all => execute_for_several(all, command, consent(cli), host_name)?,
     };
     Ok(if is_complete { code } else { ExitCode::FAILURE })
 }
@@ -84,9 +84,9 @@ fn add_stopped(all: &mut Vec<Settings>, cli: &Cli) -> bool {
 
 /// Runs a command for each of several daemons. A drain that may be refused is checked for all
 /// daemons before any group is drained.
-fn carry_out_for_several(
+fn execute_for_several(
     all: &[Settings],
-    order: &OperatorCommand,
+    command: &OperatorCommand,
     consent: Consent,
     host_name: &str,
 ) -> anyhow::Result<ExitCode> {
@@ -97,16 +97,16 @@ fn carry_out_for_several(
             true => Ok(target.context(NOTHING_DRAINED)?),
             false => target,
         };
-        if let (OperatorCommand::Drain(host), Ok(target)) = (order, &target)
-            && matches!(consent, Consent::Refused | Consent::ToBeAsked)
+        if let (OperatorCommand::Drain(host), Ok(target)) = (command, &target)
+            && matches!(consent, Consent::Refused | Consent::Prompt)
         {
             let who = who(host_name);
-            let place = context(settings, consent, &who);
+            let command_context = context(settings, consent, &who);
             match operate::check_drain(
                 &target.config,
-                target.mistakes.as_ref(),
+                target.config_errors.as_ref(),
                 host.as_deref(),
-                &place,
+                &command_context,
             ) {
                 Ok(agreed) => consent = agreed,
                 Err(error)
@@ -122,11 +122,11 @@ fn carry_out_for_several(
         prepared.push((settings, target, consent));
     }
     for_each(prepared, |(settings, target, consent)| {
-        let mut order = order.clone();
-        if let OperatorCommand::Switchover { groups, .. } = &mut order {
+        let mut command = command.clone();
+        if let OperatorCommand::Switchover { groups, .. } = &mut command {
             *groups = settings.cli.groups().to_vec();
         }
-        carry_out(settings, target?, &order, consent, host_name)
+        execute(settings, target?, &command, consent, host_name)
     })
 }
 
@@ -172,7 +172,7 @@ fn consent(cli: &Cli) -> Consent {
     match io::stdin().is_terminal() && io::stdout().is_terminal() {
         _ if cli.force => Consent::Given,
         _ if cli.unless_last => Consent::Refused,
-        true => Consent::ToBeAsked,
+        true => Consent::Prompt,
         false => Consent::Assumed,
     }
 }
@@ -191,18 +191,18 @@ const fn context<'a>(settings: &Settings, consent: Consent, who: &'a str) -> Com
     }
 }
 
-fn carry_out(
+fn execute(
     settings: &Settings,
     target: Target,
-    order: &OperatorCommand,
+    command: &OperatorCommand,
     consent: Consent,
     host_name: &str,
 ) -> anyhow::Result<ExitCode> {
     let who = who(host_name);
-    let place = context(settings, consent, &who);
-    let mistakes = target.mistakes.as_ref();
+    let command_context = context(settings, consent, &who);
+    let mistakes = target.config_errors.as_ref();
     Ok(
-        match operate::run(target.store, &target.config, mistakes, order, &place)? {
+        match operate::run(target.store, &target.config, mistakes, command, &command_context)? {
             true => ExitCode::SUCCESS,
             false => ExitCode::FAILURE,
         },

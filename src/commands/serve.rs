@@ -6,7 +6,7 @@ use std::sync::{Arc, Once};
 
 use anyhow::Context;
 
-use super::typed::{self, load};
+use super::load_config::{self, load};
 use crate::cli::{Cli, EXIT_USAGE};
 use crate::config::options::DCS_TYPE;
 use crate::config::{Config, Disk, list_directory};
@@ -15,18 +15,18 @@ use crate::systemd::Systemd;
 use crate::{daemon, logging};
 
 /// Reports to systemd why the daemon failed to start or is exiting.
-pub fn tell_systemd(why: &str) {
-    Systemd::find(|name| std::env::var_os(name)).tell_failure(why);
+pub fn report_failure_to_systemd(why: &str) {
+    Systemd::find(|name| std::env::var_os(name)).notify_failure(why);
 }
 
 /// Runs the daemon until it ends. Only what fails before the log is set up is returned as an error.
 pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
     let config = for_daemon(load(cli, &host_name)?);
-    let (again, store) = (cli.clone(), config.store.name());
+    let (reload_cli, store) = (cli.clone(), config.store.name());
     let reread = move || {
         // Box the error in a way that lets the daemon downcast it to `Problems`.
         let boxed = anyhow::Error::reallocate_into_boxed_dyn_error_without_backtrace;
-        reload(&again, &host_name, store)
+        reload(&reload_cli, &host_name, store)
             .map(for_daemon)
             .map_err(boxed)
     };
@@ -36,7 +36,7 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
         // refers to TLS keys owned by Patroni's user.
         reader::start().context("cannot start the thread that reads the configuration")?;
     }
-    let locked = config.manage_vip.then(memory::lock_program);
+    let locked = config.manage_vip.then(memory::lock_mapped_files);
     match config.keeps_privileges {
         true => privileges::keep(config.manage_vip)?,
         false => privileges::restrict(config.manage_vip)?,
@@ -65,7 +65,7 @@ pub(super) fn run(cli: &Cli, host_name: String) -> anyhow::Result<ExitCode> {
         Err(error) => {
             let needs_operator = matches!(error, daemon::Error::NotTakenOver(_));
             let error = anyhow::Error::from(error);
-            tell_systemd(&format!("{error:#}"));
+            report_failure_to_systemd(&format!("{error:#}"));
             // Once the log is set up, errors are logged and not printed.
             tracing::error!(target: logging::FATAL, "{error:#}");
             if needs_operator {
@@ -110,7 +110,7 @@ fn reload(cli: &Cli, host_name: &str, store: &str) -> anyhow::Result<Config> {
             .map_or(config, Ok);
     }
     let config = config?;
-    let now = typed::host_name()?;
+    let now = load_config::host_name()?;
     let values = |config: &Config| {
         let groups = config.groups.iter();
         groups

@@ -4,13 +4,13 @@ use std::process::ExitCode;
 
 use super::operator::{report, usable_target};
 use super::target::{self, Purpose};
-use super::{print, typed};
+use super::{print, load_config};
 use crate::cli::Cli;
 use crate::operate::{self, Settings, StatusReader};
-use crate::private_etcd::local_trouble;
+use crate::private_etcd::local_problem;
 
 pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
-    let all = Settings::of_all(&typed::arguments(), cli)?;
+    let all = Settings::of_all(&load_config::arguments(), cli)?;
     if all.iter().any(Settings::has_daemon) {
         for service in operate::stopped_services(cli).unwrap_or_default() {
             if cli.list || cli.json {
@@ -29,10 +29,10 @@ pub(super) fn run(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
 
 pub(super) fn history(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
     show_all(
-        &Settings::of_all(&typed::arguments(), cli)?,
+        &Settings::of_all(&load_config::arguments(), cli)?,
         |settings| {
             let target = usable_target(settings, host_name)?;
-            if let Some(mistakes) = &target.mistakes {
+            if let Some(mistakes) = &target.config_errors {
                 operate::warn(&mistakes.to_string());
             }
             Ok((target.config, settings.cli.groups()))
@@ -42,7 +42,7 @@ pub(super) fn history(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
 }
 
 pub(super) fn open_page(cli: &Cli, host_name: &str) -> anyhow::Result<ExitCode> {
-    let settings = Settings::of(&typed::arguments(), cli.clone())?;
+    let settings = Settings::of(&load_config::arguments(), cli.clone())?;
     let target = target::find(&settings, Purpose::Operate, host_name)??;
     operate::open_page(target.config.listen)?;
     Ok(ExitCode::SUCCESS)
@@ -78,7 +78,7 @@ fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusR
         // The files on disk are unusable, and the daemon's loaded copy is unavailable because it
         // has no control socket or this user may not connect. Show only the daemon's own report.
         Err(problems) if settings.has_daemon() => {
-            let cause = local_trouble().map(|trouble| trouble + "\n\n");
+            let cause = local_problem().map(|trouble| trouble + "\n\n");
             let why = format!(
                 "{}cannot read the running daemon's configuration:\n{problems}",
                 cause.unwrap_or_default()
@@ -92,7 +92,7 @@ fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusR
     let prints_commands = target.config.wording().is_private && !settings.cli.follows();
     let managed = prints_commands.then(|| target::managed(settings, host_name));
     // Invalid files cause a warning with their errors, which `--watch` clears from the screen.
-    let has_warned = target.broken_file.is_some() && !settings.cli.watch;
+    let has_warned = target.invalid_file.is_some() && !settings.cli.watch;
     let reader = target
         .into_reader(settings)?
         .with_managed(managed.flatten());

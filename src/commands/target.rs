@@ -6,8 +6,8 @@ use std::path::Path;
 
 use vip_base::file;
 
-use super::key_alone::KeyAlone;
-use super::typed;
+use super::key_only::TriggerKeyFlag;
+use super::load_config;
 use crate::cli::Cli;
 use crate::config::options::MANAGE_VIP;
 use crate::config::{self, Config, Problems};
@@ -37,9 +37,9 @@ pub(super) struct Target {
     /// The configuration, with only the groups whose files are valid.
     pub(super) config: Config,
     /// The errors in config files that were skipped when `config` was loaded.
-    pub(super) mistakes: Option<Problems>,
+    pub(super) config_errors: Option<Problems>,
     /// A warning that the daemon would fail to restart with its config files as they are now.
-    pub(super) broken_file: Option<Reason>,
+    pub(super) invalid_file: Option<Reason>,
     /// The store client, which has not sent any request yet. An error here matters only to commands
     /// that use the store.
     pub(super) store: Result<AdminClient, AccessError>,
@@ -51,7 +51,7 @@ impl Target {
         self,
         settings: &Settings,
     ) -> Result<StatusReader<'_>, operate::Error> {
-        let (names, mistakes) = (settings.cli.groups(), self.mistakes.as_ref());
+        let (names, mistakes) = (settings.cli.groups(), self.config_errors.as_ref());
         StatusReader::new(
             self.store,
             self.config,
@@ -76,27 +76,27 @@ pub(super) fn find(
 ) -> Result<Result<Target, Problems>, privileges::Error> {
     let mut cli = settings.cli.clone();
     let (key, networks) = match purpose {
-        Purpose::Examine | Purpose::ExamineActive => (KeyAlone::default(), config::networks()),
-        Purpose::Operate if cli.follows() => (KeyAlone::default(), Vec::new()),
+        Purpose::Examine | Purpose::ExamineActive => (TriggerKeyFlag::default(), config::networks()),
+        Purpose::Operate if cli.follows() => (TriggerKeyFlag::default(), Vec::new()),
         Purpose::Operate => {
             // These commands never assign the VIP, and its interface may not exist on this host.
             cli.flags.set(MANAGE_VIP.name, ["false"]);
-            (KeyAlone::take(&mut cli), Vec::new())
+            (TriggerKeyFlag::take(&mut cli), Vec::new())
         }
     };
     let read = |path: &Path| key.read(path).map_or_else(|| file::read(path), Ok);
-    let environment = |name: &str| settings.environment(name).filter(|_| !key.hides(name));
-    let sources = typed::sources(host_name, &environment, &read, &networks);
-    let mut loaded = settings.reading(|| config::load_usable(&cli.flags, &sources))?;
+    let environment = |name: &str| settings.environment(name).filter(|_| !key.overrides_variable(name));
+    let sources = load_config::sources(host_name, &environment, &read, &networks);
+    let mut loaded = settings.with_permissions(|| config::load_usable(&cli.flags, &sources))?;
     let mistakes = loaded.as_ref().map_or_else(Some, |(_, some)| some.as_ref());
     // Ignore permission errors, because the daemon may have had more privileges at startup.
     let broken_file = mistakes
         .filter(|problems| !problems.lack_permission())
         .and_then(drift::broken_file);
     if purpose != Purpose::Examine {
-        let typed = typed::arguments();
-        let in_force = operate::configuration_in_force(settings, &typed, &cli, &sources, mistakes);
-        if let Some((config, warning)) = in_force {
+        let typed = load_config::arguments();
+        let loaded_config = operate::loaded_configuration(settings, &typed, &cli, &sources, mistakes);
+        if let Some((config, warning)) = loaded_config {
             // `doctor` reports the state of the files among its findings.
             if purpose == Purpose::Operate {
                 operate::warn(&warning);
@@ -111,13 +111,13 @@ pub(super) fn find(
     if let Ok((config, _)) = &loaded
         && config.wording().is_private
     {
-        wording::aim_at(&config.access.endpoints);
+        wording::set_endpoints(&config.access.endpoints);
     }
     Ok(loaded.map(|(config, mistakes)| Target {
         store: store::client(&config),
         config,
-        mistakes,
-        broken_file,
+        config_errors: mistakes,
+        invalid_file: broken_file,
     }))
 }
 
@@ -158,11 +158,11 @@ pub(super) fn resolve_vips(cli: &Cli, host_name: &str) -> Cli {
 pub(super) fn managed(settings: &Settings, host_name: &str) -> Option<Config> {
     let (read, networks) = (|path: &Path| file::read(path), config::networks());
     let environment = |name: &str| settings.environment(name);
-    let sources = typed::sources(host_name, &environment, &read, &networks);
-    let in_force = |mistakes| {
-        let (config, warning) = operate::configuration_in_force(
+    let sources = load_config::sources(host_name, &environment, &read, &networks);
+    let loaded_config = |mistakes| {
+        let (config, warning) = operate::loaded_configuration(
             settings,
-            &typed::arguments(),
+            &load_config::arguments(),
             &settings.cli,
             &sources,
             Some(&mistakes),
@@ -170,6 +170,6 @@ pub(super) fn managed(settings: &Settings, host_name: &str) -> Option<Config> {
         operate::warn(&warning);
         Some(config)
     };
-    let loaded = settings.reading(|| config::load(&settings.cli.flags, &sources));
-    loaded.ok()?.map_or_else(in_force, Some)
+    let loaded = settings.with_permissions(|| config::load(&settings.cli.flags, &sources));
+    loaded.ok()?.map_or_else(loaded_config, Some)
 }

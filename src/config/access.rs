@@ -90,7 +90,7 @@ fn masked(
 fn warn_without_tls(reader: &mut Reader<'_>, settings: &[&str], without: &'static str) {
     for setting in settings {
         if let Some(origin) = reader.lines.origin(setting) {
-            let caution = WarningKind::Idle { without };
+            let caution = WarningKind::NoEffect { without };
             reader.findings.warning_at(setting, origin, caution);
         }
     }
@@ -132,7 +132,7 @@ fn written_token(reader: &mut Reader<'_>) -> Option<Source> {
     // The precedence matches vip-manager, whose own `consul-token` overrides the `CONSUL_*`
     // variables.
     file.or_else(|| reader.for_follower(key).map(Source::Value))
-        .or_else(|| in_consuls_variables(reader))
+        .or_else(|| token_from_environment(reader))
         .or_else(|| reader.vip_environment(key).map(Source::Value))
         .or_else(|| reader.in_files(&TOKEN_FILE).map(Source::File))
         .or_else(|| reader.credential(key).map(Source::File))
@@ -146,7 +146,7 @@ fn written_token(reader: &mut Reader<'_>) -> Option<Source> {
 
 /// Returns the token from `CONSUL_HTTP_TOKEN`, or else from `CONSUL_HTTP_TOKEN_FILE`. Warns if both
 /// are set and differ, because the Consul CLI prefers the file.
-fn in_consuls_variables(reader: &mut Reader<'_>) -> Option<Source> {
+fn token_from_environment(reader: &mut Reader<'_>) -> Option<Source> {
     let file = reader.environment("CONSUL_HTTP_TOKEN_FILE");
     let Some(token) = reader.environment("CONSUL_HTTP_TOKEN") else {
         return file.map(Source::File);

@@ -63,7 +63,7 @@ pub(super) fn read(
     let named = interface.as_ref().map(|interface| interface.value.as_str());
     let parse_label = |text: &str| label_of(text, wanted, named);
     Draft {
-        address: address.filter(|ip| is_one_hosts(reader, ip, prefix.as_ref(), named)),
+        address: address.filter(|ip| is_host_address(reader, ip, prefix.as_ref(), named)),
         label: label.and_then(|written| reader.parse(LABEL.name, &written, parse_label)),
         announcing: announce::Draft::read(reader, setting),
         prefix,
@@ -144,7 +144,7 @@ fn split(
 
 /// Returns whether `address` is a valid host address, and reports a problem if it is the network or
 /// broadcast address of its subnet.
-fn is_one_hosts(
+fn is_host_address(
     reader: &mut Reader<'_>,
     address: &Sourced<IpAddr>,
     prefix: Option<&Sourced<u8>>,
@@ -153,12 +153,12 @@ fn is_one_hosts(
     let IpAddr::V4(one) = address.value else {
         return true;
     };
-    let said = prefix.map(|prefix| (one, prefix.value));
+    let configured = prefix.map(|prefix| (one, prefix.value));
     let found = reader.sources.networks.iter();
     let found = found.filter(|(name, ..)| interface == Some(name.as_str()));
     let found = found.map(|(_, member, prefix)| (*member, *prefix));
-    let mut networks = said.into_iter().chain(found);
-    let Some(fault) = networks.find_map(|(member, prefix)| no_host_of(one, member, prefix)) else {
+    let mut networks = configured.into_iter().chain(found);
+    let Some(fault) = networks.find_map(|(member, prefix)| reserved_address_fault(one, member, prefix)) else {
         return true;
     };
     reader.findings.problem("ip", address, fault);
@@ -260,7 +260,7 @@ fn host_address(text: &str) -> Result<IpAddr, Fault> {
 
 /// Returns an error if `address` is the network or broadcast address of the subnet `member/prefix`.
 /// In a /31, both addresses are valid for hosts (RFC 3021).
-fn no_host_of(address: Ipv4Addr, member: Ipv4Addr, prefix: u8) -> Option<Fault> {
+fn reserved_address_fault(address: Ipv4Addr, member: Ipv4Addr, prefix: u8) -> Option<Fault> {
     let hosts = u32::MAX.checked_shr(prefix.into()).unwrap_or(0);
     let (address, first) = (u32::from(address), u32::from(member) & !hosts);
     if hosts < 2 {

@@ -23,7 +23,7 @@ pub struct AddressOptions {
     pub probe: Option<Duration>,
     /// Whether to probe, before taking the lock, if another host of the group still has the VIP
     /// (`probe-before-takeover: auto`).
-    pub asks_hosts: bool,
+    pub probes_hosts: bool,
     /// Whether clients' connections to the previous leader are reset when the VIP moves, so that
     /// they reconnect at once.
     pub resets_clients: bool,
@@ -34,7 +34,7 @@ pub struct AddressOptions {
     /// but never becomes leader itself.
     pub is_witness: bool,
     /// Whether the leader hands over when no standby can reach the VIP.
-    pub gives_up_unanswered: bool,
+    pub steps_down_if_unreachable: bool,
 }
 
 /// Reads the VIP options, and warns about any that are set although `manage-vip` is off.
@@ -49,10 +49,10 @@ pub(super) fn resolve(reader: &mut Reader<'_>) -> AddressOptions {
         is_source,
         carrier_delay,
         probe: probe.filter(|time| !time.is_zero()),
-        asks_hosts: probe.is_none(),
+        probes_hosts: probe.is_none(),
         resets_clients: reader.get_unless(unmet, &RESET_CLIENTS),
         vouches: reader.get_unless(unmet, &VOUCH),
         is_witness: reader.get_unless(unmet, &WITNESS),
-        gives_up_unanswered: reader.get_unless(unmet, &GIVE_UP_WHEN_UNREACHABLE),
+        steps_down_if_unreachable: reader.get_unless(unmet, &GIVE_UP_WHEN_UNREACHABLE),
     }
 }

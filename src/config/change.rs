@@ -64,7 +64,7 @@ impl Config {
 impl Group {
     /// Returns the changes in `next` that require restarting this group's election. Both groups
     /// must have the same trigger key.
-    pub fn starts_over_for(&self, next: &Self) -> Vec<Change> {
+    pub fn changes_needing_restart(&self, next: &Self) -> Vec<Change> {
         let mut changes = differences(self.fixed_settings(), &next.fixed_settings());
         // Explicitly setting `lock-delay` to its default value also changes the lease parameters,
         // so it is a change too.

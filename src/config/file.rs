@@ -43,7 +43,7 @@ pub(super) const SETTINGS: [(&str, &[&str]); 10] = [
 
 /// The vip-manager settings that are accepted without validation, each with its legacy aliases. The
 /// `etcd-*` ones matter only on etcd, and `verbose` only in Patroni mode.
-const NOT_OURS: [(&str, &[&str]); 8] = [
+const VIP_MANAGER_ONLY: [(&str, &[&str]); 8] = [
     ("retry-after", &["retry_after"]),
     ("retry-num", &["retry_num"]),
     ("verbose", &[]),
@@ -165,7 +165,7 @@ impl File {
         self.settings.get(name)
     }
 
-    /// Returns one of the unvalidated vip-manager settings (`NOT_OURS`); `None` if it is missing or
+    /// Returns one of the unvalidated vip-manager settings (`VIP_MANAGER_ONLY`); `None` if it is missing or
     /// empty.
     pub(super) fn unchecked(&self, name: &str) -> Option<&Entry> {
         self.unchecked.get(name)
@@ -270,7 +270,7 @@ impl File {
                 }
                 self.put(present, Entry { older, ..entry }, findings);
             }
-        } else if let Some((present, older)) = find(&NOT_OURS, &lower) {
+        } else if let Some((present, older)) = find(&VIP_MANAGER_ONLY, &lower) {
             if older {
                 let new = present.to_owned();
                 findings.warning_at(&lower, &written, WarningKind::OlderName { new });
@@ -282,9 +282,9 @@ impl File {
                 self.unchecked.insert(present, entry);
             }
         } else if lower.replace('_', "-") == OWN {
-            findings.problem_at(&node.key, &written, Fault::NotOwn);
+            findings.problem_at(&node.key, &written, Fault::MisspeltSection);
         } else if OWN_OPTIONS.contains(&&*lower) {
-            findings.problem_at(&lower, &written, Fault::OutsideOwn);
+            findings.problem_at(&lower, &written, Fault::OutsideSection);
         } else if let Some(instead) = instead_of(&lower) {
             findings.warning_at(&node.key, &written, WarningKind::Keepalived { instead });
         } else {
@@ -407,10 +407,10 @@ pub(super) fn have_same_settings(path: &Path, texts: [&[u8]; 2]) -> bool {
         // override. Compare their lines instead.
         _ => {
             let [one, other] = texts.map(String::from_utf8_lossy);
-            let counts =
+            let is_content =
                 |line: &&str| !(line.is_empty() || line.starts_with('#') || *line == "---");
-            let other = other.lines().map(str::trim).filter(counts);
-            one.lines().map(str::trim).filter(counts).eq(other)
+            let other = other.lines().map(str::trim).filter(is_content);
+            one.lines().map(str::trim).filter(is_content).eq(other)
         }
     }
 }
@@ -520,7 +520,7 @@ fn find(table: &[(&'static str, &[&'static str])], spelling: &str) -> Option<(&'
 
 /// Returns a "did you mean" suggestion for an unknown key.
 fn meant(key: &str) -> Option<String> {
-    let settings = SETTINGS.iter().chain(&NOT_OURS).map(|(name, _)| *name);
+    let settings = SETTINGS.iter().chain(&VIP_MANAGER_ONLY).map(|(name, _)| *name);
     let setting = similar(key, settings.chain([OWN])).map(str::to_owned);
     setting.or_else(|| {
         let option = similar(key, OWN_OPTIONS.iter().copied())?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 use url::Url;
-use vip_core::follow::{LEAST_LOCK_DELAY, Source, Terms};
+use vip_core::follow::{LEAST_LOCK_DELAY, Source, FollowerParams};
 use vip_store::access::{Access, Endpoint, Tls};
 use vip_store::renewal::Reread;
 
@@ -22,7 +22,7 @@ use super::text::{keyword, parse_bool};
 use super::{group, parse};
 
 /// The paths of Patroni's REST API that return 200 only on the leader.
-const OF_THE_LEADER: [&str; 7] = [
+const LEADER_PATHS: [&str; 7] = [
     "/",
     "/leader",
     "/master",
@@ -33,12 +33,12 @@ const OF_THE_LEADER: [&str; 7] = [
 ];
 
 /// The minimum length of the secret in `peer-secret-file`, in bytes.
-const LEAST_SECRET: usize = 16;
+const MIN_SECRET_LENGTH: usize = 16;
 
 /// The settings of Patroni mode, in addition to those of its single group.
 #[derive(Clone, Debug)]
 pub(crate) struct Follow {
-    pub(crate) terms: Terms,
+    pub(crate) terms: FollowerParams,
     /// Whether several Patroni members can match the trigger key and value at once, as with the
     /// path `/replica`.
     pub(crate) is_for_replicas: bool,
@@ -74,8 +74,8 @@ impl Draft {
         let follows = reader.follows;
         refuse(reader, |option| match option.scope.role? {
             Role::Elector if is_implied && option.name == MANAGE_VIP.name => None,
-            Role::Elector => follows.is_some().then_some(Fault::OfElection),
-            Role::Follower => follows.is_none().then_some(Fault::OfFollower),
+            Role::Elector => follows.is_some().then_some(Fault::ElectionOnly),
+            Role::Follower => follows.is_none().then_some(Fault::FollowerOnly),
         });
         let source = follows?;
         let manager = reader.for_follower("manager-type");
@@ -119,13 +119,13 @@ impl Draft {
         let url = patroni::url(reader);
         let patroni_tls = patroni::with_own_files(of_store.tls, reader);
         let secret = secret(reader);
-        let lock_delay = group?.terms.lock_delay.as_ref()?;
+        let lock_delay = group?.session_options.lock_delay.as_ref()?;
         if lock_delay.value.duration < LEAST_LOCK_DELAY {
             let fault = Fault::OutOfRange { range: "3s to 60s" };
             reader.findings.problem(LOCK_DELAY.name, lock_delay, fault);
         }
         Some(Follow {
-            terms: Terms {
+            terms: FollowerParams {
                 source: self.source,
                 lock_delay: lock_delay.value.duration,
                 interval: self.interval,
@@ -165,7 +165,7 @@ fn is_for_replicas(reader: &mut Reader<'_>) -> bool {
     let [path, status] = ["trigger-key", "trigger-value"].map(|name| reader.for_follower(name));
     let is_leaders = |path: &Written| {
         let path = path.value.split('?').next().unwrap_or_default();
-        OF_THE_LEADER
+        LEADER_PATHS
             .iter()
             .any(|known| known.trim_matches('/') == path.trim_matches('/'))
     };
@@ -184,7 +184,7 @@ fn is_for_replicas(reader: &mut Reader<'_>) -> bool {
 }
 
 fn secret(reader: &mut Reader<'_>) -> Option<SecretString> {
-    let (file, least) = (reader.in_files(&PEER_SECRET_FILE)?, LEAST_SECRET);
+    let (file, least) = (reader.in_files(&PEER_SECRET_FILE)?, MIN_SECRET_LENGTH);
     reader.lines.add_file(PEER_SECRET_FILE.name, &file);
     reader.lines.add(PEER_SECRET_FILE.name, Some(&file));
     let parse = |bytes: Vec<u8>| match str::from_utf8(&bytes).map(str::trim) {

@@ -10,7 +10,7 @@ use vip_store::access::StoreKind;
 
 use super::describe::Lines;
 use super::file::{File, is_placeholder};
-use super::layers::{OF_ONE_GROUP, Reader};
+use super::layers::{PER_GROUP_SETTINGS, Reader};
 use super::options::{ADDRESSES, CHECK_ID, CHECK_MODE, GroupValue, HOSTNAME, MANAGE_VIP, ROUTES};
 use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
@@ -28,7 +28,7 @@ const MAX_VALUE: usize = 256;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The warning for an option that only a daemon which manages the VIP uses.
-const UNMANAGED: WarningKind = WarningKind::Idle {
+const UNMANAGED: WarningKind = WarningKind::NoEffect {
     without: MANAGE_VIP.name,
 };
 
@@ -45,7 +45,7 @@ pub(super) struct Draft<'a> {
     /// The group with only its per-group options filled in. `finish` adds the file, trigger key,
     /// trigger value, VIPs and routes.
     pub(super) group: Option<Group>,
-    pub(super) terms: SessionOptions,
+    pub(super) session_options: SessionOptions,
     /// The per-group options to list in the `check-config` output, each with its origin.
     options: Vec<(&'static str, Sourced<GroupValue>)>,
 }
@@ -68,7 +68,7 @@ pub(super) fn resolve<'a>(reader: &mut Reader<'a>) -> Vec<Draft<'a>> {
 
 fn refuse_variables(reader: &mut Reader<'_>) {
     let files = reader.flags.files().count();
-    for key in OF_ONE_GROUP {
+    for key in PER_GROUP_SETTINGS {
         if let Some(written) = reader.vip_environment(key) {
             let fault = match reader.flags.directory() {
                 Some(_) => Fault::GroupsOfADirectory { key },
@@ -97,7 +97,7 @@ impl<'a> Draft<'a> {
             addresses,
             is_routed,
             group,
-            terms,
+            session_options: terms,
             options: mem::take(&mut reader.group_options),
         }
     }
@@ -217,7 +217,7 @@ fn addresses(reader: &mut Reader<'_>, file: &File) -> Vec<address::Draft> {
 /// If the process can have several groups, group-specific settings such as `ip` come only from the
 /// file.
 fn written(reader: &mut Reader<'_>, setting: &'static str) -> Option<Written> {
-    let has_variable = !(reader.flags.has_many_groups() && OF_ONE_GROUP.contains(&setting));
+    let has_variable = !(reader.flags.has_many_groups() && PER_GROUP_SETTINGS.contains(&setting));
     let variable = has_variable.then(|| reader.vip_environment(setting));
     let in_file = || reader.files.first()?.setting(setting)?.single_value();
     variable.flatten().or_else(in_file)

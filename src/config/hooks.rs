@@ -70,7 +70,7 @@ impl Hooks {
     }
 
     /// Returns whether any hook is set.
-    pub(crate) fn are_there(&self) -> bool {
+    pub(crate) fn has_any(&self) -> bool {
         self.on_address.is_some() || HookKind::ALL.iter().any(|kind| self.of(*kind).is_some())
     }
 }

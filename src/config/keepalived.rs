@@ -11,7 +11,7 @@ pub(crate) struct Advice {
     /// The advice for an operator who wrote the directive in a vip-elector config file.
     instead: &'static str,
     /// The advice in the output of `import`, which has already dropped the directive.
-    pub(crate) once_left_out: &'static str,
+    pub(crate) import_note: &'static str,
 }
 
 macro_rules! needless {
@@ -26,7 +26,7 @@ macro_rules! needless {
 pub(crate) fn advice(word: &str) -> Option<Advice> {
     let replace = |instead| Advice {
         instead,
-        once_left_out: instead,
+        import_note: instead,
     };
     Some(match word.to_lowercase().replace('-', "_").as_str() {
         "nopreempt" | "no_preempt" => {
@@ -94,7 +94,7 @@ pub(crate) fn advice(word: &str) -> Option<Advice> {
         | "vrrp_version"
         | "vrrp_skip_check_adv_addr" => Advice {
             instead: "remove it",
-            once_left_out: "it is not needed",
+            import_note: "it is not needed",
         },
         _ => return None,
     })

@@ -50,7 +50,7 @@ pub(super) struct Reader<'a> {
 
 /// The settings that describe a single group. An environment variable cannot hold them for several
 /// groups.
-pub(super) const OF_ONE_GROUP: [&str; 5] =
+pub(super) const PER_GROUP_SETTINGS: [&str; 5] =
     ["ip", "netmask", "interface", "trigger-key", "trigger-value"];
 
 impl<'a> Reader<'a> {
@@ -192,8 +192,8 @@ impl<'a> Reader<'a> {
         let present = variable(setting);
         let by_variable = self.environment(&present);
         let mut by_file = self.files.iter().filter_map(|file| file.setting(setting));
-        let counts = by_variable.as_ref().map(|written| &written.origin);
-        let counts = counts
+        let overriding = by_variable.as_ref().map(|written| &written.origin);
+        let overriding = overriding
             .or_else(|| by_file.find_map(Entry::present_origin))
             .cloned();
         let mut older: Option<Written> = None;
@@ -201,7 +201,7 @@ impl<'a> Reader<'a> {
             let Some(written) = self.environment(&name) else {
                 continue;
             };
-            let caution = match &counts {
+            let caution = match &overriding {
                 Some(other) => WarningKind::OlderNameIgnored {
                     other: other.clone(),
                 },
@@ -211,7 +211,7 @@ impl<'a> Reader<'a> {
             };
             self.findings.warning_at(&name, &written.origin, caution);
             match &older {
-                Some(first) if first.value != written.value && counts.is_none() => {
+                Some(first) if first.value != written.value && overriding.is_none() => {
                     let other = first.origin.clone();
                     let fault = Fault::SpellingsDiffer {
                         other,
@@ -223,7 +223,7 @@ impl<'a> Reader<'a> {
                 None => older = Some(written),
             }
         }
-        by_variable.or_else(|| older.filter(|_| counts.is_none()))
+        by_variable.or_else(|| older.filter(|_| overriding.is_none()))
     }
 
     /// Looks up a setting that the store's own tools read from a variable: first the flag, then that

@@ -14,7 +14,7 @@ use super::origin::Origin;
 use super::process::Process;
 use super::report::{Fault, Findings, Problem, Problems, Warning, WarningKind};
 use super::{
-    Config, Flags, Sources, access, address_options, files, folder, follow, group, hooks,
+    Config, Flags, Sources, access, address_options, files, directory, follow, group, hooks,
     ignored_checks, peers, private_etcd, probe, relations, store,
 };
 
@@ -80,8 +80,8 @@ fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
     let access = access::resolve(reader);
 
     let drafts = group::resolve(reader);
-    let strays = match reader.files {
-        [file] if manage_vip && !reader.flags.has_many_groups() => folder::compare(file, reader),
+    let directory_warnings = match reader.files {
+        [file] if manage_vip && !reader.flags.has_many_groups() => directory::compare(file, reader),
         _ => Vec::new(),
     };
     let long_times = relations::check(reader, &process, &drafts, probe.as_ref());
@@ -132,7 +132,7 @@ fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
         metrics: process.metrics,
         log: process.log,
         warnings: Vec::new(),
-        strays,
+        directory_warnings,
         texts: Arc::new(mem::take(&mut reader.texts)),
         fixed: mem::take(&mut reader.fixed),
         lines,

@@ -62,7 +62,7 @@ fn listen(reader: &mut Reader<'_>) -> Option<SocketAddr> {
     reader.record(None, &LISTEN, Some(&listen));
     let address = listen.value?;
     if !address.ip().is_loopback() {
-        let (written, caution) = (listen.with_value(address), WarningKind::ListensBeyond);
+        let (written, caution) = (listen.with_value(address), WarningKind::ListensOnNetwork);
         reader.findings.warning(LISTEN.name, &written, caution);
     }
     Some(address)

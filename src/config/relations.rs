@@ -18,7 +18,7 @@ use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
-use super::session::{LEAST_WITHOUT_VOTERS, MAX_TTL, MIN_TTL};
+use super::session::{MIN_LOCK_DELAY_WITHOUT_VOTERS, MAX_TTL, MIN_TTL};
 use super::{CheckMode, KernelLease, Probe, ProbeTarget};
 
 /// With a shorter TTL, a busy agent or host would be mistaken for a dead daemon.
@@ -30,7 +30,7 @@ const MIN_LOCK_DELAY_MANAGED: Duration = Duration::from_millis(250);
 
 /// A warning is given if the trigger keys have more than this many distinct parent prefixes. Each
 /// prefix needs two blocking queries, and a Consul agent accepts 200.
-const MANY_FOLDERS: usize = 8;
+const MANY_KEY_PREFIXES: usize = 8;
 
 /// Runs all cross-checks. Returns longer default timeouts if the number of groups or IPv6 VIPs
 /// requires them.
@@ -48,7 +48,7 @@ pub(super) fn check(
     }
     let least_lock_delay = match lease.map(|lease| lease.value) {
         _ if !manage_vip => Duration::ZERO,
-        Some(KernelLease::Off) => LEAST_WITHOUT_VOTERS,
+        Some(KernelLease::Off) => MIN_LOCK_DELAY_WITHOUT_VOTERS,
         Some(KernelLease::Auto) | None => MIN_LOCK_DELAY_MANAGED,
     };
     let by_kernel = lease.is_some_and(|lease| lease.value == KernelLease::Auto);
@@ -56,7 +56,7 @@ pub(super) fn check(
     for group in groups {
         check_session(store, least_lock_delay, group, findings);
         check_liveness(by_kernel, group, findings);
-        check_check(process, group, &mut earlier, findings);
+        check_consul_check(process, group, &mut earlier, findings);
         check_unique(group, &mut earlier, findings);
     }
     if let Some(probe) = probe.filter(|_| manage_vip) {
@@ -65,7 +65,7 @@ pub(super) fn check(
     if store == StoreKind::Etcd {
         check_lock_keys(groups, &earlier, findings);
     }
-    check_folders(groups, findings);
+    check_key_prefixes(groups, findings);
     let ipv6 = earlier.addresses.keys().filter(|address| address.is_ipv6());
     let ipv6 = if manage_vip { ipv6.count() } else { 0 };
     check_counts(store, groups.len(), ipv6, findings).filter(|_| manage_vip)
@@ -117,12 +117,12 @@ fn check_session(store: StoreKind, least: Duration, group: &Draft<'_>, findings:
         StoreKind::Consul => of_consul,
         StoreKind::Etcd => Fault::OutOfRange { range },
     };
-    if let Some(ttl) = &group.terms.ttl
+    if let Some(ttl) = &group.session_options.ttl
         && !(MIN_TTL..=MAX_TTL).contains(&ttl.value.duration)
     {
         findings.problem(TTL.name, ttl, out_of_range(Fault::Ttl, "10s to 24h"));
     }
-    if let Some(lock_delay) = &group.terms.lock_delay {
+    if let Some(lock_delay) = &group.session_options.lock_delay {
         if lock_delay.value.duration > MAX_LOCK_DELAY {
             let fault = out_of_range(Fault::LockDelay, "60s or less");
             findings.problem(LOCK_DELAY.name, lock_delay, fault);
@@ -135,14 +135,14 @@ fn check_session(store: StoreKind, least: Duration, group: &Draft<'_>, findings:
 /// Validates `liveness-ttl` against the session's TTL and the lock-delay. `by_kernel` is whether
 /// the kernel removes a dead daemon's VIP.
 fn check_liveness(by_kernel: bool, draft: &Draft<'_>, findings: &mut Findings) {
-    let (Some(liveness), Some(group)) = (&draft.terms.liveness_ttl, &draft.group) else {
+    let (Some(liveness), Some(group)) = (&draft.session_options.liveness_ttl, &draft.group) else {
         return;
     };
     let Some(value) = group.liveness_ttl else {
         return;
     };
     let (ttl, lock_delay) = (group.session.ttl, group.session.lock_delay);
-    let least = lease::LeaseTerms::managed(lock_delay, ttl).least_liveness_ttl();
+    let least = lease::LeaseParams::managed(lock_delay, ttl).least_liveness_ttl();
     if value < MIN_LIVENESS_TTL {
         findings.problem(LIVENESS_TTL.name, liveness, Fault::LivenessTtl);
     } else if by_kernel && value < least {
@@ -159,7 +159,7 @@ fn check_liveness(by_kernel: bool, draft: &Draft<'_>, findings: &mut Findings) {
 /// With `check-mode: watch`, a process can watch only one check, so different IDs are an error.
 /// With `session`, Consul binds a check to each session, and different IDs only cause a warning:
 /// the daemon then does not detect maintenance mode on the services that own the checks.
-fn check_check<'a>(
+fn check_consul_check<'a>(
     process: &Process,
     group: &'a Draft<'_>,
     earlier: &mut Earlier<'a>,
@@ -167,7 +167,7 @@ fn check_check<'a>(
 ) {
     let mode = process.check_mode.as_ref();
     let watched = mode.filter(|mode| mode.value == CheckMode::Watch);
-    let Some(check_id) = &group.terms.check_id else {
+    let Some(check_id) = &group.session_options.check_id else {
         if let Some(mode) = watched {
             let written = mode.with_value(mode.value.name());
             findings.problem(CHECK_MODE.name, &written, Fault::NothingToWatch);
@@ -241,12 +241,12 @@ fn check_probe(probe: &Sourced<Probe>, groups: &Earlier<'_>, findings: &mut Find
     }
 }
 
-fn check_folders(groups: &[Draft<'_>], findings: &mut Findings) {
+fn check_key_prefixes(groups: &[Draft<'_>], findings: &mut Findings) {
     let keys = groups.iter().filter_map(|group| group.key.as_ref());
     let folders = keys.map(|key| key.value.rsplit_once('/').map_or("", |(folder, _)| folder));
     let folders = folders.collect::<BTreeSet<_>>().len();
-    if folders > MANY_FOLDERS {
-        let caution = WarningKind::ManyFolders { folders };
+    if folders > MANY_KEY_PREFIXES {
+        let caution = WarningKind::ManyKeyPrefixes { folders };
         findings.warning_at("trigger-key", &Origin::Default, caution);
     }
 }

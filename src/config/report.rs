@@ -201,7 +201,7 @@ impl Problems {
             let is_patroni = problem.value.as_deref().map(keyword).as_deref() == Some("patroni");
             matches!(
                 (&problem.kind, is_patroni),
-                (Fault::OfFollower, _) | (Fault::DcsType, true)
+                (Fault::FollowerOnly, _) | (Fault::DcsType, true)
             )
         })
     }

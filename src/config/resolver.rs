@@ -87,18 +87,18 @@ impl Reader<'_> {
             Some(written) => self.parse(option.name, &written, parse)?,
             None => Sourced::default(default),
         };
-        Some(self.note_for_group(option, found))
+        Some(self.record_for_group(option, found))
     }
 
     /// Returns the text of an option that has no default.
     pub(super) fn text(&mut self, option: &OwnOption) -> Option<Written> {
         let written = self.written(option)?;
-        Some(self.note_for_group(option, written))
+        Some(self.record_for_group(option, written))
     }
 
     /// Remembers the origin of a per-group option for the `check-config` output, and returns
     /// `found` unchanged.
-    fn note_for_group<T, W>(&mut self, option: &OwnOption<W>, found: Sourced<T>) -> Sourced<T> {
+    fn record_for_group<T, W>(&mut self, option: &OwnOption<W>, found: Sourced<T>) -> Sourced<T> {
         if let Some(value) = option.scope.group_value {
             let noted = (option.name, found.with_value(value));
             self.group_options.push(noted);
@@ -128,7 +128,7 @@ impl Reader<'_> {
         without: &'static str,
     ) {
         if let Some(value) = value.filter(|value| value.origin != Origin::Default) {
-            let caution = WarningKind::Idle { without };
+            let caution = WarningKind::NoEffect { without };
             self.findings.warning_at(name, &value.origin, caution);
         }
     }

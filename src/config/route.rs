@@ -4,7 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
-use vip_netlink::{PROTOCOL_MARK, Route, RouteOptions, Vip, covers};
+use vip_netlink::{PROTOCOL_ID, Route, RouteOptions, Vip, covers};
 
 use super::address::Draft;
 use super::options::ROUTES;
@@ -93,7 +93,7 @@ fn is_unmarked(route: &Route) -> bool {
         && route
             .options
             .protocol
-            .is_some_and(|protocol| protocol != PROTOCOL_MARK)
+            .is_some_and(|protocol| protocol != PROTOCOL_ID)
 }
 
 /// Returns whether a destination ends in zero, so that it is probably a network with the prefix

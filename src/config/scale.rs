@@ -17,15 +17,15 @@ use super::{Config, Group};
 
 /// The maximum number of groups for which a process handles and replies to every heartbeat from
 /// another host. With more groups, that would be too expensive.
-pub(crate) const MOST_PROMPT_GROUPS: usize = 100;
+pub(crate) const MAX_PROMPT_GROUPS: usize = 100;
 
 /// The maximum number of groups for which vouching (peers extending the leader's lease) stays
 /// enabled. With more, maintaining the voter lists would load the store more than the elections do.
-pub(crate) const MOST_VOUCHING_GROUPS: usize = 2000;
+pub(crate) const MAX_VOUCHING_GROUPS: usize = 2000;
 
 /// The maximum number of groups in a process. Every host lists the keys of all groups, and with
 /// more that would starve the store's other clients.
-pub(crate) const MOST_GROUPS: usize = 10_000;
+pub(crate) const MAX_GROUPS: usize = 10_000;
 
 /// A warning is given if a process has more groups than this.
 pub(crate) const MANY_GROUPS: usize = 2_000;
@@ -59,7 +59,7 @@ impl Config {
 }
 
 fn pacing(groups: usize, may_be_several: bool) -> Pacing {
-    let usual = match (groups > MOST_PROMPT_GROUPS, may_be_several) {
+    let usual = match (groups > MAX_PROMPT_GROUPS, may_be_several) {
         (true, _) => Pacing::LARGE,
         (false, true) => Pacing::SEVERAL,
         (false, false) => Pacing::SINGLE,
@@ -67,7 +67,7 @@ fn pacing(groups: usize, may_be_several: bool) -> Pacing {
     let slots = groups.div_ceil(CONFIRMS_AT_ONCE);
     Pacing {
         confirm_slots: u32::try_from(slots).unwrap_or(u32::MAX).max(1),
-        vouches: groups <= MOST_VOUCHING_GROUPS,
+        vouches: groups <= MAX_VOUCHING_GROUPS,
         ..usual
     }
 }
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn scaling_limits_take_effect_at_expected_numbers_of_groups() {
         let first = |applies: fn(Pacing) -> bool| {
-            (0..=MOST_GROUPS).find(|groups| applies(pacing(*groups, true)))
+            (0..=MAX_GROUPS).find(|groups| applies(pacing(*groups, true)))
         };
         assert_eq!(first(|pacing| pacing.shares_heartbeats), Some(0));
         assert_eq!(first(|pacing| !pacing.allows_short_lease), Some(101));

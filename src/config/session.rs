@@ -41,7 +41,7 @@ const LOCK_DELAY_BEYOND_INTERVAL: Duration = Duration::from_secs(1);
 const LOCK_DELAY_MANAGED: Duration = LOCK_DELAY.syntax.default;
 /// The minimum lock-delay at which the leader can renew its lease in time through the store alone,
 /// without help from peers.
-pub(crate) const LEAST_WITHOUT_VOTERS: Duration = Duration::from_secs(1);
+pub(crate) const MIN_LOCK_DELAY_WITHOUT_VOTERS: Duration = Duration::from_secs(1);
 
 impl Session {
     /// Returns the configured lock-delay, but at least 3 s. It applies whenever fast takeover is
@@ -168,7 +168,7 @@ impl SessionOptions {
         let (lock_delay, is_chosen) = (written.value.duration, written.origin != Origin::Default);
         Some(Session {
             ttl: ttl.value.duration,
-            lock_delay: match is_managed && lock_delay < LEAST_WITHOUT_VOTERS {
+            lock_delay: match is_managed && lock_delay < MIN_LOCK_DELAY_WITHOUT_VOTERS {
                 true => LOCK_DELAY_MANAGED,
                 false => lock_delay,
             },

@@ -72,13 +72,13 @@ fn kind(text: &str) -> Result<StoreKind, Fault> {
 /// `dcs-type`.
 fn of_files(reader: &mut Reader<'_>) -> Option<Sourced<StoreKind>> {
     let mut first: Option<Sourced<StoreKind>> = None;
-    let mut silent = Vec::new();
+    let mut without_type = Vec::new();
     for file in reader.files {
         let Some(written) = file
             .setting(DCS_TYPE.name)
             .and_then(|entry| entry.single_value())
         else {
-            silent.push(file);
+            without_type.push(file);
             continue;
         };
         let Some(store) = reader.parse(DCS_TYPE.name, &written, kind) else {
@@ -94,7 +94,7 @@ fn of_files(reader: &mut Reader<'_>) -> Option<Sourced<StoreKind>> {
             None => first = Some(store),
         }
     }
-    for file in silent {
+    for file in without_type {
         let is_etcd = match &first {
             Some(first) => first.value == StoreKind::Etcd,
             None => may_mean_etcd(reader, file),

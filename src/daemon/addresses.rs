@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use vip_core::election::peer::GroupId;
-use vip_core::election::target::VipOrder;
+use vip_core::election::target::DesiredVipState;
 
 use super::Error;
 use super::reservations::AddressReservation;
@@ -56,7 +56,7 @@ impl GroupAddresses {
     /// `listeners` are the hosts that receive the list of this host's client connections.
     pub(super) fn start(
         self,
-        first: VipOrder,
+        first: DesiredVipState,
         listeners: Option<Listeners>,
         left_out: LeftOut,
         snapshot_tx: &watch::Sender<Snapshot>,
@@ -114,7 +114,7 @@ impl GroupAddresses {
             let task = async move {
                 task::run(&name, kernels, turns, clock, ends, left_out).await;
                 if let Some(fence) = fence {
-                    fence.hand_back(&addresses).await;
+                    fence.untrack(&addresses).await;
                 }
             };
             tasks.spawn_on(task, &shared.runtime);

@@ -79,7 +79,7 @@ impl Reach {
             let ca = named("ca", shown.ca);
             let mut both = ca.iter().chain([&shown.server]);
             shown.at.elapsed() < REMEMBERED
-                && both.all(|certificate| certificate.judge(wording::store(), now).is_none())
+                && both.all(|certificate| certificate.expiry_warning(wording::store(), now).is_none())
         });
         for endpoint in self
             .endpoints
@@ -93,7 +93,7 @@ impl Reach {
             if self.shown.contains_key(&name) {
                 continue;
             }
-            match self.ask(endpoint, &name, timeout).await {
+            match self.check_server(endpoint, &name, timeout).await {
                 Ok(Some(shown)) => drop(self.shown.insert(name, shown)),
                 Ok(None) => checks
                     .unchecked
@@ -113,19 +113,19 @@ impl Reach {
         checks.of_servers = Vec::from_iter(
             shown
                 .clone()
-                .filter_map(|shown| shown.judge(wording::store(), now)),
+                .filter_map(|shown| shown.expiry_warning(wording::store(), now)),
         );
         checks.certificates = files.chain(shown.cloned()).collect();
         checks.reasons.extend(
             checks
                 .certificates
                 .iter()
-                .filter_map(|certificate| certificate.judge(wording::store(), now)),
+                .filter_map(|certificate| certificate.expiry_warning(wording::store(), now)),
         );
         checks
     }
 
-    async fn ask(
+    async fn check_server(
         &self,
         endpoint: &Endpoint,
         name: &str,

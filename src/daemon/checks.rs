@@ -27,11 +27,11 @@ use crate::follow::{Cluster, Source};
 use crate::health::GroupChecks;
 use crate::interfaces::lacks_address;
 use crate::peers::own::has_address;
-use crate::private_etcd::{MAKE_ROOM, lacks_room};
-use crate::status::board::Board;
+use crate::private_etcd::{FREE_DISK_SPACE, is_disk_nearly_full};
+use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
 use crate::status::verdict::links::{Link, Links};
-use crate::status::verdict::patience::Symptoms;
+use crate::status::verdict::repair_delay::ProblemTimers;
 use crate::status::verdict::servers::{ServerFaults, is_refused};
 use crate::status::verdict::{Kind, Reason, State, Verdict};
 use crate::system::vip_manager::VipManagerWatch;
@@ -41,15 +41,15 @@ use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
 /// The interval between checks of other machines. While one of them has a fault, they are checked
-/// as often as this host, every `OWN_PACE`.
-pub(super) const REMOTE_PACE: Duration = Duration::from_secs(15);
-pub(super) const OWN_PACE: Duration = Duration::from_secs(2);
+/// as often as this host, every `LOCAL_CHECK_INTERVAL`.
+pub(super) const REMOTE_CHECK_INTERVAL: Duration = Duration::from_secs(15);
+pub(super) const LOCAL_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Periodically checks the store's servers and the TLS certificates, until the future is dropped.
 pub(super) async fn of_store(
-    board: Board,
+    registry: StatusRegistry,
     store: impl Fn() -> Option<AdminClient>,
     mut newest: watch::Receiver<Reach>,
     follows: bool,
@@ -61,10 +61,10 @@ pub(super) async fn of_store(
     };
     // Delay the first check, so that it does not compete with the startup requests that decide
     // whether this process keeps the VIP.
-    sleep(OWN_PACE).await;
+    sleep(LOCAL_CHECK_INTERVAL).await;
     loop {
         let (began, at, signs, store) =
-            (Instant::now(), clock::now(), signs_of_loss(&board), store());
+            (Instant::now(), clock::now(), signs_of_loss(&registry), store());
         let (mut health, mut found) = tokio::join!(servers(store.as_ref()), reach.check(TIMEOUT));
         let least_pause = memory.least_pause(health.as_ref().ok(), began.elapsed());
         found.reasons.extend(full_disk().await);
@@ -80,11 +80,11 @@ pub(super) async fn of_store(
         let has_fault = tried.values().any(|link| *link != Link::Open)
             || match &health {
                 Err(failure) => failure.kind == FailureKind::Unavailable,
-                Ok(health) => !ServerFaults::of(health, None).all_commit() || health.deaf.len() > 1,
+                Ok(health) => !ServerFaults::of(health, None).all_commit() || health.disconnected.len() > 1,
             };
-        let pace = if has_fault { OWN_PACE } else { REMOTE_PACE };
+        let pace = if has_fault { LOCAL_CHECK_INTERVAL } else { REMOTE_CHECK_INTERVAL };
         let faults = memory.compare(&mut health);
-        board.update_checks(|checks| {
+        registry.update_checks(|checks| {
             checks.at = time_of_day();
             checks.links = memory.confirm(tried, &checks.links);
             if let Ok(health) = &health {
@@ -100,8 +100,8 @@ pub(super) async fn of_store(
         });
         let has_news = || newest.has_changed().unwrap_or_default();
         let until_change = async {
-            while !has_news() && signs == signs_of_loss(&board) {
-                tick(OWN_PACE).await;
+            while !has_news() && signs == signs_of_loss(&registry) {
+                tick(LOCAL_CHECK_INTERVAL).await;
             }
         };
         sleep(least_pause).await;
@@ -115,9 +115,9 @@ pub(super) async fn of_store(
 /// Returns a problem for the verdict if this machine's member of the private etcd is about to run
 /// out of disk space.
 async fn full_disk() -> Option<Reason> {
-    let is_full = wording::store().is_private && spawn_blocking(lacks_room).await.ok()?;
+    let is_full = wording::store().is_private && spawn_blocking(is_disk_nearly_full).await.ok()?;
     let what = "its disk is full or nearly full, and etcd stops when space runs out";
-    is_full.then(|| State::AtRisk.because(Kind::DiskFull, what, MAKE_ROOM))
+    is_full.then(|| State::AtRisk.because(Kind::DiskFull, what, FREE_DISK_SPACE))
 }
 
 /// Results of earlier checks of the store's servers, used to ignore one-off faults.
@@ -125,7 +125,7 @@ async fn full_disk() -> Option<Reason> {
 struct ServerMemory {
     /// The names of the servers that this host has contacted directly, rather than through a Consul
     /// agent.
-    asked: Vec<String>,
+    contacted: Vec<String>,
     /// The faults found by the last check to which the store responded.
     last: ServerFaults,
     last_links: Links,
@@ -156,9 +156,9 @@ impl ServerMemory {
             (self.was_slow, self.spares) = (is_slow, is_slow && is_sure);
         }
         if self.spares {
-            REMOTE_PACE * 2
+            REMOTE_CHECK_INTERVAL * 2
         } else {
-            OWN_PACE
+            LOCAL_CHECK_INTERVAL
         }
     }
 
@@ -181,31 +181,31 @@ impl ServerMemory {
         match health {
             Ok(health) => {
                 let servers = health.servers.voters.iter();
-                let asked = servers.filter(|_| health.disks_unchecked.is_none());
-                self.asked = asked.map(|server| server.name.clone()).collect();
+                let contacted = servers.filter(|_| health.disks_unchecked.is_none());
+                self.contacted = contacted.map(|server| server.name.clone()).collect();
                 let last = std::mem::replace(&mut self.last, ServerFaults::of(health, None));
-                health.slow.retain(|name| last.doubts(name));
+                health.slow.retain(|name| last.has_fault(name));
                 Some(ServerFaults::of(health, None))
             }
             Err(failure) => (!is_refused(failure.kind, &failure.causes))
-                .then(|| ServerFaults::of_silence(self.asked.clone(), failure.message.clone())),
+                .then(|| ServerFaults::all_unreachable(self.contacted.clone(), failure.message.clone())),
         }
     }
 }
 
 /// Returns the parts of the election's state that change when a machine fails or comes back. A
 /// change triggers an early check of the store's servers.
-fn signs_of_loss(board: &Board) -> Option<(Option<usize>, Option<String>, bool)> {
-    let group = first_group(board)?;
+fn signs_of_loss(registry: &StatusRegistry) -> Option<(Option<usize>, Option<String>, bool)> {
+    let group = first_group(registry)?;
     let group = group.borrow();
     let leader = group.leader().map(str::to_owned);
-    Some((group.candidates, leader, group.status.trouble.is_some()))
+    Some((group.candidates, leader, group.status.problem.is_some()))
 }
 
 /// Returns the first group's snapshot. It is representative, because a machine or network failure
 /// affects all groups.
-pub(super) fn first_group(board: &Board) -> Option<watch::Receiver<Snapshot>> {
-    board.groups().borrow().present.first().cloned()
+pub(super) fn first_group(registry: &StatusRegistry) -> Option<watch::Receiver<Snapshot>> {
+    registry.groups().borrow().present.first().cloned()
 }
 
 /// Queries the health of the store's servers. `store` is `None`, and the call fails, if the daemon
@@ -283,7 +283,7 @@ fn only_endpoint(reach: &Reach, health: &StoreHealth) -> Option<Reason> {
 
 /// Periodically queries the REST API of each Patroni member, until the future is dropped.
 pub(super) async fn of_patroni(
-    board: Board,
+    registry: StatusRegistry,
     sources: watch::Receiver<Arc<Source>>,
     mut clusters: watch::Receiver<Arc<Cluster>>,
 ) {
@@ -294,12 +294,12 @@ pub(super) async fn of_patroni(
         let mut answers = patroni.members.values();
         let eligible = answers.clone().filter(|answer| **answer == Ok(true));
         let is_well = eligible.count() > 1 && answers.all(Result::is_ok);
-        board.update_checks(|checks| checks.patroni = Some(patroni));
+        registry.update_checks(|checks| checks.patroni = Some(patroni));
         let differs = |newer: &Arc<Cluster>| {
             (&newer.members, newer.settings, &newer.leader)
                 != (&cluster.members, cluster.settings, &cluster.leader)
         };
-        let pause = if is_well { REMOTE_PACE } else { OWN_PACE };
+        let pause = if is_well { REMOTE_CHECK_INTERVAL } else { LOCAL_CHECK_INTERVAL };
         if let Ok(Err(_)) = timeout(pause, clusters.wait_for(differs)).await {
             return;
         }
@@ -309,22 +309,22 @@ pub(super) async fn of_patroni(
 /// Periodically checks this host, until the future is dropped. If `store` is given, also keeps this
 /// host's reports in the store up to date.
 pub(super) async fn of_host(
-    board: Board,
+    registry: StatusRegistry,
     groups: watch::Receiver<Vec<Arc<Group>>>,
     kernel: Option<Arc<SharedKernel>>,
     store: Option<AdminClient>,
     polled: GroupChecks,
 ) {
-    let (mut findings, mut symptoms) = (board.checks.subscribe(), Symptoms::default());
+    let (mut findings, mut symptoms) = (registry.checks.subscribe(), ProblemTimers::default());
     let mut writes_at = Instant::now();
-    let mut pace = WritePace::default();
+    let mut pace = WriteThrottle::default();
     let (mut stray_vips, mut manager) = (StrayVips::default(), VipManagerWatch::default());
     loop {
         // Track how long each problem has lasted only if this host writes reports. That would take
         // too long with more than 100 groups, and Patroni mode has different problems.
         let lasting = store
             .is_some()
-            .then(|| symptoms.lasting(&verdicts(&board), clock::now()));
+            .then(|| symptoms.persistent_codes(&verdicts(&registry), clock::now()));
         let configured = groups.borrow().clone();
         if configured.iter().any(|group| Manager::of(group).is_some()) {
             let update = spawn_blocking(move || manager.updated(Path::new("/")));
@@ -345,48 +345,48 @@ pub(super) async fn of_host(
             Some((group.name().to_owned(), what))
         };
         let warnings = configured.iter().filter_map(warning).collect();
-        let strays = stray_vips.update(clock::now(), &board, &configured);
-        board.update_checks(|checks| {
+        let strays = stray_vips.update(clock::now(), &registry, &configured);
+        registry.update_checks(|checks| {
             checks.stray_vips = strays;
-            (checks.of_groups, checks.warnings, checks.lasting) = (of_groups, warnings, lasting);
+            (checks.of_groups, checks.warnings, checks.persistent_codes) = (of_groups, warnings, lasting);
         });
         findings.mark_unchanged();
         let began = Instant::now();
         if let Some(store) = store.as_ref().filter(|_| began >= writes_at) {
-            let reports = reports_to_write(&board);
+            let reports = reports_to_write(&registry);
             let writes = !reports.is_empty();
-            let is_refused = write_reports(&board, store, reports).await;
+            let is_refused = write_reports(&registry, store, reports).await;
             if writes {
                 writes_at = began + pace.after(began.elapsed());
             }
             if is_refused {
-                sleep(REMOTE_PACE).await;
+                sleep(REMOTE_CHECK_INTERVAL).await;
             }
         }
         // Wake up early when another check has a new result, because the other hosts are waiting
         // for it.
         tokio::select! {
-            () = tick(OWN_PACE) => {}
+            () = tick(LOCAL_CHECK_INTERVAL) => {}
             Ok(()) = findings.changed(), if store.is_some() => {
-                sleep_until(writes_at.min(Instant::now() + OWN_PACE)).await;
+                sleep_until(writes_at.min(Instant::now() + LOCAL_CHECK_INTERVAL)).await;
             }
         }
     }
 }
 
-fn verdicts(board: &Board) -> Vec<Verdict> {
-    let groups = board.look(None).groups.into_iter();
+fn verdicts(registry: &StatusRegistry) -> Vec<Verdict> {
+    let groups = registry.view(None).groups.into_iter();
     Vec::from_iter(groups.filter_map(|group| group.report(clock::now()).verdict))
 }
 
 /// Rate-limits the writes of host reports. Each write wakes the watches of all hosts, and a slow
 /// store would otherwise cause many writes.
 #[derive(Default)]
-struct WritePace {
+struct WriteThrottle {
     last: Duration,
 }
 
-impl WritePace {
+impl WriteThrottle {
     /// Returns the minimum time from the start of this write, which lasted for `took`, to the start
     /// of the next.
     ///
@@ -398,7 +398,7 @@ impl WritePace {
 }
 
 /// Writes this host's reports to the store. Returns whether the store refused any of the writes.
-async fn write_reports(board: &Board, store: &AdminClient, reports: Reports) -> bool {
+async fn write_reports(registry: &StatusRegistry, store: &AdminClient, reports: Reports) -> bool {
     let mut refusal = None;
     for (host, reports) in reports {
         let borrowed = reports.iter().map(|(group, report)| (&**group, &**report));
@@ -408,7 +408,7 @@ async fn write_reports(board: &Board, store: &AdminClient, reports: Reports) -> 
             .filter(|failure| failure.kind != FailureKind::Unavailable)
             .map(|failure| failure.message));
     }
-    board.update_checks(|checks| checks.refusal.clone_from(&refusal));
+    registry.update_checks(|checks| checks.refusal.clone_from(&refusal));
     refusal.is_some()
 }
 
@@ -451,7 +451,7 @@ fn of_routes(group: &Group, kernel: &SharedKernel) -> Vec<Reason> {
     let reasons = group.routes.iter().filter_map(|(_, route)| {
         let why = kernel
             .netlink
-            .glance(|tables| obstacle(tables, group, route))??;
+            .read_cached(|tables| obstacle(tables, group, route))??;
         let what = format!("it cannot add the route {route}: {why}");
         let remedy = "fix `routes`, or that host's network configuration";
         Some(State::AtRisk.because(Kind::Route, what, remedy))
@@ -463,9 +463,9 @@ fn of_routes(group: &Group, kernel: &SharedKernel) -> Vec<Reason> {
 /// value in those groups.
 type Reports = BTreeMap<String, Vec<(String, Vec<u8>)>>;
 
-fn reports_to_write(board: &Board) -> Reports {
-    let (mut reports, checks) = (Reports::new(), Arc::clone(&board.checks.borrow()));
-    let groups = board.groups().borrow().present.clone();
+fn reports_to_write(registry: &StatusRegistry) -> Reports {
+    let (mut reports, checks) = (Reports::new(), Arc::clone(&registry.checks.borrow()));
+    let groups = registry.groups().borrow().present.clone();
     for group in groups.iter().filter(|_| checks.servers.is_some()) {
         let group = group.borrow();
         if let Some(report) = group.report_to_write(clock::now(), &checks) {
@@ -551,7 +551,7 @@ mod tests {
 
     #[test]
     fn status_reports_are_written_less_often_after_two_slow_writes() {
-        let mut pace = WritePace::default();
+        let mut pace = WriteThrottle::default();
         let took = [5, 2500, 5, 900, 800, 900].map(Duration::from_millis);
         let pauses = took.map(|duration| pace.after(duration).as_millis());
         assert_eq!(pauses, [0, 20, 20, 20, 3200, 3200]);

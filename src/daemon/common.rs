@@ -9,17 +9,17 @@ use vip_base::clock::BootClock;
 use vip_base::lock::lock;
 use vip_core::election::health::Health;
 use vip_core::election::machine::new_addresses::NewAddressCheck;
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::voters::MachineId;
 use vip_core::sharing::{CHANGES, OPERATIONS};
-use vip_store::connection::{Connection, ProvenLock, Published};
+use vip_store::connection::{Connection, LockToConfirm, Published};
 
 use super::addresses::GroupAddresses;
 use super::group_runtime::GroupRuntime;
-use super::host::HostLocks;
+use super::instance_lock::HostLocks;
 use super::peer_network::PeerNetwork;
-use super::plan::{GroupPlan, Host, Scale, session_terms};
+use super::plan::{GroupPlan, Host, Scale, session_settings};
 use super::reservations::{AddressReservation, AddressReservations};
 use super::store::StoreConnection;
 use super::{Error, setup};
@@ -138,7 +138,7 @@ impl ProcessContext {
         let (seen, role) = (snapshot_tx.subscribe(), snapshot_tx.subscribe());
         let memory = match last {
             Some(_) => Some(SessionWriter {
-                file: self.session_file(group, session_terms(&self.config, group))?,
+                file: self.session_file(group, session_settings(&self.config, group))?,
                 disk: self.disk.clone(),
             }),
             None => None,
@@ -154,9 +154,9 @@ impl ProcessContext {
             None => self.health.clone(),
         };
         let settings = plan.binding_settings(contact);
-        let lock = ProvenLock {
+        let lock = LockToConfirm {
             key: group.trigger_key.as_str().into(),
-            proof: Arc::default(),
+            confirmation: Arc::default(),
         };
         Ok(GroupRuntime {
             addresses: GroupAddresses {
@@ -226,10 +226,10 @@ impl ProcessContext {
         plan: GroupPlan,
         last: &LastRecord,
     ) -> Result<(GroupPlan, PreviousSession), Error> {
-        let before = self.judge(&plan.group, last)?;
+        let before = self.classify_session(&plan.group, last)?;
         if matches!(before, PreviousSession::Leftover { .. }) {
             for group in plan.possible_times() {
-                let before = self.judge(&group, last)?;
+                let before = self.classify_session(&group, last)?;
                 if matches!(before, PreviousSession::Adoptable { .. }) {
                     return Ok((plan.with_times(self.host(), group), before));
                 }
@@ -250,9 +250,9 @@ impl ProcessContext {
     }
 
     /// Returns whether this group can adopt the session that the previous process has recorded.
-    fn judge(&self, group: &Group, last: &LastRecord) -> Result<PreviousSession, Error> {
-        let file = self.session_file(group, session_terms(&self.config, group))?;
-        Ok(file.judge(last))
+    fn classify_session(&self, group: &Group, last: &LastRecord) -> Result<PreviousSession, Error> {
+        let file = self.session_file(group, session_settings(&self.config, group))?;
+        Ok(file.classify(last))
     }
 
     fn session_file(&self, group: &Group, terms: String) -> Result<SessionFile, Error> {

@@ -29,7 +29,7 @@ const CONNECTIONS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(5);
 
 /// The timeout for reading a client's request, and for writing the response.
-const PATIENCE: Duration = Duration::from_secs(3);
+const IO_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The maximum length of a request in bytes.
 const MAX_REQUEST: u64 = 256;
@@ -94,13 +94,13 @@ async fn answer(
     }
     let mut request = String::new();
     let mut reader = BufReader::new((&mut stream).take(MAX_REQUEST));
-    timeout(PATIENCE, reader.read_line(&mut request)).await??;
+    timeout(IO_TIMEOUT, reader.read_line(&mut request)).await??;
     match request.as_str() {
         RELOAD | RELOAD_AND_WARN | RELOAD_BY_FORCE => {
             let (tell, told) = oneshot::channel();
             let is_forced = request == RELOAD_BY_FORCE;
             reloads
-                .send(ReloadRequest { is_forced, tell })
+                .send(ReloadRequest { is_forced, reply: tell })
                 .await
                 .map_err(io::Error::other)?;
             let answer = match told.await.map_err(io::Error::other)? {
@@ -123,7 +123,7 @@ async fn send(mut stream: UnixStream, parts: &[&[u8]]) -> io::Result<()> {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     stream.write_u64(length as u64).await?;
     for part in parts {
-        timeout(PATIENCE, stream.write_all(part)).await??;
+        timeout(IO_TIMEOUT, stream.write_all(part)).await??;
     }
     Ok(())
 }

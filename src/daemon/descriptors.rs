@@ -65,8 +65,8 @@ impl OpenFiles {
     /// Computes how many file descriptors `config` needs, and reads this process's hard limit.
     pub(crate) fn of(config: &Config) -> Self {
         let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(RLIM_INFINITY, |(_, hard)| hard);
-        let mut files = Self::new(config.groups.len(), config.hooks.are_there(), limit);
-        if config.hooks.are_there() && config.keeps_privileges {
+        let mut files = Self::new(config.groups.len(), config.hooks.has_any(), limit);
+        if config.hooks.has_any() && config.keeps_privileges {
             files.needed += files.groups * OF_A_GUARD;
         }
         files

@@ -20,11 +20,11 @@ use super::history::HistoryWriter;
 use super::peer_network::PeerNetwork;
 use super::plan::Scale;
 use super::services::Services;
-use super::shutdown::{Order, Shutdown};
+use super::shutdown::{ShutdownAction, Shutdown};
 use super::store::{self, StoreConnection};
 use super::supervisor::FailurePolicy;
 use super::threads::{self, WorkerThreads};
-use super::{Error, checks, enrol, group_runtime, held, moves, setup, words};
+use super::{Error, checks, enrol, group_runtime, vip_records, moves, setup, host_reasons};
 use crate::config::{Config, Group, KernelLease};
 use crate::peers::own;
 use crate::status::socket::StatusSocket;
@@ -67,7 +67,7 @@ pub(super) async fn supervise(
     let writing = services.tasks.spawn(Arc::clone(&history).run());
     let ((reach_tx, reach), admin) = (watch::channel(Reach::of(&config)), store.admin());
     store.spawn(checks::of_store(
-        services.board.clone(),
+        services.registry.clone(),
         move || Some(admin.clone()),
         reach,
         false,
@@ -111,7 +111,7 @@ pub(super) async fn supervise(
             wording::store().health_checks
         );
     }
-    systemd.tell(&Notification::Ready);
+    systemd.send_notification(&Notification::Ready);
 
     let Some(ended) = run_groups(&mut groups, newest, &history, &mut shutdown).await else {
         shutdown.settle().await;
@@ -155,7 +155,7 @@ fn context(
         histories: Arc::default(),
         reservations: services.reservations.clone(),
         presence: services.presence.clone(),
-        socket: StatusSocket::new(services.board.clone()),
+        socket: StatusSocket::new(services.registry.clone()),
         scale: Mutex::new(Scale::of(config, &config.groups)),
         lock_delay_warning: Once::new(),
         turns: Arc::new(Semaphore::new(HANDOVERS)),
@@ -180,7 +180,7 @@ fn start_peer_network(
     }
     if let Some(checks) = peers.checks() {
         let (groups, health) = (settings.groups.subscribe(), settings.health.subscribe());
-        tasks.spawn(checks.run(services.board.clone(), groups, health));
+        tasks.spawn(checks.run(services.registry.clone(), groups, health));
     }
 }
 
@@ -188,7 +188,7 @@ fn start_peer_network(
 fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large: bool) {
     let Services {
         tasks,
-        board,
+        registry: board,
         settings,
         ..
     } = services;
@@ -202,7 +202,7 @@ fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large:
     }
     if common.config.manage_vip {
         let has_machine_file = settings.has_machine_file.subscribe();
-        tasks.spawn(held::run(
+        tasks.spawn(vip_records::run(
             board.clone(),
             store.admin(),
             is_large,
@@ -216,7 +216,7 @@ fn start_store_tasks(services: &mut Services, common: &ProcessContext, is_large:
         settings.reclaim_after.subscribe(),
         settings.spread.subscribe(),
     ));
-    tasks.spawn(words::run(board.words(), store.admin()));
+    tasks.spawn(host_reasons::run(board.host_reasons(), store.admin()));
 }
 
 /// Starts, restarts and stops groups until all have stopped, and returns the error, if any, that
@@ -245,9 +245,9 @@ async fn run_groups(
                 history.groups.store(wanted.len(), Ordering::Relaxed);
                 ended = groups.take(&wanted).await;
             }
-            order = shutdown.next_order() => match order {
-                Order::Stop => shutdown.begin(groups.stop()),
-                Order::LeaveAtOnce => return None,
+            order = shutdown.next_action() => match order {
+                ShutdownAction::Stop => shutdown.begin(groups.stop()),
+                ShutdownAction::LeaveAtOnce => return None,
             },
         }
         if ended.is_err() && !shutdown.has_begun() {

@@ -10,9 +10,9 @@ use vip_base::clock::tick;
 use vip_store::admin::Admin;
 
 use crate::status::Role;
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 
-pub(super) const PACE: Duration = Duration::from_secs(1);
+pub(super) const ENROL_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause after a failed write. The failure is logged only at debug level, because the election
@@ -20,10 +20,10 @@ pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// Registers new hosts until the future is dropped.
-pub(super) async fn run(board: Board, store: impl Admin) {
+pub(super) async fn run(registry: StatusRegistry, store: impl Admin) {
     loop {
-        tick(PACE).await;
-        for (host, groups) in new_hosts(&board) {
+        tick(ENROL_INTERVAL).await;
+        for (host, groups) in new_hosts(&registry) {
             let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
             if let Err(error) = store.enrol(&groups, &host, CALL_TIMEOUT).await {
                 debug!(
@@ -40,9 +40,9 @@ pub(super) async fn run(board: Board, store: impl Admin) {
 
 /// Returns the unregistered hosts, each with those of its groups that this host leads. Only a
 /// leader can be sure that the trigger key does not belong to another program.
-fn new_hosts(board: &Board) -> BTreeMap<String, Vec<String>> {
+fn new_hosts(registry: &StatusRegistry) -> BTreeMap<String, Vec<String>> {
     let mut hosts: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for group in &board.groups().borrow().present {
+    for group in &registry.groups().borrow().present {
         let group = group.borrow();
         for host in group
             .roster

@@ -25,7 +25,7 @@ use super::stop::Stop;
 use super::threads::WorkerThreads;
 use super::{Error, checks, setup, store};
 use crate::config::{Config, Follow, Group, Hooks, KernelLease};
-use crate::follow::answers::Answers;
+use crate::follow::reachability::Answers;
 use crate::follow::memory::Memory;
 use crate::follow::network::Network;
 use crate::follow::peers::Peers;
@@ -36,7 +36,7 @@ use crate::logging::code;
 use crate::peers::own;
 use crate::runtime::follower::FollowerFile;
 use crate::status::Role;
-use crate::status::board::GroupSnapshots;
+use crate::status::registry::GroupSnapshots;
 use crate::status::snapshot::{About, Snapshot};
 use crate::status::socket::StatusSocket;
 use crate::status::takeover::Obstacles;
@@ -59,8 +59,8 @@ pub(super) async fn supervise(
     services
         .snapshots
         .send_replace(GroupSnapshots { present, gone });
-    let (directory, board) = (services.directory.clone(), services.board.clone());
-    let _ownership = Ownership::take(&directory, &StatusSocket::new(board), &name)?;
+    let (directory, registry) = (services.directory.clone(), services.registry.clone());
+    let _ownership = Ownership::take(&directory, &StatusSocket::new(registry), &name)?;
     let mut reservation = services.reservations.wait(&group.addresses()).await;
     if let Some(presence) = &services.presence {
         reservation.hold(presence, &group, &config.access).await?;
@@ -85,7 +85,7 @@ pub(super) async fn supervise(
     let peers = open_peers(&config, id, &source, kernel.as_deref())?;
 
     let (hooks, mut hooked) = (services.settings.hooks.subscribe(), JoinSet::new());
-    let telling = hooks::tell(hooks.clone(), snapshot.clone(), FirstReport::TheBeginning);
+    let telling = hooks::run_hooks(hooks.clone(), snapshot.clone(), FirstReport::TheBeginning);
     hooked.spawn(telling);
     let health = start_probe(&mut services, name);
     services.open_control().await;
@@ -118,8 +118,8 @@ pub(super) async fn supervise(
         directory,
         reservation,
     };
-    let (order, listeners) = (machine.vip_order(), peers.as_ref().map(Peers::listeners));
-    let (addresses, link) = addresses.start(order, listeners, LeftOut::default(), &snapshot_tx);
+    let (desired, listeners) = (machine.desired_vip_state(), peers.as_ref().map(Peers::listeners));
+    let (addresses, link) = addresses.start(desired, listeners, LeftOut::default(), &snapshot_tx);
     let (stop_tx, stop) = oneshot::channel();
     let world = driver::Environment {
         source: sources,
@@ -207,12 +207,12 @@ impl ClusterWatch {
     /// endpoints and TLS settings through the returned sender.
     fn start_checks(&self, services: &mut Services, config: &Config) -> watch::Sender<Reach> {
         let (reach_tx, reach) = watch::channel(Reach::of(config));
-        let (board, sources) = (&services.board, self.source_tx.subscribe());
-        let patroni = checks::of_patroni(board.clone(), sources.clone(), self.cluster.clone());
+        let (registry, sources) = (&services.registry, self.source_tx.subscribe());
+        let patroni = checks::of_patroni(registry.clone(), sources.clone(), self.cluster.clone());
         let store = move || sources.borrow().store().cloned();
         services
             .tasks
-            .spawn(checks::of_store(board.clone(), store, reach, true));
+            .spawn(checks::of_store(registry.clone(), store, reach, true));
         services.tasks.spawn(patroni);
         services.start_checks(config, None, health::GroupChecks::default());
         reach_tx
@@ -253,7 +253,7 @@ fn abilities(
     let has_fence = kernel.is_some_and(|kernel| kernel.fence.is_some());
     Abilities {
         may_be_short: has_fence && knows_peers && !group.session.chose_lock_delay,
-        asks_network: kernel.is_some_and(|kernel| kernel.options.asks_hosts),
+        probes_network: kernel.is_some_and(|kernel| kernel.options.probes_hosts),
         was_holder,
     }
 }
@@ -274,7 +274,7 @@ async fn report_ready(systemd: Systemd, mut snapshot: watch::Receiver<Snapshot>,
         snapshot.wait_for(|snapshot| snapshot.role != Role::Joining),
     )
     .await;
-    systemd.tell(&Notification::Ready);
+    systemd.send_notification(&Notification::Ready);
 }
 
 /// Runs the follower until a signal comes, then stops it through `stop_tx` and waits for its end.
@@ -286,13 +286,13 @@ async fn run_until_stopped(
 ) -> Result<(), Error> {
     tokio::select! {
         ended = &mut running => return ended.and(Err(crashed())),
-        _ = shutdown.next_order() => {}
+        _ = shutdown.next_action() => {}
     }
     shutdown.begin(Stop::of(1, hooks.borrow().timeout, Duration::ZERO));
     let _ = stop_tx.send(());
     tokio::select! {
         ended = running => ended?,
-        _ = shutdown.next_order() => {
+        _ = shutdown.next_action() => {
             shutdown.settle().await;
             return Err(Error::FollowerLeftAtOnce);
         }

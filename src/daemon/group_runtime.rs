@@ -13,10 +13,10 @@ use vip_core::election::candidate::Contact;
 use vip_core::election::health::Health;
 use vip_core::election::machine::new_addresses::NewAddressCheck;
 use vip_core::election::machine::{Options, Params};
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::election::status::Outcome;
-use vip_core::vip::others::OtherMachines;
-use vip_store::connection::ProvenLock;
+use vip_core::vip::other_machines::OtherMachines;
+use vip_store::connection::LockToConfirm;
 use vip_store::session_name::session_name;
 
 use super::Error;
@@ -61,7 +61,7 @@ pub(super) struct GroupRuntime {
     pub(super) turns: Arc<Semaphore>,
     /// Holds the result of an early read of the group's lock, which may be made before the group
     /// starts to run.
-    pub(super) lock: ProvenLock,
+    pub(super) lock: LockToConfirm,
 }
 
 impl GroupRuntime {
@@ -82,18 +82,18 @@ impl GroupRuntime {
             ..plan.options
         };
         let params = Params {
-            terms: plan.terms,
+            lease_params: plan.terms,
             session_name: session_name(&name, &group.trigger_value, self.process, seed),
             group: group_id(&name),
             value: group.trigger_value.clone(),
             options,
             pacing: plan.pacing,
-            words: &wording::store().core,
+            nouns: &wording::store().core,
             previous_session: self.previous_session,
-            proven: self.lock.proof.get().cloned(),
+            confirmed_lock: self.lock.confirmation.get().cloned(),
         };
         let listeners = peers.as_ref().map(GroupPeers::audience);
-        let asks = params.options.asks_before_adding;
+        let asks = params.options.probes_before_adding;
         let others = Arc::new(Mutex::new(OtherMachines::new(group.addresses(), asks)));
         snapshot_tx.send_if_modified(|snapshot| {
             snapshot.others = Arc::clone(&others);
@@ -112,9 +112,9 @@ impl GroupRuntime {
         let left_out = LeftOut {
             others: Arc::clone(&probes.others),
             marks_changed: Arc::clone(&probes.marks_changed),
-            duplicates: probes.duplicate_watch(params.terms.lock_delay()),
+            duplicates: probes.duplicate_watch(params.lease_params.lock_delay()),
         };
-        let (addresses, order) = (self.addresses, params.first_order());
+        let (addresses, order) = (self.addresses, params.first_desired_state());
         let (addresses, link) = addresses.start(order, listeners, left_out, &snapshot_tx);
         let world = Environment {
             store: Arc::new(self.store),
@@ -139,7 +139,7 @@ impl GroupRuntime {
                 );
                 Ok(())
             }
-            Outcome::NotALock(found) => Err(Error::NotALock(wording::aimed(&found.message))),
+            Outcome::NotALock(found) => Err(Error::NotALock(wording::with_current_endpoints(&found.message))),
         })
     }
 }

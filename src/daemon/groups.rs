@@ -10,7 +10,7 @@ use tokio::task::{JoinSet, consume_budget};
 use tokio::time::timeout;
 use tracing::{info, warn};
 use vip_base::clock;
-use vip_store::connection::{Connection, ProvenLock};
+use vip_store::connection::{Connection, LockToConfirm};
 
 use super::common::ProcessContext;
 use super::stop::Stop;
@@ -20,7 +20,7 @@ use super::{Error, stop};
 use crate::config::{Group, Hooks};
 use crate::hooks::{self, FirstReport};
 use crate::status::Role;
-use crate::status::board::GroupSnapshots;
+use crate::status::registry::GroupSnapshots;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
 
@@ -30,7 +30,7 @@ const FIRST_SESSION: Duration = Duration::from_millis(500);
 
 /// The maximum number of concurrent lock reads at startup. Each needs its own connection, and
 /// groups are prepared faster than Consul responds.
-const LOOKS: usize = 6;
+const MAX_LOCK_READS: usize = 6;
 
 /// The groups of this process.
 pub(super) struct Groups {
@@ -44,8 +44,8 @@ pub(super) struct Groups {
     snapshots: watch::Sender<GroupSnapshots>,
     /// The summed metric counters of groups that have been removed.
     gone: Arc<Totals>,
-    /// Limits the number of concurrent lock reads to [`LOOKS`].
-    looks: Arc<Semaphore>,
+    /// Limits the number of concurrent lock reads to [`MAX_LOCK_READS`].
+    lock_reads: Arc<Semaphore>,
     /// Whether the groups of the initial configuration have yet to be prepared.
     is_starting: bool,
     /// Whether all groups were asked to stop.
@@ -77,7 +77,7 @@ impl Groups {
             hooks: JoinSet::new(),
             snapshots,
             gone: Arc::default(),
-            looks: Arc::new(Semaphore::new(LOOKS)),
+            lock_reads: Arc::new(Semaphore::new(MAX_LOCK_READS)),
             is_starting: true,
             is_stopping: false,
         }
@@ -113,7 +113,7 @@ impl Groups {
         }
         // Start the hook tasks of existing groups, in case this reload has added the first hooks.
         for handle in &mut self.groups {
-            handle.tell(&self.common.hooks, &mut self.hooks, FirstReport::NowOn);
+            handle.start_hooks(&self.common.hooks, &mut self.hooks, FirstReport::NowOn);
         }
         self.publish();
         prepared?;
@@ -140,13 +140,13 @@ impl Groups {
     async fn prepare(&mut self, new: &mut [GroupSupervisor]) -> Result<(), Error> {
         let is_starting = std::mem::take(&mut self.is_starting);
         let mut taken = Vec::new();
-        for some in new.chunks_mut(StoreConnection::LOCKS_PER_PROOF) {
+        for some in new.chunks_mut(StoreConnection::LOCKS_PER_CONFIRMATION) {
             let mut locks = Vec::new();
             for supervisor in some {
                 taken.extend(supervisor.prepare().await?);
                 locks.extend(supervisor.lock());
             }
-            self.look_at(locks);
+            self.read_locks(locks);
         }
         let is_second = is_starting && taken.len() == new.len();
         taken
@@ -171,16 +171,16 @@ impl Groups {
 
     /// Reads `locks` in the background while the remaining groups are being prepared. Does nothing
     /// in a process with few groups, where they start soon enough to read their own locks.
-    fn look_at(&self, locks: Vec<ProvenLock>) {
+    fn read_locks(&self, locks: Vec<LockToConfirm>) {
         if !self.common.pacing().staggers_start {
             return;
         }
-        let (store, looks) = (self.common.store.clone(), Arc::clone(&self.looks));
+        let (store, lock_reads) = (self.common.store.clone(), Arc::clone(&self.lock_reads));
         self.common.store.spawn(async move {
-            let _turn = looks.acquire().await;
+            let _turn = lock_reads.acquire().await;
             // Skip the read if all of these groups have started by now: they have dropped their
             // references, and read their locks themselves.
-            if locks.iter().any(|lock| Arc::strong_count(&lock.proof) > 1) {
+            if locks.iter().any(|lock| Arc::strong_count(&lock.confirmation) > 1) {
                 store.prove_abandoned(&locks).await;
             }
         });
@@ -272,7 +272,7 @@ impl Groups {
             snapshot: seen,
             has_hooks: false,
         };
-        handle.tell(&common.hooks, &mut self.hooks, FirstReport::TheBeginning);
+        handle.start_hooks(&common.hooks, &mut self.hooks, FirstReport::TheBeginning);
         self.groups.push(handle);
         GroupSupervisor::new(common, plan, newest, snapshot_tx, self.failing)
     }
@@ -296,16 +296,16 @@ impl Groups {
 impl GroupHandle {
     /// Starts a task for the hooks of this group, if hooks are configured and it has no such task
     /// yet.
-    fn tell(&mut self, hooks: &watch::Receiver<Hooks>, tasks: &mut JoinSet<()>, from: FirstReport) {
-        if !self.has_hooks && hooks.borrow().are_there() {
-            tasks.spawn(hooks::tell(hooks.clone(), self.snapshot.clone(), from));
+    fn start_hooks(&mut self, hooks: &watch::Receiver<Hooks>, tasks: &mut JoinSet<()>, from: FirstReport) {
+        if !self.has_hooks && hooks.borrow().has_any() {
+            tasks.spawn(hooks::run_hooks(hooks.clone(), self.snapshot.clone(), from));
             self.has_hooks = true;
         }
     }
 
     fn wants(&self, group: &Arc<Group>) {
         let before = self.wanted.borrow().clone();
-        let changes = before.map(|before| before.starts_over_for(group));
+        let changes = before.map(|before| before.changes_needing_restart(group));
         match changes {
             Some(changes) if changes.is_empty() => return,
             Some(changes) => {

@@ -52,7 +52,7 @@ impl HistoryWriter {
     }
 
     async fn keep_writing(&self) {
-        let news = &self.histories.has_news;
+        let news = &self.histories.has_unwritten;
         loop {
             news.notified().await;
             let groups = u32::try_from(self.groups.load(Ordering::Relaxed)).unwrap_or_default();

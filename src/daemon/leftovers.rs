@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use tracing::info;
 use vip_base::clock::tick;
 
-use super::checks::OWN_PACE;
-use super::host::HostLocks;
+use super::checks::LOCAL_CHECK_INTERVAL;
+use super::instance_lock::HostLocks;
 use super::reservations::AddressReservations;
 use crate::vip::fence::leftovers;
 use crate::vip::shared_kernel::SharedKernel;
@@ -48,7 +48,7 @@ async fn unmute(
         if left.is_empty() {
             return;
         }
-        tick(OWN_PACE).await;
+        tick(LOCAL_CHECK_INTERVAL).await;
         for &address in &left {
             // Check that the VIP is gone before locking it, too. Otherwise our lock could block the
             // start of a daemon that is about to adopt the VIP.
@@ -59,7 +59,7 @@ async fn unmute(
                 && fence.mutes(address)
             {
                 fence.unmute(address).await;
-                fence.hand_back(&[address]).await;
+                fence.untrack(&[address]).await;
                 info!(%address, "unmuted an address that an earlier vip-elector process had left \
                     in the nftables fence");
             }
@@ -70,6 +70,6 @@ async fn unmute(
 async fn is_gone(kernel: &SharedKernel, address: IpAddr) -> bool {
     let looked = kernel
         .netlink
-        .look(|tables| leftovers::is_gone(tables, address));
+        .read_fresh(|tables| leftovers::is_gone(tables, address));
     looked.await.unwrap_or(false)
 }

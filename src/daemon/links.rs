@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use vip_netlink::connections::retransmissions;
 use vip_store::servers::{Server, StoreHealth};
 
-use super::knock::knock;
+use super::port_probe::probe_port;
 use crate::interfaces::tcp_socket;
 use crate::status::verdict::links::{Link, Links};
 
@@ -48,7 +48,7 @@ async fn try_one(health: &StoreHealth, other: &Server, stuck: &[IpAddr]) -> Opti
         .filter(|_| !other.addresses.is_empty())?;
     let knocks = other.addresses.iter().map(|address| {
         let peer = SocketAddr::new(*address, port);
-        knock(peer, move || tcp_socket(peer, |_| None))
+        probe_port(peer, move || tcp_socket(peer, |_| None))
     });
     let is_open = join_all(knocks).await.contains(&Ok(()));
     let is_stuck = other

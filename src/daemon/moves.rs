@@ -11,31 +11,31 @@ use vip_core::election::balance::Move;
 use vip_core::election::moves::{Balancer, Reclaim, Standing};
 use vip_store::admin::Admin;
 
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
 
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Requests switchovers as they become due, until the future is dropped.
 pub(super) async fn run(
-    board: Board,
+    registry: StatusRegistry,
     store: impl Admin,
     reclaim_after: watch::Receiver<Option<Duration>>,
     spreads: watch::Receiver<bool>,
 ) {
     let (mut reclaim, mut balancer) = (Reclaim::default(), Balancer::default());
     loop {
-        clock::tick(LOOK_INTERVAL).await;
+        clock::tick(CHECK_INTERVAL).await;
         let (now, after, spreads) = (clock::now(), *reclaim_after.borrow(), *spreads.borrow());
         let groups = match after.is_some() || spreads {
-            true => board.collect(|group| [standing(group)]),
+            true => registry.collect(|group| [standing(group)]),
             false => Vec::new(),
         };
         for Standing { group, own, .. } in reclaim.due(now, after, &groups) {
             let by = format!("reclaim-after on {own}");
             match store
-                .ask_for_switchover(group, Some(own), &by, CALL_TIMEOUT)
+                .request_switchover(group, Some(own), &by, CALL_TIMEOUT)
                 .await
             {
                 Ok(_) => info!(
@@ -57,7 +57,7 @@ pub(super) async fn run(
             );
             let by = format!("spread on {from}");
             if let Err(error) = store
-                .ask_for_switchover(&group, Some(&to), &by, CALL_TIMEOUT)
+                .request_switchover(&group, Some(&to), &by, CALL_TIMEOUT)
                 .await
             {
                 debug!(group, error = error.message, "cannot request the handover");

@@ -10,22 +10,22 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use vip_base::clock::tick;
 use vip_base::lock::lock;
-use vip_core::election::machine::WATCH_DELAY_AFTER_NEWS;
+use vip_core::election::machine::WATCH_DELAY_AFTER_CHANGE;
 use vip_core::election::peer::Neighbours;
 use vip_core::vip::leader_watch::Answerer;
 use vip_netlink::{Netlink, Tables};
 
 use self::firewall::Suspicion;
-use super::checks::{OWN_PACE, first_group};
-use super::knock::ANSWER_TIMEOUT;
+use super::checks::{LOCAL_CHECK_INTERVAL, first_group};
+use super::port_probe::ANSWER_TIMEOUT;
 use crate::config::{Group, Vip};
 use crate::health::Sources;
 use crate::status::Role;
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
 use crate::status::verdict::network::NetworkReport;
-use crate::vip::answer_monitor::AnswerMonitor;
-use crate::vip::ask::source;
+use crate::vip::reachability_monitor::AnswerMonitor;
+use crate::vip::probing::source;
 use crate::vip::reach::Reach;
 
 /// The maximum number of MAC addresses in a host's report.
@@ -66,7 +66,7 @@ impl NetworkChecks {
     /// Runs the network checks periodically, until the future is dropped.
     pub(super) async fn run(
         self,
-        board: Board,
+        registry: StatusRegistry,
         groups: watch::Receiver<Vec<Arc<Group>>>,
         health: watch::Receiver<Sources>,
     ) {
@@ -74,7 +74,7 @@ impl NetworkChecks {
         // unresponsive neighbours, so a dead switch port would soon look like an empty network.
         let mut inhabited = BTreeSet::new();
         let mut suspicions = BTreeMap::<String, Suspicion>::new();
-        board.update_checks(|checks| checks.network = Some(Arc::default()));
+        registry.update_checks(|checks| checks.network = Some(Arc::default()));
         let mut awaits_answer = true;
         let (mut roles, mut looked_at) = (None, Instant::now());
         loop {
@@ -85,29 +85,29 @@ impl NetworkChecks {
             // Check early after a role change and after the first reply from the leader's VIP,
             // because every host's verdict waits for these results.
             tokio::select! {
-                () = tick(OWN_PACE) => {}
+                () = tick(LOCAL_CHECK_INTERVAL) => {}
                 // Pause briefly, so that our report does not compete with the handover for the
                 // store. With a longer pause, a `status` right after a `switchover` would see
                 // outdated reports.
-                Some(()) = change_of_roles(&board, roles.as_ref()) => sleep(WATCH_DELAY_AFTER_NEWS).await,
+                Some(()) = change_of_roles(&registry, roles.as_ref()) => sleep(WATCH_DELAY_AFTER_CHANGE).await,
                 Some(()) = first_answer, if awaits_answer => {}
             }
-            roles = first_group(&board).map(|group| roles_in(&group.borrow()));
+            roles = first_group(&registry).map(|group| roles_in(&group.borrow()));
             let since_last = std::mem::replace(&mut looked_at, Instant::now()).elapsed();
             let health_port = health
                 .borrow()
                 .probe
                 .as_ref()
                 .and_then(|probe| firewall::port_of(&probe.what));
-            let all = self.known(&board, &groups.borrow(), health_port);
+            let all = self.known(&registry, &groups.borrow(), health_port);
             let services = all
                 .iter()
                 .flat_map(|known| firewall::services(&known.own, &known.others));
-            let knocking = firewall::knock_at_all(services.collect());
+            let knocking = firewall::probe_ports(services.collect());
             let (neighbours, knocks) = tokio::join!(self.neighbours(&all), knocking);
             let answered = all
                 .iter()
-                .filter(|known| known.own.answered_by != Answerer::Nobody);
+                .filter(|known| known.own.answered_by != Answerer::NoMachine);
             let answered = BTreeSet::from_iter(answered.map(Known::interface));
             let mut reports = BTreeMap::new();
             for known in &all {
@@ -119,7 +119,7 @@ impl NetworkChecks {
                     && known.others.values().all(|other| other.awaits_answer);
                 own.reaches_neighbour = found.and_then(|found| match found {
                     Neighbours::Others(_) | Neighbours::LeaderHost => Some(true),
-                    Neighbours::Nobody => (!own.macs.is_empty()).then_some(false),
+                    Neighbours::NoReplies => (!own.macs.is_empty()).then_some(false),
                     Neighbours::Alone => misses_standbys.then_some(false),
                 });
                 let is_asked_for = known.leads && !known.needs_neighbour();
@@ -139,11 +139,11 @@ impl NetworkChecks {
             }
             awaits_answer = reports.values().all(|report| report.awaits_answer);
             suspicions.retain(|group, _| reports.contains_key(group));
-            board.update_checks(|checks| checks.network = Some(Arc::new(reports)));
+            registry.update_checks(|checks| checks.network = Some(Arc::new(reports)));
         }
     }
 
-    fn known(&self, board: &Board, groups: &[Arc<Group>], health_port: Option<u16>) -> Vec<Known> {
+    fn known(&self, registry: &StatusRegistry, groups: &[Arc<Group>], health_port: Option<u16>) -> Vec<Known> {
         let groups = BTreeMap::from_iter(groups.iter().map(|group| (group.name(), group)));
         // Cache this host's addresses per interface, because thousands of groups may share an
         // interface that has thousands of addresses.
@@ -160,7 +160,7 @@ impl NetworkChecks {
                 .map(|vip| (vip.interface.clone(), vip.address.is_ipv4()));
             let place = places
                 .entry(Vec::from_iter(interfaces))
-                .or_insert_with(|| self.netlink.glance(|tables| place(tables, &group)));
+                .or_insert_with(|| self.netlink.read_cached(|tables| place(tables, &group)));
             let monitor = self.answers.as_ref().filter(|_| !leads);
             let answered_by = monitor.and_then(|monitor| monitor.answerer(group.name()));
             let own = NetworkReport {
@@ -182,7 +182,7 @@ impl NetworkChecks {
                 others,
             })
         };
-        let present = board.groups().borrow().present.clone();
+        let present = registry.groups().borrow().present.clone();
         present
             .iter()
             .filter_map(|snapshot| of_group(&snapshot.borrow()))
@@ -205,7 +205,7 @@ impl NetworkChecks {
             // Add an outer timeout, because reading the kernel's neighbour table may block.
             let asked = timeout(
                 ANSWER_TIMEOUT,
-                self.reach.ask(interface, None, &vips, ANSWER_TIMEOUT / 2),
+                self.reach.probe_network(interface, None, &vips, ANSWER_TIMEOUT / 2),
             );
             found.extend(
                 asked
@@ -228,12 +228,12 @@ fn roles_in(group: &Snapshot) -> Roles {
         group.role,
         group.leader().map(str::to_owned),
         group.ready.len(),
-        group.status.trouble.is_some(),
+        group.status.problem.is_some(),
     )
 }
 
-async fn change_of_roles(board: &Board, last: Option<&Roles>) -> Option<()> {
-    let (mut group, last) = (first_group(board)?, last?);
+async fn change_of_roles(registry: &StatusRegistry, last: Option<&Roles>) -> Option<()> {
+    let (mut group, last) = (first_group(registry)?, last?);
     let changed = group.wait_for(|group| roles_in(group) != *last).await;
     changed.ok().map(drop)
 }

@@ -11,18 +11,18 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::task::spawn_blocking;
 use vip_base::clock::tick;
 
-use super::checks::{OWN_PACE, REMOTE_PACE};
+use super::checks::{LOCAL_CHECK_INTERVAL, REMOTE_CHECK_INTERVAL};
 use crate::config::{Config, Problems, Texts};
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 use crate::status::verdict::drift::{self, Settings};
-use crate::status::verdict::patience::PATIENCE;
+use crate::status::verdict::repair_delay::REPAIR_DELAY;
 
 /// Rereads the configuration from the same sources as at startup. May block.
 pub(crate) type Reread =
     Arc<dyn Fn() -> Result<Config, Box<dyn Error + Send + Sync>> + Send + Sync>;
 
 pub(super) struct OwnFiles {
-    board: Board,
+    registry: StatusRegistry,
     /// The time until the files are next checked. `None` disables the check in a process with more
     /// than 100 groups, where it would take too long.
     pause: Option<Duration>,
@@ -34,25 +34,25 @@ pub(super) struct OwnFiles {
 }
 
 impl OwnFiles {
-    pub(super) fn new(board: Board, in_force: &Config) -> Self {
+    pub(super) fn new(registry: StatusRegistry, active: &Config) -> Self {
         let files = Self {
-            board,
-            pause: (!in_force.pacing().has_worker_threads).then_some(Duration::ZERO),
+            registry,
+            pause: (!active.pacing().has_worker_threads).then_some(Duration::ZERO),
             has_read: false,
             refused: None,
         };
-        files.publish(in_force);
+        files.publish(active);
         files
     }
 
-    pub(super) fn publish(&self, in_force: &Config) {
+    pub(super) fn publish(&self, active: &Config) {
         // A process with more than 100 groups writes no host reports, so it need not collect the
         // settings.
-        let groups = in_force.groups.iter().filter(|_| self.pause.is_some());
-        let settings = groups.map(|group| (group.name().to_owned(), Settings::of(in_force, group)));
-        self.board.update_checks(|checks| {
+        let groups = active.groups.iter().filter(|_| self.pause.is_some());
+        let settings = groups.map(|group| (group.name().to_owned(), Settings::of(active, group)));
+        self.registry.update_checks(|checks| {
             checks.settings = settings.collect();
-            checks.of_settings = drift::checks_of_address(in_force);
+            checks.of_settings = drift::checks_of_address(active);
         });
     }
 
@@ -68,10 +68,10 @@ impl OwnFiles {
     /// Reads the configuration files as a restart would, and reports edits and errors without
     /// applying anything. `texts` are the active file contents. `was_refused` is true right after a
     /// refused reload.
-    pub(super) async fn look(
+    pub(super) async fn check_files(
         &mut self,
         reread: &Reread,
-        in_force: &Config,
+        active: &Config,
         texts: Arc<Texts>,
         was_refused: bool,
     ) {
@@ -79,7 +79,7 @@ impl OwnFiles {
         let reread = Arc::clone(reread);
         let read = move || reread().map(|config| (Edit::between(&texts, &config.texts), config));
         let Ok(read) = spawn_blocking(read).await else {
-            *pause = REMOTE_PACE;
+            *pause = REMOTE_CHECK_INTERVAL;
             return;
         };
         self.has_read |= read.is_ok();
@@ -93,7 +93,7 @@ impl OwnFiles {
                     let (unit, refused) = (edit.unit.as_deref(), self.refused.as_ref());
                     let is_same =
                         refused.is_some_and(|texts| texts.edited(&config.texts).is_none());
-                    drift::edited_file(&edit.file, in_force, &config, unit, is_same)
+                    drift::edited_file(&edit.file, active, &config, unit, is_same)
                 });
                 (risk, drift::unread_files(&config), is_edited)
             }
@@ -108,10 +108,10 @@ impl OwnFiles {
             }
         };
         *pause = match risk.is_some() || is_edited {
-            true => OWN_PACE,
-            false => REMOTE_PACE,
+            true => LOCAL_CHECK_INTERVAL,
+            false => REMOTE_CHECK_INTERVAL,
         };
-        self.board
+        self.registry
             .update_checks(|checks| (checks.of_files, checks.unread_files) = (risk, notes));
     }
 }
@@ -127,8 +127,8 @@ struct Edit {
 
 impl Edit {
     /// Returns the edited file if the contents `now` differ from the active ones. May block.
-    fn between(in_force: &Texts, now: &Texts) -> Option<Self> {
-        let file = in_force.edited(now)?;
+    fn between(active: &Texts, now: &Texts) -> Option<Self> {
+        let file = active.edited(now)?;
         // Use ctime, because a copied file may keep its old mtime. For a deleted file, use the
         // ctime of its directory.
         let about = file.ancestors().find_map(|path| fs::metadata(path).ok());
@@ -138,7 +138,7 @@ impl Edit {
         let unit = groups.lines().filter_map(|line| line.rsplit('/').next());
         Some(Self {
             file: file.to_owned(),
-            has_lasted: age.is_none_or(|age| age > PATIENCE),
+            has_lasted: age.is_none_or(|age| age > REPAIR_DELAY),
             unit: unit
                 .map(str::to_owned)
                 .find(|name| name.ends_with(".service")),

@@ -106,7 +106,7 @@ fn socket(
     group: &str,
 ) -> Option<Arc<SocketPath>> {
     let path = directory.socket(group);
-    let added = status.answer_at(&path);
+    let added = status.serve_at(&path);
     added
         .inspect_err(|error| {
             warn!(

@@ -30,8 +30,8 @@ use crate::peers::contact::{self, OwnAddress, same_network};
 use crate::peers::own;
 use crate::peers::socket::{Inbox, Listeners, PeerSocket};
 use crate::peers::wire::group_id;
-use crate::peers::{Heard, News, Peers, UNKNOWN_LEADER};
-use crate::vip::answer_monitor::{AnswerMonitor, Finding, WatchedGroup};
+use crate::peers::{Received, PeerUpdate, Peers, UNKNOWN_LEADER};
+use crate::vip::reachability_monitor::{AnswerMonitor, Finding, WatchedGroup};
 use crate::vip::reach::Reach;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
@@ -152,9 +152,9 @@ impl PeerNetwork {
     }
 
     /// Returns a shared flag that tracks whether the store's raft leader runs on this host.
-    pub(super) fn beside_store_leader(&self) -> Arc<AtomicBool> {
+    pub(super) fn hosts_raft_leader(&self) -> Arc<AtomicBool> {
         let socket = self.socket.as_ref();
-        socket.map_or_else(Arc::default, PeerSocket::beside_store_leader)
+        socket.map_or_else(Arc::default, PeerSocket::hosts_raft_leader)
     }
 
     /// Connects a group to its peers. Returns `None` if peer messages are disabled or no secret can
@@ -200,7 +200,7 @@ impl PeerNetwork {
             contact: watch::channel(None).0,
         });
         lock(&self.own.published).push(Arc::downgrade(&published));
-        self.own.look_for(&[Arc::clone(&published)]).await;
+        self.own.update_contacts(&[Arc::clone(&published)]).await;
         let contact = published.contact.subscribe();
         if contact.borrow().is_none() && socket.bound_to().is_some() {
             info!(
@@ -237,13 +237,13 @@ impl PeerNetwork {
         let follow = async move {
             loop {
                 clock::tick(ADDRESS_CHECK_INTERVAL).await;
-                follows.look_for_all().await;
+                follows.update_all_contacts().await;
             }
         };
         let look = async move {
             loop {
                 if let Ok(Some(leader)) = own.store.store_leader(STORE_LEADER_INTERVAL).await {
-                    looks.set_beside_store_leader(own::has_address(leader));
+                    looks.set_hosts_raft_leader(own::has_address(leader));
                 }
                 clock::tick(STORE_LEADER_INTERVAL).await;
             }
@@ -282,17 +282,17 @@ impl OwnContact {
     }
 
     /// Recomputes the contact address that each running group publishes.
-    async fn look_for_all(&self) {
+    async fn update_all_contacts(&self) {
         let groups: Vec<_> = {
             let mut published = lock(&self.published);
             published.retain(|one| one.strong_count() > 0);
             published.iter().filter_map(Weak::upgrade).collect()
         };
-        self.look_for(&groups).await;
+        self.update_contacts(&groups).await;
     }
 
     /// Recomputes the contact address that each of `groups` publishes.
-    async fn look_for(&self, groups: &[Arc<Published>]) {
+    async fn update_contacts(&self, groups: &[Arc<Published>]) {
         let Some(listen) = self.socket.as_ref().and_then(PeerSocket::bound_to) else {
             return;
         };
@@ -309,7 +309,7 @@ impl OwnContact {
                     let own = own.unwrap_or_default();
                     let vips = Arc::clone(&lock(&self.vips));
                     let on_interface = contact::on_interface(listen, vip.address, &vips, own);
-                    let vrf = netlink.look(|tables| tables.link(&vip.interface)?.table);
+                    let vrf = netlink.read_fresh(|tables| tables.link(&vip.interface)?.table);
                     let is_in_vrf = matches!(vrf.await, Ok(Some(_)));
                     // Fall back to the source address of the route to the store if the interface
                     // has no address of its own, or is in a VRF, from which the socket receives
@@ -349,16 +349,16 @@ impl OwnContact {
 fn with_kernel(socket: PeerSocket, kernel: &SharedKernel) -> PeerSocket {
     let netlink = Arc::clone(&kernel.netlink);
     let socket = socket.with_carriers(move |address| {
-        netlink.glance(|tables| tables.lacks_carrier(address)) != Some(true)
+        netlink.read_cached(|tables| tables.lacks_carrier(address)) != Some(true)
     });
     match kernel.clients.clone() {
-        Some(clients) => socket.with_lists(move |part| clients.heard(part)),
+        Some(clients) => socket.with_lists(move |part| clients.received(part)),
         None => socket,
     }
 }
 
 async fn own_addresses(netlink: &Netlink, interface: &str) -> Vec<OwnAddress> {
-    let own = netlink.look(|tables| {
+    let own = netlink.read_fresh(|tables| {
         let link = tables.link(interface)?;
         let own = tables
             .addresses(link.index)
@@ -406,12 +406,12 @@ impl Peers for GroupPeers {
         self.inbox.send(contact, datagram);
     }
 
-    fn vouch(&mut self, to: SocketAddr, question: u64) {
-        self.inbox.vouch(to, question);
+    fn vouch(&mut self, to: SocketAddr, request_id: u64) {
+        self.inbox.vouch(to, request_id);
     }
 
-    fn give_proxy(&mut self) {
-        self.inbox.give_proxy();
+    fn delegate_vouching(&mut self) {
+        self.inbox.delegate_vouching();
     }
 
     fn take_proxy_back(&mut self) -> bool {
@@ -422,19 +422,19 @@ impl Peers for GroupPeers {
         self.inbox.vouched_at()
     }
 
-    fn give_notice(&mut self) {
-        self.inbox.give_notice();
+    fn announce_stop(&mut self) {
+        self.inbox.announce_stop();
     }
 
-    async fn news(&mut self, leader: Option<SessionId>) -> News {
+    async fn next_update(&mut self, leader: Option<SessionId>) -> PeerUpdate {
         tokio::select! {
             // Report a change of our address first. The leader still sends to the old address then,
             // so missing heartbeats must not be blamed on the leader.
             biased;
-            Ok(()) = self.contact.changed() => News::Moved(*self.contact.borrow()),
-            news = self.inbox.news(leader) => news,
+            Ok(()) = self.contact.changed() => PeerUpdate::Moved(*self.contact.borrow()),
+            news = self.inbox.next_update(leader) => news,
             Finding { leader, found } = next_finding(self.answers.as_mut()) => {
-                News::Reachability { leader, found }
+                PeerUpdate::Reachability { leader, found }
             }
         }
     }
@@ -463,7 +463,7 @@ impl Peers for GroupPeers {
         }
     }
 
-    fn unheard(&mut self, leader: &SessionId) -> Option<Heard> {
+    fn unheard(&mut self, leader: &SessionId) -> Option<Received> {
         self.inbox.unheard(leader)
     }
 
@@ -475,7 +475,7 @@ impl Peers for GroupPeers {
         self.inbox.has_listened_since(then)
     }
 
-    fn ask_neighbours(
+    fn probe_neighbours(
         &self,
         leader: Option<IpAddr>,
         within: Duration,
@@ -483,11 +483,11 @@ impl Peers for GroupPeers {
         let (own, published) = (Arc::clone(&self.own), Arc::clone(&self.published));
         async move {
             // Refresh this host's own address first, because it may have changed.
-            own.look_for(&[Arc::clone(&published)]).await;
+            own.update_contacts(&[Arc::clone(&published)]).await;
             let interface = &published.vip.as_ref()?.interface;
             let vips = Arc::clone(&lock(&own.vips));
             let found = match &own.managed {
-                Some((_, reach)) => reach.ask(interface, leader, &vips, within).await,
+                Some((_, reach)) => reach.probe_network(interface, leader, &vips, within).await,
                 // Probing needs a capability that the daemon drops if vip-manager manages the VIP.
                 None => None,
             };
@@ -496,7 +496,7 @@ impl Peers for GroupPeers {
                 // Treat a store on another machine in that network as a neighbour that has replied.
                 // A leader is deposed only after the store has named it as leader since its
                 // heartbeats stopped, so the store has responded during that time.
-                Some(peer::Neighbours::Nobody | peer::Neighbours::Alone) | None => {
+                Some(peer::Neighbours::NoReplies | peer::Neighbours::Alone) | None => {
                     let store = own.store.answered_from();
                     store
                         .filter(|store| own::goes_through(interface, store.ip()))
@@ -510,7 +510,7 @@ impl Peers for GroupPeers {
 
 async fn next_finding(answers: Option<&mut WatchedGroup>) -> Finding {
     match answers {
-        Some(answers) => answers.news().await,
+        Some(answers) => answers.next_update().await,
         None => std::future::pending().await,
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use vip_core::election::candidate::{AddressesId, Contact};
 use vip_core::election::health::Health;
-use vip_core::election::lease::LeaseTerms;
+use vip_core::election::lease::LeaseParams;
 use vip_core::election::machine::Options;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::voters::MachineId;
@@ -59,7 +59,7 @@ pub(super) struct GroupPlan {
     /// defaults.
     pub(super) group: Arc<Group>,
     pub(super) pacing: Arc<Pacing>,
-    pub(super) terms: LeaseTerms,
+    pub(super) terms: LeaseParams,
     /// Whether the group's VIPs should be protected by the nftables fence, if the host has one.
     pub(super) wants_fence: bool,
     /// The setting that rules out the short lease of a fast takeover, if any.
@@ -135,7 +135,7 @@ impl GroupPlan {
         let obstacle = ShortLeaseObstacle::of(config, &group, pacing.allows_short_lease);
         let usual = match host.has_fence {
             true => terms(config, &group),
-            false => unfenced_terms(config, &group),
+            false => unfenced_lease_params(config, &group),
         };
         // With hundreds of groups, skip the fence if the VIP's lifetime is protection enough.
         // Otherwise each VIP of a mass failover would wait for its own nftables update.
@@ -146,7 +146,7 @@ impl GroupPlan {
         ) {
             (false, _) => usual,
             (true, false) => usual.with_fence(),
-            (true, true) => direct_terms(&group),
+            (true, true) => fast_takeover_lease_params(&group),
         };
         let is_bound = config.check_mode == CheckMode::Session;
         let bound_check = group.session.check_id.clone().filter(|_| is_bound);
@@ -176,11 +176,11 @@ fn options(config: &Config, group: &Group, machine: Option<MachineId>) -> Option
         peer_interval: config.peers.map(|peers| peers.interval),
         machine,
         witness: config.address_options.is_witness,
-        gives_up_unanswered: config.address_options.gives_up_unanswered,
+        hands_over_if_unreachable: config.address_options.steps_down_if_unreachable,
         addresses: addresses_id(group),
         vips: group.vips.iter().map(|vip| vip.address).collect(),
         probes: true,
-        asks_before_adding: config.manage_vip && config.address_options.asks_hosts,
+        probes_before_adding: config.manage_vip && config.address_options.probes_hosts,
         health: Health::Unknown,
         ..Options::default()
     }
@@ -200,7 +200,7 @@ fn addresses_id(group: &Group) -> Option<AddressesId> {
 /// lock-delay.
 ///
 /// The text must match that of the previous release byte for byte, or an upgrade causes a failover.
-pub(super) fn session_terms(config: &Config, group: &Group) -> String {
+pub(super) fn session_settings(config: &Config, group: &Group) -> String {
     let Session {
         ttl,
         lock_delay,
@@ -228,34 +228,34 @@ pub(super) fn session_terms(config: &Config, group: &Group) -> String {
 
 /// Returns a group's lease parameters as configured, regardless of whether this host has the
 /// nftables fence.
-pub(crate) fn terms(config: &Config, group: &Group) -> LeaseTerms {
+pub(crate) fn terms(config: &Config, group: &Group) -> LeaseParams {
     let Session {
         lock_delay, ttl, ..
     } = group.session;
     match (config.manage_vip, config.kernel_lease) {
-        (false, _) => LeaseTerms::companion(lock_delay, ttl),
-        (true, KernelLease::Auto) => LeaseTerms::managed(lock_delay, ttl),
-        (true, KernelLease::Off) => LeaseTerms::managed(lock_delay, ttl).without_kernel_lease(),
+        (false, _) => LeaseParams::companion(lock_delay, ttl),
+        (true, KernelLease::Auto) => LeaseParams::managed(lock_delay, ttl),
+        (true, KernelLease::Off) => LeaseParams::managed(lock_delay, ttl).without_kernel_lease(),
     }
 }
 
 /// Returns the lease parameters of a group on a host without the nftables fence.
 ///
 /// On such a host, only the VIP's lifetime removes a dead daemon's VIP, so the lock-delay must
-/// exceed that lifetime. [`session_terms`] keeps the configured value, so that the session stays
+/// exceed that lifetime. [`session_settings`] keeps the configured value, so that the session stays
 /// adoptable.
-pub(crate) fn unfenced_terms(config: &Config, group: &Group) -> LeaseTerms {
+pub(crate) fn unfenced_lease_params(config: &Config, group: &Group) -> LeaseParams {
     match config.relies_on_kernel_lease() {
-        true => LeaseTerms::managed(group.session.long_lock_delay(), group.session.ttl),
+        true => LeaseParams::managed(group.session.long_lock_delay(), group.session.ttl),
         false => terms(config, group),
     }
 }
 
 /// Returns the lease parameters of a group on a host that supports fast takeover, in which a
 /// standby takes the lock without waiting for the leader's session to end.
-pub(crate) fn direct_terms(group: &Group) -> LeaseTerms {
+pub(crate) fn fast_takeover_lease_params(group: &Group) -> LeaseParams {
     let session = &group.session;
-    LeaseTerms::managed(session.long_lock_delay(), session.ttl)
+    LeaseParams::managed(session.long_lock_delay(), session.ttl)
         .with_fence()
         .with_direct_lock_delay(session.direct_lock_delay)
 }
@@ -329,8 +329,8 @@ mod tests {
             let raises = config.raises_lock_delay_without_fence(&group.session);
             assert_eq!(raises, is_raised, "{options}");
             assert_eq!(
-                session_terms(config, &plan.group),
-                session_terms(config, group)
+                session_settings(config, &plan.group),
+                session_settings(config, group)
             );
         }
     }
@@ -382,7 +382,7 @@ mod tests {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
         let sample = include_str!("../../tests/released/d600da71/live.session");
         let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
-        assert_eq!(session_terms(&config, &config.groups[0]), sample["terms"]);
+        assert_eq!(session_settings(&config, &config.groups[0]), sample["terms"]);
     }
 
     /// The next process adopts a session only if this text is unchanged.
@@ -393,7 +393,7 @@ mod tests {
              check-id: web, ttl: 15s, lock-delay: 2500ms, liveness-ttl: 4s}",
         );
         assert_eq!(
-            session_terms(&config, &config.groups[0]),
+            session_settings(&config, &config.groups[0]),
             "ttl=15s lock-delay=2.5s check-id=Some(\"web\") check-mode=session \
              vips=[(10.77.0.100, \"eth0\"), (fd00::9, \"eth0\")] kernel-lease=auto \
              liveness-ttl=Some(4s) direct-lists"

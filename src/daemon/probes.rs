@@ -19,14 +19,14 @@ use vip_core::election::machine::new_addresses::{
 use vip_core::election::session::SessionId;
 use vip_core::election::status::Occupant;
 use vip_core::vip::leader_watch::{Answerer, LeaderReport, LeaderWatch};
-use vip_core::vip::others::OtherMachines;
+use vip_core::vip::other_machines::OtherMachines;
 
 use crate::config::Group;
 use crate::driver::Probes;
 use crate::peers::UNKNOWN_LEADER;
 use crate::status::mistakes::list;
 use crate::status::snapshot::Snapshot;
-use crate::vip::ask::Asker;
+use crate::vip::probing::Prober;
 use crate::vip::duplicates::DuplicateWatch;
 use crate::vip::probe::Prober;
 
@@ -48,12 +48,12 @@ impl GroupProbes {
     /// the group never leads without one of its VIPs.
     pub(super) fn duplicate_watch(&self, lock_delay: Duration) -> Option<Box<DuplicateWatch>> {
         Some(Box::new(DuplicateWatch {
-            asker: self.asker().filter(|_| lock(&self.others).may_withhold())?,
+            prober: self.asker().filter(|_| lock(&self.others).may_withhold())?,
             others: Arc::clone(&self.others),
             group: Arc::clone(&self.group),
             lock_delay,
             runtime: Handle::current(),
-            question: JoinSet::new(),
+            probes: JoinSet::new(),
         }))
     }
 
@@ -72,9 +72,9 @@ impl GroupProbes {
         }
     }
 
-    fn asker(&self) -> Option<Arc<Asker>> {
+    fn asker(&self) -> Option<Arc<Prober>> {
         Some(Arc::clone(
-            &self.prober.kernel.as_ref()?.announcements.asker,
+            &self.prober.kernel.as_ref()?.announcements.prober,
         ))
     }
 }
@@ -126,18 +126,18 @@ impl Probes for GroupProbes {
         let (group, others) = (Arc::clone(&self.group), Arc::clone(&self.others));
         let asker = self.asker();
         Box::pin(async move {
-            let question = lock(&others).holder_question(hosts, met);
+            let question = lock(&others).holder_probe_params(hosts, met);
             let (asked_at, replies) = match asker {
-                Some(asker) => asker.survey(&group.vips, &question.hosts, last).await,
+                Some(asker) => asker.probe_holder(&group.vips, &question.hosts, last).await,
                 None => (clock::now(), Vec::new()),
             };
             let found = lock(&others).old_holder(&question, &replies);
-            Event::HolderAnswer { asked_at, found }
+            Event::HolderAnswer { requested_at: asked_at, found }
         })
     }
 
-    fn look_for_address(&self) -> (Option<Duration>, bool) {
-        self.prober.look_for_address(&self.group)
+    fn check_local_vip(&self) -> (Option<Duration>, bool) {
+        self.prober.check_local_vip(&self.group)
     }
 
     fn claims(&self) -> Option<mpsc::Receiver<Occupant>> {
@@ -145,12 +145,12 @@ impl Probes for GroupProbes {
         Some(conflicts.pass_claims_on(self.group.name()))
     }
 
-    fn note_marks(&self, removed: Option<&[IpAddr]>, new: &NewAddresses) {
+    fn record_tombstones(&self, removed: Option<&[IpAddr]>, new: &NewAddresses) {
         // A VIP may move between the lists of removed and new VIPs. Update both under one lock, so
         // that no other thread finds it on neither list and adds it.
         let (has_removed_changed, has_new_changed) = {
             let mut others = lock(&self.others);
-            (others.note_removed(removed), others.note_new(new))
+            (others.record_removed(removed), others.record_new(new))
         };
         if !has_removed_changed && !has_new_changed {
             return;
@@ -180,7 +180,7 @@ impl Probes for GroupProbes {
         }
     }
 
-    fn hear_reports(&self, snapshot: &Snapshot) {
+    fn record_reports(&self, snapshot: &Snapshot) {
         let (reports, mut others) = (snapshot.network_reports(), lock(&self.others));
         let leader = snapshot.leader().and_then(|host| reports.get(host));
         let hosts = reports.values().filter_map(|report| report.address);

@@ -22,7 +22,7 @@ use crate::config::{Config, Group, HealthTls, Hooks, MetricsDetail, Texts};
 use crate::health;
 use crate::logging::{Logging, TRANSITION};
 use crate::status::RefusedReload;
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 use crate::systemd::{Notification, Systemd};
 use crate::vip::probe::Prober;
 
@@ -33,7 +33,7 @@ type Outcome = Result<Vec<String>, Vec<String>>;
 pub(super) struct ReloadRequest {
     /// Whether to reload even if a new health check fails (`--force`).
     pub(super) is_forced: bool,
-    pub(super) tell: oneshot::Sender<Outcome>,
+    pub(super) reply: oneshot::Sender<Outcome>,
 }
 
 /// The active settings, as channels through which tasks see each reload.
@@ -90,7 +90,7 @@ impl Settings {
 /// for use.
 pub(super) struct Reloading<A> {
     pub(super) reread: Reread,
-    pub(super) in_force: Config,
+    pub(super) active_config: Config,
     /// Probes new VIPs before a reload. `None` in Patroni mode, where a reload cannot change the
     /// VIPs.
     pub(super) prober: Option<Arc<Prober>>,
@@ -98,7 +98,7 @@ pub(super) struct Reloading<A> {
     pub(super) prepare: fn(&Config) -> Result<A, AccessError>,
     pub(super) replace: Box<dyn Fn(A) + Send + Sync>,
     pub(super) settings: Settings,
-    pub(super) board: Board,
+    pub(super) registry: StatusRegistry,
     pub(super) logging: Logging,
     pub(super) systemd: Systemd,
     /// The last reload, if it was refused.
@@ -113,14 +113,14 @@ impl<A: Send + 'static> Reloading<A> {
         mut hangup: Signal,
         mut requests: mpsc::Receiver<ReloadRequest>,
     ) {
-        let mut files = OwnFiles::new(self.board.clone(), &self.in_force);
+        let mut files = OwnFiles::new(self.registry.clone(), &self.active_config);
         loop {
             let request = tokio::select! {
                 biased;
                 Some(()) = hangup.recv() => None,
                 Some(request) = requests.recv() => Some(request),
                 () = files.due() => {
-                    self.look_at(&mut files, false).await;
+                    self.check_files(&mut files, false).await;
                     continue;
                 }
             };
@@ -131,31 +131,31 @@ impl<A: Send + 'static> Reloading<A> {
             let reading = tokio::task::spawn_blocking(move || read(&reread, prepare));
             let is_forced = request.as_ref().is_some_and(|request| request.is_forced);
             let outcome = match reading.await {
-                Ok(Ok((config, access))) => self.put_into_force(config, access, is_forced).await,
+                Ok(Ok((config, access))) => self.apply_config(config, access, is_forced).await,
                 Ok(Err(lines)) => Err(lines),
                 Err(error) => Err(vec![format!("cannot read the configuration: {error}")]),
             };
             match &outcome {
-                Ok(_) => files.publish(&self.in_force),
+                Ok(_) => files.publish(&self.active_config),
                 Err(why) => self.refuse(why),
             }
-            self.look_at(&mut files, outcome.is_err()).await;
-            self.systemd.tell(&Notification::Ready);
+            self.check_files(&mut files, outcome.is_err()).await;
+            self.systemd.send_notification(&Notification::Ready);
             if let Some(request) = request {
-                let _ = request.tell.send(outcome);
+                let _ = request.reply.send(outcome);
             }
         }
     }
 
-    async fn look_at(&self, files: &mut OwnFiles, was_refused: bool) {
+    async fn check_files(&self, files: &mut OwnFiles, was_refused: bool) {
         let texts = Arc::clone(&self.settings.texts.borrow());
         files
-            .look(&self.reread, &self.in_force, texts, was_refused)
+            .check_files(&self.reread, &self.active_config, texts, was_refused)
             .await;
     }
 
-    async fn put_into_force(&mut self, config: Config, access: A, is_forced: bool) -> Outcome {
-        let changes = self.in_force.restart_for(&config);
+    async fn apply_config(&mut self, config: Config, access: A, is_forced: bool) -> Outcome {
+        let changes = self.active_config.restart_for(&config);
         if !changes.is_empty() {
             let changes = changes.into_iter();
             let lines = changes.map(|change| format!("this change needs a restart: {change}"));
@@ -165,10 +165,10 @@ impl<A: Send + 'static> Reloading<A> {
             return Err(vec![too_few.to_string()]);
         }
         if let Some(prober) = &self.prober {
-            reload_addresses::check(&self.in_force, &config, &self.board, prober).await?;
+            reload_addresses::check(&self.active_config, &config, &self.registry, prober).await?;
         }
         let (failing, handover) =
-            reload_guard::try_checks(&self.in_force, &config, &self.board, is_forced).await?;
+            reload_guard::try_checks(&self.active_config, &config, &self.registry, is_forced).await?;
         self.logging.change(&config.log);
         (self.replace)(access);
         self.settings.replace(&config);
@@ -178,7 +178,7 @@ impl<A: Send + 'static> Reloading<A> {
         for warning in &failing {
             warn!(target: TRANSITION, "{warning}");
         }
-        self.in_force = config;
+        self.active_config = config;
         self.refused.send_replace(None);
         info!("the configuration was reloaded");
         // If the new health check fails, wait for the handover before reporting success. The

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::config::{Config, Group, Vip};
 use crate::status::Role;
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 use crate::status::mistakes::list;
 use crate::status::snapshot::Snapshot;
 use crate::vip::probe::Prober;
@@ -26,13 +26,13 @@ use crate::vip::probe::Prober;
 pub(super) async fn check(
     old: &Config,
     new: &Config,
-    board: &Board,
+    registry: &StatusRegistry,
     prober: &Prober,
 ) -> Result<(), Vec<String>> {
     if old.address_options.is_witness {
         return Ok(());
     }
-    let snapshots = board.groups().borrow().present.clone();
+    let snapshots = registry.groups().borrow().present.clone();
     let name = |snapshot: &watch::Receiver<Snapshot>| snapshot.borrow().about.group.clone();
     let snapshots = BTreeMap::from_iter(snapshots.iter().map(|group| (name(group), group)));
     let owners = old.groups.iter().flat_map(|group| {

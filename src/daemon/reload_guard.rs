@@ -16,7 +16,7 @@ use super::store;
 use crate::config::Config;
 use crate::health::trial;
 use crate::status::Role;
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
 
 /// How long a host that has become unfit may take to withdraw as a candidate.
@@ -32,7 +32,7 @@ const LONGEST_RELOAD: Duration = Duration::from_secs(25);
 pub(super) async fn try_checks(
     old: &Config,
     new: &Config,
-    board: &Board,
+    registry: &StatusRegistry,
     is_forced: bool,
 ) -> Result<(Vec<String>, Duration), Vec<String>> {
     let began = Instant::now();
@@ -53,7 +53,7 @@ pub(super) async fn try_checks(
         .map(|check| (check.interval + check.timeout).saturating_mul(check.fall))
         .fold(TO_LEAVE, Duration::saturating_add);
     let is_needed = |seen: &Snapshot| fails(seen) && needs_this_host(seen);
-    let may_hand_over = board
+    let may_hand_over = registry
         .collect(|seen| [is_needed(seen) && has_standby(seen)])
         .contains(&true);
     let waits =
@@ -62,7 +62,7 @@ pub(super) async fn try_checks(
         sleep(to_fall).await;
     }
     // Evaluate the roles only now, because this host may have become leader while the checks ran.
-    let needed = board.collect(|seen| {
+    let needed = registry.collect(|seen| {
         (is_needed(seen) && !(waits && has_standby(seen))).then(|| seen.about.group.clone())
     });
     let failures = probe.into_iter().chain(checks);
@@ -92,7 +92,7 @@ pub(super) async fn try_checks(
 }
 
 fn has_standby(seen: &Snapshot) -> bool {
-    seen.role == Role::Leader && seen.status.trouble.is_none() && seen.has_standby()
+    seen.role == Role::Leader && seen.status.problem.is_none() && seen.has_standby()
 }
 
 /// Returns whether this host leads, or is fit to lead while no other host does.

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use vip_store::access::Access;
 
 use super::Error;
-use super::host::{HostLockGuard, HostLocks};
+use super::instance_lock::{HostLockGuard, HostLocks};
 use crate::config::Group;
 
 /// The set of VIPs that the groups of this process have reserved. Clones share the same set.

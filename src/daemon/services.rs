@@ -12,7 +12,7 @@ use vip_base::clock::BootClock;
 use vip_base::runtime_thread::RuntimeThread;
 
 use super::control::ControlSocket;
-use super::host::HostLocks;
+use super::instance_lock::HostLocks;
 use super::own_files::Reread;
 use super::reload::{ReloadRequest, Reloading, Settings};
 use super::reservations::AddressReservations;
@@ -26,7 +26,7 @@ use crate::peers::own;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
 use crate::status::RefusedReload;
-use crate::status::board::{Board, GroupSnapshots};
+use crate::status::registry::{StatusRegistry, GroupSnapshots};
 use crate::status::serve;
 use crate::systemd::Systemd;
 use crate::vip::probe::Prober;
@@ -37,7 +37,7 @@ use crate::{hooks, interfaces};
 pub(super) struct Services {
     pub(super) systemd: Systemd,
     pub(super) directory: RuntimeDirectory,
-    pub(super) board: Board,
+    pub(super) registry: StatusRegistry,
     pub(super) snapshots: watch::Sender<GroupSnapshots>,
     pub(super) settings: Settings,
     /// The background tasks. They are aborted when this set is dropped.
@@ -72,12 +72,12 @@ impl Services {
         unblock_hangup().map_err(|errno| setup("signal handlers")(errno.into()))?;
         let settings = Settings::take_from(config);
         let (snapshots, refused) = (watch::Sender::default(), watch::Sender::default());
-        let board = Board::new(
+        let registry = StatusRegistry::new(
             SystemTime::now(),
             settings.metrics.subscribe(),
             snapshots.subscribe(),
         );
-        board.update_checks(|checks| checks.machine = own::machine());
+        registry.update_checks(|checks| checks.machine = own::machine());
         let (mut tasks, presence) = (JoinSet::new(), presence());
         if let Some(presence) = &presence {
             tasks.spawn(Arc::clone(presence).answer());
@@ -90,7 +90,7 @@ impl Services {
             kernel: None,
             systemd,
             directory: RuntimeDirectory::of(RuntimeDirectory::variable().as_deref()),
-            board: board.with_reloads(refused.subscribe()),
+            registry: registry.with_reloads(refused.subscribe()),
             snapshots,
             settings,
             shutdown,
@@ -139,9 +139,9 @@ impl Services {
         reporting: Option<AdminClient>,
         polled: GroupChecks,
     ) {
-        let (board, settings) = (&self.board, &self.settings);
+        let (registry, settings) = (&self.registry, &self.settings);
         self.tasks
-            .spawn(hooks::check(board.clone(), settings.hooks.subscribe()));
+            .spawn(hooks::check(registry.clone(), settings.hooks.subscribe()));
         // A witness never adds routes, so do not check them there.
         let routing = self
             .kernel
@@ -149,7 +149,7 @@ impl Services {
             .filter(|_| !config.address_options.is_witness);
         let groups = settings.groups.subscribe();
         self.tasks.spawn(checks::of_host(
-            board.clone(),
+            registry.clone(),
             groups,
             routing,
             reporting,
@@ -171,27 +171,27 @@ impl Services {
     /// A reload builds the new store access with `prepare`, and activates it with `replace`.
     pub(super) fn serve<A: Send + 'static>(
         mut self,
-        in_force: Config,
+        active: Config,
         prober: Option<Arc<Prober>>,
         prepare: fn(&Config) -> Result<A, AccessError>,
         replace: impl Fn(A) + Send + Sync + 'static,
     ) -> (Shutdown, JoinSet<()>) {
         let mut tasks = self.tasks;
         tasks.spawn(self.logging.repeats().clone().run());
-        tasks.spawn(self.systemd.clone().show(self.board.clone()));
-        tasks.spawn(self.systemd.clone().feed(self.board.clone()));
+        tasks.spawn(self.systemd.clone().show(self.registry.clone()));
+        tasks.spawn(self.systemd.clone().run_watchdog(self.registry.clone()));
         tasks.spawn(serve::serve_tcp(
             self.settings.listen.subscribe(),
-            self.board.clone(),
+            self.registry.clone(),
         ));
         let reloading = Reloading {
             reread: self.reread,
-            in_force,
+            active_config: active,
             prober,
             prepare,
             replace: Box::new(replace),
             settings: self.settings,
-            board: self.board,
+            registry: self.registry,
             logging: self.logging,
             systemd: self.systemd,
             refused: self.refused,

@@ -19,7 +19,7 @@ use crate::wording;
 const CLIENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The next shutdown action that the caller must take.
-pub(super) enum Order {
+pub(super) enum ShutdownAction {
     Stop,
     /// Exit immediately, because the shutdown has timed out or a second signal has arrived.
     LeaveAtOnce,
@@ -47,17 +47,17 @@ impl Shutdown {
         })
     }
 
-    /// Waits for a stop signal or a shutdown timeout. After [`Order::Stop`], the caller must call
+    /// Waits for a stop signal or a shutdown timeout. After [`ShutdownAction::Stop`], the caller must call
     /// [`Self::begin`]. Cancel safe.
-    pub(super) async fn next_order(&mut self) -> Order {
+    pub(super) async fn next_action(&mut self) -> ShutdownAction {
         tokio::select! {
             signal = self.signals.next() => {
                 if self.has_begun() {
-                    return Order::LeaveAtOnce;
+                    return ShutdownAction::LeaveAtOnce;
                 }
                 info!(name: code::STOPPING, signal, "stopping");
-                self.systemd.tell(&Notification::Stopping);
-                Order::Stop
+                self.systemd.send_notification(&Notification::Stopping);
+                ShutdownAction::Stop
             }
             () = stalled(self.stop.as_ref()) => {
                 error!(
@@ -65,7 +65,7 @@ impl Shutdown {
                      the kernel",
                     wording::store().title
                 );
-                Order::LeaveAtOnce
+                ShutdownAction::LeaveAtOnce
             }
         }
     }
@@ -97,7 +97,7 @@ impl Shutdown {
         }) = self.kernel.as_deref()
         {
             let _ = runtime.spawn(tokio::task::yield_now()).await;
-            fence.hand_back(&[]).await;
+            fence.untrack(&[]).await;
         }
     }
 

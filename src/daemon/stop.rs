@@ -17,18 +17,18 @@ const HEAD_START: Duration = Duration::from_secs(1);
 /// How long a shutdown may go on without any group ending. After that the process exits anyway: the
 /// session then expires in the store, and the VIP expires in the kernel, except with
 /// `--kernel-lease=off`.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The extra shutdown timeout per group, up to a total of `LONGEST_PATIENCE`. With many groups, the
+/// The extra shutdown timeout per group, up to a total of `MAX_STOP_TIMEOUT`. With many groups, the
 /// store responds more slowly.
-const PATIENCE_OF_GROUP: Duration = Duration::from_millis(5);
-const LONGEST_PATIENCE: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT_PER_GROUP: Duration = Duration::from_millis(5);
+const MAX_STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The minimum timeout extension that is requested from systemd, at most once per `EXTENSION_PACE`.
+/// The minimum timeout extension that is requested from systemd, at most once per `EXTENSION_INTERVAL`.
 /// It equals the units' `TimeoutStopSec=`, which leaves time for the hooks after
-/// `LONGEST_PATIENCE`.
+/// `MAX_STOP_TIMEOUT`.
 const EXTENSION: Duration = Duration::from_secs(30);
-const EXTENSION_PACE: Duration = Duration::from_secs(1);
+const EXTENSION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Stops the groups in which this host does not lead (`others`) first, and then those in which it
 /// does (`leaders`).
@@ -63,7 +63,7 @@ async fn dismiss<G>(groups: &[watch::Sender<Option<G>>]) {
 
 /// The timeouts of a shutdown that is in progress.
 pub(super) struct Stop {
-    patience: Duration,
+    stop_timeout: Duration,
     extension: Duration,
     progress_at: Instant,
     extended_at: Instant,
@@ -74,11 +74,11 @@ impl Stop {
     /// vip-manager to remove its VIP. Up to two hooks may still have to run after the last group
     /// has ended.
     pub(super) fn of(groups: usize, hook_timeout: Duration, removal_time: Duration) -> Self {
-        let more = PATIENCE_OF_GROUP.saturating_mul(u32::try_from(groups).unwrap_or(u32::MAX));
+        let more = STOP_TIMEOUT_PER_GROUP.saturating_mul(u32::try_from(groups).unwrap_or(u32::MAX));
         let now = Instant::now();
         Self {
-            patience: PATIENCE.saturating_add(more).min(LONGEST_PATIENCE) + removal_time,
-            extension: EXTENSION.max(2 * hook_timeout + PATIENCE),
+            stop_timeout: STOP_TIMEOUT.saturating_add(more).min(MAX_STOP_TIMEOUT) + removal_time,
+            extension: EXTENSION.max(2 * hook_timeout + STOP_TIMEOUT),
             progress_at: now,
             extended_at: now,
         }
@@ -87,16 +87,16 @@ impl Stop {
     /// Asks systemd to extend its stop timeout if the hooks may take longer than the units allow.
     pub(super) fn make_time_for_hooks(&self, systemd: &Systemd) {
         if self.extension > EXTENSION {
-            systemd.tell(&Notification::ExtendTimeout(self.extension));
+            systemd.send_notification(&Notification::ExtendTimeout(self.extension));
         }
     }
 
     /// Records that a group has ended, which restarts the shutdown timeout and extends systemd's.
     pub(super) fn progress(&mut self, systemd: &Systemd) {
         self.progress_at = Instant::now();
-        if self.progress_at >= self.extended_at + EXTENSION_PACE {
+        if self.progress_at >= self.extended_at + EXTENSION_INTERVAL {
             self.extended_at = self.progress_at;
-            systemd.tell(&Notification::ExtendTimeout(self.extension));
+            systemd.send_notification(&Notification::ExtendTimeout(self.extension));
         }
     }
 }
@@ -105,7 +105,7 @@ impl Stop {
 /// `None`. Cancel safe.
 pub(super) async fn stalled(stop: Option<&Stop>) {
     match stop {
-        Some(stop) => sleep_until(stop.progress_at + stop.patience).await,
+        Some(stop) => sleep_until(stop.progress_at + stop.stop_timeout).await,
         None => std::future::pending().await,
     }
 }
@@ -145,15 +145,15 @@ mod tests {
         manager.set_nonblocking(true).unwrap();
         let systemd = Systemd::find(|name| (name == "NOTIFY_SOCKET").then(|| path.clone().into()));
         let mut stop = Stop::of(10_000, Duration::from_secs(20), Duration::ZERO);
-        let mut said = [0; 64];
+        let mut buffer = [0; 64];
         for _ in 0..10 {
             let waited = timeout(Duration::from_secs(19), stalled(Some(&stop))).await;
             assert!(waited.is_err());
             stop.progress(&systemd);
             stop.progress(&systemd);
-            let length = manager.recv(&mut said).unwrap();
-            assert_eq!(&said[..length], b"EXTEND_TIMEOUT_USEC=45000000");
-            assert!(manager.recv(&mut said).is_err(), "once a second at most");
+            let length = manager.recv(&mut buffer).unwrap();
+            assert_eq!(&buffer[..length], b"EXTEND_TIMEOUT_USEC=45000000");
+            assert!(manager.recv(&mut buffer).is_err(), "once a second at most");
         }
         let waited = timeout(Duration::from_secs(21), stalled(Some(&stop))).await;
         assert!(waited.is_ok());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use vip_core::election::time::Timestamp;
 
 use crate::config::Group;
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 use crate::vip::probe::Manager;
 
 /// For each group that another host leads, the time since which its VIP has nevertheless been on
@@ -21,7 +21,7 @@ impl StrayVips {
     pub(super) fn update(
         &mut self,
         now: Timestamp,
-        board: &Board,
+        registry: &StatusRegistry,
         groups: &[Arc<Group>],
     ) -> BTreeMap<String, IpAddr> {
         let previous = std::mem::take(&mut self.0);
@@ -30,7 +30,7 @@ impl StrayVips {
             Some((group.name(), (manager.exposed_vip()?, manager.removal_time)))
         }));
         let mut overdue = BTreeMap::new();
-        for snapshot in &board.groups().borrow().present {
+        for snapshot in &registry.groups().borrow().present {
             let snapshot = snapshot.borrow();
             let group = &snapshot.about.group;
             if let Some(&(vip, removal_time)) = exposed.get(group.as_str())

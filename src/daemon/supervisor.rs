@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::error;
 use vip_base::clock;
 use vip_base::error_chain::Chain;
-use vip_core::election::note::PreviousSession;
-use vip_store::connection::{GuardedStore, ProvenLock};
+use vip_core::election::session_record::PreviousSession;
+use vip_store::connection::{GuardedStore, LockToConfirm};
 
 use super::Error;
 use super::common::ProcessContext;
@@ -116,7 +116,7 @@ impl GroupSupervisor {
 
     /// Returns a handle for reading the group's lock in the store ahead of time. `None` unless the
     /// group is prepared and no other process on this host can run it.
-    pub(super) fn lock(&self) -> Option<ProvenLock> {
+    pub(super) fn lock(&self) -> Option<LockToConfirm> {
         self.ownership
             .as_ref()
             .filter(|ownership| ownership.is_exclusive())?;
@@ -280,7 +280,7 @@ impl GroupSupervisor {
             ..about(&self.common, &plan)
         };
         self.snapshot_tx.send_modify(|snapshot_tx| {
-            snapshot_tx.begin_again(about, SystemTime::now(), clock::now())
+            snapshot_tx.restart(about, SystemTime::now(), clock::now())
         });
         self.create_runtime(plan, reservation).await
     }
@@ -316,7 +316,7 @@ pub(super) fn about(common: &ProcessContext, plan: &GroupPlan) -> About {
             Some(kernel) => Obstacles {
                 setting: plan.obstacle.map(takeover::name_setting),
                 no_fence: kernel.no_fence.clone(),
-                beside_store_leader: common.peer_network.beside_store_leader(),
+                beside_store_leader: common.peer_network.hosts_raft_leader(),
             },
             None => Obstacles::default(),
         },

@@ -38,10 +38,10 @@ const OTHER_THREADS_EVERY: u32 = 2;
 /// A thread keep-alive that is effectively infinite.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// The minimum interval between heap trims. The interval is also at least `TRIM_REST` times the
+/// The minimum interval between heap trims. The interval is also at least `TRIM_COST_FACTOR` times the
 /// duration of the last trim.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
-const TRIM_REST: u32 = 1000;
+const TRIM_COST_FACTOR: u32 = 1000;
 
 /// The threads that run alongside the main thread, which runs the elections. A reload does not
 /// change them.
@@ -84,10 +84,10 @@ pub(crate) fn set_up_heap(config: &Config) {
 /// stay at its peak size. Runs until the future is dropped.
 pub(super) async fn trim_heap() {
     loop {
-        let begun = clock::worked();
+        let begun = clock::thread_cpu_time();
         heap::trim();
-        let worked = clock::worked().saturating_sub(begun);
-        tokio::time::sleep(TRIM_INTERVAL.max(worked * TRIM_REST)).await;
+        let worked = clock::thread_cpu_time().saturating_sub(begun);
+        tokio::time::sleep(TRIM_INTERVAL.max(worked * TRIM_COST_FACTOR)).await;
     }
 }
 

@@ -21,18 +21,18 @@ use crate::config::{CheckMode, Config};
 /// Only the necessary rules are included, each with a comment that states its purpose.
 pub fn policy(config: &Config) -> String {
     if let (Some(follow), Some(group)) = (&config.follow, config.groups.first()) {
-        return follow::rights(config.store, follow.terms.source, &group.trigger_key);
+        return follow::permissions(config.store, follow.terms.source, &group.trigger_key);
     }
     if config.store == StoreKind::Etcd {
         let note = if config.wording().is_private {
-            NOT_FOR_PRIVATE
+            PRIVATE_ETCD_GUARD
         } else {
             ""
         };
         return format!("{note}{}", etcd::role(config));
     }
     let mut text = String::from(HEADER);
-    for need in needs(config) {
+    for need in required_rules(config) {
         text.push('\n');
         for line in [need.purpose, need.without].concat().lines() {
             text.push_str(&format!("# {line}\n"));
@@ -53,7 +53,7 @@ const HEADER: &str = "\
 
 /// A preamble for the etcd role script when the site uses the private etcd, which needs no role. It
 /// aborts the script unless `ETCDCTL_ENDPOINTS` is set.
-const NOT_FOR_PRIVATE: &str = "\
+const PRIVATE_ETCD_GUARD: &str = "\
 # This configuration uses the private etcd of `vip-elector join`, which has no users and needs no role.
 # The commands below are for an etcd of your own.
 : \"${ETCDCTL_ENDPOINTS:?the private etcd needs no role, so nothing was changed; for another etcd, set this variable}\"
@@ -71,7 +71,7 @@ const AGENT_TOKEN: &str = "
 /// An ACL rule that the daemon's token needs, with its explanation.
 ///
 /// The policy prints `purpose` and `without` as one comment, and keeps their line breaks.
-pub(super) struct Need {
+pub(super) struct RequiredRule {
     pub(super) rule: Rule,
     purpose: &'static str,
     /// A sentence that describes what happens if the token lacks the rule.
@@ -80,7 +80,7 @@ pub(super) struct Need {
     pub(super) is_vital: bool,
 }
 
-impl Need {
+impl RequiredRule {
     const fn feature(rule: Rule, purpose: &'static str, without: &'static str) -> Self {
         Self {
             rule,
@@ -101,12 +101,12 @@ impl Need {
 }
 
 /// Returns every rule that a configuration needs.
-pub(super) fn needs(config: &Config) -> Vec<Need> {
-    let mut needs = Vec::new();
+pub(super) fn required_rules(config: &Config) -> Vec<RequiredRule> {
+    let mut required_rules = Vec::new();
     for key in config.groups.iter().map(|group| &group.trigger_key) {
         let lock = Rule::write("key", key);
-        needs.push(Need::vital(lock, "The leader lock. ", NO_LEADER));
-        needs.push(Need::feature(
+        required_rules.push(RequiredRule::vital(lock, "The leader lock. ", NO_LEADER));
+        required_rules.push(RequiredRule::feature(
             Rule::write("key_prefix", format!("{key}/")),
             "The list of hosts, drains and switchover requests. ",
             "Without this rule, drains, switchovers,\n\
@@ -114,14 +114,14 @@ pub(super) fn needs(config: &Config) -> Vec<Need> {
              and a failover waits until Consul detects the failure.",
         ));
     }
-    needs.push(Need::feature(
+    required_rules.push(RequiredRule::feature(
         Rule::write("key_prefix", HOST_DRAINS),
         "Host-wide drains. ",
         "Without this rule, host-wide drains are ignored.",
     ));
-    needs.push(sessions(config));
+    required_rules.push(sessions(config));
     if has_liveness_check(config) {
-        needs.push(Need::feature(
+        required_rules.push(RequiredRule::feature(
             Rule::write("service", LIVENESS_SERVICE),
             "The liveness check (--liveness-ttl). ",
             "Without this rule, a killed or frozen daemon is only detected\n\
@@ -131,16 +131,16 @@ pub(super) fn needs(config: &Config) -> Vec<Need> {
     let mut groups = config.groups.iter();
     let has_check = groups.any(|group| group.session.check_id.is_some());
     let check = has_check.then_some(config.check_mode);
-    needs.extend(check.map(services));
-    needs.push(nodes(check));
+    required_rules.extend(check.map(services));
+    required_rules.push(nodes(check));
     if !has_check && !has_liveness_check(config) {
-        needs.push(Need::feature(
+        required_rules.push(RequiredRule::feature(
             Rule::read("agent_prefix", ""),
             "Looking up this host's node name. Not needed with --check-id or --liveness-ttl.\n",
             "Without this rule, the node's maintenance mode is ignored.",
         ));
     }
-    needs
+    required_rules
 }
 
 const NO_LEADER: &str = "Without this rule, no host can become the leader.";
@@ -150,17 +150,17 @@ fn has_liveness_check(config: &Config) -> bool {
     groups.any(|group| group.liveness_ttl.is_some())
 }
 
-fn sessions(config: &Config) -> Need {
+fn sessions(config: &Config) -> RequiredRule {
     let rule = Rule::write("session_prefix", "");
     match config.peers {
-        Some(_) => Need::vital(
+        Some(_) => RequiredRule::vital(
             rule,
             "Creating sessions, and ending the session of an unresponsive leader (--peer-watch). ",
             "Without\n\
              this rule, no host can become the leader. The narrower session \"NODE\" (each host's own Consul\n\
              node) also works, but a failover then waits until Consul detects the failure.",
         ),
-        None => Need::vital(
+        None => RequiredRule::vital(
             rule,
             "The session that holds the lock. ",
             "Without this rule, no host can become the leader. The narrower\n\
@@ -169,17 +169,17 @@ fn sessions(config: &Config) -> Need {
     }
 }
 
-fn services(mode: CheckMode) -> Need {
+fn services(mode: CheckMode) -> RequiredRule {
     let rule = Rule::read("service_prefix", "");
     match mode {
-        CheckMode::Session => Need::feature(
+        CheckMode::Session => RequiredRule::feature(
             rule,
             "The maintenance mode (consul maint -service) of the service that --check-id belongs to. ",
             "Without\n\
              this rule, service maintenance and check scripts that exit with 1 are ignored, and the verdict\n\
              is UNKNOWN at best. The narrower service \"NAME\" (the check's service) is enough.",
         ),
-        CheckMode::Watch => Need::vital(
+        CheckMode::Watch => RequiredRule::vital(
             rule,
             "Reading the --check-id check (--check-mode=watch). ",
             "Without this rule, no host can become the\n\
@@ -190,15 +190,15 @@ fn services(mode: CheckMode) -> Need {
 
 /// Returns the rule for reading Consul nodes. `check` is the configured check mode, or `None` if
 /// `--check-id` is not set.
-fn nodes(check: Option<CheckMode>) -> Need {
+fn nodes(check: Option<CheckMode>) -> RequiredRule {
     let rule = Rule::read("node_prefix", "");
     match check {
-        Some(CheckMode::Watch) => Need::vital(
+        Some(CheckMode::Watch) => RequiredRule::vital(
             rule,
             "Reading this node's checks (--check-mode=watch) and maintenance mode (consul maint).\n",
             NO_LEADER,
         ),
-        Some(CheckMode::Session) | None => Need::feature(
+        Some(CheckMode::Session) | None => RequiredRule::feature(
             rule,
             "Reading this node's checks and maintenance mode (consul maint). ",
             "Without this rule,\n\

@@ -12,7 +12,7 @@ use crate::config::Vip;
 
 /// The facts gathered about one VIP, mostly from the kernel.
 #[derive(Clone, Debug)]
-pub(crate) struct Facts {
+pub(crate) struct VipFacts {
     /// The configured VIP, with its interface name as the kernel reports it.
     pub vip: Vip,
     /// The condition that would prevent the daemon from adding the VIP, if any.
@@ -39,7 +39,7 @@ pub(crate) struct Facts {
     /// `None` if neither can be read.
     pub arp_ignore: Option<u32>,
     /// The file name and line number of each mention of the VIP in other programs' config files.
-    pub named_in: Vec<(String, usize)>,
+    pub mentioned_in: Vec<(String, usize)>,
     /// Other programs' config files that the current user may not read.
     pub unread: Vec<String>,
     /// The network manager that controls the interface: systemd-networkd or NetworkManager.
@@ -88,17 +88,17 @@ pub(crate) struct VipCopy {
 }
 
 /// Adds the findings about one VIP.
-pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
-    judge_link(facts, findings);
+pub(crate) fn evaluate(facts: &VipFacts, findings: &mut Findings) {
+    evaluate_link(facts, findings);
     if facts.blocker != Some(Blocker::InterfaceMissing) {
-        judge_network(facts, findings);
-        judge_settings(facts, findings);
+        evaluate_network(facts, findings);
+        evaluate_settings(facts, findings);
     }
-    judge_carried(facts, findings);
-    judge_rivals(facts, findings);
+    evaluate_assignments(facts, findings);
+    evaluate_other_programs(facts, findings);
 }
 
-fn judge_link(facts: &Facts, findings: &mut Findings) {
+fn evaluate_link(facts: &VipFacts, findings: &mut Findings) {
     let interface = &facts.vip.interface;
     match &facts.blocker {
         Some(Blocker::InterfaceMissing) => findings.problem(
@@ -125,13 +125,13 @@ fn judge_link(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_network(facts: &Facts, findings: &mut Findings) {
+fn evaluate_network(facts: &VipFacts, findings: &mut Findings) {
     let (address, prefix, interface) = (facts.vip.address, facts.vip.prefix, &facts.vip.interface);
     let is_here = |own: &&OwnAddress| own.interface == *interface;
     let here = facts.networks.iter().find(is_here);
     let elsewhere = facts.networks.iter().find(|own| !is_here(own));
     match (here, elsewhere.filter(|_| facts.ethernet)) {
-        (Some(own), _) if is_edge(address, own.prefix) => findings.problem(
+        (Some(own), _) if is_network_or_broadcast(address, own.prefix) => findings.problem(
             Subject::Network,
             format!("{address} is the network or broadcast address of {}/{}", own.address, own.prefix),
             "choose another VIP",
@@ -171,12 +171,12 @@ fn judge_network(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_carried(facts: &Facts, findings: &mut Findings) {
+fn evaluate_assignments(facts: &VipFacts, findings: &mut Findings) {
     let (address, interface) = (facts.vip.address, &facts.vip.interface);
     let is_copy =
-        |carried: &&VipCopy| carried.interface != *interface && carried.ours == Some(false);
+        |assigned: &&VipCopy| assigned.interface != *interface && assigned.ours == Some(false);
     for copy in facts.vip_copies.iter().filter(is_copy) {
-        judge_copy(facts, copy, findings);
+        evaluate_copy(facts, copy, findings);
     }
     if let (Ok(None), Some(who)) = (&facts.daemon, &facts.claimed_by) {
         return findings.problem(
@@ -185,14 +185,14 @@ fn judge_carried(facts: &Facts, findings: &mut Findings) {
             "stop the other daemon, or remove the VIP from one of the two configurations",
         );
     }
-    let Some(carried) = facts.vip_copies.iter().find(|carried| !is_copy(carried)) else {
-        return judge_absent(facts, findings);
+    let Some(assigned) = facts.vip_copies.iter().find(|assigned| !is_copy(assigned)) else {
+        return evaluate_absent(facts, findings);
     };
     let leadership = &facts.leadership;
     let may_lead = leadership.is_here || leadership.leader.is_none() && !leadership.is_known;
-    let place = &carried.interface;
-    match (carried.ours, &facts.daemon) {
-        (Some(false), _) => judge_foreign(facts, carried, findings),
+    let place = &assigned.interface;
+    match (assigned.ours, &facts.daemon) {
+        (Some(false), _) => evaluate_foreign(facts, assigned, findings),
         (None, _) => findings.unknown(
             Subject::Address,
             format!("{address} is on {place}; cannot determine which program added it"),
@@ -224,16 +224,16 @@ fn judge_carried(facts: &Facts, findings: &mut Findings) {
 
 /// Reports a VIP that another program has added to the interface that the daemon is configured to
 /// use.
-fn judge_foreign(facts: &Facts, carried: &VipCopy, findings: &mut Findings) {
+fn evaluate_foreign(facts: &VipFacts, assigned: &VipCopy, findings: &mut Findings) {
     let address = facts.vip.address;
     let VipCopy {
         interface, prefix, ..
-    } = carried;
+    } = assigned;
     let result = match facts.leadership.is_here {
         true => "it will stay on this host after a failover",
         false => "this host cannot become the leader",
     };
-    match own_address_reason(facts, carried) {
+    match own_address_reason(facts, assigned) {
         Some(why) => findings.problem(
             Subject::Address,
             format!("{address} is this host's own IP address ({why}) and cannot be a VIP; {result}"),
@@ -251,7 +251,7 @@ fn judge_foreign(facts: &Facts, carried: &VipCopy, findings: &mut Findings) {
 
 /// Reports a VIP that another program has added to an interface other than the configured one. This
 /// does not prevent the host from leading.
-fn judge_copy(facts: &Facts, copy: &VipCopy, findings: &mut Findings) {
+fn evaluate_copy(facts: &VipFacts, copy: &VipCopy, findings: &mut Findings) {
     let address = facts.vip.address;
     let interface = &copy.interface;
     match own_address_reason(facts, copy) {
@@ -275,26 +275,26 @@ fn judge_copy(facts: &Facts, copy: &VipCopy, findings: &mut Findings) {
 /// Returns the evidence, if any, that the configured VIP is really this host's own IP address.
 ///
 /// In that case `doctor` must not advise removing it, because the host could become unreachable.
-fn own_address_reason(facts: &Facts, carried: &VipCopy) -> Option<String> {
-    let interface = &carried.interface;
+fn own_address_reason(facts: &VipFacts, assigned: &VipCopy) -> Option<String> {
+    let interface = &assigned.interface;
     // keepalived's config files list virtual IPs, so a mention there does not show that the IP
     // address belongs to this host.
     let is_of_host = |(file, _): &&(String, usize)| !file.contains("keepalived");
-    if carried.leased {
+    if assigned.leased {
         Some("it has a limited lifetime, as with DHCP".to_owned())
-    } else if let Some((file, line)) = facts.named_in.iter().find(is_of_host) {
+    } else if let Some((file, line)) = facts.mentioned_in.iter().find(is_of_host) {
         Some(format!("configured in {file} line {line}"))
-    } else if !carried.is_second {
+    } else if !assigned.is_second {
         Some(format!("the first IP address on {interface}"))
     } else {
         None
     }
 }
 
-fn judge_absent(facts: &Facts, findings: &mut Findings) {
+fn evaluate_absent(facts: &VipFacts, findings: &mut Findings) {
     let (address, interface) = (facts.vip.address, &facts.vip.interface);
     match (&facts.leadership.leader, facts.answers) {
-        (None, Some(true)) => judge_answer(facts, findings),
+        (None, Some(true)) => evaluate_probe_reply(facts, findings),
         (None, Some(false)) => findings.ok(Subject::Address, format!("no machine uses {address}")),
         (Some(leader), _) if facts.leadership.is_here => findings.problem(
             Subject::Address,
@@ -310,7 +310,7 @@ fn judge_absent(facts: &Facts, findings: &mut Findings) {
 }
 
 /// Reports that a machine on the network answers for the VIP although no host holds the lock.
-fn judge_answer(facts: &Facts, findings: &mut Findings) {
+fn evaluate_probe_reply(facts: &VipFacts, findings: &mut Findings) {
     let address = facts.vip.address;
     match &facts.leadership.lost_leader {
         Some(lost) => findings.warning(
@@ -332,14 +332,14 @@ fn judge_answer(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_rivals(facts: &Facts, findings: &mut Findings) {
+fn evaluate_other_programs(facts: &VipFacts, findings: &mut Findings) {
     let (address, interface) = (facts.vip.address, &facts.vip.interface);
     // Skip these findings if the VIP is really this host's own IP address, which is reported
     // separately.
-    let foreign = |carried: &&VipCopy| carried.ours == Some(false);
-    let mut carried = facts.vip_copies.iter().filter(foreign);
-    if !carried.any(|carried| own_address_reason(facts, carried).is_some()) {
-        for (file, line) in &facts.named_in {
+    let foreign = |assigned: &&VipCopy| assigned.ours == Some(false);
+    let mut assigned = facts.vip_copies.iter().filter(foreign);
+    if !assigned.any(|assigned| own_address_reason(facts, assigned).is_some()) {
+        for (file, line) in &facts.mentioned_in {
             findings.problem(
                 Subject::Rivals,
                 format!("{file} line {line} contains {address}, so another program may add the VIP too"),
@@ -374,7 +374,7 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_settings(facts: &Facts, findings: &mut Findings) {
+fn evaluate_settings(facts: &VipFacts, findings: &mut Findings) {
     let (address, interface) = (facts.vip.address, &facts.vip.interface);
     match facts.arp_ignore.filter(|_| address.is_ipv4()) {
         Some(8..) => findings.problem(
@@ -409,7 +409,7 @@ fn judge_settings(facts: &Facts, findings: &mut Findings) {
 
 /// Returns whether `address` is the network or broadcast address of its IPv4 subnet. A /31 subnet
 /// has neither (RFC 3021).
-fn is_edge(address: IpAddr, prefix: u8) -> bool {
+fn is_network_or_broadcast(address: IpAddr, prefix: u8) -> bool {
     let IpAddr::V4(address) = address else {
         return false;
     };

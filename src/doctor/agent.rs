@@ -11,7 +11,7 @@ use super::report::{Findings, Subject};
 
 /// The command line and config files of the local Consul agent.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Facts {
+pub(crate) struct AgentFacts {
     /// The agent's command line.
     pub arguments: Vec<String>,
     /// The agent's configuration files with their contents; `None` for a file that cannot be read.
@@ -20,10 +20,10 @@ pub(crate) struct Facts {
 
 /// Adds a finding on whether one of `vips` could break the Consul agent's detection of its own IP
 /// address.
-pub(crate) fn judge(facts: &Facts, vips: &[IpAddr], findings: &mut Findings) {
+pub(crate) fn evaluate(facts: &AgentFacts, vips: &[IpAddr], findings: &mut Findings) {
     let unread = facts.files.iter().find(|(_, text)| text.is_none());
     let remedy = "set bind_addr in the Consul agent's configuration to this host's own IP address";
-    if is_told(facts) {
+    if has_explicit_address(facts) {
         findings.ok(
             Subject::Agent,
             "the Consul agent has an explicit bind or advertise address",
@@ -45,7 +45,7 @@ pub(crate) fn judge(facts: &Facts, vips: &[IpAddr], findings: &mut Findings) {
     }
 }
 
-fn is_told(facts: &Facts) -> bool {
+fn has_explicit_address(facts: &AgentFacts) -> bool {
     let texts = facts.files.iter().filter_map(|(_, text)| text.as_deref());
     let mut lines = texts.flat_map(str::lines);
     flag(&facts.arguments, "dev").next().is_some()
@@ -105,21 +105,21 @@ mod tests {
     use crate::doctor::report::Level;
     use crate::doctor::tests::bad;
 
-    fn agent(line: &str, file: &str) -> Facts {
-        Facts {
+    fn agent(line: &str, file: &str) -> AgentFacts {
+        AgentFacts {
             arguments: line.split_whitespace().map(str::to_owned).collect(),
             files: vec![("/etc/consul.d/consul.hcl".to_owned(), Some(file.to_owned()))],
         }
     }
 
-    fn levels(facts: &Facts, vip: &str) -> Vec<Level> {
-        let found = bad(|findings| judge(facts, &[vip.parse().unwrap()], findings));
+    fn levels(facts: &AgentFacts, vip: &str) -> Vec<Level> {
+        let found = bad(|findings| evaluate(facts, &[vip.parse().unwrap()], findings));
         found.into_iter().map(|(level, _, _)| level).collect()
     }
 
     #[test]
     fn consul_agent_without_bind_address_causes_warning() {
-        for (line, file, told) in [
+        for (line, file, is_explicit) in [
             ("consul agent", "", false),
             ("consul agent -dev", "", true),
             ("consul agent -bind 10.0.0.1", "", true),
@@ -151,7 +151,7 @@ mod tests {
             ("consul agent", "bind_addr", false),
         ] {
             let facts = agent(line, file);
-            let expected: &[Level] = if told { &[] } else { &[Level::Warning] };
+            let expected: &[Level] = if is_explicit { &[] } else { &[Level::Warning] };
             assert_eq!(levels(&facts, "10.0.0.9"), expected, "{facts:?}");
         }
     }

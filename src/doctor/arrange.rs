@@ -7,7 +7,7 @@ use std::mem;
 
 use super::finding::{Finding, Level};
 use super::subject::Subject;
-use crate::operate::{FEW, NAMED, listed, without_numbers};
+use crate::operate::{MAX_DETAILED_GROUPS, MAX_LISTED_GROUPS, listed, without_numbers};
 
 /// Findings that concern the same groups.
 pub(super) struct Section<'a> {
@@ -19,18 +19,18 @@ pub(super) struct Section<'a> {
 
 /// A deduplication key. Findings have the same key if they differ only in their group name and in
 /// numbers, such as the VIP.
-type Kind = (Level, Subject, String);
+type DeduplicationKey = (Level, Subject, String);
 
 impl Section<'_> {
     pub(super) fn heading(&self) -> String {
         match self.groups.as_slice() {
             [] => "all groups".to_owned(),
             [group] => format!("group {group}"),
-            groups if groups.len() <= FEW => format!("groups {}", groups.join(", ")),
+            groups if groups.len() <= MAX_DETAILED_GROUPS => format!("groups {}", groups.join(", ")),
             groups => format!(
                 "{} groups (showing the first): {}",
                 groups.len(),
-                listed(groups, NAMED)
+                listed(groups, MAX_LISTED_GROUPS)
             ),
         }
     }
@@ -43,17 +43,17 @@ impl Section<'_> {
 }
 
 /// Returns the findings of each group in a section of its own.
-pub(super) fn one_by_one<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
+pub(super) fn by_group<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     arrange(findings, BTreeMap::new(), false)
 }
 
-/// Sorts the findings into sections. A finding that more than `FEW` groups share is listed once,
+/// Sorts the findings into sections. A finding that more than `MAX_DETAILED_GROUPS` groups share is listed once,
 /// with the first group's text. So is a finding that a few groups share word for word.
 ///
 /// If many groups share a finding, the most severe findings come first. Otherwise the original order
 /// is kept.
 pub(super) fn summarized<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
-    let mut shared: BTreeMap<Kind, Vec<&'a str>> = BTreeMap::new();
+    let mut shared: BTreeMap<DeduplicationKey, Vec<&'a str>> = BTreeMap::new();
     for finding in findings {
         if let Some(group) = finding.group.as_deref() {
             let groups = shared.entry(kind(finding)).or_default();
@@ -64,7 +64,7 @@ pub(super) fn summarized<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
             }
         }
     }
-    shared.retain(|_, groups| groups.len() > FEW);
+    shared.retain(|_, groups| groups.len() > MAX_DETAILED_GROUPS);
     let mut findings = findings.to_vec();
     if !shared.is_empty() {
         findings.sort_by_key(|finding| Reverse(finding.level));
@@ -72,7 +72,7 @@ pub(super) fn summarized<'a>(findings: &[&'a Finding]) -> Vec<Section<'a>> {
     arrange(&findings, shared, true)
 }
 
-fn kind(finding: &Finding) -> Kind {
+fn kind(finding: &Finding) -> DeduplicationKey {
     let group = finding.group.as_deref().unwrap_or_default();
     let what = match group {
         "" => finding.what.clone(),
@@ -83,7 +83,7 @@ fn kind(finding: &Finding) -> Kind {
 
 fn arrange<'a>(
     findings: &[&'a Finding],
-    mut shared: BTreeMap<Kind, Vec<&'a str>>,
+    mut shared: BTreeMap<DeduplicationKey, Vec<&'a str>>,
     merges_copies: bool,
 ) -> Vec<Section<'a>> {
     let mut sections: Vec<Section<'a>> = Vec::new();

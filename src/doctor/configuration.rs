@@ -8,12 +8,12 @@ use vip_store::access::Endpoint;
 use super::report::{Findings, Subject};
 use crate::config::{Config, Problems};
 use crate::daemon::OpenFiles;
-use crate::operate::{NAMED, listed};
+use crate::operate::{MAX_LISTED_GROUPS, listed};
 use crate::status::GroupReport;
 
 /// Adds findings for the configuration's warnings, and for `mistakes`, the errors in config files
 /// that could not be loaded. `rejected` is the configuration that the daemon has refused to reload.
-pub(super) fn judge(
+pub(super) fn evaluate(
     config: &Config,
     mistakes: Option<&Problems>,
     rejected: Option<&Config>,
@@ -22,7 +22,7 @@ pub(super) fn judge(
 ) {
     // While the files have errors, a refused reload would only repeat them.
     if mistakes.is_none() {
-        judge_reload(config, rejected, daemon, findings);
+        evaluate_reload(config, rejected, daemon, findings);
     }
     for mistake in mistakes
         .map(Problems::to_string)
@@ -55,12 +55,12 @@ pub(super) fn judge(
             "under systemd, check the unit's limit instead: systemctl show --property=LimitNOFILE UNIT",
         );
     }
-    judge_endpoints(config, findings);
+    evaluate_endpoints(config, findings);
 }
 
 /// Reports that the daemon refused its last reload, and lists the settings that differ between the
 /// `active` and the `rejected` configuration.
-fn judge_reload(
+fn evaluate_reload(
     active: &Config,
     rejected: Option<&Config>,
     daemon: Option<&GroupReport>,
@@ -77,7 +77,7 @@ fn judge_reload(
     ] {
         let differing = Vec::from_iter(has.difference(lacks).map(String::as_str));
         if !differing.is_empty() {
-            what += &format!("; it still runs {word} {}", listed(&differing, NAMED));
+            what += &format!("; it still runs {word} {}", listed(&differing, MAX_LISTED_GROUPS));
         }
     }
     findings.problem(
@@ -100,7 +100,7 @@ fn settings(config: &Config) -> BTreeSet<String> {
 
 /// Warns if a store endpoint is one of the configured VIPs. When the leader fails, that endpoint
 /// becomes unreachable and cannot be used to elect a new leader.
-fn judge_endpoints(config: &Config, findings: &mut Findings) {
+fn evaluate_endpoints(config: &Config, findings: &mut Findings) {
     let mut elected = BTreeSet::new();
     for group in &config.groups {
         elected.extend(group.vips.iter().map(|vip| vip.address));

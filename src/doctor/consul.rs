@@ -20,7 +20,7 @@ use crate::status::GroupReport;
 
 /// The facts gathered from Consul.
 #[derive(Clone, Debug)]
-pub(crate) struct Facts {
+pub(crate) struct ConsulFacts {
     /// The endpoints in the order of the configuration.
     pub endpoints: Vec<Endpoint>,
     /// The number of Consul servers that vote in Raft; `None` if the request failed.
@@ -33,7 +33,7 @@ pub(crate) struct Facts {
     /// host.
     pub lacks_daemons_token: bool,
     /// The ACL rules that the daemon needs, each with whether the token has it.
-    pub rights: Vec<Right>,
+    pub rights: Vec<RuleCheck>,
     /// The settings of the Consul agent.
     pub agent: Result<AgentSettings, Failure>,
     /// The minimum and maximum session TTL that the Consul servers accept, as Go duration strings.
@@ -49,13 +49,13 @@ pub(crate) struct Facts {
     pub scripts: BTreeSet<String>,
     /// The local Consul agent's command line and config files; `None` if no agent process was
     /// found.
-    pub agent_startup: Option<agent::Facts>,
+    pub agent_startup: Option<agent::AgentFacts>,
     /// Whether the client has stopped sending the token from vip-manager's config file, because
     /// Consul only accepts the requests without it.
-    pub goes_without_token: bool,
+    pub omits_token: bool,
 }
 
-impl Facts {
+impl ConsulFacts {
     /// Returns whether denied requests and hidden results can be blamed on the ACL token.
     ///
     /// They cannot while the Consul servers are unavailable, because the agent is then unable to
@@ -70,7 +70,7 @@ impl Facts {
     ///
     /// The check must exist if the daemon is a candidate. It is critical if Consul refuses the
     /// daemon a session for that reason.
-    pub(super) fn learn_of_check(&mut self, known: &str, daemon: &GroupReport) {
+    pub(super) fn infer_check_from_daemon(&mut self, known: &str, daemon: &GroupReport) {
         let has_acl = !matches!(self.token, Ok(None)) && !self.lacks_daemons_token;
         // The daemon's report quotes the error with which Consul refused to create a session.
         let refusal = daemon.trouble.as_deref().and_then(refused_check);
@@ -118,7 +118,7 @@ pub(super) fn has_leader(endpoints: &[Endpoint]) -> bool {
 
 /// An ACL rule that the token needs.
 #[derive(Clone, Debug)]
-pub(crate) struct Right {
+pub(crate) struct RuleCheck {
     /// The rule as it is written in a policy.
     pub rule: String,
     /// A sentence that describes what happens if the token lacks the rule.
@@ -131,11 +131,11 @@ pub(crate) struct Right {
 
 /// What the configuration requires of Consul.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct Requirements {
     /// The TTLs of the sessions.
     pub ttls: BTreeSet<Duration>,
     /// The longest time that Consul may take to respond before a leader's lease expires.
-    pub longest_answer: Duration,
+    pub max_response_time: Duration,
     /// Whether the daemon registers a service with a liveness check.
     pub has_liveness_check: bool,
 }
@@ -147,20 +147,20 @@ const SLOW_CHECK: Duration = Duration::from_secs(15);
 /// Consul's default timeout for a check that sets none.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
-const ASK_AGAIN: &str = "rerun doctor once Consul's servers respond";
+const RERUN_ADVICE: &str = "rerun doctor once Consul's servers respond";
 
 /// The advice to print when `doctor` was run without the daemon's token.
-const GIVE_TOKEN: &str = crate::wording::CONSUL.give_credentials;
+const PASS_TOKEN_ADVICE: &str = crate::wording::CONSUL.give_credentials;
 
 /// Adds the findings about Consul.
-pub(super) fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
-    if facts.goes_without_token {
+pub(super) fn evaluate(facts: &ConsulFacts, wanted: &Requirements, findings: &mut Findings) {
+    if facts.omits_token {
         let (what, remedy) = GOES_WITHOUT_TOKEN;
         findings.warning(Subject::Token, what, remedy);
     }
     let reached = facts.endpoints.iter().any(|one| one.answer.is_ok());
     for endpoint in &facts.endpoints {
-        judge_endpoint(endpoint, reached, wanted, findings);
+        evaluate_endpoint(endpoint, reached, wanted, findings);
     }
     if !reached {
         return;
@@ -168,23 +168,23 @@ pub(super) fn judge(facts: &Facts, wanted: &Wanted, findings: &mut Findings) {
     if let Some(count @ 3..) = facts.peers {
         findings.ok(Subject::Servers, format!("Consul has {count} servers"));
     }
-    judge_token(facts, findings);
+    evaluate_token(facts, findings);
     for ttl in &wanted.ttls {
-        judge_ttl(facts.ttl_bounds.as_ref(), *ttl, findings);
+        evaluate_ttl(facts.ttl_bounds.as_ref(), *ttl, findings);
     }
-    judge_agent(&facts.agent, findings);
+    evaluate_agent(&facts.agent, findings);
     for (id, check) in &facts.checks {
-        judge_check(id, check, facts, findings);
+        evaluate_check(id, check, facts, findings);
     }
-    judge_maintenance(&facts.maintenance, findings);
+    evaluate_maintenance(&facts.maintenance, findings);
     if wanted.has_liveness_check {
-        judge_deregistration(facts, findings);
+        evaluate_deregistration(facts, findings);
     }
 }
 
 /// Reminds the operator that, from Consul 1.15 on, the agent's own ACL token needs permission to
 /// deregister the daemon's service. No API request can verify that permission.
-fn judge_deregistration(facts: &Facts, findings: &mut Findings) {
+fn evaluate_deregistration(facts: &ConsulFacts, findings: &mut Findings) {
     let agent = facts.agent.as_ref().ok();
     let is_older = agent.is_some_and(|agent| is_before_1_15(&agent.version));
     if matches!(facts.token, Ok(Some(_))) && !is_older {
@@ -202,7 +202,7 @@ fn is_before_1_15(version: &str) -> bool {
     numbers.next() == Some(Ok(1)) && matches!(numbers.next(), Some(Ok(..15)))
 }
 
-fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut Findings) {
+fn evaluate_endpoint(one: &Endpoint, reached: bool, wanted: &Requirements, findings: &mut Findings) {
     let (label, took) = (&one.label, one.took);
     match &one.answer {
         Err(why) if why.has(&Cause::OtherCluster) => findings.problem(
@@ -227,12 +227,12 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
             "check the servers with `consul operator raft list-peers`. Do not stop or restart any vip-elector, \
              because no failover is possible until Consul has a raft leader",
         ),
-        Ok(Some(leader)) if took > wanted.longest_answer / 2 => findings.warning(
+        Ok(Some(leader)) if took > wanted.max_response_time / 2 => findings.warning(
             Subject::Consul,
             format!(
                 "{label} took {} ms to respond, and at {} ms the leader loses the VIP; the raft leader is {leader}",
                 took.as_millis(),
-                wanted.longest_answer.as_millis()
+                wanted.max_response_time.as_millis()
             ),
             "find out why Consul is slow, or raise --lock-delay",
         ),
@@ -256,7 +256,7 @@ fn judge_endpoint(one: &Endpoint, reached: bool, wanted: &Wanted, findings: &mut
 
 /// Adds the findings about the ACL token and, if Consul recognises the token, about its
 /// permissions.
-fn judge_token(facts: &Facts, findings: &mut Findings) {
+fn evaluate_token(facts: &ConsulFacts, findings: &mut Findings) {
     let token = match &facts.token {
         Ok(None) => {
             let what = "Consul's ACLs are disabled, so no token is needed";
@@ -266,11 +266,11 @@ fn judge_token(facts: &Facts, findings: &mut Findings) {
             let why = token.as_ref().err().map(|failure| failure.message.as_str());
             let why = why.unwrap_or("Consul has no raft leader");
             let what = format!("cannot check the token or its permissions: {why}");
-            return findings.unknown(Subject::Token, what, ASK_AGAIN);
+            return findings.unknown(Subject::Token, what, RERUN_ADVICE);
         }
         Err(_) | Ok(Some(_)) if facts.lacks_daemons_token => {
             let what = "cannot check the daemon's permissions, because Consul requires a token and doctor has none";
-            return findings.unknown(Subject::Token, what, GIVE_TOKEN);
+            return findings.unknown(Subject::Token, what, PASS_TOKEN_ADVICE);
         }
         Err(failure) => {
             let remedy = "pass a valid token for this Consul cluster with --token-file";
@@ -291,11 +291,11 @@ fn judge_token(facts: &Facts, findings: &mut Findings) {
         ),
     }
     for right in &facts.rights {
-        judge_right(right, findings);
+        evaluate_right(right, findings);
     }
 }
 
-fn judge_right(right: &Right, findings: &mut Findings) {
+fn evaluate_right(right: &RuleCheck, findings: &mut Findings) {
     let (rule, without) = (&right.rule, &right.without);
     match &right.verdict {
         Verdict::Allowed => findings.ok(Subject::Acl, rule),
@@ -316,7 +316,7 @@ fn judge_right(right: &Right, findings: &mut Findings) {
     }
 }
 
-fn judge_ttl(bounds: Option<&(String, String)>, ttl: Duration, findings: &mut Findings) {
+fn evaluate_ttl(bounds: Option<&(String, String)>, ttl: Duration, findings: &mut Findings) {
     let read = bounds.and_then(|(least, most)| {
         Some((duration::parse(least).ok()?, duration::parse(most).ok()?))
     });
@@ -347,7 +347,7 @@ fn judge_ttl(bounds: Option<&(String, String)>, ttl: Duration, findings: &mut Fi
     }
 }
 
-fn judge_agent(agent: &Result<AgentSettings, Failure>, findings: &mut Findings) {
+fn evaluate_agent(agent: &Result<AgentSettings, Failure>, findings: &mut Findings) {
     let agent = match agent {
         Ok(agent) => agent,
         Err(failure) => {
@@ -378,10 +378,10 @@ fn judge_agent(agent: &Result<AgentSettings, Failure>, findings: &mut Findings) 
     }
 }
 
-fn judge_check(
+fn evaluate_check(
     id: &str,
     check: &Result<Option<Check>, Failure>,
-    facts: &Facts,
+    facts: &ConsulFacts,
     findings: &mut Findings,
 ) {
     let check = match check {
@@ -396,11 +396,11 @@ fn judge_check(
         }
         Ok(None) if !facts.is_token_checked() => {
             let what = format!("check '{id}' is not visible, and the token could not be verified");
-            return findings.unknown(Subject::Check, what, ASK_AGAIN);
+            return findings.unknown(Subject::Check, what, RERUN_ADVICE);
         }
         Ok(None) if facts.lacks_daemons_token => {
             let what = format!("check '{id}' is not visible without a token");
-            return findings.unknown(Subject::Check, what, GIVE_TOKEN);
+            return findings.unknown(Subject::Check, what, PASS_TOKEN_ADVICE);
         }
         Ok(None) => {
             return findings.problem(
@@ -444,7 +444,7 @@ fn judge_check(
     let settings = facts.agent.as_ref().ok();
     let settings = settings.and_then(|agent| agent.checks.iter().find(|check| check.id == *id));
     match settings {
-        Some(settings) => judge_definition(id, settings, findings),
+        Some(settings) => evaluate_definition(id, settings, findings),
         None => findings.unknown(
             Subject::Check,
             format!("cannot determine the interval of check '{id}'"),
@@ -453,7 +453,7 @@ fn judge_check(
     }
 }
 
-fn judge_maintenance(health: &Result<Health, Failure>, findings: &mut Findings) {
+fn evaluate_maintenance(health: &Result<Health, Failure>, findings: &mut Findings) {
     match health {
         Ok(Health::Good | Health::Unknown | Health::Stale | Health::Drained) => {
             findings.ok(Subject::Maintenance, "Consul's maintenance mode is off")
@@ -471,7 +471,7 @@ fn judge_maintenance(health: &Result<Health, Failure>, findings: &mut Findings) 
     }
 }
 
-fn judge_definition(id: &str, settings: &CheckSettings, findings: &mut Findings) {
+fn evaluate_definition(id: &str, settings: &CheckSettings, findings: &mut Findings) {
     let read = |text: &str| duration::parse(text).ok().filter(|time| !time.is_zero());
     let Some(interval) = read(&settings.interval) else {
         return findings.ok(

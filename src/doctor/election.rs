@@ -12,16 +12,16 @@ use vip_store::admin::{READ_SESSIONS, Session};
 use super::address::Leadership;
 use super::report::{Findings, Subject};
 use crate::operate::Examined;
-use crate::status::leader::{Asker, who_leads};
+use crate::status::leader::{Viewer, current_leader};
 use crate::status::reported::Reported;
 use crate::status::verdict::leader::lost_leader;
 use crate::status::{GroupReport, Role};
 use crate::wording::Wording;
 
 /// The facts about this host that are the same for all of its groups.
-pub(super) struct Facts {
+pub(super) struct ElectionFacts {
     pub(super) store: &'static Wording,
-    /// The store's endpoints, which [`Wording::aim`] inserts into suggested commands.
+    /// The store's endpoints, which [`Wording::with_endpoints`] inserts into suggested commands.
     pub(super) endpoints: String,
     /// This host's name according to the kernel.
     pub(super) host_name: String,
@@ -56,7 +56,7 @@ pub(super) fn leadership(key: &str, name: &str, read: &Examined) -> Leadership {
         Some(view) => view.leader.clone(),
         None => {
             let (unread, _) = vip_store::entries::read(key, 0, []);
-            who_leads(Asker::Command(&unread, &[]), lock, daemon).map(str::to_owned)
+            current_leader(Viewer::Command(&unread, &[]), lock, daemon).map(str::to_owned)
         }
     };
     // Fall back to the lock holder, which may have the VIP even if its daemon does not respond.
@@ -75,13 +75,13 @@ pub(super) fn leadership(key: &str, name: &str, read: &Examined) -> Leadership {
 ///
 /// On the leader, this is taken from the daemon's report. On other hosts, it is inferred from a
 /// lock that refers to no voter list.
-pub(super) fn is_leader_unheard(read: &Examined) -> bool {
+pub(super) fn are_heartbeats_unanswered(read: &Examined) -> bool {
     let (Ok(entries), Some(leader)) = (&read.entries, holder(read)) else {
         return false;
     };
     let mut candidates = entries.read.candidates.iter();
     let is_unheard = match &read.daemon {
-        Some(daemon) if daemon.role == Role::Leader => daemon.statement().has(Reported::Unheard),
+        Some(daemon) if daemon.role == Role::Leader => daemon.statement().has(Reported::NoHostReplies),
         Some(_) | None => lock(read).and_then(LockState::list).is_none(),
     };
     is_unheard
@@ -138,8 +138,8 @@ fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, Option<&s
 }
 
 /// Adds the findings about a group with the trigger key `key`, in which this host is called `name`.
-pub(super) fn judge(key: &str, name: &str, read: &Examined, own: &Facts, findings: &mut Findings) {
-    judge_lock(key, read, own, findings);
+pub(super) fn evaluate(key: &str, name: &str, read: &Examined, own: &ElectionFacts, findings: &mut Findings) {
+    evaluate_lock(key, read, own, findings);
     if read.daemon.as_ref().is_some_and(|daemon| daemon.drained) {
         findings.warning(
             Subject::Drain,
@@ -147,7 +147,7 @@ pub(super) fn judge(key: &str, name: &str, read: &Examined, own: &Facts, finding
             "to end the drain, run `vip-elector resume` with the same flags",
         );
     }
-    let is_unique = judge_namesakes(name, read, own, findings);
+    let is_unique = evaluate_duplicate_names(name, read, own, findings);
     let entries = match &read.entries {
         Ok(entries) => &entries.read,
         Err(failure) => {
@@ -162,10 +162,10 @@ pub(super) fn judge(key: &str, name: &str, read: &Examined, own: &Facts, finding
     };
     findings.ok(Subject::Candidates, what);
     if is_unique {
-        judge_name(name, &own.host_name, &hosts, findings);
+        evaluate_name(name, &own.host_name, &hosts, findings);
     }
     let has_voters = lock(read).and_then(LockState::list).is_some();
-    judge_vouching(name, entries, has_voters, own, findings);
+    evaluate_vouching(name, entries, has_voters, own, findings);
 }
 
 /// Returns the advice for a failed read from the store. It mentions the credentials only if access
@@ -178,7 +178,7 @@ fn see_above(failure: &Failure, store: &Wording) -> String {
     }
 }
 
-fn judge_lock(key: &str, read: &Examined, own: &Facts, findings: &mut Findings) {
+fn evaluate_lock(key: &str, read: &Examined, own: &ElectionFacts, findings: &mut Findings) {
     let store = own.store;
     let found = match &read.key {
         Ok(found) => found,
@@ -194,7 +194,7 @@ fn judge_lock(key: &str, read: &Examined, own: &Facts, findings: &mut Findings) 
         (None, Some(leader)) => format!("held by {leader}"),
         (None, None) => "a free lock".to_owned(),
         (Some(regular), holder) => {
-            let (mark, lock_mark) = (&regular.mark, &regular.lock_mark);
+            let (mark, lock_mark) = (&regular.difference, &regular.expected_for_lock);
             let what = format!("{key} is a regular key ({mark}), not a lock ({lock_mark})");
             let remedy = match holder {
                 Some(_) => "choose a different trigger-key; another program, such as Patroni, \
@@ -202,7 +202,7 @@ fn judge_lock(key: &str, read: &Examined, own: &Facts, findings: &mut Findings) 
                     .to_owned(),
                 None => format!(
                     "{}, unless another program uses the key; never create the key with `{}`",
-                    store.aim(&regular.delete, &own.endpoints),
+                    store.with_endpoints(&regular.delete, &own.endpoints),
                     store.put.0
                 ),
             };
@@ -216,7 +216,7 @@ fn judge_lock(key: &str, read: &Examined, own: &Facts, findings: &mut Findings) 
 /// known to be unique.
 ///
 /// etcd has no nodes, so there only the daemon can detect a duplicate name.
-fn judge_namesakes(name: &str, read: &Examined, own: &Facts, findings: &mut Findings) -> bool {
+fn evaluate_duplicate_names(name: &str, read: &Examined, own: &ElectionFacts, findings: &mut Findings) -> bool {
     let entries = read.entries.iter();
     let candidates = entries.flat_map(|entries| &entries.read.candidates);
     let entry = candidates.filter(|host| host.value == name);
@@ -249,7 +249,7 @@ fn judge_namesakes(name: &str, read: &Examined, own: &Facts, findings: &mut Find
 
 /// Warns if the group mixes short and fully qualified host names, because vip-manager would then
 /// compare the trigger key with the wrong form on some host.
-fn judge_name(name: &str, kernel_name: &str, hosts: &[&str], findings: &mut Findings) {
+fn evaluate_name(name: &str, kernel_name: &str, hosts: &[&str], findings: &mut Findings) {
     let is_full = |name: &str| name.contains('.') && name.parse::<std::net::IpAddr>().is_err();
     let short = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
     let mut others = hosts.iter().filter(|other| **other != name);
@@ -273,11 +273,11 @@ fn judge_name(name: &str, kernel_name: &str, hosts: &[&str], findings: &mut Find
     }
 }
 
-fn judge_vouching(
+fn evaluate_vouching(
     name: &str,
     entries: &GroupRead,
     has_voters: bool,
-    own: &Facts,
+    own: &ElectionFacts,
     findings: &mut Findings,
 ) {
     let store = own.store.title;

@@ -5,26 +5,26 @@ use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::cause::Cause;
-use vip_store::etcd::probe::{Asked, Status};
+use vip_store::etcd::probe::{StatusResult, Status};
 use vip_store::explanation::Explanation;
 use vip_store::text::shell_word;
 
-use super::acl::etcd::Need;
+use super::acl::etcd::RequiredPermission;
 use super::report::{Findings, Subject};
-use crate::system::etcd::{Series, Version};
+use crate::system::etcd::{MinorVersion, Version};
 
-const GIVE_USER: &str =
+const SET_USER_ADVICE: &str =
     "set etcd-user and etcd-password-file to a valid etcd user, for both the daemon and doctor";
 
 /// The facts gathered from etcd.
 #[derive(Debug, Default)]
-pub(super) struct Facts {
-    pub(super) endpoints: Vec<Asked>,
+pub(super) struct EtcdFacts {
+    pub(super) endpoints: Vec<StatusResult>,
     /// The number of voting etcd members; `None` if it could not be read.
     pub(super) members: Option<usize>,
     /// The user whose rights were tested.
     pub(super) user: Option<String>,
-    pub(super) rights: Vec<(Need, Result<(), Failure>)>,
+    pub(super) rights: Vec<(RequiredPermission, Result<(), Failure>)>,
     /// The trigger keys that another program holds.
     pub(super) held_by_others: Vec<String>,
     pub(super) manages_vip: bool,
@@ -33,21 +33,21 @@ pub(super) struct Facts {
 }
 
 /// Returns whether a member knows a raft leader.
-pub(super) fn has_leader(endpoints: &[Asked]) -> bool {
+pub(super) fn has_leader(endpoints: &[StatusResult]) -> bool {
     statuses(endpoints).any(|status| status.has_leader)
 }
 
-fn statuses(endpoints: &[Asked]) -> impl Iterator<Item = &Status> {
+fn statuses(endpoints: &[StatusResult]) -> impl Iterator<Item = &Status> {
     endpoints.iter().flat_map(|endpoint| &endpoint.status)
 }
 
 /// Adds the findings about etcd.
 ///
-/// `longest_answer` is the response time above which a leader loses the VIP. `is_vouched` is true
+/// `max_response_time` is the response time above which a leader loses the VIP. `is_vouched` is true
 /// if every group's leader has voters, which are peers that extend its lease.
-pub(super) fn judge(
-    facts: &Facts,
-    longest_answer: Duration,
+pub(super) fn evaluate(
+    facts: &EtcdFacts,
+    max_response_time: Duration,
     is_vouched: bool,
     findings: &mut Findings,
 ) {
@@ -56,16 +56,16 @@ pub(super) fn judge(
         match private_failure(endpoint).filter(|_| facts.is_private) {
             Some((what, remedy)) if reached => findings.warning(Subject::Etcd, what, remedy),
             Some((what, remedy)) => findings.problem(Subject::Etcd, what, remedy),
-            None => judge_endpoint(endpoint, reached, longest_answer, findings),
+            None => evaluate_endpoint(endpoint, reached, max_response_time, findings),
         }
     }
     // Old etcd versions can expire live sessions, but a leader with voters survives that. On the
     // private etcd, missing voters are reported separately.
     if !is_vouched && !facts.is_private {
-        judge_versions(&facts.endpoints, findings);
+        evaluate_versions(&facts.endpoints, findings);
     }
-    judge_members(facts, findings);
-    judge_rights(facts, findings);
+    evaluate_members(facts, findings);
+    evaluate_permissions(facts, findings);
     for key in &facts.held_by_others {
         let what = format!("{key} is held by another program, such as the Go vip-elector");
         match facts.manages_vip {
@@ -85,7 +85,7 @@ pub(super) fn judge(
 
 /// Returns a description and advice if a member of the private etcd is unusable. The member may be
 /// the local one.
-fn private_failure(endpoint: &Asked) -> Option<(Explanation, &'static str)> {
+fn private_failure(endpoint: &StatusResult) -> Option<(Explanation, &'static str)> {
     match &endpoint.status {
         Err(failure) if failure.has(&Cause::OtherCluster) => None,
         Err(failure) => Some((failure.into(), "run `sudo vip-elector status` to see which machines are down or have a new IP address; a member without quorum does not respond either")),
@@ -96,10 +96,10 @@ fn private_failure(endpoint: &Asked) -> Option<(Explanation, &'static str)> {
     }
 }
 
-fn judge_endpoint(
-    endpoint: &Asked,
+fn evaluate_endpoint(
+    endpoint: &StatusResult,
     reached: bool,
-    longest_answer: Duration,
+    max_response_time: Duration,
     findings: &mut Findings,
 ) {
     let (label, took) = (&endpoint.label, endpoint.took.as_millis());
@@ -115,7 +115,7 @@ fn judge_endpoint(
             format!("check that {label} is running and reachable, or remove it from the endpoints"),
         ),
         Err(failure) if failure.kind == FailureKind::Denied || failure.has(&Cause::WrongPassword) => {
-            findings.problem(Subject::User, failure, GIVE_USER);
+            findings.problem(Subject::User, failure, SET_USER_ADVICE);
         }
         Err(failure) if failure.causes.iter().any(Cause::may_be_tls) => {
             findings.problem(Subject::Etcd, failure, "fix the TLS settings; etcd itself is reachable");
@@ -136,9 +136,9 @@ fn judge_endpoint(
             "check the members with `etcdctl endpoint status --cluster`. Do not stop or restart any vip-elector, \
              because no failover is possible until etcd has a raft leader",
         ),
-        Ok(_) if endpoint.took > longest_answer / 2 => findings.warning(
+        Ok(_) if endpoint.took > max_response_time / 2 => findings.warning(
             Subject::Etcd,
-            format!("{label} took {took} ms to respond, and at {} ms the leader loses the VIP", longest_answer.as_millis()),
+            format!("{label} took {took} ms to respond, and at {} ms the leader loses the VIP", max_response_time.as_millis()),
             "find out why etcd is slow, or raise --lock-delay",
         ),
         Ok(Status { version, .. }) if version.is_empty() => findings.warning(
@@ -155,10 +155,10 @@ fn judge_endpoint(
     }
 }
 
-fn judge_versions(endpoints: &[Asked], findings: &mut Findings) {
+fn evaluate_versions(endpoints: &[StatusResult], findings: &mut Findings) {
     let versions = BTreeSet::from_iter(statuses(endpoints).map(|status| &status.version));
     for version in versions {
-        let Some(upgrade) = Version::read(version).and_then(cure_for_stalls) else {
+        let Some(upgrade) = Version::read(version).and_then(stall_bug_upgrade_advice) else {
             continue;
         };
         findings.warning(
@@ -169,7 +169,7 @@ fn judge_versions(endpoints: &[Asked], findings: &mut Findings) {
     }
 }
 
-fn judge_members(facts: &Facts, findings: &mut Findings) {
+fn evaluate_members(facts: &EtcdFacts, findings: &mut Findings) {
     match (facts.members, facts.endpoints.len()) {
         (None | Some(..3), _) => {}
         (Some(members), 1) => findings.warning(
@@ -184,18 +184,18 @@ fn judge_members(facts: &Facts, findings: &mut Findings) {
 /// Returns upgrade advice if a stalled etcd leader of this version can expire live leases.
 ///
 /// The advice never skips a minor version, because a member that does so crashes the others.
-const fn cure_for_stalls(Version { series, patch }: Version) -> Option<&'static str> {
+const fn stall_bug_upgrade_advice(Version { minor: series, patch }: Version) -> Option<&'static str> {
     match (series, patch) {
-        (Series(3, ..4), _) => {
+        (MinorVersion(3, ..4), _) => {
             Some("upgrade all members one minor version at a time, up to 3.4.31")
         }
-        (Series(3, 4), ..31) => Some("upgrade to 3.4.31 or a later 3.4.x"),
-        (Series(3, 5), ..13) => Some("upgrade to 3.5.13 or a later 3.5.x"),
+        (MinorVersion(3, 4), ..31) => Some("upgrade to 3.4.31 or a later 3.4.x"),
+        (MinorVersion(3, 5), ..13) => Some("upgrade to 3.5.13 or a later 3.5.x"),
         _ => None,
     }
 }
 
-fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
+fn evaluate_permissions(EtcdFacts { user, rights, .. }: &EtcdFacts, findings: &mut Findings) {
     // The shell in which the role was created often still has `ETCDCTL_USER` set to root.
     if user.as_deref() == Some("root") {
         findings.warning(
@@ -224,7 +224,7 @@ fn judge_rights(Facts { user, rights, .. }: &Facts, findings: &mut Findings) {
                 return findings.unknown(Subject::User, failure, "see the etcd findings above");
             }
             _ if !failure.has(&Cause::NoPermission) => {
-                return findings.problem(Subject::User, failure, GIVE_USER);
+                return findings.problem(Subject::User, failure, SET_USER_ADVICE);
             }
             (true, None) => findings.problem(
                 Subject::User,
@@ -250,8 +250,8 @@ mod tests {
     use super::*;
     use crate::doctor::finding::Level;
 
-    fn member(version: &str) -> Asked {
-        Asked {
+    fn member(version: &str) -> StatusResult {
+        StatusResult {
             label: "http://192.0.2.1:2379".to_owned(),
             took: Duration::ZERO,
             status: Ok(Status {
@@ -262,25 +262,25 @@ mod tests {
         }
     }
 
-    fn worst(endpoints: Vec<Asked>) -> Option<Level> {
-        let facts = Facts {
+    fn worst(endpoints: Vec<StatusResult>) -> Option<Level> {
+        let facts = EtcdFacts {
             endpoints,
             members: Some(3),
-            ..Facts::default()
+            ..EtcdFacts::default()
         };
         let mut findings = Findings::of(None);
-        judge(&facts, Duration::from_secs(1), false, &mut findings);
+        evaluate(&facts, Duration::from_secs(1), false, &mut findings);
         findings.done().iter().map(|finding| finding.level).max()
     }
 
     #[test]
     fn old_etcd_version_is_accepted_if_peers_extend_leaders_lease() {
-        let facts = Facts {
+        let facts = EtcdFacts {
             endpoints: vec![member("3.4.23")],
-            ..Facts::default()
+            ..EtcdFacts::default()
         };
         let mut findings = Findings::of(None);
-        judge(&facts, Duration::from_secs(1), true, &mut findings);
+        evaluate(&facts, Duration::from_secs(1), true, &mut findings);
         assert!(
             findings
                 .done()

@@ -8,9 +8,9 @@ use crate::vip::fence::leftovers::{self, Leftover};
 
 /// The shortest VIP lifetime that works with ntpd. ntpd rescans the interfaces only after 2 s
 /// without an address change, and the daemon refreshes the VIP every half lifetime.
-const QUIET_ENOUGH: Duration = Duration::from_secs(6);
+const MIN_LIFETIME_FOR_NTPD: Duration = Duration::from_secs(6);
 
-pub(super) struct Facts {
+pub(super) struct FenceFacts {
     pub(super) leftovers: Vec<Leftover>,
     /// Whether ntpd runs on this host and the daemon would periodically refresh the VIP's lifetime.
     pub(super) disturbs_ntpd: bool,
@@ -18,8 +18,8 @@ pub(super) struct Facts {
     pub(super) lifetime: Option<Duration>,
 }
 
-pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
-    if facts.disturbs_ntpd && facts.lifetime < Some(QUIET_ENOUGH) {
+pub(super) fn evaluate(facts: &FenceFacts, findings: &mut Findings) {
+    if facts.disturbs_ntpd && facts.lifetime < Some(MIN_LIFETIME_FOR_NTPD) {
         findings.warning(
             Subject::Lifetime,
             "ntpd may never listen on the VIP, because each refresh of the VIP's lifetime postpones ntpd's interface scan",
@@ -56,13 +56,13 @@ mod tests {
 
     fn levels(is_up: &[bool], disturbs_ntpd: bool, seconds: Option<u64>) -> Vec<Level> {
         let address = [192, 0, 2, 9].into();
-        let facts = Facts {
+        let facts = FenceFacts {
             leftovers: Vec::from_iter(is_up.iter().map(|&is_up| Leftover { address, is_up })),
             disturbs_ntpd,
             lifetime: seconds.map(Duration::from_secs),
         };
         let mut findings = Findings::of(None);
-        judge(&facts, &mut findings);
+        evaluate(&facts, &mut findings);
         findings.done().iter().map(|found| found.level).collect()
     }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use vip_core::election::call::Failure;
-use vip_core::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
+use vip_core::election::lease::{LeaseParams, MAX_LOCK_DELAY};
 use vip_core::follow::{Seen, Source};
 use vip_store::access::StoreKind;
 
@@ -14,7 +14,7 @@ use crate::config::{Follow, Vip};
 use crate::follow::{Cluster, NOT_IN_V3};
 use crate::status::GroupReport;
 
-pub(super) struct Facts {
+pub(super) struct FollowerFacts {
     pub(super) follow: Follow,
     pub(super) store: StoreKind,
     /// The result of reading Patroni's leader once. `took` is the duration of that read.
@@ -22,24 +22,24 @@ pub(super) struct Facts {
     pub(super) took: Duration,
     pub(super) cluster: Cluster,
     pub(super) daemon: Option<GroupReport>,
-    pub(super) host: host::Facts,
-    pub(super) addresses: Vec<AddressFacts>,
+    pub(super) host: host::HostFacts,
+    pub(super) addresses: Vec<FollowerVipFacts>,
 }
 
-pub(super) enum AddressFacts {
+pub(super) enum FollowerVipFacts {
     /// Another program has added the VIP, and the daemon would take it over.
     TakenOver(Vip),
     /// The VIP is already assigned, and the daemon would refuse to take it over for the given
     /// reason.
     Guarded(String),
-    Usual(Result<Box<address::Facts>, String>),
+    Usual(Result<Box<address::VipFacts>, String>),
 }
 
-pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
-    judge_leader(facts, findings);
-    judge_patroni(facts, findings);
-    host::judge_follower(&facts.host, findings);
-    judge_peers(facts, findings);
+pub(super) fn evaluate(facts: &FollowerFacts, findings: &mut Findings) {
+    evaluate_leader(facts, findings);
+    evaluate_patroni(facts, findings);
+    host::evaluate_follower(&facts.host, findings);
+    evaluate_peers(facts, findings);
     for host::Process { name, pid, .. } in facts.host.rivals.iter().filter(|rival| rival.is_here) {
         let remedy = match name.as_str() {
             "vip-manager" => {
@@ -55,22 +55,22 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     }
     for address in &facts.addresses {
         match address {
-            AddressFacts::TakenOver(vip) => findings.ok(
+            FollowerVipFacts::TakenOver(vip) => findings.ok(
                 Subject::Address,
                 format!("{vip} was added by another program; the follower will take it over"),
             ),
-            AddressFacts::Guarded(why) => findings.problem(
+            FollowerVipFacts::Guarded(why) => findings.problem(
                 Subject::Address,
                 why,
                 "apply one of these two fixes; until then, the follower cannot start",
             ),
-            AddressFacts::Usual(Ok(facts)) => address::judge(facts, findings),
-            AddressFacts::Usual(Err(why)) => findings.unknown(Subject::Address, why, AS_ROOT),
+            FollowerVipFacts::Usual(Ok(facts)) => address::evaluate(facts, findings),
+            FollowerVipFacts::Usual(Err(why)) => findings.unknown(Subject::Address, why, AS_ROOT),
         }
     }
 }
 
-fn judge_leader(facts: &Facts, findings: &mut Findings) {
+fn evaluate_leader(facts: &FollowerFacts, findings: &mut Findings) {
     let leader = match &facts.seen {
         Err(why) => {
             return findings.problem(
@@ -106,8 +106,8 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
     let terms = &facts.follow.terms;
     if terms.source == Source::Key {
         // Patroni mode uses no session, so pass a TTL that is long enough never to be the limit.
-        let terms = LeaseTerms::managed(terms.lock_delay, MAX_LOCK_DELAY);
-        speed::judge(facts.store, facts.took, terms, findings);
+        let terms = LeaseParams::managed(terms.lock_delay, MAX_LOCK_DELAY);
+        speed::evaluate(facts.store, facts.took, terms, findings);
     }
     if terms.source == Source::Patroni && terms.is_managed && !facts.follow.is_for_replicas {
         findings.warning(
@@ -118,7 +118,7 @@ fn judge_leader(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_patroni(facts: &Facts, findings: &mut Findings) {
+fn evaluate_patroni(facts: &FollowerFacts, findings: &mut Findings) {
     const LOST: &str =
         "without Patroni's API, the primary loses the VIP while the store is unreachable";
     let cluster = &facts.cluster;
@@ -161,7 +161,7 @@ fn judge_patroni(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_peers(facts: &Facts, findings: &mut Findings) {
+fn evaluate_peers(facts: &FollowerFacts, findings: &mut Findings) {
     let Some((listen, is_bound)) = facts
         .host
         .heartbeats

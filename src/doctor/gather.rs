@@ -34,7 +34,7 @@ use crate::wording;
 
 /// How long to wait before re-reading a group in which no peer answers the leader's heartbeats.
 /// That state is temporary after an election, or while a dead host is still listed.
-const SETTLED: Duration = Duration::from_secs(5);
+const REREAD_DELAY: Duration = Duration::from_secs(5);
 
 /// How many groups are examined concurrently. Probing the VIP of a leaderless group takes over a
 /// second, and uses an entry in the kernel's neighbour table.
@@ -44,15 +44,15 @@ const GROUPS_AT_ONCE: usize = 64;
 const READS_AT_ONCE: usize = 16;
 
 /// The facts gathered about a host in election mode.
-pub(super) struct Facts {
-    pub(super) store: Any<doctor::consul::Facts, doctor::etcd::Facts>,
+pub(super) struct ElectorFacts {
+    pub(super) store: Any<doctor::consul::ConsulFacts, doctor::etcd::EtcdFacts>,
     /// Whether no endpoint of the store has responded within the full timeout.
     pub(super) has_timed_out: bool,
     /// How long the store took to confirm lock ownership; `None` if it has no Raft leader or
     /// refused the request.
-    pub(super) proof_took: Option<Duration>,
-    pub(super) host: doctor::host::Facts,
-    pub(super) election: election::Facts,
+    pub(super) confirmation_latency: Option<Duration>,
+    pub(super) host: doctor::host::HostFacts,
+    pub(super) election: election::ElectionFacts,
     pub(super) groups: Vec<GroupFacts>,
 }
 
@@ -62,18 +62,18 @@ pub(super) struct GroupFacts {
     /// The group's state as read from the store and the local daemon, with the view that `status`
     /// shows.
     pub(super) read: Examined,
-    pub(super) owner: owner::Facts,
+    pub(super) owner: owner::OwnerFacts,
     /// The facts about each of the group's VIPs, or the error from querying the kernel.
-    pub(super) addresses: Vec<Result<doctor::address::Facts, String>>,
+    pub(super) addresses: Vec<Result<doctor::address::VipFacts, String>>,
 }
 
 /// Collects the facts about a host in election mode.
-pub(super) async fn look(
+pub(super) async fn gather(
     config: &Config,
-    host: doctor::host::Facts,
+    host: doctor::host::HostFacts,
     store: &AdminClient,
     host_name: &str,
-) -> Facts {
+) -> ElectorFacts {
     let network = &address::open(config);
     let has_credentials = match store {
         Any::Consul(_) => config.access.token.is_some(),
@@ -83,14 +83,14 @@ pub(super) async fn look(
     let (has_leader, mut of_store) = match store {
         Any::Consul(client) => {
             let own = address::addresses(network).await;
-            let facts = consul::look(config, client, own.as_deref(), lacks_daemons_token).await;
+            let facts = consul::gather(config, client, own.as_deref(), lacks_daemons_token).await;
             (
                 doctor::consul::has_leader(&facts.endpoints),
                 Any::Consul(facts),
             )
         }
         Any::Etcd(client) => {
-            let facts = etcd::look(config, client).await;
+            let facts = etcd::gather(config, client).await;
             (doctor::etcd::has_leader(&facts.endpoints), Any::Etcd(facts))
         }
     };
@@ -107,8 +107,8 @@ pub(super) async fn look(
                 .all(|endpoint| has_expired(endpoint.took)),
         };
     let timeout = timeout::of_requests(has_leader);
-    let proof_took = match config.groups.first() {
-        Some(group) if has_leader => speed::look(store, &group.trigger_key, timeout).await,
+    let confirmation_latency = match config.groups.first() {
+        Some(group) if has_leader => speed::gather(store, &group.trigger_key, timeout).await,
         Some(_) | None => None,
     };
     let vouching = match (config.vouches(), own::machine()) {
@@ -122,8 +122,8 @@ pub(super) async fn look(
         directories: RuntimeDirectory::all(RuntimeDirectory::variable().as_deref()),
     };
     let (mut reads, mut sessions) = inspector.examine(&config.groups, timeout).await;
-    if vouching == Vouching::On && reads.iter().any(election::is_leader_unheard) {
-        sleep(SETTLED).await;
+    if vouching == Vouching::On && reads.iter().any(election::are_heartbeats_unanswered) {
+        sleep(REREAD_DELAY).await;
         (reads, sessions) = inspector.examine(&config.groups, timeout).await;
     }
     let mut groups = owners(config, store, reads, timeout).await;
@@ -131,7 +131,7 @@ pub(super) async fn look(
         if let (Any::Consul(facts), Some(id), Some(daemon)) =
             (&mut of_store, &group.session.check_id, &read.daemon)
         {
-            facts.learn_of_check(id, daemon);
+            facts.infer_check_from_daemon(id, daemon);
         }
     }
     if !config.address_options.is_witness {
@@ -140,14 +140,14 @@ pub(super) async fn look(
             let group = &facts.group;
             let leadership = election::leadership(group.name(), &group.trigger_value, &facts.read);
             for vip in &group.vips {
-                let address = address::look(network, group, vip, daemon, &leadership);
+                let address = address::gather(network, group, vip, daemon, &leadership);
                 facts.addresses.push(address.await);
             }
         })
         .await;
     }
-    Facts {
-        election: election::Facts {
+    ElectorFacts {
+        election: election::ElectionFacts {
             store: config.wording(),
             endpoints: wording::endpoints(),
             host_name: host_name.to_owned(),
@@ -158,7 +158,7 @@ pub(super) async fn look(
         },
         store: of_store,
         has_timed_out,
-        proof_took,
+        confirmation_latency,
         host,
         groups,
     }

@@ -15,7 +15,7 @@ use crate::wording::Wording;
 
 /// What is known about this host's health.
 #[derive(Clone, Debug)]
-pub(crate) struct Facts {
+pub(crate) struct HealthFacts {
     /// The configured health probe, and the result of running it once.
     pub probe: Option<(Probe, ProbeResult)>,
     /// Whether `doctor` runs as root or as the daemon's user, so that a failing health command is
@@ -24,7 +24,7 @@ pub(crate) struct Facts {
     /// Whether a daemon is running.
     pub runs: bool,
     /// Whether a daemon is running and does not answer.
-    pub is_silent: bool,
+    pub is_unresponsive: bool,
     /// Whether the running daemon considers this host healthy, with its explanation; `None` if it
     /// reports no health state.
     pub daemon: Option<(bool, String)>,
@@ -33,8 +33,8 @@ pub(crate) struct Facts {
 }
 
 /// Adds the findings about this host's health.
-pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
-    if facts.is_silent {
+pub(crate) fn evaluate(facts: &HealthFacts, findings: &mut Findings) {
+    if facts.is_unresponsive {
         findings.problem(
             Subject::Daemon,
             "the daemon on this host is running, but does not respond".to_owned(),
@@ -45,7 +45,7 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     let check_fails =
         findings.has(|one| (one.level, one.about) == (Level::Problem, Subject::Check));
     if let Some((probe, tried)) = &facts.probe {
-        judge_probe(probe, tried, facts, findings);
+        evaluate_probe(probe, tried, facts, findings);
     } else if let Some((false, health)) = &facts.daemon
         && !(check_fails && facts.is_about_check)
     {
@@ -57,11 +57,11 @@ pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut Findings) {
+fn evaluate_probe(probe: &Probe, tried: &ProbeResult, facts: &HealthFacts, findings: &mut Findings) {
     let (target, what) = (&probe.what, probe.what.with_value());
     let is_command = target.has_command();
     match (tried, &facts.daemon) {
-        (ProbeResult::NotAsked(why), _) => findings.unknown(
+        (ProbeResult::NotRun(why), _) => findings.unknown(
             Subject::Health,
             format!("{what} {why}"),
             match matches!(target, ProbeTarget::Unit(_)) {
@@ -75,7 +75,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             format!(
                 "rerun doctor, because the daemon waits for consecutive passes ({} needed); {}",
                 probe.rise,
-                differs(target)
+                disagreement_advice(target)
             ),
         ),
         (ProbeResult::Answered(Ok(())), Some((true, _)) | None) => {
@@ -97,7 +97,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
             format!(
                 "rerun doctor, because the daemon waits for consecutive failures ({} needed); {}",
                 probe.fall,
-                differs(target)
+                disagreement_advice(target)
             ),
         ),
         (ProbeResult::Answered(Err(why)), Some((false, _)) | None) => findings.problem(
@@ -118,7 +118,7 @@ fn judge_probe(probe: &Probe, tried: &ProbeResult, facts: &Facts, findings: &mut
 
 /// Reports a systemd unit in the health check that does not exist, or that stays active even if its
 /// service dies.
-pub(super) fn judge_unit(name: &str, unit: &Unit, findings: &mut Findings) {
+pub(super) fn evaluate_unit(name: &str, unit: &Unit, findings: &mut Findings) {
     if unit.get("LoadState") == "not-found" {
         findings.problem(
             Subject::Health,
@@ -140,14 +140,14 @@ pub(super) fn judge_unit(name: &str, unit: &Unit, findings: &mut Findings) {
 
 /// Reports each script line in the health command that stops keepalived instead of exiting with a
 /// failure.
-pub(super) fn judge_stops(stops: &[String], findings: &mut Findings) {
+pub(super) fn evaluate_keepalived_stops(stops: &[String], findings: &mut Findings) {
     for stop in stops {
         findings.problem(Subject::Health, stop, script::ADVICE);
     }
 }
 
 /// Warns that no health check is configured.
-pub(super) fn judge_lack(store: &Wording, findings: &mut Findings) {
+pub(super) fn warn_of_missing_check(store: &Wording, findings: &mut Findings) {
     findings.warning(
         Subject::Health,
         "no health check is configured, so the VIP stays on this host even if its service stops"
@@ -190,7 +190,7 @@ fn remedy(what: &ProbeTarget, why: &Explanation) -> String {
 
 /// Returns the advice to print when `doctor`'s run of the health check disagrees with the daemon's
 /// result.
-fn differs(what: &ProbeTarget) -> &'static str {
+fn disagreement_advice(what: &ProbeTarget) -> &'static str {
     let is_unit = |part: &ProbeTarget| matches!(part, ProbeTarget::Unit(_));
     if what.has_command() {
         "if the results still differ, reload the daemon in case its settings are outdated, and check Environment= in its unit"

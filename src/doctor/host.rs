@@ -10,7 +10,7 @@ use crate::process::privileges::DROP_IN;
 
 /// What is known about this host.
 #[derive(Clone, Debug)]
-pub(crate) struct Facts {
+pub(crate) struct HostFacts {
     /// The store's name, as printed in messages.
     pub store_name: &'static str,
     /// Whether the daemon manages the virtual IPs on this host (`--manage-vip`).
@@ -21,7 +21,7 @@ pub(crate) struct Facts {
     pub missing_capabilities: Result<Vec<String>, String>,
     /// True if `--kernel-lease=off` is set, but the kernel is too old to tag IP addresses with
     /// vip-elector's protocol ID.
-    pub unmarked: bool,
+    pub lacks_protocol_ids: bool,
     /// The path of the runtime directory, and an error message if it is not writable.
     pub runtime_directory: (String, Result<(), String>),
     /// Whether the disk of the runtime directory is full.
@@ -51,7 +51,7 @@ pub(crate) struct Facts {
     pub suspended: Duration,
 }
 
-impl Facts {
+impl HostFacts {
     /// Returns the process id of the running daemon, if this user can see one.
     pub(super) fn daemon(&self) -> Option<u32> {
         self.daemons.iter().find_map(|(_, pid)| *pid.as_ref().ok()?)
@@ -83,7 +83,7 @@ impl Facts {
 pub(crate) enum Takeover {
     /// A fast takeover is possible: the kernel supports the nftables fence, which blocks a dead
     /// leader's VIP.
-    Quick,
+    Fast,
     /// The described setting disables the fast takeover.
     Setting(&'static str),
     /// The kernel lacks the feature `missing`, which the nftables fence needs.
@@ -110,30 +110,30 @@ pub(crate) struct Process {
 }
 
 /// Adds the findings about a host in election mode.
-pub(crate) fn judge(facts: &Facts, findings: &mut Findings) {
-    judge_daemons(facts, findings);
-    judge_capabilities(facts, findings);
-    judge_rivals(facts, findings);
-    judge_runtime(facts, findings);
-    judge_heartbeats(facts, findings);
+pub(crate) fn evaluate(facts: &HostFacts, findings: &mut Findings) {
+    evaluate_daemons(facts, findings);
+    evaluate_capabilities(facts, findings);
+    evaluate_other_programs(facts, findings);
+    evaluate_runtime(facts, findings);
+    evaluate_heartbeats(facts, findings);
     let cost = "a failover is slower, because the standbys must detect the failure and then wait for the lock-delay (3 s by default)";
-    judge_takeover(facts, cost, findings);
-    judge_clock(facts, findings);
+    evaluate_takeover(facts, cost, findings);
+    evaluate_clock(facts, findings);
 }
 
 /// Adds the findings about a host in Patroni mode. The caller checks for competing programs and for
 /// the UDP port.
-pub(super) fn judge_follower(facts: &Facts, findings: &mut Findings) {
-    judge_daemons(facts, findings);
+pub(super) fn evaluate_follower(facts: &HostFacts, findings: &mut Findings) {
+    evaluate_daemons(facts, findings);
     if facts.manage_vip {
-        judge_capabilities(facts, findings);
+        evaluate_capabilities(facts, findings);
     }
     let cost = "if this host fails as the primary, the new primary waits for the lock-delay (4 s by default) instead of 1 s";
-    judge_takeover(facts, cost, findings);
-    judge_clock(facts, findings);
+    evaluate_takeover(facts, cost, findings);
+    evaluate_clock(facts, findings);
 }
 
-fn judge_daemons(facts: &Facts, findings: &mut Findings) {
+fn evaluate_daemons(facts: &HostFacts, findings: &mut Findings) {
     let mut all_seen = true;
     for (group, daemon) in &facts.daemons {
         match daemon {
@@ -171,14 +171,14 @@ fn judge_daemons(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_capabilities(facts: &Facts, findings: &mut Findings) {
+fn evaluate_capabilities(facts: &HostFacts, findings: &mut Findings) {
     if !facts.manage_vip {
         return findings.ok(
             Subject::Privileges,
             "no capabilities are needed without --manage-vip",
         );
     }
-    if facts.unmarked {
+    if facts.lacks_protocol_ids {
         findings.problem(
             Subject::Kernel,
             "--kernel-lease=off needs Linux 5.18 or later, which marks addresses as vip-elector's own",
@@ -216,7 +216,7 @@ fn judge_capabilities(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_rivals(facts: &Facts, findings: &mut Findings) {
+fn evaluate_other_programs(facts: &HostFacts, findings: &mut Findings) {
     if !facts.sees_processes {
         return findings.unknown(
             Subject::Rivals,
@@ -264,7 +264,7 @@ fn judge_rivals(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_runtime(facts: &Facts, findings: &mut Findings) {
+fn evaluate_runtime(facts: &HostFacts, findings: &mut Findings) {
     let (path, writable) = &facts.runtime_directory;
     match writable {
         _ if facts.runtime_full => findings.warning(
@@ -288,7 +288,7 @@ fn judge_runtime(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-pub(super) fn judge_listen(unserved: Option<SocketAddr>, findings: &mut Findings) {
+pub(super) fn evaluate_listen(unserved: Option<SocketAddr>, findings: &mut Findings) {
     if let Some(listen) = unserved {
         findings.warning(
             Subject::Listen,
@@ -298,7 +298,7 @@ pub(super) fn judge_listen(unserved: Option<SocketAddr>, findings: &mut Findings
     }
 }
 
-fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
+fn evaluate_heartbeats(facts: &HostFacts, findings: &mut Findings) {
     let Some((listen, is_bound)) = facts.heartbeats else {
         return findings.ok(
             Subject::Heartbeats,
@@ -346,12 +346,12 @@ fn judge_heartbeats(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn judge_takeover(facts: &Facts, cost: &str, findings: &mut Findings) {
+fn evaluate_takeover(facts: &HostFacts, cost: &str, findings: &mut Findings) {
     let lacks_capabilities =
         !matches!(&facts.missing_capabilities, Ok(missing) if missing.is_empty());
     match &facts.takeover {
         None => {}
-        Some(Takeover::Quick) => {
+        Some(Takeover::Fast) => {
             findings.ok(Subject::Takeover, "the kernel supports the nftables fence, which allows a fast takeover");
         }
         Some(Takeover::Setting(setting)) => findings.ok(Subject::Takeover, format!("{setting}; {cost}")),
@@ -382,7 +382,7 @@ fn judge_takeover(facts: &Facts, cost: &str, findings: &mut Findings) {
     }
 }
 
-fn judge_clock(facts: &Facts, findings: &mut Findings) {
+fn evaluate_clock(facts: &HostFacts, findings: &mut Findings) {
     match facts.clock_source.as_deref() {
         Some(source @ ("jiffies" | "refined-jiffies" | "acpi_pm" | "hpet" | "pit")) => {
             findings.warning(

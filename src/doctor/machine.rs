@@ -2,24 +2,24 @@
 //! that are only their symptoms.
 
 use super::report::{Findings, Level, Subject};
-use crate::private_etcd::{Effect, Trouble};
+use crate::private_etcd::{Effect, EtcdProblem};
 use crate::status::verdict::{Reason, Verdict};
 
-/// Returns `verdict` without the reasons that this machine's `troubles` already explain.
-pub(super) fn rest_of(verdict: &Verdict, troubles: &[Trouble]) -> Verdict {
+/// Returns `verdict` without the reasons that this machine's `problems` already explain.
+pub(super) fn without_explained(verdict: &Verdict, problems: &[EtcdProblem]) -> Verdict {
     let mut rest = verdict.clone();
-    rest.explain_by(troubles, false);
-    let is_trouble = |reason: &Reason| troubles.iter().any(|one| reason.is(one.effect.into()));
+    rest.explain_by(problems, false);
+    let is_trouble = |reason: &Reason| problems.iter().any(|one| reason.is(one.effect.into()));
     rest.reasons.retain(|reason| !is_trouble(reason));
     rest
 }
 
-pub(super) fn judge(troubles: &[Trouble], mut others: Findings) -> Findings {
+pub(super) fn evaluate(problems: &[EtcdProblem], mut others: Findings) -> Findings {
     let mut findings = Findings::of(None);
-    for trouble in troubles {
-        let (what, remedy) = (&trouble.what, &trouble.remedy);
-        match trouble.effect {
-            Effect::Refused | Effect::DiskFills | Effect::Later => {
+    for problem in problems {
+        let (what, remedy) = (&problem.what, &problem.remedy);
+        match problem.effect {
+            Effect::Refused | Effect::DiskFills | Effect::Latent => {
                 findings.warning(Subject::Machine, what, remedy)
             }
             Effect::DaemonDown => findings.problem(Subject::Machine, what, remedy),

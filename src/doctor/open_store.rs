@@ -6,7 +6,7 @@ use super::report::{Findings, Subject};
 
 /// Adds a warning if `open_at` lists any socket address at which the store accepts writes without
 /// credentials.
-pub(super) fn judge(store: StoreKind, open_at: &[String], findings: &mut Findings) {
+pub(super) fn evaluate(store: StoreKind, open_at: &[String], findings: &mut Findings) {
     if open_at.is_empty() {
         return;
     }

@@ -7,14 +7,14 @@ use super::report::{Findings, Subject};
 use crate::wording::Wording;
 
 /// The program that owns a trigger key, or the error from querying the store.
-pub(super) type Facts = Result<Ownership, Failure>;
+pub(super) type OwnerFacts = Result<Ownership, Failure>;
 
 /// Adds a finding if the trigger key `key` belongs to another program, or if its owner could not be
 /// determined.
-pub(super) fn judge(key: &str, facts: &Facts, store: &Wording, findings: &mut Findings) {
+pub(super) fn evaluate(key: &str, facts: &OwnerFacts, store: &Wording, findings: &mut Findings) {
     match facts {
         Ok(Ownership::Ours) => {}
-        Ok(Ownership::Foreign { whose, instead }) => findings.problem(Subject::Lock, whose, format!("if this config file is for Patroni mode, add --follow to this command; {instead}")),
+        Ok(Ownership::Foreign { foreign_owner: whose, instead }) => findings.problem(Subject::Lock, whose, format!("if this config file is for Patroni mode, add --follow to this command; {instead}")),
         Ok(Ownership::Hidden { rights }) => findings.unknown(
             Subject::Lock,
             format!(

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use vip_core::election::lease::{LONGEST_DIRECT_LOCK_DELAY, LeaseTerms, MAX_LOCK_DELAY};
+use vip_core::election::lease::{LONGEST_DIRECT_LOCK_DELAY, LeaseParams, MAX_LOCK_DELAY};
 
 use super::report::{Findings, Subject};
 use crate::config::duration::Go;
@@ -11,21 +11,21 @@ use crate::status::GroupReport;
 
 /// The safety margin by which the lock-delay should exceed a process pause. The lease is shorter
 /// than the lock-delay, and a pause may have begun before its measurement did.
-const RESERVE: Duration = Duration::from_millis(500);
+const MARGIN: Duration = Duration::from_millis(500);
 
 /// Adds a finding about the longest process pause that `daemon` reports. `terms` are the parameters
 /// of the daemon's shortest lease.
-pub(super) fn judge(daemon: &GroupReport, terms: LeaseTerms, findings: &mut Findings) {
+pub(super) fn evaluate(daemon: &GroupReport, terms: LeaseParams, findings: &mut Findings) {
     let report = daemon.host_report.as_ref();
     if let Some(ms) = report.and_then(|report| report.longest_pause_ms) {
-        judge_pause(Duration::from_millis(ms), terms, findings);
+        evaluate_pause(Duration::from_millis(ms), terms, findings);
     }
 }
 
-fn judge_pause(pause: Duration, terms: LeaseTerms, findings: &mut Findings) {
+fn evaluate_pause(pause: Duration, terms: LeaseParams, findings: &mut Findings) {
     let (ms, delay) = (pause.as_millis(), terms.lock_delay());
     let what = format!("the daemon was paused for up to {ms} ms in the last day or two");
-    if pause + RESERVE.min(delay / 2) <= delay {
+    if pause + MARGIN.min(delay / 2) <= delay {
         return findings.ok(
             Subject::Pauses,
             format!(
@@ -36,7 +36,7 @@ fn judge_pause(pause: Duration, terms: LeaseTerms, findings: &mut Findings) {
     }
     let cause = "find out what pauses this machine, such as a snapshot, a backup or swapping";
     let fitting =
-        Duration::from_secs((pause + RESERVE).as_secs() + 1).max(LONGEST_DIRECT_LOCK_DELAY);
+        Duration::from_secs((pause + MARGIN).as_secs() + 1).max(LONGEST_DIRECT_LOCK_DELAY);
     let cost = match fitting > LONGEST_DIRECT_LOCK_DELAY {
         true => {
             "a failover then takes the lock-delay plus about 1 s, and such a pause causes no failover but may interrupt the VIP's traffic"
@@ -87,15 +87,15 @@ mod tests {
             (90_000, 2000, Level::Warning, "find out"),
         ] {
             let mut findings = Findings::default();
-            judge_pause(
+            evaluate_pause(
                 ms(pause),
-                LeaseTerms::managed(ms(delay), ms(10_000)),
+                LeaseParams::managed(ms(delay), ms(10_000)),
                 &mut findings,
             );
             let found = &findings.done()[0];
-            let said = found.remedy.as_deref().unwrap_or_default();
+            let advice = found.remedy.as_deref().unwrap_or_default();
             assert!(
-                found.level == level && said.starts_with(remedy),
+                found.level == level && advice.starts_with(remedy),
                 "{found:?}"
             );
         }

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use serde::Serialize;
 
-use super::arrange::{Section, one_by_one, summarized};
+use super::arrange::{Section, by_group, summarized};
 pub use super::finding::{Finding, Findings, Level};
 use super::repeats::Explained;
 pub use super::subject::Subject;
@@ -107,7 +107,7 @@ impl Report {
     pub fn whole_text(&self, style: Style) -> String {
         let mut text = String::new();
         let all: Vec<_> = self.findings.iter().collect();
-        write_sections(&mut text, &one_by_one(&all), style);
+        write_sections(&mut text, &by_group(&all), style);
         let counts = [Level::Problem, Level::Warning, Level::Unknown, Level::Ok]
             .map(|level| format!("{} {}", self.count(level), level.name()));
         let _ = writeln!(text, "\n{}", counts.join(", "));

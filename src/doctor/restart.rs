@@ -20,7 +20,7 @@ const ACCESS: [Subject; 7] = [
 
 /// Returns whether the daemon may be restarted. If any findings block the restart, all others are
 /// removed from `findings`.
-pub(crate) fn judge(restart: Restart, findings: &mut Vec<Finding>) -> bool {
+pub(crate) fn evaluate(restart: Restart, findings: &mut Vec<Finding>) -> bool {
     // Ignore the failover verdict: it describes the running process, whose problems the restart is
     // meant to fix.
     findings.retain(|finding| finding.about != Subject::Verdict);
@@ -78,7 +78,7 @@ mod tests {
                 remedy: None,
                 is_ready: false,
             });
-            let allows = |restart| judge(restart, &mut findings.clone().collect());
+            let allows = |restart| evaluate(restart, &mut findings.clone().collect());
             let both = [Restart::Renewal, Restart::Upgrade].map(allows);
             assert_eq!(both, allowed, "{found:?}");
         }

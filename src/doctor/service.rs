@@ -7,20 +7,20 @@ use super::report::{Findings, Subject};
 use crate::private_etcd::{ETCD, KEY};
 
 /// What is known about the service that uses this configuration.
-pub(super) struct Facts {
+pub(super) struct ServiceFacts {
     /// The name of the systemd unit, if there is one, and whether it is enabled; or the error from
     /// querying systemd.
     pub(super) unit: Result<Option<(String, bool)>, String>,
     /// The files that the service cannot read, each as option name, path and cause. `None` if the
     /// current user cannot test this.
-    pub(super) closed_files: Option<Vec<(&'static str, String, Obstacle)>>,
+    pub(super) unreadable_files: Option<Vec<(&'static str, String, Obstacle)>>,
     /// Whether the unit has `Restart=no`, so that `vip-elector-renew` cannot replace its process.
     pub(super) never_restarts: bool,
-    pub(super) ties: Vec<Tie>,
+    pub(super) ties: Vec<StoreDependency>,
 }
 
 /// A systemd dependency that stops `unit` whenever the Consul or etcd unit `store` stops.
-pub(super) struct Tie {
+pub(super) struct StoreDependency {
     pub(super) unit: String,
     /// The dependency type: `Requires`, `BindsTo` or `PartOf`.
     pub(super) option: &'static str,
@@ -35,7 +35,7 @@ pub(super) enum Obstacle {
 
 /// Returns advice on giving the daemon read access to the private etcd's TLS key. The file must
 /// belong to etcd's group, or etcd itself could not read it.
-pub(super) fn open_private_key() -> String {
+pub(super) fn private_key_advice() -> String {
     format!(
         "run `sudo chgrp {ETCD} {KEY} && sudo chmod 640 {KEY}`; the unit also needs SupplementaryGroups={ETCD}, which `join` \
          writes into the drop-in private-etcd.conf"
@@ -43,7 +43,7 @@ pub(super) fn open_private_key() -> String {
 }
 
 /// Adds the findings about the daemon's systemd unit.
-pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
+pub(super) fn evaluate(facts: &ServiceFacts, findings: &mut Findings) {
     match &facts.unit {
         Ok(None) => {}
         Ok(Some((unit, true))) => findings.ok(Subject::Service, format!("{unit} is enabled")),
@@ -84,7 +84,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
             ),
         );
     }
-    let Some(files) = &facts.closed_files else {
+    let Some(files) = &facts.unreadable_files else {
         return findings.unknown(
             Subject::Service,
             "cannot check whether the service's user can read the configured files",
@@ -96,7 +96,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
             Subject::Service,
             format!("the service's user cannot read {file} ({option}), so the next reload or start will fail"),
             match obstacle {
-                Obstacle::Permissions if file == KEY => open_private_key(),
+                Obstacle::Permissions if file == KEY => private_key_advice(),
                 Obstacle::Permissions => format!(
                     "check the permissions with `namei -l {}`; to share a secret, use a group (drop-in secrets.conf) or LoadCredential=",
                     shell_word(file)

@@ -3,18 +3,18 @@
 
 use std::time::Duration;
 
-use vip_core::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
+use vip_core::election::lease::{LeaseParams, MAX_LOCK_DELAY};
 use vip_store::access::StoreKind;
 
 use super::report::Findings;
 use crate::config::duration::Go;
 
 /// The upper limit on the daemon's timeout for most store requests, regardless of the lock-delay.
-const LONGEST_CALL: Duration = Duration::from_secs(2);
+const MAX_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns how long the store may take to confirm lock ownership. The limit with the nftables fence
 /// is halved, because a new leader's lease must last for two consecutive requests.
-pub(super) fn longest_answer(terms: &LeaseTerms) -> Duration {
+pub(super) fn max_response_time(terms: &LeaseParams) -> Duration {
     terms
         .longest_answer()
         .max(terms.longest_fenced_answer() / 2)
@@ -22,13 +22,13 @@ pub(super) fn longest_answer(terms: &LeaseTerms) -> Duration {
 
 /// Adds a finding about `took`, the time that the store needed to confirm lock ownership. More than
 /// half of the allowed time gives a warning.
-pub(super) fn judge(kind: StoreKind, took: Duration, terms: LeaseTerms, findings: &mut Findings) {
+pub(super) fn evaluate(kind: StoreKind, took: Duration, terms: LeaseParams, findings: &mut Findings) {
     let (about, store) = (kind.into(), super::store_title(kind));
-    let (allowed, ms) = (longest_answer(&terms), took.as_millis());
-    if took >= LONGEST_CALL {
+    let (allowed, ms) = (max_response_time(&terms), took.as_millis());
+    if took >= MAX_CALL_TIMEOUT {
         return findings.problem(
             about,
-            format!("{store} did not confirm lock ownership within {}, which is too slow for any lock-delay", Go(LONGEST_CALL)),
+            format!("{store} did not confirm lock ownership within {}, which is too slow for any lock-delay", Go(MAX_CALL_TIMEOUT)),
             format!("check that {store} has a quorum; if so, check the disks of its servers and the network between them"),
         );
     }
@@ -50,7 +50,7 @@ pub(super) fn judge(kind: StoreKind, took: Duration, terms: LeaseTerms, findings
     );
     let remedy = format!(
         "find out why {store} is slow (often its disk), or set {} on all hosts, which makes a failover slower",
-        fitting_flags(took, terms)
+        sufficient_flags(took, terms)
     );
     match took > allowed {
         true => findings.problem(about, what, remedy),
@@ -60,11 +60,11 @@ pub(super) fn judge(kind: StoreKind, took: Duration, terms: LeaseTerms, findings
 
 /// Returns the `--lock-delay` and `--ttl` flags that would avoid the warning, even if the daemons'
 /// own load doubles the store's latency.
-fn fitting_flags(took: Duration, terms: LeaseTerms) -> String {
-    let needed = (took * 2).min(LONGEST_CALL) * 2;
+fn sufficient_flags(took: Duration, terms: LeaseParams) -> String {
+    let needed = (took * 2).min(MAX_CALL_TIMEOUT) * 2;
     let with = |span: Duration| match terms.is_managed() {
-        true => LeaseTerms::managed(span, terms.ttl().max(span)),
-        false => LeaseTerms::companion(terms.lock_delay(), span),
+        true => LeaseParams::managed(span, terms.ttl().max(span)),
+        false => LeaseParams::companion(terms.lock_delay(), span),
     };
     let mut spans = (terms.span().as_secs() + 1..MAX_LOCK_DELAY.as_secs()).map(Duration::from_secs);
     let span = spans.find(|span| with(*span).longest_answer() >= needed);
@@ -85,8 +85,8 @@ mod tests {
     #[test]
     fn remedy_for_slow_store_suggests_longer_lock_delay_or_ttl() {
         let seconds = Duration::from_secs;
-        let managed = |delay, ttl| LeaseTerms::managed(seconds(delay), seconds(ttl));
-        let companion = |ttl| LeaseTerms::companion(seconds(2), seconds(ttl));
+        let managed = |delay, ttl| LeaseParams::managed(seconds(delay), seconds(ttl));
+        let companion = |ttl| LeaseParams::companion(seconds(2), seconds(ttl));
         for (ms, terms, level, remedy) in [
             (300, managed(3, 10), Level::Ok, ""),
             (
@@ -114,15 +114,15 @@ mod tests {
             (2500, managed(20, 20), Level::Problem, "check the disks"),
         ] {
             let mut findings = Findings::default();
-            judge(
+            evaluate(
                 StoreKind::Etcd,
                 Duration::from_millis(ms),
                 terms,
                 &mut findings,
             );
             let found = &findings.done()[0];
-            let said = found.remedy.as_deref().unwrap_or_default();
-            assert!(found.level == level && said.contains(remedy), "{found:?}");
+            let advice = found.remedy.as_deref().unwrap_or_default();
+            assert!(found.level == level && advice.contains(remedy), "{found:?}");
         }
     }
 }

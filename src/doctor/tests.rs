@@ -21,11 +21,11 @@ pub(super) fn bad(judge: impl FnOnce(&mut Findings)) -> Vec<Bad> {
 }
 
 /// Asserts that `found` contains exactly one finding, with the given level and subject, whose text
-/// contains `words`.
-pub(super) fn assert_alone(found: &[Bad], level: Level, about: &str, words: &str) {
+/// contains `expected_text`.
+pub(super) fn assert_alone(found: &[Bad], level: Level, about: &str, expected_text: &str) {
     let [(found_level, found_about, what)] = found else {
-        panic!("{words}: {found:?}");
+        panic!("{expected_text}: {found:?}");
     };
     assert_eq!((*found_level, *found_about), (level, about), "{what}");
-    assert!(what.contains(words), "{words}: {what}");
+    assert!(what.contains(expected_text), "{expected_text}: {what}");
 }

@@ -7,7 +7,7 @@ use crate::status::verdict::{Kind, Reason, State, Verdict};
 
 /// Adds the findings for a group's verdict. `is_new` is true if no host has joined the group yet,
 /// in which case having no leader is not a problem.
-pub(super) fn judge(verdict: &Verdict, is_new: bool, store: StoreKind, findings: &mut Findings) {
+pub(super) fn evaluate(verdict: &Verdict, is_new: bool, store: StoreKind, findings: &mut Findings) {
     if verdict.state == State::Ready {
         let unchecked = String::from_iter(
             verdict

@@ -15,12 +15,12 @@ use tracing::trace;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use vip_core::election::machine::new_addresses::{NewAddressCheck, NewAddresses, ProbeReply};
 use vip_core::election::machine::{Action, Event, Machine};
-use vip_core::election::note::SessionRecord;
+use vip_core::election::session_record::SessionRecord;
 use vip_core::election::peer::Neighbours;
 use vip_core::election::status::Occupant;
 use vip_store::Store;
 
-use super::journal;
+use super::transition_log;
 use crate::peers::Peers;
 use crate::status::counters::Timed;
 use crate::status::snapshot::Snapshot;
@@ -39,7 +39,7 @@ use crate::status::snapshot::Snapshot;
 /// - A session is *created* once its name has been recorded, or after this timeout. The next
 ///   process uses the name to find the session. Without the name, the session may last until its
 ///   TTL expires, which only costs time.
-const NOTE_TIMEOUT: Duration = Duration::from_secs(2);
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Saves one group's session record, so that the next process on this host can find the session.
 pub trait SessionRecorder: Send {
@@ -50,7 +50,7 @@ pub trait SessionRecorder: Send {
     /// an error message if anything failed.
     fn remember(
         &mut self,
-        note: SessionRecord,
+        session_record: SessionRecord,
     ) -> impl Future<Output = (bool, Option<String>)> + Send + 'static;
 }
 
@@ -65,8 +65,8 @@ pub trait Probes: Send {
     /// Probes these VIPs, and returns one reply for each VIP that another machine uses.
     fn probe(&self, addresses: &[IpAddr], is_urgent: bool) -> BoxFuture<'static, Vec<ProbeReply>>;
 
-    /// Performs [`Action::AskForHolder`]. `met` is the result of
-    /// [`Machine::hosts_beside_duplicates`].
+    /// Performs [`Action::ProbeForHolder`]. `met` is the result of
+    /// [`Machine::hosts_if_duplicates`].
     fn old_holder(
         &self,
         hosts: Option<Vec<IpAddr>>,
@@ -74,8 +74,8 @@ pub trait Probes: Send {
         last: Option<Occupant>,
     ) -> BoxFuture<'static, Event>;
 
-    /// Performs [`Action::LookForAddress`], and returns the fields of [`Event::Looked`].
-    fn look_for_address(&self) -> (Option<Duration>, bool);
+    /// Performs [`Action::CheckAddress`], and returns the fields of [`Event::AddressChecked`].
+    fn check_local_vip(&self) -> (Option<Duration>, bool);
 
     /// Subscribes to the machines that claim one of the VIPs from now on. While the receiver
     /// exists, this host does not defend the VIPs against such claims.
@@ -83,10 +83,10 @@ pub trait Probes: Send {
 
     /// Records the VIPs that have been removed from the group (`None` until they are known), and
     /// the VIPs that are new to it.
-    fn note_marks(&self, removed: Option<&[IpAddr]>, new: &NewAddresses);
+    fn record_tombstones(&self, removed: Option<&[IpAddr]>, new: &NewAddresses);
 
     /// Records what the other hosts have reported about the network, for use in later probes.
-    fn hear_reports(&self, snapshot: &Snapshot);
+    fn record_reports(&self, snapshot: &Snapshot);
 }
 
 /// The id and result of a call that was completed without a request to the store.
@@ -98,7 +98,7 @@ type Completed = (OpId, Option<(Timed, Duration)>, Result<Answer, Failure>);
 
 /// The result of writing a session record: whether the old record is safely replaced, and any
 /// error. See [`SessionRecorder::remember`].
-type Noted = (bool, Option<String>);
+type RecordResult = (bool, Option<String>);
 
 /// Performs the actions of one group's state machine, and holds the futures of those in flight.
 pub(super) struct ActionRunner<S, M, O> {
@@ -119,11 +119,11 @@ pub(super) struct ActionRunner<S, M, O> {
     pub(super) new_address_probe: Option<BoxFuture<'static, Option<Event>>>,
     /// A session record that is still to be written, before the next store request or at the end of
     /// the step.
-    next_note: Option<(OpId, SessionRecord)>,
+    next_record: Option<(OpId, SessionRecord)>,
     /// The latest write of a session record. The creation of a session waits for this write.
-    note: Option<Shared<BoxFuture<'static, Noted>>>,
+    session_record: Option<Shared<BoxFuture<'static, RecordResult>>>,
     /// The writes of session records that are in flight.
-    pub(super) notes: FuturesUnordered<BoxFuture<'static, (OpId, Noted)>>,
+    pub(super) record_writes: FuturesUnordered<BoxFuture<'static, (OpId, RecordResult)>>,
     /// The error from the last write of a session record, kept so that a repeated error is logged
     /// only once.
     failure: Option<String>,
@@ -148,9 +148,9 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
             probes,
             probe: None,
             new_address_probe: None,
-            next_note: None,
-            note: None,
-            notes: FuturesUnordered::new(),
+            next_record: None,
+            session_record: None,
+            record_writes: FuturesUnordered::new(),
             failure: None,
         }
     }
@@ -163,32 +163,32 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                         self.known.push_back((op, result));
                         continue;
                     }
-                    self.write_note();
+                    self.write_record();
                     let timed = Timed::of(&call);
                     let call_creates = matches!(call, Call::CreateSession { .. });
-                    let answer = ask(Arc::clone(&self.store), call, timeout)
+                    let answer = call_store(Arc::clone(&self.store), call, timeout)
                         .map(move |(took, result)| (op, timed.map(|timed| (timed, took)), result));
-                    let note = match call_creates {
-                        true => self.note.take(),
+                    let session_record = match call_creates {
+                        true => self.session_record.take(),
                         false => None,
                     };
-                    self.calls.push(match note {
-                        Some(note) => note.then(|_| answer).boxed(),
+                    self.calls.push(match session_record {
+                        Some(session_record) => session_record.then(|_| answer).boxed(),
                         None => answer.boxed(),
                     });
                 }
                 Action::Send { contact, datagram } => self.peers.send(&contact, &datagram),
-                Action::Vouch { to, question } => self.peers.vouch(to, question),
-                Action::AskNeighbours { leader, within } => {
-                    let asking = self.peers.ask_neighbours(leader, within);
-                    self.neighbours = Some(asking.boxed());
+                Action::Vouch { to, vouch_request: question } => self.peers.vouch(to, question),
+                Action::ProbeNeighbours { leader, within } => {
+                    let pending = self.peers.probe_neighbours(leader, within);
+                    self.neighbours = Some(pending.boxed());
                 }
                 Action::Probe { is_urgent } => {
-                    let asking = self
+                    let pending = self
                         .probes
                         .as_ref()
                         .map(|probes| probes.occupant(is_urgent));
-                    self.probe = asking.map(|answer| answer.map(Event::Probed).map(Some).boxed());
+                    self.probe = pending.map(|answer| answer.map(Event::Probed).map(Some).boxed());
                 }
                 Action::ProbeNewAddresses {
                     addresses,
@@ -199,61 +199,61 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                         replies.map(Event::NewAddressesProbed).map(Some).boxed()
                     });
                 }
-                Action::AskForHolder { hosts, last } => {
-                    let met = machine.hosts_beside_duplicates();
-                    let asking = self
+                Action::ProbeForHolder { hosts, last } => {
+                    let met = machine.hosts_if_duplicates();
+                    let pending = self
                         .probes
                         .as_ref()
                         .map(|probes| probes.old_holder(hosts, met, last));
-                    self.probe = asking.map(|answer| answer.map(Some).boxed());
+                    self.probe = pending.map(|answer| answer.map(Some).boxed());
                 }
-                Action::LookForAddress => {
-                    let found = self.probes.as_ref().map(|probes| probes.look_for_address());
+                Action::CheckAddress => {
+                    let found = self.probes.as_ref().map(|probes| probes.check_local_vip());
                     let (stays_for, is_seen) = found.unwrap_or_default();
-                    self.probe = Some(ready(Some(Event::Looked { stays_for, is_seen })).boxed());
+                    self.probe = Some(ready(Some(Event::AddressChecked { stays_for, is_seen })).boxed());
                 }
-                Action::Remember { op, note } => {
+                Action::Remember { op, record: session_record } => {
                     // Drop a `Creating` record that is still unwritten. No request followed it,
                     // because another group had already created the session.
                     let is_needless =
-                        |(_, note): &mut _| matches!(note, SessionRecord::Creating { .. });
-                    self.next_note.take_if(is_needless);
-                    self.write_note();
-                    self.next_note = Some((op, note));
+                        |(_, session_record): &mut _| matches!(session_record, SessionRecord::Creating { .. });
+                    self.next_record.take_if(is_needless);
+                    self.write_record();
+                    self.next_record = Some((op, session_record));
                 }
             }
         }
     }
 
     /// Starts writing the pending session record, if there is one.
-    pub(super) fn write_note(&mut self) {
-        let Some((op, note)) = self.next_note.take() else {
+    pub(super) fn write_record(&mut self) {
+        let Some((op, session_record)) = self.next_record.take() else {
             return;
         };
-        let writing = timeout(NOTE_TIMEOUT, self.memory.remember(note));
+        let writing = timeout(RECORD_TIMEOUT, self.memory.remember(session_record));
         let late = || (false, Some("the disk write timed out".to_owned()));
-        let note = writing.map(move |noted| noted.unwrap_or_else(|_| late()));
-        let note = note.boxed().shared();
-        self.note = Some(note.clone());
-        self.notes.push(note.map(move |noted| (op, noted)).boxed());
+        let session_record = writing.map(move |record_written| record_written.unwrap_or_else(|_| late()));
+        let session_record = session_record.boxed().shared();
+        self.session_record = Some(session_record.clone());
+        self.record_writes.push(session_record.map(move |record_written| (op, record_written)).boxed());
     }
 
-    pub(super) fn noted(&mut self, failure: Option<String>) {
+    pub(super) fn record_written(&mut self, failure: Option<String>) {
         if let Some(error) = &failure
             && self.failure != failure
         {
-            journal::not_remembered(&self.group, error);
+            transition_log::not_remembered(&self.group, error);
         }
         self.failure = failure;
-        if self.notes.is_empty() {
-            self.note = None;
+        if self.record_writes.is_empty() {
+            self.session_record = None;
         }
     }
 }
 
 /// Sends one call to the store, and returns its duration and result. A timeout is returned as a
 /// failure.
-fn ask<S: Store>(
+fn call_store<S: Store>(
     store: Arc<S>,
     call: Call,
     timeout: Duration,
@@ -289,12 +289,12 @@ pub(super) async fn next_known(known: &mut VecDeque<KnownResult>) -> KnownResult
     }
 }
 
-/// Waits for the result of the probe in `asking`, or forever if there is none. Cancel safe: the
+/// Waits for the result of the probe in `pending`, or forever if there is none. Cancel safe: the
 /// probe stays in flight.
-pub(super) async fn next_answer<T>(asking: &mut Option<BoxFuture<'static, Option<T>>>) -> T {
-    if let Some(answer) = asking {
+pub(super) async fn next_answer<T>(pending: &mut Option<BoxFuture<'static, Option<T>>>) -> T {
+    if let Some(answer) = pending {
         let found = answer.await;
-        *asking = None;
+        *pending = None;
         if let Some(found) = found {
             return found;
         }

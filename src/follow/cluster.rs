@@ -124,8 +124,8 @@ impl Cluster {
 
     /// Returns the name that this host's Patroni reports, if it differs from the configured name.
     pub(crate) fn other_name(&self) -> Option<&str> {
-        let said = self.own_status()?.name.as_deref()?;
-        (Some(said) != self.name.as_deref()).then_some(said)
+        let reported = self.own_status()?.name.as_deref()?;
+        (Some(reported) != self.name.as_deref()).then_some(reported)
     }
 
     /// Returns whether Patroni's keys appear to be stored elsewhere: the local Patroni reports a

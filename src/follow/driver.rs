@@ -18,11 +18,11 @@ use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::{Action, Event, Machine, Position, Seen};
 
-use super::answers::Answers;
+use super::reachability::Answers;
 use super::cluster::Cluster;
 use super::memory::Memory;
 use super::network::Network;
-use super::peers::{HELLO_INTERVAL, News, Peers};
+use super::peers::{HELLO_INTERVAL, ReceiveOutcome, Peers};
 use super::replicas::Replicas;
 use super::report::Reporter;
 use super::source::{Reading, Source};
@@ -60,8 +60,8 @@ struct Driver {
     requests: FuturesUnordered<BoxFuture<'static, (Event, Option<Failure>)>>,
     greet_at: Timestamp,
     /// The cluster view that was last passed to the state machine.
-    told_cluster: Option<Arc<Cluster>>,
-    told_fence: bool,
+    last_cluster: Option<Arc<Cluster>>,
+    last_fence: bool,
     replicas: Replicas,
     /// Whether this process has seen another member lead while this host was listed, so the member
     /// list can be trusted to name every possible VIP holder.
@@ -77,13 +77,13 @@ pub(crate) async fn run(machine: Machine, world: Environment) {
         reporter,
         requests: FuturesUnordered::new(),
         greet_at: Timestamp::ZERO,
-        told_cluster: None,
-        told_fence: false,
+        last_cluster: None,
+        last_fence: false,
         replicas: Replicas::default(),
         knows_members: false,
     };
     let mut event = Event::DeadlineReached;
-    while driver.turn(event) != Position::Stopped {
+    while driver.run_once(event) != Position::Stopped {
         tokio::task::consume_budget().await;
         event = loop {
             let wake_at = driver.wake_at();
@@ -156,16 +156,16 @@ impl Driver {
         match world
             .peers
             .as_mut()?
-            .hear(world.clock.now(), &cluster, buffer.get(..length)?, from)
+            .handle_datagram(world.clock.now(), &cluster, buffer.get(..length)?, from)
         {
-            News::Event(event) => return Some(event),
-            News::Stranger => world.refresh.notify_one(),
-            News::Nothing => {}
+            ReceiveOutcome::Event(event) => return Some(event),
+            ReceiveOutcome::UnknownHost => world.refresh.notify_one(),
+            ReceiveOutcome::Nothing => {}
         }
         None
     }
 
-    fn turn(&mut self, event: Event) -> Position {
+    fn run_once(&mut self, event: Event) -> Position {
         // The time is read after the wait, so that it includes any time for which this process was frozen.
         let now = self.world.clock.now();
         let (source, cluster) = (
@@ -174,13 +174,13 @@ impl Driver {
         );
         let seen = self.machine.seen().cloned();
         self.knows_members |= cluster.has_us() && matches!(seen, Some(Seen::Other(_)));
-        for event in self.news(&source, &cluster).into_iter().chain([event]) {
+        for event in self.pending_events(&source, &cluster).into_iter().chain([event]) {
             for action in self.machine.step(now, event) {
                 self.carry_out(now, action, Arc::clone(&source), Arc::clone(&cluster));
             }
         }
         if let Some(link) = &self.world.link {
-            let order = self.machine.vip_order();
+            let order = self.machine.desired_vip_state();
             link.orders
                 .send_if_modified(|last| std::mem::replace(last, order) != order);
         }
@@ -194,7 +194,7 @@ impl Driver {
                 peers.greet(now, &cluster);
             }
             self.world.memory.keep(now, &cluster, &self.machine);
-            self.look_at_earlier_replicas(now, &source, &cluster);
+            self.check_earlier_replicas(now, &source, &cluster);
         }
         if let Some(network) = &self.world.network {
             let mut occupant = lock(&network.occupant);
@@ -218,32 +218,32 @@ impl Driver {
 
     /// Returns events for state changes (fence, pause, members) that the state machine must see
     /// before the next input.
-    fn news(&mut self, source: &Source, cluster: &Arc<Cluster>) -> Vec<Event> {
-        let (mut news, network) = (Vec::new(), self.world.network.as_ref());
-        if self.machine.vip_order().target == VipTarget::Kept
+    fn pending_events(&mut self, source: &Source, cluster: &Arc<Cluster>) -> Vec<Event> {
+        let (mut pending_events, network) = (Vec::new(), self.world.network.as_ref());
+        if self.machine.desired_vip_state().target == VipTarget::Kept
             && network.is_some_and(|network| network.is_muted())
         {
-            news.push(Event::GiveUp);
+            pending_events.push(Event::GiveUp);
         }
         let has_fence =
             self.reporter.address.is_some() && network.is_some_and(|network| network.has_fence());
-        if std::mem::replace(&mut self.told_fence, has_fence) != has_fence {
-            news.push(Event::Fence(has_fence));
+        if std::mem::replace(&mut self.last_fence, has_fence) != has_fence {
+            pending_events.push(Event::Fence(has_fence));
         }
-        let told = self.told_cluster.replace(Arc::clone(cluster));
-        if told.is_none_or(|told| !Arc::ptr_eq(&told, cluster)) {
-            news.push(Event::Paused(cluster.settings.pause));
-            news.extend(cluster.roster().map(|mut roster| {
+        let previous = self.last_cluster.replace(Arc::clone(cluster));
+        if previous.is_none_or(|previous| !Arc::ptr_eq(&previous, cluster)) {
+            pending_events.push(Event::Paused(cluster.settings.pause));
+            pending_events.extend(cluster.roster().map(|mut roster| {
                 if source.settings().is_for_replicas || self.world.peers.is_none() {
                     roster.times.promise = Duration::ZERO;
                 }
                 Event::Roster(roster)
             }));
         }
-        news
+        pending_events
     }
 
-    fn look_at_earlier_replicas(
+    fn check_earlier_replicas(
         &self,
         now: Timestamp,
         source: &Arc<Source>,
@@ -251,20 +251,20 @@ impl Driver {
     ) {
         if let (Some(peers), Some(network)) = (&self.world.peers, &self.world.network)
             && source.settings().is_for_replicas
-            && let Some(look) = self.replicas.look(now, (source, cluster), peers, network)
+            && let Some(look) = self.replicas.refresh(now, (source, cluster), peers, network)
         {
             self.requests
                 .push(look.map(|_| (Event::DeadlineReached, None)).boxed());
             // Two daemons that cannot reach each other may both have added the replica VIP. Probe
             // for a duplicate, so that at least the one whose name sorts later removes it.
             if matches!(self.machine.position(now), Position::Holding { .. }) {
-                let asking = Arc::clone(network)
+                let probing = Arc::clone(network)
                     .is_taken(None)
                     .map(|is_taken| match is_taken {
                         true => (Event::GiveUp, None),
                         false => (Event::DeadlineReached, None),
                     });
-                self.requests.push(asking.boxed());
+                self.requests.push(probing.boxed());
             }
         }
     }
@@ -286,8 +286,8 @@ impl Driver {
                     .unwrap_or_default();
                 let how = Reading {
                     unable,
-                    has_fence: self.told_fence,
-                    is_look: self.machine.is_look(sent),
+                    has_fence: self.last_fence,
+                    allows_stale_read: self.machine.is_stale_read(sent),
                 };
                 // An unfit replica declines the VIP, because another replica can serve instead. The
                 // primary has no substitute.
@@ -302,8 +302,8 @@ impl Driver {
                 }
                 .boxed()
             }
-            (Action::AskPatroni, _) => async move {
-                let (answer, is_failsafe) = source.ask_own(&cluster).await.unzip();
+            (Action::QueryPatroni, _) => async move {
+                let (answer, is_failsafe) = source.query_own(&cluster).await.unzip();
                 let is_failsafe = is_failsafe == Some(true);
                 (
                     Event::Patroni {
@@ -315,12 +315,12 @@ impl Driver {
                 )
             }
             .boxed(),
-            (Action::AskMember(id), _) => async move {
-                let answer = source.ask_other(&cluster, id).await;
+            (Action::QueryMember(id), _) => async move {
+                let answer = source.query_other(&cluster, id).await;
                 (Event::Member { id, sent, answer }, None)
             }
             .boxed(),
-            (Action::AskNetwork { members_only }, _) => {
+            (Action::PingVip { members_only }, _) => {
                 let Some(network) = self.world.network.clone() else {
                     return;
                 };
@@ -338,18 +338,18 @@ impl Driver {
                     .map(move |is_taken| (Event::Network { sent, is_taken }, None))
                     .boxed()
             }
-            (Action::Ask(question), Some(peers)) => {
+            (Action::RequestHandover(question), Some(peers)) => {
                 return peers.send_to_all(&cluster, Kind::Question, question);
             }
             (Action::Give(asker), Some(peers)) => {
-                self.reporter.gave_to(asker);
-                return peers.send(asker.address, Kind::Yours, asker.question);
+                self.reporter.log_handover(asker);
+                return peers.send(asker.address, Kind::Yours, asker.request_id);
             }
             (Action::Notify, Some(peers)) => return peers.send_to_all(&cluster, Kind::Notice, 0),
             (Action::Send(id, beat), Some(peers)) => {
                 return peers.send_heartbeat(&cluster, id, &beat);
             }
-            (Action::Ask(_) | Action::Give(_) | Action::Notify | Action::Send(..), None) => return,
+            (Action::RequestHandover(_) | Action::Give(_) | Action::Notify | Action::Send(..), None) => return,
         };
         self.requests.push(request);
     }
@@ -359,7 +359,7 @@ fn count(snapshot_tx: &watch::Sender<Snapshot>, took: Duration, failure: Option<
     snapshot_tx.send_if_modified(|snapshot| {
         match failure {
             Some(failure) => snapshot.counters.errors.count(failure.kind),
-            None => snapshot.record_duration(Timed::Proof, took),
+            None => snapshot.record_duration(Timed::Confirmation, took),
         }
         false
     });

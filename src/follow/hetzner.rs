@@ -17,10 +17,10 @@ use crate::status::snapshot::{About, Snapshot};
 
 const HOOK: &str = include_str!("hetzner.sh");
 
-/// Exit codes of `hetzner.sh`. `ELSEWHERE`: the IP is routed to another server. `NOT_NOTED`: the
+/// Exit codes of `hetzner.sh`. `ELSEWHERE`: the IP is routed to another server. `NOT_RECORDED`: the
 /// script cannot record a rejected login, and so might repeat it.
 const ELSEWHERE: i32 = 10;
-const NOT_NOTED: i32 = 11;
+const NOT_RECORDED: i32 = 11;
 
 /// The timeout for rerouting the IP. Hetzner responds only once the change is complete, which takes
 /// up to a minute or two.
@@ -67,7 +67,7 @@ async fn keep_routed(about: &About, addresses: &[IpAddr]) {
             sleep(longest).await;
             continue;
         };
-        let pause = match failed.code == Some(NOT_NOTED) {
+        let pause = match failed.code == Some(NOT_RECORDED) {
             true => CHECK_INTERVAL,
             false => retry.min(longest),
         };
@@ -88,9 +88,9 @@ async fn route(about: &About, addresses: &[IpAddr]) -> Result<(), Failed> {
         .into_iter()
         .find(|source| source.is_ipv4() && !addresses.contains(source));
     for &address in addresses {
-        match ask(about, "look", address, host).await {
+        match run_step(about, "look", address, host).await {
             Err(failed) if failed.code == Some(ELSEWHERE) => {
-                ask(about, "move", address, host).await?
+                run_step(about, "move", address, host).await?
             }
             result => result?,
         }
@@ -100,7 +100,7 @@ async fn route(about: &About, addresses: &[IpAddr]) -> Result<(), Failed> {
 
 /// Runs `hetzner.sh` with the step `look` or `move`, and records whether `address` is then routed
 /// to `host`.
-async fn ask(
+async fn run_step(
     about: &About,
     step: &str,
     address: IpAddr,
@@ -127,8 +127,8 @@ async fn ask(
 }
 
 fn sentence(failed: &Failed) -> String {
-    match failed.said.as_str() {
+    match failed.last_line.as_str() {
         "" => format!("the request to Hetzner {}", failed.why),
-        said => said.trim_matches('"').to_owned(),
+        output => output.trim_matches('"').to_owned(),
     }
 }

@@ -84,7 +84,7 @@ impl Memory {
             .former
             .iter()
             .map(|(name, member)| (name, member))
-            .filter(|(name, _)| machine.counts(peer_id(name)));
+            .filter(|(name, _)| machine.may_have_lease(peer_id(name)));
         let members = cluster
             .members
             .iter()

@@ -29,8 +29,8 @@ impl Network {
         })
     }
 
-    pub(super) fn may_ask(&self) -> bool {
-        self.kernel.options.asks_hosts
+    pub(super) fn may_probe(&self) -> bool {
+        self.kernel.options.probes_hosts
     }
 
     /// Probes whether one of `hosts` has the VIP. If `hosts` is `None`, probes whether any machine
@@ -38,10 +38,10 @@ impl Network {
     pub(super) async fn is_taken(self: Arc<Self>, hosts: Option<Vec<IpAddr>>) -> bool {
         let last = *lock(&self.occupant);
         let (asker, known) = (
-            &self.kernel.announcements.asker,
+            &self.kernel.announcements.prober,
             hosts.as_deref().unwrap_or_default(),
         );
-        let (_, replies) = asker.survey(&self.vips, known, last).await;
+        let (_, replies) = asker.probe_holder(&self.vips, known, last).await;
         let found = holders(&replies, hosts.is_none()).next();
         *lock(&self.occupant) = found;
         found.is_some()
@@ -55,7 +55,7 @@ impl Network {
                 .iter()
                 .filter(|host| host.is_ipv4() == vip.address.is_ipv4())
             {
-                if self.kernel.announcements.asker.reaches(vip, **host).await {
+                if self.kernel.announcements.prober.reaches(vip, **host).await {
                     return true;
                 }
             }

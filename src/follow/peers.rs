@@ -13,7 +13,7 @@ use vip_core::election::peer::GroupId;
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::heartbeat::{Claim, Heartbeat, PeerId};
-use vip_core::follow::{Asker, Event};
+use vip_core::follow::{Requester, Event};
 
 use super::cluster::{Cluster, Member, peer_id};
 use super::source::Source;
@@ -37,12 +37,12 @@ pub(crate) struct Peers {
     /// The random ID that this process sends in its hello datagrams.
     hello: u128,
     /// The state from each member's last hello datagram, by member name.
-    heard: BTreeMap<String, Heard>,
+    peer_states: BTreeMap<String, PeerState>,
     listeners: Listeners,
     clients: Option<Clients>,
 }
 
-struct Heard {
+struct PeerState {
     at: Timestamp,
     contact: Contact,
     /// Whether the peer's last heartbeat showed that it neither wants nor holds the VIP.
@@ -51,10 +51,10 @@ struct Heard {
 }
 
 /// The result of processing a received datagram.
-pub(super) enum News {
+pub(super) enum ReceiveOutcome {
     Event(Event),
     /// The sender is not in this host's member list, which may be out of date.
-    Stranger,
+    UnknownHost,
     Nothing,
 }
 
@@ -77,7 +77,7 @@ impl Peers {
             has_secret: source.secret().is_some(),
             lock_delay: source.settings().terms.lock_delay,
             hello: wire::hello_of(random),
-            heard: BTreeMap::new(),
+            peer_states: BTreeMap::new(),
             clients,
         }
     }
@@ -112,70 +112,70 @@ impl Peers {
         }
     }
 
-    pub(super) fn hear(
+    pub(super) fn handle_datagram(
         &mut self,
         now: Timestamp,
         cluster: &Cluster,
         bytes: &[u8],
         from: SocketAddr,
-    ) -> News {
+    ) -> ReceiveOutcome {
         // Without a secret, check the source port: any user on a member can send from its IP, but
         // only its daemon can send from this port.
         if !self.has_secret && from.port() != self.port {
-            return News::Nothing;
+            return ReceiveOutcome::Nothing;
         }
         let sender = cluster.known().find(|(_, member)| member.is_at(from.ip()));
         let sender = sender.map(|(name, _)| name);
         if let Some(beat) = self.codec.read_heartbeat(bytes) {
-            if let Some(heard) = sender.and_then(|name| self.heard.get_mut(name)) {
-                heard.declines = !beat.leads && beat.claim != Claim::Lease;
+            if let Some(peer_states) = sender.and_then(|name| self.peer_states.get_mut(name)) {
+                peer_states.declines = !beat.leads && beat.claim != Claim::Lease;
             }
-            return sender.map_or(News::Stranger, |name| {
-                News::Event(Event::Heard(peer_id(name), beat))
+            return sender.map_or(ReceiveOutcome::UnknownHost, |name| {
+                ReceiveOutcome::Event(Event::Received(peer_id(name), beat))
             });
         }
         if let (Some(part), Some(clients)) = (list::Unverified::parse(bytes), &self.clients)
             && let Some(part) = part.open(&Key::new(&self.codec.secret_for(self.hello)))
         {
-            clients.heard(part);
+            clients.received(part);
         }
         let Some(datagram) = self.codec.read(bytes) else {
-            return News::Nothing;
+            return ReceiveOutcome::Nothing;
         };
         let (number, lock_delay) = (datagram.number, datagram.lock_delay);
-        News::Event(match datagram.kind {
-            Kind::Question => Event::Asked(Asker {
+        ReceiveOutcome::Event(match datagram.kind {
+            Kind::Question => Event::HandoverRequested(Requester {
                 address: from,
-                question: number,
+                request_id: number,
             }),
-            Kind::Yours => Event::Given(number),
-            Kind::Notice => Event::Notice,
-            Kind::Hello if number == self.hello => return News::Nothing,
+            Kind::Yours => Event::HandedOver(number),
+            Kind::Notice => Event::ReleaseNotification,
+            Kind::Hello if number == self.hello => return ReceiveOutcome::Nothing,
             Kind::Hello => {
                 // Ignore hellos from non-members, so that they are not sent the list of client
                 // connections.
                 let Some(name) = sender else {
-                    return News::Stranger;
+                    return ReceiveOutcome::UnknownHost;
                 };
                 let contact = Contact {
                     address: from,
                     secret: self.codec.secret_for(number),
                 };
                 let same_process = self
-                    .heard
+                    .peer_states
                     .get(name)
                     .filter(|peer| peer.contact.secret == contact.secret);
                 let declines = same_process.is_some_and(|peer| peer.declines);
-                self.heard.insert(
+                self.peer_states.insert(
                     name.clone(),
-                    Heard {
+                    PeerState {
                         at: now,
                         contact,
                         declines,
                         lock_delay,
                     },
                 );
-                let longest = self.heard.values().map(|peer| peer.lock_delay).max();
+                let longest = self.peer_states.values().map(|peer| peer.lock_delay).max();
                 Event::LockDelay(longest.unwrap_or_default())
             }
         })
@@ -183,36 +183,36 @@ impl Peers {
 
     pub(super) fn greet(&mut self, now: Timestamp, cluster: &Cluster) {
         let is_there =
-            |(name, _): &(&String, _)| cluster.members.contains_key(*name) || self.hears(now, name);
+            |(name, _): &(&String, _)| cluster.members.contains_key(*name) || self.is_reachable(now, name);
         for to in self.ports_of(cluster.known().filter(is_there)) {
             self.send(to, Kind::Hello, self.hello);
         }
         // Remember a departed member for a while, since it may still hold a lease on the VIP.
-        let is_kept = |name: &String, peer: &mut Heard| {
+        let is_kept = |name: &String, peer: &mut PeerState| {
             cluster.members.contains_key(name) || now.since(peer.at) < SILENCE + peer.lock_delay
         };
-        self.heard.retain(is_kept);
+        self.peer_states.retain(is_kept);
         let sender = SessionId::new(uuid::format(self.hello.to_be_bytes()));
         let hosts = self
-            .heard
+            .peer_states
             .values()
             .filter(|peer| now.since(peer.at) < SILENCE);
         self.listeners
             .replace(now, &sender, hosts.map(|peer| peer.contact));
     }
 
-    pub(super) fn hears(&self, now: Timestamp, member: &str) -> bool {
-        self.heard
+    pub(super) fn is_reachable(&self, now: Timestamp, member: &str) -> bool {
+        self.peer_states
             .get(member)
             .is_some_and(|peer| now.since(peer.at) < SILENCE)
     }
 
-    pub(super) fn has_heard(&self, member: &str) -> bool {
-        self.heard.contains_key(member)
+    pub(super) fn was_seen(&self, member: &str) -> bool {
+        self.peer_states.contains_key(member)
     }
 
     pub(super) fn declines(&self, now: Timestamp, member: &str) -> bool {
-        self.hears(now, member) && self.heard.get(member).is_some_and(|peer| peer.declines)
+        self.is_reachable(now, member) && self.peer_states.get(member).is_some_and(|peer| peer.declines)
     }
 
     pub(super) fn send_to_all(&self, cluster: &Cluster, kind: Kind, number: u128) {

@@ -33,7 +33,7 @@ impl Replicas {
     ) -> Vec<String> {
         let hidden = lock(&self.hidden);
         let is_gone =
-            |name: &String| network.may_ask() && !peers.hears(now, name) && !hidden.contains(name);
+            |name: &String| network.may_probe() && !peers.is_reachable(now, name) && !hidden.contains(name);
         let names = earlier(cluster).map(|(name, _)| name);
         names
             .filter(|name| peers.declines(now, name) || is_gone(name))
@@ -43,7 +43,7 @@ impl Replicas {
 
     /// Returns a future that updates `hidden` for the members that sort before this host and whose
     /// daemon is unreachable. Returns `None` if there are none.
-    pub(super) fn look(
+    pub(super) fn refresh(
         &self,
         now: Timestamp,
         (source, cluster): (&Arc<Source>, &Arc<Cluster>),
@@ -51,16 +51,16 @@ impl Replicas {
         network: &Arc<Network>,
     ) -> Option<impl Future<Output = Vec<()>> + use<>> {
         let silent =
-            earlier(cluster).filter(|(name, _)| network.may_ask() && !peers.hears(now, name));
+            earlier(cluster).filter(|(name, _)| network.may_probe() && !peers.is_reachable(now, name));
         let looks = Vec::from_iter(silent.map(|(name, member)| {
-            let (was_heard, name, member) = (peers.has_heard(name), name.clone(), member.clone());
+            let (was_heard, name, member) = (peers.was_seen(name), name.clone(), member.clone());
             let (source, cluster) = (Arc::clone(source), Arc::clone(cluster));
             let (network, hidden) = (Arc::clone(network), Arc::clone(&self.hidden));
             async move {
                 let is_hidden = !network.reaches(&member).await
                     && (!was_heard
                         || source
-                            .ask_member(&cluster, (&name, &member), "/leader")
+                            .query_member(&cluster, (&name, &member), "/leader")
                             .await
                             .is_ok());
                 match is_hidden {

@@ -8,18 +8,18 @@ use vip_core::election::call::Failure;
 use vip_core::election::health::Health;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{
-    Ending, Holder, LockDelay, Occupant, Outcome, Phase, Status, StoreOperation, StoreProblem,
+    StepDownReason, Holder, LockDelay, Occupant, Outcome, Phase, Status, StoreOperation, StoreProblem,
     VoterSupport,
 };
 use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
-use vip_core::follow::{Asker, Machine, Position, Seen, Source};
+use vip_core::follow::{Requester, Machine, Position, Seen, Source};
 
 use super::cluster::{Cluster, NOT_IN_V3};
 use super::peers::Peers;
 use crate::logging::{REPEATED, TRANSITION};
 use crate::status::change::Cause;
-use crate::status::hosts::Part;
+use crate::status::hosts::HostState;
 use crate::status::snapshot::{About, Following};
 use crate::wording;
 
@@ -46,9 +46,9 @@ pub(super) struct Reporter {
 struct Logged {
     why: String,
     holds: bool,
-    on_word: bool,
-    given_to: Option<Asker>,
-    lack: Option<&'static str>,
+    on_failsafe: bool,
+    handed_to: Option<Requester>,
+    limitation: Option<&'static str>,
     silent: Vec<String>,
 }
 
@@ -86,8 +86,8 @@ impl Reporter {
         self.read = Some((sent, failure));
     }
 
-    pub(super) fn gave_to(&mut self, asker: Asker) {
-        if self.logged.given_to.replace(asker) != Some(asker) {
+    pub(super) fn log_handover(&mut self, asker: Requester) {
+        if self.logged.handed_to.replace(asker) != Some(asker) {
             info!(group = self.group, to = %asker.address.ip(), "VIP removed and handed over");
         }
     }
@@ -116,9 +116,9 @@ impl Reporter {
         let is_fit = self.is_fit();
         let is_settled = now.since(*self.started_at.get_or_insert(now)) >= SETTLING;
         let is_silent =
-            |member: &str| is_settled && peers.is_some_and(|peers| !peers.hears(now, member));
+            |member: &str| is_settled && peers.is_some_and(|peers| !peers.is_reachable(now, member));
         let others = || cluster.others().map(|(name, _)| name);
-        let part = |is_ready| if is_ready { Part::Ready } else { Part::Out };
+        let part = |is_ready| if is_ready { HostState::Ready } else { HostState::Out };
         let mut members: BTreeMap<_, _> = others()
             .map(|member| (member.clone(), part(!is_silent(member))))
             .collect();
@@ -133,10 +133,10 @@ impl Reporter {
                     Phase::Standby
                 }
             },
-            ending: match (&holder, &self.health) {
-                _ if self.is_stopping => Some(Ending::Stopping),
-                (_, Health::Bad(why)) => Some(Ending::Unhealthy(why.clone())),
-                (holder, _) => holder.clone().map(Ending::TakenBy),
+            step_down_reason: match (&holder, &self.health) {
+                _ if self.is_stopping => Some(StepDownReason::Stopping),
+                (_, Health::Bad(why)) => Some(StepDownReason::Unhealthy(why.clone())),
+                (holder, _) => holder.clone().map(StepDownReason::TakenBy),
             },
             holder,
             blocker,
@@ -144,8 +144,8 @@ impl Reporter {
                 Position::Waiting(until) => until.map(LockDelay::Until),
                 Position::Standby | Position::Holding { .. } | Position::Stopped => None,
             },
-            trouble: self.failure().map(|failure| StoreProblem {
-                doing: StoreOperation::Reading,
+            problem: self.failure().map(|failure| StoreProblem {
+                operation: StoreOperation::Reading,
                 kind: failure.kind,
                 message: failure.message.clone(),
                 causes: failure.causes.clone(),
@@ -153,13 +153,13 @@ impl Reporter {
             health: self.health.clone(),
             candidate: is_fit,
             old_holder: self.occupant,
-            backing: matches!(position, Position::Holding { on_word: true, .. }).then(|| {
+            voter_support: matches!(position, Position::Holding { relies_on_promises: true, .. }).then(|| {
                 VoterSupport::Voters {
                     hosts: others().cloned().collect(),
                     needed: true,
                 }
             }),
-            silent_hosts: others()
+            unreachable_hosts: others()
                 .filter(|member| is_silent(member))
                 .cloned()
                 .collect(),
@@ -167,7 +167,7 @@ impl Reporter {
         };
         self.log(&status, &why);
         if is_settled {
-            self.log_cluster(cluster, &status.silent_hosts);
+            self.log_cluster(cluster, &status.unreachable_hosts);
         }
         Following {
             status,
@@ -176,7 +176,7 @@ impl Reporter {
             term: match seen {
                 // The term is only known from the store, since Patroni's API has no monotonic
                 // counter.
-                Some(Seen::Own { index }) if machine.terms().source == Source::Key => *index,
+                Some(Seen::Own { index }) if machine.params().source == Source::Key => *index,
                 Some(_) | None => 0,
             },
             held: self.address.as_ref().is_some_and(|vip| vip.held),
@@ -276,7 +276,7 @@ impl Reporter {
                 if logged.why != *reason
                     // A failing check is logged once, where it is detected. Its message may change with each try.
                     && *cause != Cause::Unhealthy
-                    && status.trouble.is_none()
+                    && status.problem.is_none()
                     && status.phase == Phase::Standby =>
             {
                 info!(group, reason, "standing by");
@@ -285,8 +285,8 @@ impl Reporter {
         }
         logged.why.clone_from(reason);
         // Do not warn just because Patroni answered before the store did.
-        let on_word = status.backing.is_some() && matches!(self.read, Some((_, Some(_))));
-        if !std::mem::replace(&mut logged.on_word, on_word) && on_word {
+        let on_failsafe = status.voter_support.is_some() && matches!(self.read, Some((_, Some(_))));
+        if !std::mem::replace(&mut logged.on_failsafe, on_failsafe) && on_failsafe {
             warn!(
                 group,
                 "this host keeps the VIP without the store, because its Patroni is the leader and \
@@ -297,7 +297,7 @@ impl Reporter {
 
     fn log_cluster(&mut self, cluster: &Cluster, silent: &[String]) {
         let (group, logged) = (&self.group, &mut self.logged);
-        let (lack, error) = match &cluster.own {
+        let (limitation, error) = match &cluster.own {
             None => (
                 Some(
                     "the trigger key is not Patroni's leader key, so every move of the VIP takes \
@@ -318,14 +318,14 @@ impl Reporter {
             ),
             Some(Ok(_)) => (None, ""),
         };
-        if let Some(lack) = lack.filter(|_| logged.lack != lack) {
+        if let Some(limitation) = limitation.filter(|_| logged.limitation != limitation) {
             warn!(
                 group,
                 error = Some(error).filter(|text| !text.is_empty()),
-                "{lack}"
+                "{limitation}"
             );
         }
-        logged.lack = lack;
+        logged.limitation = limitation;
         for member in silent
             .iter()
             .filter(|member| !logged.silent.contains(member))

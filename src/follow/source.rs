@@ -48,7 +48,7 @@ pub(super) struct Reading {
     pub(super) unable: Vec<String>,
     pub(super) has_fence: bool,
     /// Whether a stale read is enough, instead of one confirmed by the store's quorum.
-    pub(super) is_look: bool,
+    pub(super) allows_stale_read: bool,
 }
 
 impl Source {
@@ -82,8 +82,8 @@ impl Source {
         };
         let members = cluster.members.iter().map(|member| async move {
             let status = match Some(member.0) == cluster.name.as_ref() {
-                true => self.ask(cluster.own_api.as_ref(), path).await,
-                false => self.ask_member(cluster, member, path).await,
+                true => self.query(cluster.own_api.as_ref(), path).await,
+                false => self.query_member(cluster, member, path).await,
             };
             (
                 member.0.clone(),
@@ -120,14 +120,14 @@ impl Source {
     pub(super) async fn read_as(&self, cluster: &Cluster, how: &Reading) -> Result<Seen, Failure> {
         let Some(store) = &self.store else {
             self.check_endpoint().await?;
-            let own = self.ask(cluster.own_api.as_ref(), &self.key).await?;
+            let own = self.query(cluster.own_api.as_ref(), &self.key).await?;
             return match self.follow.is_for_replicas {
                 true => self.first_that_matches(cluster, &own, &how.unable).await,
                 false => own.answer.seen().ok_or_else(|| self.unclear(&own.answer)),
             };
         };
         let timeout = self.follow.terms.read_timeout(how.has_fence);
-        let key = match how.is_look {
+        let key = match how.allows_stale_read {
             true => store.read_key(&self.key, timeout).await?,
             false => store.prove_key(&self.key, timeout).await?,
         };
@@ -202,20 +202,20 @@ impl Source {
     }
 
     /// Asks this host's Patroni whether it leads, and whether its failsafe mode is active.
-    pub(super) async fn ask_own(&self, cluster: &Cluster) -> Option<(Answer, bool)> {
+    pub(super) async fn query_own(&self, cluster: &Cluster) -> Option<(Answer, bool)> {
         let api = cluster
             .own_api
             .as_ref()
             .filter(|_| !self.follow.is_for_replicas);
-        let (status, is_failsafe) = self.ask_with_failsafe(api, "/leader").await.ok()?;
+        let (status, is_failsafe) = self.query_with_failsafe(api, "/leader").await.ok()?;
         Some((status.answer, is_failsafe))
     }
 
     /// Asks another member's Patroni whether it leads.
-    pub(super) async fn ask_other(&self, cluster: &Cluster, id: PeerId) -> Option<Answer> {
+    pub(super) async fn query_other(&self, cluster: &Cluster, id: PeerId) -> Option<Answer> {
         let member = cluster.find(id).filter(|_| !self.follow.is_for_replicas)?;
         Some(
-            self.ask_member(cluster, member, "/leader")
+            self.query_member(cluster, member, "/leader")
                 .await
                 .ok()?
                 .answer,
@@ -250,7 +250,7 @@ impl Source {
                 .filter(|(name, _)| Some(*name) < cluster.name.as_ref() && !unable.contains(name))
         };
         let answers =
-            join_all(earlier().map(|member| self.ask_member(cluster, member, &self.key))).await;
+            join_all(earlier().map(|member| self.query_member(cluster, member, &self.key))).await;
         let mut silent = None;
         for ((name, _), answer) in earlier().zip(answers) {
             match answer {
@@ -269,17 +269,17 @@ impl Source {
 
     /// Queries a member's Patroni API. Fails if the response has another member's name or another
     /// scope.
-    pub(super) async fn ask_member(
+    pub(super) async fn query_member(
         &self,
         cluster: &Cluster,
         (name, member): (&String, &Member),
         path: &str,
     ) -> Result<Status, Failure> {
-        let status = self.ask(member.api.as_ref(), path).await?;
+        let status = self.query(member.api.as_ref(), path).await?;
         let is_same_scope = cluster
             .own_status()
             .is_none_or(|own| own.scope == status.scope);
-        match is_same_scope && status.name.as_ref().is_none_or(|said| said == name) {
+        match is_same_scope && status.name.as_ref().is_none_or(|reported| reported == name) {
             true => Ok(status),
             false => Err(unavailable(format!(
                 "a different Patroni responds at the API address of {name}; check that member's \
@@ -288,11 +288,11 @@ impl Source {
         }
     }
 
-    async fn ask(&self, api: Option<&Url>, path: &str) -> Result<Status, Failure> {
-        Ok(self.ask_with_failsafe(api, path).await?.0)
+    async fn query(&self, api: Option<&Url>, path: &str) -> Result<Status, Failure> {
+        Ok(self.query_with_failsafe(api, path).await?.0)
     }
 
-    async fn ask_with_failsafe(
+    async fn query_with_failsafe(
         &self,
         api: Option<&Url>,
         path: &str,
@@ -313,7 +313,7 @@ impl Source {
     }
 
     fn unclear(&self, answer: &Answer) -> Failure {
-        unavailable(match answer.says_yes() {
+        unavailable(match answer.confirms_leader() {
             true => {
                 "Patroni is paused and has no leader, so every primary reports itself as the leader"
                     .to_owned()

@@ -13,7 +13,7 @@ use vip_core::election::health::Health;
 use vip_store::admin::Check;
 use vip_store::consul::Client;
 
-use super::judge::{self, Listed, Wanted};
+use super::evaluate::{self, Listed, Wanted};
 use super::probe::report_change;
 use crate::config::CheckMode;
 
@@ -24,7 +24,7 @@ const WATCH_WAIT: Duration = Duration::from_secs(20);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(23);
 
 /// The minimum interval between reads, because the output of some checks changes on every run.
-const PACE: Duration = Duration::from_millis(200);
+const MIN_READ_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The retry delay after a failed request to Consul.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -43,7 +43,7 @@ const LONG_PAUSE: Duration = Duration::from_secs(5);
 /// # Errors
 ///
 /// Returns a [`Failure`] if a request to Consul fails.
-pub(crate) async fn look_for_maintenance(
+pub(crate) async fn read_maintenance(
     check_id: Option<&str>,
     client: &Client,
 ) -> Result<Health, Failure> {
@@ -53,11 +53,11 @@ pub(crate) async fn look_for_maintenance(
     };
     let node = own_node(&wanted, client, &Report::default()).await?;
     let read = client.node_checks(&node, 0, WATCH_WAIT, CALL_TIMEOUT);
-    Ok(judge::checks(&read.await?.checks, &wanted))
+    Ok(evaluate::checks(&read.await?.checks, &wanted))
 }
 
 /// Queries Consul once for the state of the check `id`, and converts it to this host's health.
-pub(super) async fn look_at(id: &str, client: &Client) -> Result<Health, Failure> {
+pub(super) async fn read_check(id: &str, client: &Client) -> Result<Health, Failure> {
     let wanted = Wanted {
         check_id: Some(id.to_owned()),
         mode: CheckMode::Watch,
@@ -68,7 +68,7 @@ pub(super) async fn look_at(id: &str, client: &Client) -> Result<Health, Failure
         let node = own_node(&wanted, client, &Report::default()).await?;
         check = client.check(id, Some(&node), CALL_TIMEOUT).await?;
     }
-    Ok(judge::checks(check.as_slice(), &wanted))
+    Ok(evaluate::checks(check.as_slice(), &wanted))
 }
 
 /// The channels that publish what Consul's catalog reports about this host's checks.
@@ -83,7 +83,7 @@ impl Report {
     fn shown(&self, checks: &[Check], wanted: &Wanted) {
         report_change(
             &self.maintenance,
-            judge::checks(checks, &wanted.maintenance()),
+            evaluate::checks(checks, &wanted.maintenance()),
         );
         report_change(&self.check, Listed::of(checks, wanted));
     }
@@ -161,7 +161,7 @@ async fn read_on(
     };
     let (mut index, mut timeout) = (0, CALL_TIMEOUT);
     loop {
-        let next = Instant::now() + PACE;
+        let next = Instant::now() + MIN_READ_INTERVAL;
         let read = client.node_checks(&node, index, WATCH_WAIT, timeout);
         let seen = match read.await {
             Ok(seen) => seen,
@@ -176,8 +176,8 @@ async fn read_on(
         }
         known.warned = false;
         report.shown(&seen.checks, wanted);
-        let unseen = judge::unseen(&seen.checks, wanted);
-        if known.unseen.look_again(group, unseen) {
+        let unseen = evaluate::unseen(&seen.checks, wanted);
+        if known.unseen.record_missing(group, unseen) {
             sleep(PAUSE).await;
             continue;
         }
@@ -218,7 +218,7 @@ struct Unseen {
 impl Unseen {
     /// Records which check is missing, if any. Returns true if it is newly missing, so that the
     /// caller reads the checks again soon.
-    fn look_again(&mut self, group: &str, what: Option<String>) -> bool {
+    fn record_missing(&mut self, group: &str, what: Option<String>) -> bool {
         let again = self.what == what;
         if !again {
             self.what = what;

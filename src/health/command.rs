@@ -6,7 +6,7 @@ use tokio::net::unix::pipe;
 use tokio::time::{Instant, timeout_at};
 use vip_store::explanation::Explanation;
 
-use super::probe::{Ask, ProbeResult, too_late};
+use super::probe::{HealthProbe, ProbeResult, too_late};
 use crate::process::command::{Running, sandbox_advice};
 use crate::process::output::Output;
 
@@ -37,12 +37,12 @@ impl CommandProbe {
         }
         Running::start_with(&self.command, &[])
             .await
-            .map_err(ProbeResult::NotAsked)
+            .map_err(ProbeResult::NotRun)
     }
 }
 
-impl Ask for CommandProbe {
-    async fn ask(&mut self) -> ProbeResult {
+impl HealthProbe for CommandProbe {
+    async fn run_probe(&mut self) -> ProbeResult {
         let until = Instant::now() + self.timeout;
         let (running, pipe) = match timeout_at(until, self.start()).await {
             Ok(Ok(started)) => started,
@@ -69,7 +69,7 @@ pub(super) async fn try_once(
         Ok((mut running, pipe)) => ProbeResult::Answered(
             answer(&mut running, pipe, Instant::now() + timeout, timeout).await,
         ),
-        Err(error) => ProbeResult::NotAsked(error),
+        Err(error) => ProbeResult::NotRun(error),
     }
 }
 

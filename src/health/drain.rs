@@ -24,7 +24,7 @@ const WATCH_TIMEOUT: Duration = Duration::from_secs(23);
 
 /// The minimum interval between reads. While no drain key exists, a write to any Consul key ends
 /// the blocking query.
-const PACE: Duration = Duration::from_secs(1);
+const MIN_READ_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The retry delay after a failed request to the store.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -88,7 +88,7 @@ async fn read_on(
 ) -> Failure {
     let (mut index, mut timeout) = (0, CALL_TIMEOUT);
     loop {
-        let next = Instant::now() + PACE;
+        let next = Instant::now() + MIN_READ_INTERVAL;
         let read = store.watch_host_drains(index, WATCH_WAIT, timeout);
         let drains = match read.await {
             Ok(drains) => drains,

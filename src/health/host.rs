@@ -41,7 +41,7 @@ pub(super) async fn local_port(number: u16, timeout: Duration) -> ProbeResult {
 pub(super) fn interface(name: &str) -> ProbeResult {
     let flags = match interfaces::flags(name) {
         Ok(flags) => flags,
-        Err(error) => return ProbeResult::NotAsked(format!("cannot be checked: {error}")),
+        Err(error) => return ProbeResult::NotRun(format!("cannot be checked: {error}")),
     };
     let fault = match flags {
         None => "does not exist",

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 
 use super::command::{self, CommandProbe};
 use super::host;
-use super::probe::{Ask, ProbeResult};
+use super::probe::{HealthProbe, ProbeResult};
 use super::unit::{self, UnitProbe};
 use super::url::{TlsSettings, UrlProbe};
 use crate::config::{Probe, ProbeTarget};
@@ -39,9 +39,9 @@ impl<'a> Parts<'a> {
     }
 }
 
-impl Ask for Parts<'_> {
-    async fn ask(&mut self) -> ProbeResult {
-        let results = join_all(self.parts.iter_mut().map(Part::ask)).await;
+impl HealthProbe for Parts<'_> {
+    async fn run_probe(&mut self) -> ProbeResult {
+        let results = join_all(self.parts.iter_mut().map(Part::run_probe)).await;
         let (target, result) = worst(&self.probe.what, results);
         result.about(target)
     }
@@ -62,11 +62,11 @@ impl<'a> Part<'a> {
         })
     }
 
-    async fn ask(&mut self) -> ProbeResult {
+    async fn run_probe(&mut self) -> ProbeResult {
         match self {
-            Self::Url(url) => url.ask().await,
-            Self::Command(command) => command.ask().await,
-            Self::Unit(unit) => unit.ask().await,
+            Self::Url(url) => url.run_probe().await,
+            Self::Command(command) => command.run_probe().await,
+            Self::Unit(unit) => unit.run_probe().await,
             Self::Port(address, timeout) => host::port(*address, *timeout).await,
             Self::LocalPort(port, timeout) => host::local_port(*port, *timeout).await,
             Self::Interface(name) => host::interface(name),
@@ -88,11 +88,11 @@ pub(super) async fn try_once(
                 command::try_once(command, probe.timeout, user).await
             }
             (_, Some(Part::Url(url))) => match url.ready() {
-                Ok(mut asking) => asking.ask().await,
+                Ok(mut asking) => asking.run_probe().await,
                 Err(why) => ProbeResult::failed(why),
             },
             (ProbeTarget::Unit(name), _) => unit::try_once(name, probe.timeout).await,
-            (_, Some(mut part)) => part.ask().await,
+            (_, Some(mut part)) => part.run_probe().await,
             (_, None) => continue,
         });
     }
@@ -103,6 +103,6 @@ pub(super) async fn try_once(
 fn worst(what: &ProbeTarget, results: Vec<ProbeResult>) -> (&ProbeTarget, ProbeResult) {
     let bad = what.parts().iter().zip(results);
     let bad = bad.filter(|(_, result)| *result != ProbeResult::Answered(Ok(())));
-    let worst = bad.min_by_key(|(_, result)| matches!(result, ProbeResult::NotAsked(_)));
+    let worst = bad.min_by_key(|(_, result)| matches!(result, ProbeResult::NotRun(_)));
     worst.unwrap_or((what, ProbeResult::Answered(Ok(()))))
 }

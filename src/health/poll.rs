@@ -12,7 +12,7 @@ use vip_core::election::check::POLL_INTERVAL;
 use vip_core::election::health::Health;
 use vip_store::consul::own_agent::{Answer, OwnAgent};
 
-use super::judge::{Listed, Shown, Wanted};
+use super::evaluate::{Listed, Shown, Wanted};
 use super::polled::PolledCheck;
 use super::probe::report_change;
 use crate::config::CheckMode;
@@ -125,7 +125,7 @@ pub(super) async fn follow(
                 check.take(now, shown.as_ref(), mode, &listed);
             }
         } else if let Some(agent) = agent.as_mut().filter(|_| !checks.is_empty()) {
-            agent.ask();
+            agent.request_checks();
         }
         let healths = checks
             .iter()

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use vip_core::election::check::{CheckJudge, Seen, Verdict};
+use vip_core::election::check::{CheckTracker, Seen, Verdict};
 use vip_core::election::health::Health;
 use vip_core::election::time::Timestamp;
 
-use super::judge::{self, Listed, Shown, Warning};
+use super::evaluate::{self, Listed, Shown, Warning};
 use crate::config::CheckMode;
 
 /// How long a previously passing check may be missing, or critical without output, before the host
@@ -16,7 +16,7 @@ const BLIP: Duration = Duration::from_millis(900);
 /// The state of one check that is polled from the Consul agent.
 pub(super) struct PolledCheck {
     id: String,
-    judge: CheckJudge,
+    judge: CheckTracker,
     blip_since: Option<Timestamp>,
     /// The check's warning in the last accepted response from the agent, if any.
     warning: Option<Warning>,
@@ -29,7 +29,7 @@ impl PolledCheck {
     pub(super) fn new(id: &str, now: Timestamp) -> Self {
         Self {
             id: id.to_owned(),
-            judge: CheckJudge::new(now),
+            judge: CheckTracker::new(now),
             blip_since: None,
             warning: None,
             is_hidden: false,
@@ -64,7 +64,7 @@ impl PolledCheck {
         self.is_hidden = mode == CheckMode::Session
             && state.is_none()
             && in_catalog.is_none_or(|seen| *seen == Seen::Missing)
-            && self.id != judge::SERF_HEALTH;
+            && self.id != evaluate::SERF_HEALTH;
         self.warning = shown.and_then(|shown| shown.warnings.get(&self.id).cloned());
         match (seen, mode) {
             (Seen::Missing, CheckMode::Session) => self.judge.leave_to_session(now),
@@ -85,8 +85,8 @@ impl PolledCheck {
             },
             Verdict::NotRunYet => Health::Unknown,
             Verdict::Stale => Health::Stale,
-            Verdict::Critical { output } => judge::critical(id, &output),
-            Verdict::Dropped => judge::missing(id),
+            Verdict::Critical { output } => evaluate::critical(id, &output),
+            Verdict::Dropped => evaluate::missing(id),
         };
         if mode == CheckMode::Session || self.judge.was_seen() {
             return by_agent;
@@ -94,7 +94,7 @@ impl PolledCheck {
         // The agent has never listed this check, and no session enforces it. Consult the catalog
         // too, since some checks, like `serfHealth`, exist only there.
         let by_catalog = self.own(listed).map(|listed| listed.health.clone());
-        judge::sum([by_catalog.unwrap_or_default(), by_agent])
+        evaluate::sum([by_catalog.unwrap_or_default(), by_agent])
     }
 
     /// Returns the check's warning text, if it has a warning that does not affect the health.
@@ -138,7 +138,7 @@ mod tests {
     fn healths(mode: CheckMode, in_catalog: Option<Seen>, answers: &str) -> String {
         let listed = Listed {
             id: Some("db".to_owned()),
-            health: judge::missing("db"),
+            health: evaluate::missing("db"),
             seen: in_catalog,
         };
         let mut now = Timestamp::ZERO;

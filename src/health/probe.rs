@@ -15,7 +15,7 @@ use crate::config::{Probe, ProbeTarget};
 
 /// How long the last result stays valid while the probe cannot be started. A healthy host may
 /// briefly hit its process limit, but one that cannot start a process for this long is unhealthy.
-const BLIND: Duration = Duration::from_secs(60);
+const STALE_RESULT_LIMIT: Duration = Duration::from_secs(60);
 
 /// The result of one run of a health probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(crate) enum ProbeResult {
     Answered(Result<(), Explanation>),
     /// The health is unknown, because the probe could not be started or systemd did not respond.
     /// Contains the reason.
-    NotAsked(String),
+    NotRun(String),
 }
 
 impl ProbeResult {
@@ -40,20 +40,20 @@ impl ProbeResult {
             Self::Answered(answer) => {
                 Self::Answered(answer.map_err(|why| why.map(|why| format!("{what} {why}"))))
             }
-            Self::NotAsked(why) => Self::NotAsked(format!("{what} {why}")),
+            Self::NotRun(why) => Self::NotRun(format!("{what} {why}")),
         }
     }
 }
 
 /// A way to probe this host's health.
-pub(super) trait Ask: Send {
+pub(super) trait HealthProbe: Send {
     /// Runs the probe once. Returns within the timeout. Cancel safe.
-    fn ask(&mut self) -> impl Future<Output = ProbeResult> + Send;
+    fn run_probe(&mut self) -> impl Future<Output = ProbeResult> + Send;
 }
 
 /// Runs the probe in a loop, and publishes the health on `report`. The interval is measured from
 /// start to start, and a longer run delays the next. Errors from `asking` must name the probe.
-pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::Sender<Health>) {
+pub(super) async fn follow(probe: &Probe, mut asking: impl HealthProbe, report: &watch::Sender<Health>) {
     let mut known = report.borrow().clone();
     if let Health::Failing { reason: why, .. } = known {
         // A `Failing` host may be leading. If a reload has made the probe mandatory, start from
@@ -67,25 +67,25 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl Ask, report: &watch::
     let mut rise = HealthCounter::new(probe.fall, probe.rise, known);
     let mut starts = interval(probe.interval);
     starts.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut blind_since = None;
+    let mut unavailable_since = None;
     loop {
         starts.tick().await;
-        let answer = match asking.ask().await {
+        let answer = match asking.run_probe().await {
             ProbeResult::Answered(answer) => {
-                blind_since = None;
+                unavailable_since = None;
                 answer
             }
-            ProbeResult::NotAsked(why) => {
-                let since = *blind_since.get_or_insert_with(|| {
+            ProbeResult::NotRun(why) => {
+                let since = *unavailable_since.get_or_insert_with(|| {
                     warn!(
                         "{why}; keeping the last health result for up to {}; check the task limit \
                          (TasksMax=, the container's limit, ulimit -u) and, for health-unit, \
                          that systemd responds",
-                        Go(BLIND)
+                        Go(STALE_RESULT_LIMIT)
                     );
                     Instant::now()
                 });
-                if since.elapsed() < BLIND {
+                if since.elapsed() < STALE_RESULT_LIMIT {
                     continue;
                 }
                 Err(why.into())
@@ -132,13 +132,13 @@ mod tests {
     struct Scripted {
         answers: VecDeque<(u64, ProbeResult)>,
         started: Instant,
-        asked: watch::Sender<Vec<u128>>,
+        probed_at: watch::Sender<Vec<u128>>,
     }
 
-    impl Ask for Scripted {
-        async fn ask(&mut self) -> ProbeResult {
+    impl HealthProbe for Scripted {
+        async fn run_probe(&mut self) -> ProbeResult {
             let at = self.started.elapsed().as_millis();
-            self.asked.send_modify(|asked| asked.push(at));
+            self.probed_at.send_modify(|probed_at| probed_at.push(at));
             match self.answers.pop_front() {
                 Some((milliseconds, answer)) => {
                     sleep(Duration::from_millis(milliseconds)).await;
@@ -165,12 +165,12 @@ mod tests {
         let answers: VecDeque<_> = answers.into_iter().collect();
         let last = answers.len() + 1;
         let started = Instant::now();
-        let (asked, mut all_asked) = watch::channel(Vec::new());
+        let (probed_at, mut all_asked) = watch::channel(Vec::new());
         let (report, mut health) = watch::channel(Health::Unknown);
         let asking = Scripted {
             answers,
             started,
-            asked,
+            probed_at,
         };
         let mut changes = Vec::new();
         let watching = async {
@@ -181,10 +181,10 @@ mod tests {
         tokio::select! {
             () = follow(&probe, asking, &report) => {}
             () = watching => {}
-            _ = all_asked.wait_for(|asked| asked.len() == last) => {}
+            _ = all_asked.wait_for(|probed_at| probed_at.len() == last) => {}
         }
-        let asked = all_asked.borrow().clone();
-        (asked, changes)
+        let probed_at = all_asked.borrow().clone();
+        (probed_at, changes)
     }
 
     fn good() -> ProbeResult {
@@ -196,13 +196,13 @@ mod tests {
     }
 
     fn not_asked() -> ProbeResult {
-        ProbeResult::NotAsked("cannot be started".to_owned())
+        ProbeResult::NotRun("cannot be started".to_owned())
     }
 
     #[tokio::test(start_paused = true)]
     async fn probe_interval_runs_start_to_start_and_slow_run_delays_next() {
-        let (asked, _) = play([(0, good()), (99, good()), (250, good()), (0, good())]).await;
-        assert_eq!(asked, [0, 100, 200, 450, 550]);
+        let (probed_at, _) = play([(0, good()), (99, good()), (250, good()), (0, good())]).await;
+        assert_eq!(probed_at, [0, 100, 200, 450, 550]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -28,10 +28,10 @@ const SERVICE_MANAGERS: [&str; 7] = [
 /// Returns a warning for each line that stops keepalived. It scans `command`, the scripts that it
 /// names, and any `.sh` files that those name.
 pub(crate) fn stops_of_keepalived(command: &str) -> Vec<String> {
-    let said = |place: &str| {
+    let describe = |place: &str| {
         format!("{place} stops keepalived to release the VIP, which has no effect on vip-elector")
     };
-    let mut found = Vec::from_iter(stopping_lines(command).first().map(|_| said("the command")));
+    let mut found = Vec::from_iter(stopping_lines(command).first().map(|_| describe("the command")));
     let mut paths = Vec::from_iter(paths_in(command));
     for next in 0..MOST_FILES {
         let Some(path) = paths.get(next) else { break };
@@ -41,7 +41,7 @@ pub(crate) fn stops_of_keepalived(command: &str) -> Vec<String> {
             continue;
         }
         let lines = stopping_lines(&text).into_iter();
-        found.extend(lines.map(|line| said(&format!("line {line} of {path}"))));
+        found.extend(lines.map(|line| describe(&format!("line {line} of {path}"))));
         for named in statements(&text).flat_map(|statement| paths_in(statement.text)) {
             if named.ends_with(".sh") && paths.len() < MOST_FILES && !paths.contains(&named) {
                 paths.push(named);
@@ -248,8 +248,8 @@ mod tests {
 
     #[test]
     fn recursive_scripts_are_read_once_and_fifos_are_skipped() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name| format!("{}/{name}", folder.path().display());
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| format!("{}/{name}", directory.path().display());
         fs::write(path("a b"), path("inner.sh")).unwrap();
         fs::write(path("inner.sh"), path("inner.sh") + "\npkill keepalived").unwrap();
         nix::unistd::mkfifo(&*path("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();

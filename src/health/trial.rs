@@ -11,7 +11,7 @@ use vip_core::election::health::Health;
 use vip_store::any::{Any, AnyAdmin};
 
 use super::parts::Parts;
-use super::probe::{Ask, ProbeResult, too_late};
+use super::probe::{HealthProbe, ProbeResult, too_late};
 use super::{checks, url};
 use crate::config::{Config, Probe, ProbeTarget};
 
@@ -44,9 +44,9 @@ pub(crate) async fn try_probe(old: &Config, new: &Config) -> Option<String> {
         ..*probe
     };
     let tls = url::fixed(new.health_tls.clone());
-    match Parts::of(&changed, &tls).ask().await {
+    match Parts::of(&changed, &tls).run_probe().await {
         ProbeResult::Answered(answer) => answer.err().map(|why| why.text),
-        ProbeResult::NotAsked(why) => Some(why),
+        ProbeResult::NotRun(why) => Some(why),
     }
 }
 
@@ -81,7 +81,7 @@ pub(crate) async fn try_check_ids(ids: &[&str], store: &AnyAdmin) -> Vec<Option<
     join_all(ids.iter().map(|id| async move {
         let asking = async {
             let _turn = turns.acquire().await;
-            checks::look_at(id, client).await
+            checks::read_check(id, client).await
         };
         match timeout(LIMIT, asking).await {
             Ok(Ok(Health::Bad(why))) => Some(why.text),

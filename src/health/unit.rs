@@ -16,7 +16,7 @@ use tracing::warn;
 use vip_core::election::cause::Cause;
 use vip_store::explanation::Explanation;
 
-use super::probe::{Ask, ProbeResult, too_late};
+use super::probe::{HealthProbe, ProbeResult, too_late};
 use crate::process::command::Running;
 
 /// The advice shown to the operator when systemd cannot be queried.
@@ -44,7 +44,7 @@ pub(super) struct UnitProbe<'a> {
     connection: Option<UnixStream>,
     /// The query in flight. It is kept after a timeout, so that a slow response from systemd is
     /// still used by a later run.
-    question: Option<BoxFuture<'a, (Option<UnixStream>, State)>>,
+    pending_query: Option<BoxFuture<'a, (Option<UnixStream>, State)>>,
     has_answered: bool,
     /// Whether the unit has ever had a symlink in `LINKS`. If so, its name is not an alias, and a
     /// missing symlink means that it has stopped.
@@ -58,7 +58,7 @@ impl<'a> UnitProbe<'a> {
             name,
             timeout,
             connection: None,
-            question: None,
+            pending_query: None,
             has_answered: false,
             had_link: false,
             has_warned: false,
@@ -67,23 +67,23 @@ impl<'a> UnitProbe<'a> {
 
     /// Queries the unit's state. Returns `None` on a timeout. Cancel safe.
     async fn state(&mut self) -> Option<State> {
-        let ask = || Box::pin(ask_systemd(self.name, self.connection.take(), false)) as _;
-        let question = self.question.get_or_insert_with(ask);
-        let (connection, state) = timeout(self.timeout, question).await.ok()?;
-        (self.connection, self.question) = (connection, None);
+        let run_probe = || Box::pin(query_systemd(self.name, self.connection.take(), false)) as _;
+        let pending_query = self.pending_query.get_or_insert_with(run_probe);
+        let (connection, state) = timeout(self.timeout, pending_query).await.ok()?;
+        (self.connection, self.pending_query) = (connection, None);
         Some(state)
     }
 }
 
-impl Ask for UnitProbe<'_> {
-    async fn ask(&mut self) -> ProbeResult {
+impl HealthProbe for UnitProbe<'_> {
+    async fn run_probe(&mut self) -> ProbeResult {
         let state = self.state().await;
         let link = link(self.name);
         self.had_link |= link.is_ok();
         match state {
             Some(Ok(state)) => {
                 self.has_answered = true;
-                judge(&state)
+                state_to_result(&state)
             }
             // Fall back to the unit's symlink. The helper socket may be missing, for example with
             // unit files from an earlier release, and such a host must still be able to lead.
@@ -109,8 +109,8 @@ impl Ask for UnitProbe<'_> {
 
 /// Queries the unit's state once. It uses the current thread, because spawning another may fail.
 pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
-    match timeout(limit, ask_systemd(name, None, true)).await {
-        Ok((_, Ok(state))) => judge(&state),
+    match timeout(limit, query_systemd(name, None, true)).await {
+        Ok((_, Ok(state))) => state_to_result(&state),
         Ok((_, Err(why))) => match link(name) {
             Ok(()) => unknown(&why),
             missing => ProbeResult::Answered(missing),
@@ -121,7 +121,7 @@ pub(super) async fn try_once(name: &str, limit: Duration) -> ProbeResult {
 
 /// Converts a unit state to a probe result, passing the states for which `is-active` exits with 0.
 /// The exit status itself is not used, because it is always 0 in a chroot.
-fn judge(state: &str) -> ProbeResult {
+fn state_to_result(state: &str) -> ProbeResult {
     ProbeResult::Answered(match state {
         "active" | "reloading" | "refreshing" => Ok(()),
         "inactive" => Err("is not running".into()),
@@ -133,17 +133,17 @@ fn judge(state: &str) -> ProbeResult {
 }
 
 fn unknown(why: &str) -> ProbeResult {
-    ProbeResult::NotAsked(format!("cannot be checked, because systemctl {why}"))
+    ProbeResult::NotRun(format!("cannot be checked, because systemctl {why}"))
 }
 
 /// Queries a unit's state through the helper socket, or else by running `systemctl`. Also returns
 /// the connection if it can be reused.
-async fn ask_systemd(
+async fn query_systemd(
     name: &str,
     connection: Option<UnixStream>,
     on_this_thread: bool,
 ) -> (Option<UnixStream>, State) {
-    match ask_socket(name, connection).await {
+    match query_socket(name, connection).await {
         // Drop the connection after a truncated line, whose rest would be read as the next
         // response.
         Ok((connection, line)) => (line.ends_with('\n').then_some(connection), state_in(&line)),
@@ -151,7 +151,7 @@ async fn ask_systemd(
     }
 }
 
-async fn ask_socket(
+async fn query_socket(
     name: &str,
     connection: Option<UnixStream>,
 ) -> io::Result<(UnixStream, String)> {
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn systemd_unit_is_reported_as_starting_only_in_activating_state() {
         for state in ["activating", "deactivating", "inactive", "failed"] {
-            let ProbeResult::Answered(Err(why)) = judge(state) else {
+            let ProbeResult::Answered(Err(why)) = state_to_result(state) else {
                 panic!("{state} passes")
             };
             assert_eq!(why.causes == [Cause::UnitStarting], state == "activating");

@@ -11,7 +11,7 @@ use vip_store::pool::{self, Pool};
 use vip_store::text::innermost;
 use vip_store::tls::{Certificates, Server};
 
-use super::probe::{Ask, ProbeResult, too_late};
+use super::probe::{HealthProbe, ProbeResult, too_late};
 use crate::config::HealthTls;
 
 /// The maximum number of bytes read from a response body. The connection is only reused if the body
@@ -68,15 +68,15 @@ impl UrlProbe {
                 // Create the client on a blocking thread: it reads the system's trust store, and
                 // disk I/O must not delay lease renewals.
                 let made = spawn_blocking(move || Client::new(&url, tls)).await;
-                self.client.insert(made.map_err(cannot_ask)??)
+                self.client.insert(made.map_err(request_error)??)
             }
         };
         client.get(&self.url).await
     }
 }
 
-impl Ask for UrlProbe {
-    async fn ask(&mut self) -> ProbeResult {
+impl HealthProbe for UrlProbe {
+    async fn run_probe(&mut self) -> ProbeResult {
         let timeout = self.timeout;
         let answer = tokio::time::timeout(timeout, self.get()).await;
         ProbeResult::Answered(answer.unwrap_or_else(|_| Err(too_late(timeout).into())))
@@ -87,7 +87,7 @@ impl Client {
     fn new(url: &Url, HealthTls { tls, reread }: HealthTls) -> Result<Self, String> {
         let certificates =
             (url.scheme() == "https").then(|| Certificates::new(Server::HealthUrl, &tls, reread));
-        let certificates = certificates.transpose().map_err(cannot_ask)?;
+        let certificates = certificates.transpose().map_err(request_error)?;
         // `NamedHost` caches resolved addresses, so that a slow DNS server does not make this host
         // unhealthy.
         let (host, trusted) = (url.domain().map(NamedHost::of), certificates.clone());
@@ -100,7 +100,7 @@ impl Client {
                 None => builder,
             }
         });
-        let pool = pool.map_err(|error| cannot_ask(innermost(&error)))?;
+        let pool = pool.map_err(|error| request_error(innermost(&error)))?;
         Ok(Self { pool, certificates })
     }
 
@@ -140,6 +140,6 @@ impl Client {
     }
 }
 
-fn cannot_ask(why: impl std::fmt::Display) -> String {
+fn request_error(why: impl std::fmt::Display) -> String {
     format!("cannot be requested: {why}")
 }

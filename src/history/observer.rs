@@ -8,16 +8,16 @@ use vip_base::calendar::rfc3339;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::lock::{FORCED, LEAVING, LockState, VACANT};
-use vip_core::election::status::{Ending, Phase, Status};
+use vip_core::election::status::{StepDownReason, Phase, Status};
 use vip_store::explanation::Explanation;
-use vip_store::history::{Event, MOVES, Move, Sign};
+use vip_store::history::{Event, MOVES, Move, PreviousEnd};
 
 use super::Histories;
 use crate::wording;
 
 /// A health check that is found failing within this time after a lost session is recorded as the
 /// likely cause. Consul does not report which check ended a session.
-const SOON: Duration = Duration::from_secs(5);
+const CHECK_BLAME_WINDOW: Duration = Duration::from_secs(5);
 
 /// The state that one group keeps in order to explain its next leader change.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +26,7 @@ pub(crate) struct MoveObserver {
     histories: Option<Arc<Histories>>,
     /// The name of the most recent leader, and when it was first seen leading.
     leader: Option<(String, SystemTime)>,
-    sign: Sign,
+    sign: PreviousEnd,
     /// Whether this host has become leader, but its VIP is not up yet.
     is_beginning: bool,
     /// When this host lost the lock in the store. Cleared once a failing check has been recorded as
@@ -47,7 +47,7 @@ impl MoveObserver {
     /// been read from the store.
     pub(crate) fn all(&self, group: &str) -> Option<Vec<Move>> {
         match &self.histories {
-            Some(histories) => histories.ask(group),
+            Some(histories) => histories.request_moves(group),
             None => Some(self.followed.clone()),
         }
     }
@@ -56,15 +56,15 @@ impl MoveObserver {
     /// response.
     pub(crate) fn see_lock(&mut self, state: &LockState) {
         self.sign = self.sign.max(match state {
-            LockState::Held { .. } | LockState::NotALock { .. } => Sign::None,
-            LockState::Released { .. } => Sign::Released,
-            LockState::Missing => Sign::Lost,
-            LockState::Abandoned { value, .. } if value == FORCED => Sign::Forced,
+            LockState::Held { .. } | LockState::NotALock { .. } => PreviousEnd::None,
+            LockState::Released { .. } => PreviousEnd::Released,
+            LockState::Missing => PreviousEnd::Lost,
+            LockState::Abandoned { value, .. } if value == FORCED => PreviousEnd::Forced,
             LockState::Abandoned { value, .. } => {
                 // The key may have named this leader for a long time. Use the epoch, so that any
                 // recorded leader change takes precedence.
                 self.see_leader(value, SystemTime::UNIX_EPOCH);
-                Sign::Lost
+                PreviousEnd::Lost
             }
         });
     }
@@ -91,10 +91,10 @@ impl MoveObserver {
         let Some(histories) = self.histories.clone() else {
             return;
         };
-        let note = |event| histories.note(group, host, event);
+        let record = |event| histories.record(group, host, event);
         let [led, leads] = [before, after].map(|status| matches!(status.phase, Phase::Leading(_)));
         if before.phase == Phase::Adopting && (leads || after.phase == Phase::Standby) {
-            self.sign = self.sign.max(Sign::Adopted);
+            self.sign = self.sign.max(PreviousEnd::Adopted);
         }
         if let Some(holder) = after
             .holder
@@ -102,16 +102,16 @@ impl MoveObserver {
             .filter(|_| after.holder != before.holder)
         {
             self.see_leader(&holder.value, at);
-            self.sign = Sign::None;
+            self.sign = PreviousEnd::None;
         }
         if let Some((leader, silence)) = &after.deposed {
-            self.sign = self.sign.max(Sign::Silent);
+            self.sign = self.sign.max(PreviousEnd::Unreachable);
             // Record that we deposed the leader. Another host may take the freed lock, and could
             // not tell this from a normal release.
             if !leads {
-                note(Event::Deposed {
+                record(Event::Deposed {
                     leader: leader.value.clone(),
-                    silent_since: at.checked_sub(*silence).unwrap_or(at),
+                    unreachable_since: at.checked_sub(*silence).unwrap_or(at),
                 });
             }
         }
@@ -121,26 +121,26 @@ impl MoveObserver {
         if self.is_beginning && (is_up || !leads) {
             (self.is_beginning, self.lost_at) = (false, None);
             let (after, sign) = (self.leader.replace((host.to_owned(), at)), self.sign);
-            note(Event::Began { at, after, sign });
+            record(Event::Began { at, after, previous_end: sign });
         }
         if led && !leads {
-            self.sign = Sign::None;
+            self.sign = PreviousEnd::None;
             let is_lost = matches!(
-                after.ending,
-                Some(Ending::SessionGone | Ending::KeyDeleted | Ending::Unlocked)
+                after.step_down_reason,
+                Some(StepDownReason::SessionGone | StepDownReason::KeyDeleted | StepDownReason::Unlocked)
             );
             self.lost_at = is_lost.then_some(at);
             after
-                .ending
+                .step_down_reason
                 .iter()
-                .filter_map(|ending| ended(host, ending, self.request))
-                .for_each(note);
+                .filter_map(|ending| step_down_event(host, ending, self.request))
+                .for_each(record);
         }
-        if self.lost_at.is_some_and(|lost| at < lost + SOON)
+        if self.lost_at.is_some_and(|lost| at < lost + CHECK_BLAME_WINDOW)
             && let Some(check) = failing_check(after)
         {
             self.lost_at = None;
-            note(Event::Ended(format!("{host} then reported: {check}")));
+            record(Event::Ended(format!("{host} then reported: {check}")));
         }
     }
 
@@ -165,24 +165,24 @@ impl MoveObserver {
 
 /// Returns the history event that explains why `host` stopped leading. `None` for causes that other
 /// hosts can see for themselves.
-fn ended(host: &str, ending: &Ending, request: Option<u64>) -> Option<Event> {
+fn step_down_event(host: &str, ending: &StepDownReason, request: Option<u64>) -> Option<Event> {
     let store = wording::store().title;
     Some(Event::Ended(match ending {
-        Ending::Drained => return Some(Event::Drained),
-        Ending::TakenBy(_) | Ending::KeyDeleted | Ending::Unlocked => return None,
-        Ending::SessionGone => format!("{store} ended the session of {host}"),
-        Ending::LeaseExpired => format!("{host} could not confirm its lock in time"),
-        Ending::Blocked(why) => format!("{host} could not hold the VIP: {}", wording::of_core(why)),
-        Ending::Unhealthy(why) => {
+        StepDownReason::Drained => return Some(Event::Drained),
+        StepDownReason::TakenBy(_) | StepDownReason::KeyDeleted | StepDownReason::Unlocked => return None,
+        StepDownReason::SessionGone => format!("{store} ended the session of {host}"),
+        StepDownReason::LeaseExpired => format!("{host} could not confirm its lock in time"),
+        StepDownReason::Blocked(why) => format!("{host} could not hold the VIP: {}", wording::of_core(why)),
+        StepDownReason::Unhealthy(why) => {
             // The text may be Consul's refusal of a session, which can arrive before the check is
             // seen failing, so summarize it.
             let why = Explanation::summary_of(&why.text, &why.causes);
             format!("{host} was unhealthy: {why}")
         }
-        Ending::Switchover(_) => return Some(Event::Switchover(request)),
-        Ending::Preempted(by) => format!("{by} has a higher priority"),
-        Ending::Unanswered(_) => format!("no standby could reach the VIP on {host}"),
-        Ending::Stopping => {
+        StepDownReason::Switchover(_) => return Some(Event::Switchover(request)),
+        StepDownReason::Preempted(by) => format!("{by} has a higher priority"),
+        StepDownReason::Unanswered(_) => format!("no standby could reach the VIP on {host}"),
+        StepDownReason::Stopping => {
             format!("vip-elector on {host} was stopped, or a reload changed the group")
         }
     }))
@@ -192,7 +192,7 @@ fn failing_check(status: &Status) -> Option<String> {
     if let Health::Bad(why) = &status.health {
         return Some(why.text.clone());
     }
-    let trouble = status.trouble.as_ref()?;
+    let trouble = status.problem.as_ref()?;
     matches!(
         trouble.kind,
         FailureKind::CheckCritical | FailureKind::CheckMissing | FailureKind::CheckRemoved

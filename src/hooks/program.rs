@@ -10,13 +10,13 @@ use tokio::task::spawn_blocking;
 use vip_base::clock::tick;
 
 use crate::config::{HookKind, Hooks};
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 use crate::status::checks::HookProgram;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
-/// Inspects the hook programs periodically, and publishes the results on `board`. Never returns.
-pub(crate) async fn check(board: Board, hooks: watch::Receiver<Hooks>) {
+/// Inspects the hook programs periodically, and publishes the results on `registry`. Never returns.
+pub(crate) async fn check(registry: StatusRegistry, hooks: watch::Receiver<Hooks>) {
     loop {
         let Hooks {
             on_leader,
@@ -33,7 +33,7 @@ pub(crate) async fn check(board: Board, hooks: watch::Receiver<Hooks>) {
                 found.push((hook, program.unwrap_or_default()));
             }
         }
-        board.update_checks(|checks| checks.hooks = found);
+        registry.update_checks(|checks| checks.hooks = found);
         tick(CHECK_INTERVAL).await;
     }
 }

@@ -151,7 +151,7 @@ impl Follower {
             return new.then(|| (HookKind::Leader, reason, Some(own.to_owned())));
         }
         if led.is_some() {
-            let reason = status.ending.as_ref().map(wording::of_core);
+            let reason = status.step_down_reason.as_ref().map(wording::of_core);
             let reason = reason.unwrap_or_else(|| LEADS_NO_LONGER.to_owned());
             return Some((HookKind::Standby, reason, leader));
         }
@@ -192,12 +192,12 @@ fn fault(status: &Status) -> Option<String> {
     if let Health::Bad(reason) = &status.health {
         return Some(format!("this host is not healthy: {reason}"));
     }
-    let trouble = status.trouble.as_ref()?;
-    match trouble.doing {
+    let problem = status.problem.as_ref()?;
+    match problem.operation {
         StoreOperation::Reading
         | StoreOperation::Joining
         | StoreOperation::Renewing
-        | StoreOperation::Locking => Some(trouble.message.clone()),
+        | StoreOperation::Locking => Some(problem.message.clone()),
         // Failures of these store operations do not keep the host from leading.
         StoreOperation::Watching
         | StoreOperation::Leaving

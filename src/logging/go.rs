@@ -1,10 +1,10 @@
 //! Applier: writes the log in the format of vip-elector's Go implementation, for programs that
 //! parse that log.
 //!
-//! Each line has the JSON format of Go's `log/slog`. The module [`words`] chooses the messages and
+//! Each line has the JSON format of Go's `log/slog`. The module [`messages`] chooses the messages and
 //! fields.
 
-mod words;
+mod messages;
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -21,7 +21,7 @@ use vip_base::calendar::rfc3339;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 
-use self::words::{LogEvent, fatal, refused, to_go_lines};
+use self::messages::{LogEvent, fatal, refused, to_go_lines};
 use super::fields::Fields;
 use super::standard::{Standard, Writer};
 use super::{FATAL, LOST, code};
@@ -47,7 +47,7 @@ impl Go {
         }
     }
 
-    fn said(&self, event: &Event<'_>) -> LogEvent {
+    fn log_event(&self, event: &Event<'_>) -> LogEvent {
         let (message, fields) = Fields::of(event).json();
         let group = fields.iter().find(|(name, _)| *name == "group");
         let group = group.and_then(|(_, group)| group.as_str());
@@ -69,10 +69,10 @@ impl Go {
 
 impl<S: Subscriber> Layer<S> for Go {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let said = self.said(event);
+        let log_event = self.log_event(event);
         let lines = match event.metadata().target() {
-            FATAL => vec![fatal(&said.message)],
-            _ => to_go_lines(said),
+            FATAL => vec![fatal(&log_event.message)],
+            _ => to_go_lines(log_event),
         };
         for line in lines {
             let _ = (&self.out).write_all(line.text().as_bytes());

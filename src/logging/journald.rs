@@ -21,7 +21,7 @@ use super::standard::{Standard, Writer};
 const SOCKET: &str = "/run/systemd/journal/socket";
 
 /// The send timeout for one entry. After a failed send, sends do not block until one succeeds.
-const PATIENCE: Duration = Duration::from_millis(50);
+const SEND_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The longest field name that the journal accepts.
 const MAX_NAME: usize = 64;
@@ -29,10 +29,10 @@ const MAX_NAME: usize = 64;
 /// Returns whether the output of a stream goes to the journal, as systemd says in `$JOURNAL_STREAM`
 /// (systemd.exec(5)).
 pub(super) fn is_behind(stream: impl AsFd) -> bool {
-    let said = std::env::var("JOURNAL_STREAM").ok();
+    let journal_stream = std::env::var("JOURNAL_STREAM").ok();
     let found = fstat(stream.as_fd()).ok();
-    said.zip(found)
-        .is_some_and(|(said, found)| said == format!("{}:{}", found.st_dev, found.st_ino))
+    journal_stream.zip(found)
+        .is_some_and(|(journal_stream, found)| journal_stream == format!("{}:{}", found.st_dev, found.st_ino))
 }
 
 /// Prints a fatal error to standard error before logging is initialised. Under journald, each line
@@ -65,7 +65,7 @@ impl Journald {
     /// Sets up the socket. Nothing is sent, and the journal need not be there.
     pub(super) fn open(writer: &Writer) -> Self {
         let socket = UnixDatagram::unbound().ok();
-        let socket = socket.filter(|socket| socket.set_write_timeout(Some(PATIENCE)).is_ok());
+        let socket = socket.filter(|socket| socket.set_write_timeout(Some(SEND_TIMEOUT)).is_ok());
         Self {
             socket,
             clogged: AtomicBool::new(false),

@@ -47,14 +47,14 @@ impl Repeats {
         loop {
             self.held.notified().await;
             tokio::time::sleep(WINDOW).await;
-            if self.tell_all() {
+            if self.log_suppressed() {
                 self.held.notify_one();
             }
         }
     }
 
     /// Logs how many warnings were suppressed until now. Returns whether there were any.
-    pub(crate) fn tell_all(&self) -> bool {
+    pub(crate) fn log_suppressed(&self) -> bool {
         let sums = self.lock().close(Instant::now());
         for sum in &sums {
             let Sum {
@@ -86,7 +86,7 @@ impl<S: Subscriber> Layer<S> for Layered {
         if free || !is_limited {
             return true;
         }
-        let place = (
+        let location = (
             about.file().unwrap_or_default(),
             about.line().unwrap_or_default(),
         );
@@ -94,7 +94,7 @@ impl<S: Subscriber> Layer<S> for Layered {
         let verdict = self
             .0
             .lock()
-            .judge(Instant::now(), *about.level(), place, line);
+            .evaluate(Instant::now(), *about.level(), location, line);
         if verdict == Verdict::FirstHeld {
             self.0.held.notify_one();
         }
@@ -103,10 +103,10 @@ impl<S: Subscriber> Layer<S> for Layered {
 }
 
 /// The file and line in the source that logs a warning.
-type Place = (&'static str, u32);
+type Location = (&'static str, u32);
 
 #[derive(Debug, Default)]
-struct Account(BTreeMap<(Place, String), Kind>);
+struct Account(BTreeMap<(Location, String), Kind>);
 
 /// One kind of warning, in its current window.
 #[derive(Debug)]
@@ -137,7 +137,7 @@ struct Sum {
 }
 
 impl Account {
-    fn judge(&mut self, now: Instant, level: Level, place: Place, line: String) -> Verdict {
+    fn evaluate(&mut self, now: Instant, level: Level, location: Location, line: String) -> Verdict {
         self.0
             .retain(|_, kind| kind.held > 0 || now < kind.since + WINDOW);
         let same: String = line
@@ -145,7 +145,7 @@ impl Account {
             .filter(|letter| !letter.is_ascii_digit())
             .collect();
         let room = self.0.len() < KINDS;
-        let key = (place, same);
+        let key = (location, same);
         let Some(kind) = self.0.get_mut(&key) else {
             if room {
                 let kind = Kind {
@@ -195,10 +195,10 @@ mod tests {
 
     use super::*;
 
-    const HERE: Place = ("here.rs", 1);
+    const HERE: Location = ("here.rs", 1);
 
-    fn judge(account: &mut Account, now: Instant, line: &str) -> Verdict {
-        account.judge(now, Level::WARN, HERE, line.to_owned())
+    fn evaluate(account: &mut Account, now: Instant, line: &str) -> Verdict {
+        account.evaluate(now, Level::WARN, HERE, line.to_owned())
     }
 
     #[test]
@@ -208,18 +208,18 @@ mod tests {
         let after = |seconds| start + Duration::from_secs(seconds);
         for attempt in 0..WRITTEN {
             let line = format!("no answer within {attempt} ms");
-            assert_eq!(judge(&mut account, start, &line), Verdict::Write);
+            assert_eq!(evaluate(&mut account, start, &line), Verdict::Write);
         }
         assert_eq!(
-            judge(&mut account, start, "no answer within 7 ms"),
+            evaluate(&mut account, start, "no answer within 7 ms"),
             Verdict::FirstHeld
         );
         assert_eq!(
-            judge(&mut account, after(1), "no answer within 8 ms"),
+            evaluate(&mut account, after(1), "no answer within 8 ms"),
             Verdict::Hold
         );
         assert_eq!(
-            judge(&mut account, after(1), "refused"),
+            evaluate(&mut account, after(1), "refused"),
             Verdict::Write,
             "another kind"
         );
@@ -233,13 +233,13 @@ mod tests {
         assert_eq!(account.close(after(61)), []);
         // A warning that keeps repeating stays suppressed in the next window.
         assert_eq!(
-            judge(&mut account, after(62), "no answer within 9 ms"),
+            evaluate(&mut account, after(62), "no answer within 9 ms"),
             Verdict::FirstHeld
         );
         account.close(after(120));
         // After a whole window without that warning, it is written again.
         assert_eq!(
-            judge(&mut account, after(180), "no answer within 1 ms"),
+            evaluate(&mut account, after(180), "no answer within 1 ms"),
             Verdict::Write
         );
     }
@@ -273,11 +273,11 @@ mod tests {
         let now = Instant::now();
         for kind in 0..10 * KINDS {
             let line = "x".repeat(kind);
-            assert_eq!(judge(&mut account, now, &line), Verdict::Write);
+            assert_eq!(evaluate(&mut account, now, &line), Verdict::Write);
         }
         assert_eq!(account.0.len(), KINDS);
         for _ in 0..10 * WRITTEN {
-            assert_eq!(judge(&mut account, now, &"x".repeat(KINDS)), Verdict::Write);
+            assert_eq!(evaluate(&mut account, now, &"x".repeat(KINDS)), Verdict::Write);
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::process::privileges;
 const QUEUE_SIZE: usize = 1024 * 1024;
 
 /// How long the process waits for its last lines before it exits.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A handle to the thread that writes log lines. Clones share the thread.
 #[derive(Clone, Debug)]
@@ -66,12 +66,12 @@ impl Writer {
         Ok(Self { jobs, account })
     }
 
-    /// Waits until all earlier lines are written, but at most for [`PATIENCE`], because a stream
+    /// Waits until all earlier lines are written, but at most for [`FLUSH_TIMEOUT`], because a stream
     /// may hang.
     pub(super) fn settle(&self) {
         let (settled, answer) = channel();
         let _ = self.jobs.send(Job::Settle(settled));
-        let _ = answer.recv_timeout(PATIENCE);
+        let _ = answer.recv_timeout(FLUSH_TIMEOUT);
     }
 }
 
@@ -104,8 +104,8 @@ fn put(stream: &dyn AsFd, mut rest: &[u8]) -> Result<(), Errno> {
             Err(Errno::EINTR) => {}
             // Another process that shares the stream has made it non-blocking (`O_NONBLOCK`).
             Err(Errno::EAGAIN) => {
-                let mut asked = [PollFd::new(stream.as_fd(), PollFlags::POLLOUT)];
-                poll(&mut asked, PollTimeout::NONE)?;
+                let mut poll_fds = [PollFd::new(stream.as_fd(), PollFlags::POLLOUT)];
+                poll(&mut poll_fds, PollTimeout::NONE)?;
             }
             Err(error) => return Err(error),
         }
@@ -197,7 +197,7 @@ mod tests {
             (&standard).write_all(line.as_bytes()).unwrap();
             longest = longest.max(started.elapsed());
         }
-        assert!(longest < PATIENCE, "{longest:?}");
+        assert!(longest < FLUSH_TIMEOUT, "{longest:?}");
 
         // Start draining the pipe, which unblocks the writer thread.
         let reading = thread::spawn(move || {

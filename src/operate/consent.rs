@@ -9,8 +9,8 @@ use vip_store::text::shell_word;
 
 use super::group::view::{GroupView, groups_where};
 use super::pick::listed;
-use super::wait::UNTIL_READY;
-use super::{Error, NAMED, Operator, refuse, text, warn, write};
+use super::wait::READY_TIMEOUT;
+use super::{Error, MAX_LISTED_GROUPS, Operator, refuse, text, warn, write};
 
 /// Whether a command may leave a group without a healthy leader, or move all groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum Consent {
     /// shut down must be drained anyway.
     Assumed,
     /// The command runs on a terminal, and prompts the operator.
-    ToBeAsked,
+    Prompt,
     /// The operator passed `--unless-last`, so the command fails instead.
     Refused,
 }
@@ -29,44 +29,44 @@ pub enum Consent {
 impl<S: Admin> Operator<'_, S> {
     /// Reads the state of the groups before `host` is drained. If no other host could lead one of
     /// them, waits briefly in case a daemon has only just started.
-    pub(super) async fn before_drain(&self, host: &str) -> Result<Vec<GroupView>, Error> {
+    pub(super) async fn views_before_drain(&self, host: &str) -> Result<Vec<GroupView>, Error> {
         let open = |views: &[GroupView]| {
-            let waits = self.place.consent != Consent::Given && refuse::may_get_ready(views, host);
+            let waits = self.context.consent != Consent::Given && refuse::may_get_ready(views, host);
             // Do not wait for an unhealthy standby to recover if the drain would go ahead anyway,
             // with only a warning.
-            let may_refuse = self.place.consent != Consent::Assumed;
+            let may_refuse = self.context.consent != Consent::Assumed;
             let is_open = |view: &&GroupView| {
-                refuse::leaves_nobody(view, host)
+                refuse::leaves_no_leader(view, host)
                     || may_refuse && refuse::leaves_only_failing(view, host)
             };
             views.iter().filter(|view| waits && is_open(view)).count()
         };
-        Ok(self.views_when(self.groups, UNTIL_READY, open).await?)
+        Ok(self.views_when(self.groups, READY_TIMEOUT, open).await?)
     }
 
     /// Returns the hosts that are expected to take over from `host`.
     ///
     /// The drain is written only if these are still undrained. Otherwise two concurrent drains
     /// could each rely on the other's host.
-    pub(super) fn stand_ins<'a>(&self, host: &str, views: &'a [GroupView]) -> Vec<&'a str> {
-        let hosts = views.iter().filter_map(|view| refuse::stand_in(view, host));
-        match self.place.consent {
+    pub(super) fn expected_successors<'a>(&self, host: &str, views: &'a [GroupView]) -> Vec<&'a str> {
+        let hosts = views.iter().filter_map(|view| refuse::expected_successor(view, host));
+        match self.context.consent {
             Consent::Given | Consent::Assumed => Vec::new(),
-            Consent::ToBeAsked | Consent::Refused => Vec::from_iter(BTreeSet::from_iter(hosts)),
+            Consent::Prompt | Consent::Refused => Vec::from_iter(BTreeSet::from_iter(hosts)),
         }
     }
 
     /// Checks whether draining `host` would leave a group with no leader, or with only unhealthy
     /// hosts. If so, warns, prompts or fails, depending on the `Consent`.
-    pub(super) fn agree_to_drain(&self, host: &str, views: &[GroupView]) -> Result<(), Error> {
+    pub(super) fn confirm_drain(&self, host: &str, views: &[GroupView]) -> Result<(), Error> {
         let resume = format!("vip-elector resume {}", shell_word(host));
-        if let Some((groups, why)) = affected(views, |view| refuse::leaves_nobody(view, host)) {
+        if let Some((groups, why)) = affected(views, |view| refuse::leaves_no_leader(view, host)) {
             let loss = format!("{groups}: no other host can become the leader{why}");
             let warning = format!(
                 "{host} is the last host that can lead. After this drain NO HOST HAS THE VIP until you run `{resume}`"
             );
             let advice = "wait until `vip-elector status` shows another host as standby";
-            self.agree_to_risk(host, &loss, &warning, advice)?;
+            self.confirm_risk(host, &loss, &warning, advice)?;
         }
         if let Some((groups, why)) = affected(views, |view| refuse::leaves_only_failing(view, host))
         {
@@ -76,25 +76,25 @@ impl<S: Admin> Operator<'_, S> {
             let warning = format!(
                 "only hosts that fail their health check can lead after this drain. To undo it: {resume}"
             );
-            self.agree_to_risk(host, &risk, &warning, "fix the service on another host")?;
+            self.confirm_risk(host, &risk, &warning, "fix the service on another host")?;
         }
         Ok(())
     }
 
     /// Implements [`check_drain`](super::check_drain).
     pub(super) async fn check_drain(&self, named: Option<&str>) -> Result<Consent, Error> {
-        let mut consent = self.place.consent;
+        let mut consent = self.context.consent;
         for host in self.hosts(named) {
-            let mut views = self.before_drain(host).await?;
+            let mut views = self.views_before_drain(host).await?;
             // The real drain reports foreign keys and an unknown host. Neither puts a VIP at risk.
             views.retain(|view| refuse::foreign_key(view).is_ok());
             if refuse::drain(&views, host).is_err() {
                 continue;
             }
-            self.agree_to_drain(host, &views)?;
+            self.confirm_drain(host, &views)?;
             self.needed_hosts(host, &views).await?;
             let is_at_risk =
-                |view| refuse::leaves_nobody(view, host) || refuse::leaves_only_failing(view, host);
+                |view| refuse::leaves_no_leader(view, host) || refuse::leaves_only_failing(view, host);
             if views.iter().any(is_at_risk) {
                 consent = Consent::Given;
             }
@@ -104,7 +104,7 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Handles a risky drain according to the `Consent`: fails with `risk` and `advice`, prompts
     /// the operator, or prints `warning` and proceeds.
-    fn agree_to_risk(
+    fn confirm_risk(
         &self,
         host: &str,
         risk: &str,
@@ -112,13 +112,13 @@ impl<S: Admin> Operator<'_, S> {
         advice: &str,
     ) -> Result<(), Error> {
         let refused = format!("{host} was not drained");
-        if self.place.consent == Consent::Refused {
+        if self.context.consent == Consent::Refused {
             return Err(Error::Refused(format!(
                 "{risk}; {refused}: {advice}, or omit --unless-last to drain {host} anyway"
             )));
         }
-        self.say(risk);
-        if self.place.consent == Consent::ToBeAsked {
+        self.print_line(risk);
+        if self.context.consent == Consent::Prompt {
             return confirm(&format!("drain {host} anyway?"), refused);
         }
         warn(&format!(
@@ -129,12 +129,12 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Prompts for confirmation before a switchover without a target host or group name moves
     /// several groups.
-    pub(super) fn agree_to_move_all(&self) -> Result<(), Error> {
-        if self.groups.len() < 2 || self.place.consent != Consent::ToBeAsked {
+    pub(super) fn confirm_move_all(&self) -> Result<(), Error> {
+        if self.groups.len() < 2 || self.context.consent != Consent::Prompt {
             return Ok(());
         }
         let names: Vec<&str> = self.groups.iter().map(|group| group.name()).collect();
-        let (count, names) = (text::groups(names.len()), listed(&names, NAMED));
+        let (count, names) = (text::groups(names.len()), listed(&names, MAX_LISTED_GROUPS));
         let refused = "nothing was moved; to move one group: vip-elector switchover HOST GROUP";
         confirm(&format!("move all {count} ({names})?"), refused.to_owned())
     }
@@ -148,8 +148,8 @@ fn affected(
 ) -> Option<(String, String)> {
     let groups = groups_where(views, &is_at_risk);
     let first = views.iter().find(is_at_risk)?;
-    let why = (groups.len() == 1).then(|| refuse::others(first));
-    Some((listed(&groups, NAMED), why.unwrap_or_default()))
+    let why = (groups.len() == 1).then(|| refuse::describe_unfit_hosts(first));
+    Some((listed(&groups, MAX_LISTED_GROUPS), why.unwrap_or_default()))
 }
 
 /// Asks a question on the terminal. Fails with the message `refused` unless the answer is yes.

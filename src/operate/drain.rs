@@ -5,38 +5,38 @@
 //! key is written per group instead.
 
 mod needed;
-mod words;
+mod messages;
 
 use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 use vip_base::calendar::rfc3339;
 use vip_core::election::call::FailureKind;
-use vip_store::admin::{Admin, GroupState, Note};
+use vip_store::admin::{Admin, GroupState, Attribution};
 
 use super::consent::Consent;
-use super::group::inspect::PATIENCE;
+use super::group::inspect::REQUEST_TIMEOUT;
 use super::group::view::{GroupView, HostView, groups_where};
-use super::handovers::NoHandover;
-use super::handovers::succession::{Removal, Succession, Successor, takes_part};
+use super::handovers::HandoverError;
+use super::handovers::succession::{Removal, Succession, Successor, is_leader_or_candidate};
 use super::pick::listed;
 use super::wait::interruptible;
-use super::{Error, NAMED, Operator, refuse, warn};
+use super::{Error, MAX_LISTED_GROUPS, Operator, refuse, warn};
 
 /// How many times to attempt the drain if other hosts keep being drained between our read and our
 /// write.
-const TRIES: usize = 10;
+const MAX_ATTEMPTS: usize = 10;
 
 /// How long to wait for the daemon to react to the host-wide drain key before falling back to
 /// per-group keys, which every version supports.
-const UNTIL_IGNORED: Duration = Duration::from_secs(1);
+const HOST_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<S: Admin> Operator<'_, S> {
     /// Drains the named host, or else this one.
     pub(super) async fn drain(&self, named: Option<&str>) -> Result<(), Error> {
         for host in self.hosts(named) {
             self.drain_host(host).await?;
-            if let Some(warning) = self.before_shutdown(host).await {
+            if let Some(warning) = self.quorum_warning(host).await {
                 warn(&format!("WARNING: {warning}"));
             }
         }
@@ -46,70 +46,70 @@ impl<S: Admin> Operator<'_, S> {
     /// Drains `host`, and starts over if a host that was expected to take over has been drained in
     /// the meantime.
     async fn drain_host(&self, host: &str) -> Result<(), Error> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let drained = self.try_to_drain(host).await;
-            if !matches!(drained, Err(Error::Overtaken)) {
+            if !matches!(drained, Err(Error::ConcurrentDrain)) {
                 return drained;
             }
         }
-        Err(Error::Overtaken)
+        Err(Error::ConcurrentDrain)
     }
 
     /// Writes the drain, waits until the host neither leads nor is a candidate, and prints who leads then.
     async fn try_to_drain(&self, host: &str) -> Result<(), Error> {
-        let views = self.without_foreign(self.before_drain(host).await?)?;
+        let views = self.without_foreign(self.views_before_drain(host).await?)?;
         refuse::drain(&views, host).map_err(Error::Refused)?;
-        self.agree_to_drain(host, &views)?;
-        let stand_ins = self.needed_hosts(host, &views).await?;
+        self.confirm_drain(host, &views)?;
+        let expected_successors = self.needed_hosts(host, &views).await?;
         // Read the state again, because the operator may have taken minutes to answer the prompt.
-        let views = match self.place.consent == Consent::ToBeAsked && self.groups.len() == 1 {
+        let views = match self.context.consent == Consent::Prompt && self.groups.len() == 1 {
             true => &self.without_foreign(self.views(self.groups).await?)?,
             false => &views,
         };
-        let (only, began) = (self.only(views), Instant::now());
-        let note = Note {
-            by: self.place.who.to_owned(),
+        let (only, began) = (self.single_view(views), Instant::now());
+        let note = Attribution {
+            by: self.context.who.to_owned(),
             since: rfc3339(SystemTime::now()),
         };
         let mut all = Vec::from_iter(views.iter().map(|view| Succession::without(view, host)));
-        let has_host_key = self.write_drain(only, host, &note, &stand_ins).await?;
+        let has_host_key = self.write_drain(only, host, &note, &expected_successors).await?;
         let following = async {
             let mut open = Vec::from_iter(&mut all);
             if only.is_none() {
                 open = self
-                    .drain_each_unless_followed(views, open, host, &note, has_host_key)
+                    .drain_each_unless_applied(views, open, host, &note, has_host_key)
                     .await?;
             }
             let left = self
-                .until_followed(
+                .wait_for_leaders(
                     open,
-                    |one, now| has_yet_to_follow(host, one, now),
+                    |one, now| is_drain_pending(host, one, now),
                     |one| one.removal,
                 )
                 .await?;
             let groups = Vec::from_iter(left.iter().map(|one| one.group.as_str()));
             let not_followed =
-                (!groups.is_empty()).then(|| words::not_followed(host, only.is_some(), &groups));
+                (!groups.is_empty()).then(|| messages::not_applied(host, only.is_some(), &groups));
             if all.iter().any(|one| has_refused(host, one)) {
                 return Ok(());
             }
             if let Some(why) = not_followed {
                 return Err(Error::Refused(why));
             }
-            self.say(&words::drained(host, only, views.len(), began.elapsed()));
-            if has_host_key && !(self.place.has_daemon && self.hosts(None).contains(host)) {
-                self.say("  the drain also applies to any other groups of that host");
+            self.print_line(&messages::drained(host, only, views.len(), began.elapsed()));
+            if has_host_key && !(self.context.has_daemon && self.hosts(None).contains(host)) {
+                self.print_line("  the drain also applies to any other groups of that host");
             }
             all.retain(|one| one.from == host);
-            self.until_succeeded(all.iter_mut().collect()).await?;
-            self.say_successors(host, views, &all).await
+            self.wait_for_successors(all.iter_mut().collect()).await?;
+            self.print_successors(host, views, &all).await
         };
         let followed = interruptible(following).await;
-        followed.map_err(|error| error.and(&words::stands(host, only)))?;
+        followed.map_err(|error| error.and(&messages::remains_drained(host, only)))?;
         all.retain(|one| has_refused(host, one));
         match all.is_empty() {
             true => Ok(()),
-            false => Err(self.withdraw_drain(host, views, &all, has_host_key).await),
+            false => Err(self.roll_back_drain(host, views, &all, has_host_key).await),
         }
     }
 
@@ -119,19 +119,19 @@ impl<S: Admin> Operator<'_, S> {
         &self,
         only: Option<&GroupView>,
         host: &str,
-        note: &Note,
-        stand_ins: &[&str],
+        note: &Attribution,
+        expected_successors: &[&str],
     ) -> Result<bool, Error> {
         let store = self.store();
         if let Some(view) = only {
             if !refuse::is_drained(view, host) {
-                let written = store.drain(&view.group, host, note, stand_ins, PATIENCE);
+                let written = store.drain(&view.group, host, note, expected_successors, REQUEST_TIMEOUT);
                 written.await.map_err(Error::of_drain)?;
             }
             return Ok(false);
         }
         match store
-            .drain_everywhere(host, note, stand_ins, PATIENCE)
+            .drain_everywhere(host, note, expected_successors, REQUEST_TIMEOUT)
             .await
         {
             Ok(()) => Ok(true),
@@ -145,7 +145,7 @@ impl<S: Admin> Operator<'_, S> {
     /// Rolls back this command's drain after `host` has refused to hand over the groups in
     /// `refused`, and returns the error to report. Drains that already existed in `before` are
     /// kept.
-    async fn withdraw_drain(
+    async fn roll_back_drain(
         &self,
         host: &str,
         before: &[GroupView],
@@ -153,8 +153,8 @@ impl<S: Admin> Operator<'_, S> {
         has_host_key: bool,
     ) -> Error {
         let groups = Vec::from_iter(refused.iter().map(|one| one.group.as_str()));
-        let why = NoHandover::VipStays(host.to_owned());
-        let error = Error::Refused(format!("{}: {why}", listed(&groups, NAMED)));
+        let why = HandoverError::VipNotRemoved(host.to_owned());
+        let error = Error::Refused(format!("{}: {why}", listed(&groups, MAX_LISTED_GROUPS)));
         let new = groups_where(before, |view| !refuse::is_drained(view, host));
         let withdrawal = async {
             if has_host_key
@@ -162,9 +162,9 @@ impl<S: Admin> Operator<'_, S> {
                     .iter()
                     .any(|view| view.host_drains.contains_key(host))
             {
-                self.store().resume_everywhere(host, PATIENCE).await?;
+                self.store().resume_everywhere(host, REQUEST_TIMEOUT).await?;
             }
-            self.store().resume_each(&new, host, PATIENCE).await
+            self.store().resume_each(&new, host, REQUEST_TIMEOUT).await
         };
         match withdrawal.await {
             Ok(()) if groups.iter().all(|group| new.contains(group)) => {
@@ -173,18 +173,18 @@ impl<S: Admin> Operator<'_, S> {
                     false => "the drain was cancelled",
                 })
             }
-            Ok(()) | Err(_) => error.and(&words::stands(host, self.only(before))),
+            Ok(()) | Err(_) => error.and(&messages::remains_drained(host, self.single_view(before))),
         }
     }
 
     /// Writes per-group drain keys unless `host` is seen to react to the host-wide key. `all` has
     /// one item for each of `views`. Returns the groups that `host` has not been seen to leave.
-    async fn drain_each_unless_followed<'s>(
+    async fn drain_each_unless_applied<'s>(
         &self,
         views: &[GroupView],
         all: Vec<&'s mut Succession>,
         host: &str,
-        note: &Note,
+        note: &Attribution,
         has_host_key: bool,
     ) -> Result<Vec<&'s mut Succession>, Error> {
         let (mut left, mut unable) = (Vec::new(), Vec::new());
@@ -198,8 +198,8 @@ impl<S: Admin> Operator<'_, S> {
         // cannot be observed, so always write per-group keys.
         if has_host_key && !left.is_empty() {
             left = self
-                .settle(UNTIL_IGNORED, left, |one, now| {
-                    has_yet_to_follow(host, one, now)
+                .settle(HOST_DRAIN_TIMEOUT, left, |one, now| {
+                    is_drain_pending(host, one, now)
                 })
                 .await?;
             if left.is_empty() {
@@ -210,49 +210,49 @@ impl<S: Admin> Operator<'_, S> {
         left.append(&mut unable);
         let groups = Vec::from_iter(left.iter().map(|one| one.group.as_str()));
         self.store()
-            .drain_each(&groups, host, note, PATIENCE)
+            .drain_each(&groups, host, note, REQUEST_TIMEOUT)
             .await?;
         Ok(left)
     }
 
     /// Prints the new leader of each group that `host` has given up. Fails if a group has no
     /// leader, although an undrained host seemed able to take over.
-    async fn say_successors(
+    async fn print_successors(
         &self,
         host: &str,
         before: &[GroupView],
-        given_up: &[Succession],
+        released: &[Succession],
     ) -> Result<(), Error> {
-        let mut unled = Vec::from_iter(
-            given_up
+        let mut leaderless = Vec::from_iter(
+            released
                 .iter()
                 .filter(|one| !matches!(one.successor, Successor::Leads(_))),
         );
-        let now = match unled.is_empty() {
+        let now = match leaderless.is_empty() {
             true => Vec::new(),
             // Ignore errors, because this read only serves to explain why there is no leader.
             false => self.views(self.groups).await.unwrap_or_default(),
         };
-        match (self.only(before), given_up) {
-            (Some(_), [only]) => self.say(&words::successor(only, now.first())),
-            (_, _) => words::successors(given_up).for_each(|line| self.say(&line)),
+        match (self.single_view(before), released) {
+            (Some(_), [only]) => self.print_line(&messages::successor(only, now.first())),
+            (_, _) => messages::successors(released).for_each(|line| self.print_line(&line)),
         }
         // A group without a leader is not an error if all of its other hosts have been drained too.
-        unled.retain(|one| {
+        leaderless.retain(|one| {
             let is_same_group = |view: &&GroupView| view.group == one.group;
             let is_drained = |other| {
                 now.iter()
                     .find(is_same_group)
                     .is_some_and(|now| refuse::is_drained(now, other))
             };
-            let mut able = before.iter().filter(is_same_group).flat_map(refuse::able);
+            let mut able = before.iter().filter(is_same_group).flat_map(refuse::eligible_hosts);
             able.any(|other| other != host && !is_drained(other))
         });
-        match Vec::from_iter(unled.iter().map(|one| one.group.as_str())).as_slice() {
+        match Vec::from_iter(leaderless.iter().map(|one| one.group.as_str())).as_slice() {
             [] => Ok(()),
             groups => Err(Error::Refused(format!(
                 "{host} stepped down in {}, but no other host has taken over yet; do not power {host} off, and run `vip-elector status`",
-                listed(groups, NAMED)
+                listed(groups, MAX_LISTED_GROUPS)
             ))),
         }
     }
@@ -260,9 +260,9 @@ impl<S: Admin> Operator<'_, S> {
 
 /// Updates `succession` with the state `now`. Returns whether `host` is still the leader or a
 /// candidate, and has not refused the handover.
-fn has_yet_to_follow(host: &str, succession: &mut Succession, now: &GroupState) -> bool {
-    succession.see(now);
-    takes_part(host, now) && !has_refused(host, succession)
+fn is_drain_pending(host: &str, succession: &mut Succession, now: &GroupState) -> bool {
+    succession.update(now);
+    is_leader_or_candidate(host, now) && !has_refused(host, succession)
 }
 
 /// Returns whether `host` leads the group, and has refused to give it up.

@@ -20,15 +20,15 @@ use vip_store::admin::{Admin, GroupState};
 
 use self::outcome::{Line, Outcome, show};
 use self::plan::{Refusal, VirtualIp, Wait};
-use super::group::inspect::PATIENCE;
+use super::group::inspect::REQUEST_TIMEOUT;
 use super::text::one_line;
-use super::wait::LIMIT;
+use super::wait::HANDOVER_TIMEOUT;
 use super::{Error, Operator, local};
 use crate::config::{Group, Vip};
 use crate::peers::own::has_address;
 
 /// How many groups are probed concurrently. Each needs its own socket.
-const AT_ONCE: usize = 256;
+const MAX_CONCURRENT_PROBES: usize = 256;
 
 /// Returns true if all `vips` could be probed, and no machine has any of them.
 pub(super) async fn is_unanswered(vips: &[Vip]) -> bool {
@@ -41,9 +41,9 @@ pub(super) async fn is_unanswered(vips: &[Vip]) -> bool {
 
 /// Probes for `address` and, if a machine has it, returns a description of where, such as "on this
 /// host".
-pub(crate) async fn place_of(address: IpAddr, interface: Option<String>) -> Option<String> {
+pub(crate) async fn locate_vip(address: IpAddr, interface: Option<String>) -> Option<String> {
     let asked = VirtualIp { address, interface };
-    let Refusal::AddressAnswers(_, place) =
+    let Refusal::VipInUse(_, place) =
         addresses::refusals(&[&asked]).await.remove(&address)?
     else {
         return None;
@@ -64,26 +64,26 @@ impl<S: Admin> Operator<'_, S> {
     ) -> Result<(), Error> {
         let (waits, mut failed) = self.waits(groups, is_named).await?;
         if waits.is_empty() && failed.is_empty() {
-            self.say("nothing was changed: there is no blocked failover to force; see `vip-elector status`");
+            self.print_line("nothing was changed: there is no blocked failover to force; see `vip-elector status`");
         }
         let promises = waits
             .iter()
-            .map(|(key, wait)| (*key, Outcome::Waits(wait.promise())));
-        self.say_each(promises.collect());
+            .map(|(key, wait)| (*key, Outcome::Waits(wait.claim())));
+        self.print_lines(promises.collect());
         if force {
             let mut forced = Vec::new();
-            for waits in waits.chunks(AT_ONCE) {
+            for waits in waits.chunks(MAX_CONCURRENT_PROBES) {
                 forced.extend(self.force(waits, &mut failed).await);
             }
             let freed = forced
                 .iter()
-                .filter(|(_, outcome)| *outcome == Outcome::Ended);
+                .filter(|(_, outcome)| *outcome == Outcome::Forced);
             let freed = Vec::from_iter(freed.map(|(key, _)| *key));
-            self.say_each(forced);
-            self.say_each(self.next_leaders(freed).await);
+            self.print_lines(forced);
+            self.print_lines(self.next_leaders(freed).await);
         } else {
             failed.extend(waits.iter().map(|(key, wait)| match wait.is_for_new {
-                true => waits_for_new_address(key),
+                true => waits_for_new_vip(key),
                 false => (*key, Outcome::NotForced),
             }));
         }
@@ -112,9 +112,9 @@ impl<S: Admin> Operator<'_, S> {
             let key = group.name();
             let mut lock = read.lock;
             let store = self.store();
-            store.mark_foreign(vec![(key, &mut lock)], PATIENCE).await?;
+            store.mark_foreign(vec![(key, &mut lock)], REQUEST_TIMEOUT).await?;
             let daemon = daemons.get(key);
-            let new = daemon.and_then(|daemon| plan::new_addresses(&read.entries.read, daemon));
+            let new = daemon.and_then(|daemon| plan::new_vip_wait(&read.entries.read, daemon));
             let voters = read.entries.read.voters.as_ref().map(|read| &read.voters);
             match plan::wait(&lock, voters, daemon, &group.unmanaged, has_address) {
                 // Force a new VIP only if its group was named alone, so that failing over from a
@@ -124,8 +124,8 @@ impl<S: Admin> Operator<'_, S> {
                 {
                     waits.extend(new.map(|wait| (key, wait)));
                 }
-                Err(Refusal::Held(_)) if new.is_some() => held.push(waits_for_new_address(key)),
-                Ok(None) if new.is_some() => self.say_each(vec![waits_for_new_address(key)]),
+                Err(Refusal::Held(_)) if new.is_some() => held.push(waits_for_new_vip(key)),
+                Ok(None) if new.is_some() => self.print_lines(vec![waits_for_new_vip(key)]),
                 Ok(wait) => waits.extend(wait.map(|wait| (key, wait))),
                 Err(why @ Refusal::Held(_)) => held.push(refused(key, &why)),
                 Err(why) => failed.push(refused(key, &why)),
@@ -154,8 +154,8 @@ impl<S: Admin> Operator<'_, S> {
         failed: &mut Vec<Line<'a>>,
     ) -> Vec<Line<'a>> {
         let vips: Vec<_> = waits.iter().flat_map(|(_, wait)| &wait.vips).collect();
-        let (processes, addresses) = tokio::join!(ask_processes(waits), addresses::refusals(&vips));
-        let (mut silent, mut forced) = (Vec::new(), Vec::new());
+        let (processes, addresses) = tokio::join!(probe_daemons(waits), addresses::refusals(&vips));
+        let (mut unanswered, mut forced) = (Vec::new(), Vec::new());
         for (key, wait) in waits {
             let address = wait.vips.iter().find_map(|vip| addresses.get(&vip.address));
             match processes.get(key).or(address) {
@@ -164,13 +164,13 @@ impl<S: Admin> Operator<'_, S> {
                     Ok(()) => forced.push((*key, Outcome::Recorded)),
                     Err(failure) => failed.push((key, Outcome::NotWritten(failure.message))),
                 },
-                None => silent.push((*key, wait.index)),
+                None => unanswered.push((*key, wait.index)),
             }
         }
-        let written = self.store().force_failovers(&silent, PATIENCE).await;
-        for ((key, _), written) in silent.into_iter().zip(written) {
+        let written = self.store().force_failovers(&unanswered, REQUEST_TIMEOUT).await;
+        for ((key, _), written) in unanswered.into_iter().zip(written) {
             match written {
-                Ok(()) => forced.push((key, Outcome::Ended)),
+                Ok(()) => forced.push((key, Outcome::Forced)),
                 Err(failure) if failure.kind == FailureKind::Changed => {
                     failed.push(refused(key, &Refusal::Changed))
                 }
@@ -185,7 +185,7 @@ impl<S: Admin> Operator<'_, S> {
     async fn record(&self, group: &str, vips: &[VirtualIp]) -> Result<(), Failure> {
         for vip in vips {
             self.store()
-                .set_held(group, vip.address, true, PATIENCE)
+                .set_held(group, vip.address, true, REQUEST_TIMEOUT)
                 .await?;
         }
         Ok(())
@@ -194,38 +194,38 @@ impl<S: Admin> Operator<'_, S> {
     /// Waits until each of `groups` has a leader or the time limit expires, and returns one output
     /// line per group.
     async fn next_leaders<'a>(&self, groups: Vec<&'a str>) -> Vec<Line<'a>> {
-        let mut lines = BTreeMap::from_iter(groups.iter().map(|key| (*key, Outcome::NotLedYet)));
+        let mut lines = BTreeMap::from_iter(groups.iter().map(|key| (*key, Outcome::NoLeaderYet)));
         let is_open = |key: &mut &'a str, now: &GroupState| {
             if let LockState::Held { value, .. } = &now.lock {
-                lines.insert(*key, Outcome::Led(one_line(value)));
+                lines.insert(*key, Outcome::NewLeader(one_line(value)));
             }
             now.lock.holder().is_none()
         };
-        let _ = self.settle(LIMIT, groups, is_open).await;
+        let _ = self.settle(HANDOVER_TIMEOUT, groups, is_open).await;
         lines.into_iter().collect()
     }
 
-    fn say_each(&self, lines: Vec<Line<'_>>) {
+    fn print_lines(&self, lines: Vec<Line<'_>>) {
         if !lines.is_empty() {
-            self.say(&show(lines));
+            self.print_line(&show(lines));
         }
     }
 }
 
 /// Probes the daemon of each group's old leader. Returns a refusal for each group whose old leader
 /// answers or cannot be probed.
-async fn ask_processes<'a>(waits: &[(&'a str, Wait)]) -> BTreeMap<&'a str, Refusal> {
+async fn probe_daemons<'a>(waits: &[(&'a str, Wait)]) -> BTreeMap<&'a str, Refusal> {
     let processes = waits
         .iter()
-        .flat_map(|(key, wait)| wait.processes.iter().map(|one| (*key, one)));
+        .flat_map(|(key, wait)| wait.daemons.iter().map(|one| (*key, one)));
     let answers = processes.map(|(key, (host, address))| async move {
         match datagrams::has_led(*address, key).await {
             Ok(false) => None,
-            Ok(true) => Some((key, Refusal::ProcessAnswers(host.clone(), *address))),
-            Err(error) => Some((key, Refusal::CannotAsk(address.ip(), error.to_string()))),
+            Ok(true) => Some((key, Refusal::DaemonResponds(host.clone(), *address))),
+            Err(error) => Some((key, Refusal::CannotProbe(address.ip(), error.to_string()))),
         }
     });
-    let answers: Vec<_> = stream::iter(answers).buffered(AT_ONCE).collect().await;
+    let answers: Vec<_> = stream::iter(answers).buffered(MAX_CONCURRENT_PROBES).collect().await;
     answers.into_iter().flatten().collect()
 }
 
@@ -233,8 +233,8 @@ fn refused<'a>(key: &'a str, why: &Refusal) -> Line<'a> {
     (key, Outcome::Refused(why.clone()))
 }
 
-fn waits_for_new_address(key: &str) -> Line<'_> {
-    refused(key, &Refusal::NewAddress(key.to_owned()))
+fn waits_for_new_vip(key: &str) -> Line<'_> {
+    refused(key, &Refusal::NewVip(key.to_owned()))
 }
 
 #[cfg(test)]

@@ -11,38 +11,38 @@ use vip_core::election::session::SessionId;
 use vip_store::admin::{Admin, GroupState};
 
 use self::succession::{Removal, Succession, Successor};
-use super::group::inspect::PATIENCE;
-use super::refuse::NoSwitchover;
+use super::group::inspect::REQUEST_TIMEOUT;
+use super::refuse::SwitchoverRefusal;
 use super::render::reasons::{Reason, without_numbers};
 use super::text::one_line;
-use super::wait::{LIMIT, interruptible};
+use super::wait::{HANDOVER_TIMEOUT, interruptible};
 use super::{Error, Operator};
 use crate::wording;
 
 /// The number of handovers requested per batch. A VIP is down during its handover, and a daemon
 /// completes this many in about 0.2 s.
-const AT_ONCE: usize = 200;
+const BATCH_SIZE: usize = 200;
 
 /// How many times a command extends its wait while the leader is still waiting for vip-manager to
 /// remove the VIP. This is enough for a vip-manager `interval` of one minute.
 const EXTRA_WAITS: usize = 4;
 
 /// The result of one handover: the new leader's name, or the reason for the failure.
-pub(super) type Outcome = (Succession, Result<String, NoHandover>);
+pub(super) type Outcome = (Succession, Result<String, HandoverError>);
 
 /// Why a requested handover did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
-pub(super) enum NoHandover {
+pub(super) enum HandoverError {
     #[error("{0}")]
-    Refused(NoSwitchover),
+    Refused(SwitchoverRefusal),
     #[error("another switchover is in progress; wait until it has finished")]
-    AskedAlready,
+    AlreadyRequested,
     /// The store rejected the write of the switchover request.
     #[error("{0}")]
     NotWritten(String),
     /// The store did not respond to the write of the switchover request.
     #[error("{0}")]
-    StoreSilent(String),
+    StoreUnreachable(String),
     #[error("the leader ignored the request; see the leader's log")]
     Ignored,
     /// The named leader refused the handover, because vip-manager did not remove the VIP.
@@ -50,36 +50,36 @@ pub(super) enum NoHandover {
         "{0} is still the leader, because its vip-manager did not remove the VIP; start or \
          restart vip-manager on {0}, then try again"
     )]
-    VipStays(String),
+    VipNotRemoved(String),
     #[error(
         "the leader did not hand over within {} s, so the request was cancelled. The leader may be unable to reach the standby or {}; see `vip-elector status` and the leader's log",
-        LIMIT.as_secs(),
+        HANDOVER_TIMEOUT.as_secs(),
         wording::store().title
     )]
-    Late,
+    TimedOut,
     #[error(
         "the leader has not handed over, but may still do so, because the request could not be cancelled"
     )]
-    StillAsked,
+    NotCancelled,
     #[error("{leader} became the leader instead of {to}; see the previous leader's log")]
     OtherLeader { leader: String, to: String },
     #[error("{0} got the lock, but has not confirmed taking over; see the log on {0}")]
-    Unseen(String),
+    Unconfirmed(String),
 }
 
-impl Reason for NoHandover {
+impl Reason for HandoverError {
     fn kind(&self) -> Self {
         match self {
             Self::Refused(why) => Self::Refused(why.kind()),
             Self::NotWritten(message) => Self::NotWritten(without_numbers(message)),
-            Self::StoreSilent(message) => Self::StoreSilent(without_numbers(message)),
-            Self::AskedAlready
+            Self::StoreUnreachable(message) => Self::StoreUnreachable(without_numbers(message)),
+            Self::AlreadyRequested
             | Self::Ignored
-            | Self::VipStays(_)
-            | Self::Late
-            | Self::StillAsked
+            | Self::VipNotRemoved(_)
+            | Self::TimedOut
+            | Self::NotCancelled
             | Self::OtherLeader { .. }
-            | Self::Unseen(_) => self.clone(),
+            | Self::Unconfirmed(_) => self.clone(),
         }
     }
 }
@@ -90,7 +90,7 @@ struct Request {
     /// The store index of the request's key; `None` if the key has not been written or is known to
     /// be gone.
     index: Option<u64>,
-    outcome: Result<String, NoHandover>,
+    outcome: Result<String, HandoverError>,
 }
 
 impl AsRef<str> for Request {
@@ -102,11 +102,11 @@ impl AsRef<str> for Request {
 impl Request {
     /// Updates the request with the group's state `now`. Returns true while the leader has not yet
     /// acted on it.
-    fn see(&mut self, now: &GroupState) -> bool {
-        self.succession.see(now);
-        let is_asked = is_there(self.index, &now.entries.read);
+    fn update(&mut self, now: &GroupState) -> bool {
+        self.succession.update(now);
+        let is_requested = is_request_present(self.index, &now.entries.read);
         let Succession { session, to, .. } = &self.succession;
-        let Some(outcome) = outcome(session.as_ref(), to.as_deref(), is_asked, &now.lock) else {
+        let Some(outcome) = outcome(session.as_ref(), to.as_deref(), is_requested, &now.lock) else {
             return true;
         };
         let outcome = match self.succession.removal {
@@ -114,9 +114,9 @@ impl Request {
             // Keep waiting even if the request is gone. A leader that refuses deletes the request
             // and restores its name in separate transactions.
             Removal::Awaited => return true,
-            Removal::Failed => Err(NoHandover::VipStays(self.succession.from.clone())),
+            Removal::Failed => Err(HandoverError::VipNotRemoved(self.succession.from.clone())),
         };
-        (self.index, self.outcome) = (self.index.filter(|_| is_asked), outcome);
+        (self.index, self.outcome) = (self.index.filter(|_| is_requested), outcome);
         false
     }
 
@@ -126,7 +126,7 @@ impl Request {
         let outcome = self.outcome.and_then(|host| {
             match self.succession.successor == Successor::Leads(host.clone()) {
                 true => Ok(host),
-                false => Err(NoHandover::Unseen(host)),
+                false => Err(HandoverError::Unconfirmed(host)),
             }
         });
         (self.succession, outcome)
@@ -144,31 +144,31 @@ impl<S: Admin> Operator<'_, S> {
         let mut requests = Vec::from_iter(wanted.into_iter().map(|succession| Request {
             succession,
             index: None,
-            outcome: Err(NoHandover::Late),
+            outcome: Err(HandoverError::TimedOut),
         }));
         let following = async {
             // Write the requests in batches, because each transaction makes every daemon re-read
             // its groups.
-            for batch in requests.chunks_mut(AT_ONCE) {
-                self.ask(batch).await;
+            for batch in requests.chunks_mut(BATCH_SIZE) {
+                self.write_requests(batch).await;
                 let open =
                     Vec::from_iter(batch.iter_mut().filter(|request| request.index.is_some()));
                 if let Some(line) = asked.filter(|_| !open.is_empty()) {
-                    self.say(line);
+                    self.print_line(line);
                 }
-                let is_open = |request: &mut &mut Request, now: &_| request.see(now);
-                self.until_followed(open, is_open, |request| request.succession.removal)
+                let is_open = |request: &mut &mut Request, now: &_| request.update(now);
+                self.wait_for_leaders(open, is_open, |request| request.succession.removal)
                     .await?;
-                self.withdraw(batch).await;
+                self.cancel_requests(batch).await;
             }
             let handed = requests.iter_mut().filter(|request| {
-                matches!(request.outcome, Ok(_) | Err(NoHandover::OtherLeader { .. }))
+                matches!(request.outcome, Ok(_) | Err(HandoverError::OtherLeader { .. }))
             });
-            self.until_succeeded(handed.map(|request| &mut request.succession).collect())
+            self.wait_for_successors(handed.map(|request| &mut request.succession).collect())
                 .await
         };
         if let Err(error) = interruptible(following).await {
-            return Err(match (self.withdraw(&mut requests).await, asked) {
+            return Err(match (self.cancel_requests(&mut requests).await, asked) {
                 (true, Some(_)) => error.and("the request was cancelled"),
                 (false, Some(_)) => error,
                 (_, None) => error
@@ -180,14 +180,14 @@ impl<S: Admin> Operator<'_, S> {
 
     /// Like [`settle`](Self::settle), but extends the time limit while any leader is waiting for
     /// vip-manager to remove the VIP. Returns the groups that are still pending.
-    pub(super) async fn until_followed<T: AsRef<str>>(
+    pub(super) async fn wait_for_leaders<T: AsRef<str>>(
         &self,
         mut open: Vec<T>,
         mut is_open: impl FnMut(&mut T, &GroupState) -> bool,
         removal: impl Fn(&T) -> Removal,
     ) -> Result<Vec<T>, Failure> {
         for _ in 0..=EXTRA_WAITS {
-            open = self.settle(LIMIT, open, &mut is_open).await?;
+            open = self.settle(HANDOVER_TIMEOUT, open, &mut is_open).await?;
             if !open.iter().any(|group| removal(group) == Removal::Awaited) {
                 break;
             }
@@ -200,37 +200,37 @@ impl<S: Admin> Operator<'_, S> {
     ///
     /// Groups that have reached that state are not read again, so a later store outage cannot fail
     /// the command.
-    pub(super) async fn until_succeeded(
+    pub(super) async fn wait_for_successors(
         &self,
         mut open: Vec<&mut Succession>,
     ) -> Result<(), Error> {
         open.retain(|succession| succession.is_pending);
-        match self.settle(LIMIT, open, |one, now| one.see(now)).await {
+        match self.settle(HANDOVER_TIMEOUT, open, |one, now| one.update(now)).await {
             Ok(_) => Ok(()),
             Err(failure) => Err(Error::from(failure)
                 .and("the leader has stepped down, but no new leader is confirmed yet")),
         }
     }
 
-    async fn ask(&self, requests: &mut [Request]) {
+    async fn write_requests(&self, requests: &mut [Request]) {
         let wanted = requests
             .iter()
             .map(|request| (request.as_ref(), request.succession.to.as_deref()));
         let written = self
             .store()
-            .ask_for_switchovers(&Vec::from_iter(wanted), self.place.who, PATIENCE)
+            .request_switchovers(&Vec::from_iter(wanted), self.context.who, REQUEST_TIMEOUT)
             .await;
         for (request, written) in requests.iter_mut().zip(written) {
             match written {
                 Ok(index) => request.index = Some(index),
-                Err(failure) => request.outcome = Err(why_not_asked(failure)),
+                Err(failure) => request.outcome = Err(request_error(failure)),
             }
         }
     }
 
     /// Deletes any switchover requests that may still be in the store, so that later leaders do not
     /// act on them. Returns whether any was deleted.
-    async fn withdraw(&self, requests: &mut [Request]) -> bool {
+    async fn cancel_requests(&self, requests: &mut [Request]) -> bool {
         let mut has_withdrawn = false;
         for request in requests {
             let Some(index) = request.index.take() else {
@@ -238,13 +238,13 @@ impl<S: Admin> Operator<'_, S> {
             };
             let withdrawn = self
                 .store()
-                .withdraw_switchover(request.as_ref(), index, PATIENCE);
+                .withdraw_switchover(request.as_ref(), index, REQUEST_TIMEOUT);
             match withdrawn.await {
                 Ok(()) => has_withdrawn = true,
                 // The key has changed, so the leader has just acted on the request.
                 Err(failure) if failure.kind == FailureKind::Changed => {}
-                Err(_) if request.outcome == Err(NoHandover::Late) => {
-                    request.outcome = Err(NoHandover::StillAsked)
+                Err(_) if request.outcome == Err(HandoverError::TimedOut) => {
+                    request.outcome = Err(HandoverError::NotCancelled)
                 }
                 Err(_) => {}
             }
@@ -253,27 +253,27 @@ impl<S: Admin> Operator<'_, S> {
     }
 }
 
-fn is_there(request: Option<u64>, below: &GroupRead) -> bool {
+fn is_request_present(request: Option<u64>, below: &GroupRead) -> bool {
     below.request.as_ref().map(|one| one.index) == request
 }
 
 /// Returns the result of a switchover request to the leader with this `session`, or `None` if it is
-/// still pending. `is_asked` is true if the request is still in the store.
+/// still pending. `is_requested` is true if the request is still in the store.
 ///
 /// A leader deletes the request in the same transaction as it hands over, and both keys are read
 /// atomically. So if the request is gone and the holder is unchanged, the leader has ignored it.
 fn outcome(
     session: Option<&SessionId>,
     to: Option<&str>,
-    is_asked: bool,
+    is_requested: bool,
     state: &LockState,
-) -> Option<Result<String, NoHandover>> {
+) -> Option<Result<String, HandoverError>> {
     match state {
         LockState::Held { by, .. } if session == Some(by) => {
-            (!is_asked).then_some(Err(NoHandover::Ignored))
+            (!is_requested).then_some(Err(HandoverError::Ignored))
         }
         LockState::Held { value, .. } => Some(match to {
-            Some(to) if to != value => Err(NoHandover::OtherLeader {
+            Some(to) if to != value => Err(HandoverError::OtherLeader {
                 leader: one_line(value),
                 to: to.to_owned(),
             }),
@@ -286,11 +286,11 @@ fn outcome(
     }
 }
 
-fn why_not_asked(failure: Failure) -> NoHandover {
+fn request_error(failure: Failure) -> HandoverError {
     match failure.kind == FailureKind::Unavailable {
-        true => NoHandover::StoreSilent(failure.message),
-        false if failure.kind == FailureKind::Changed => NoHandover::AskedAlready,
-        false => NoHandover::NotWritten(failure.message),
+        true => HandoverError::StoreUnreachable(failure.message),
+        false if failure.kind == FailureKind::Changed => HandoverError::AlreadyRequested,
+        false => HandoverError::NotWritten(failure.message),
     }
 }
 
@@ -322,7 +322,7 @@ mod tests {
             super::outcome(
                 Some(&SessionId::new("of web1")),
                 to,
-                is_there(Some(7), below),
+                is_request_present(Some(7), below),
                 state,
             )
         };

@@ -4,7 +4,7 @@
 pub(super) mod control;
 pub(super) mod daemon_files;
 pub(super) mod daemons;
-pub(super) mod in_force;
+pub(super) mod active_groups;
 pub(super) mod names;
 pub(super) mod service;
 pub(super) mod settings;
@@ -22,15 +22,15 @@ use crate::runtime::RuntimeDirectory;
 use crate::status::{GroupReport, Report};
 
 /// How long to wait for a daemon's status report. A healthy daemon responds in about 20 ms.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const DAEMON_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum size of a daemon's response about one group, in bytes. Real reports are much
 /// smaller.
-const MAX_ANSWER: usize = 1024 * 1024;
+const MAX_GROUP_RESPONSE: usize = 1024 * 1024;
 
 /// The maximum size of a daemon's response about all of its groups, in bytes. Thousands of groups
 /// need about a third of this.
-const MAX_ANSWER_ABOUT_ALL: usize = 64 * 1024 * 1024;
+const MAX_FULL_RESPONSE: usize = 64 * 1024 * 1024;
 
 /// Returns this host's reports on several groups, by trigger key. A daemon is asked once for all its
 /// groups.
@@ -38,7 +38,7 @@ pub(super) fn reports(
     directories: &[RuntimeDirectory],
     groups: &[&str],
 ) -> BTreeMap<String, GroupReport> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + DAEMON_TIMEOUT;
     let mut known = BTreeMap::new();
     for group in groups {
         for directory in directories {
@@ -57,32 +57,32 @@ pub(super) fn reports(
 /// Returns the local daemon's status report for `group`, or `None` if no daemon runs that group or
 /// it does not respond.
 pub(crate) fn report(directories: &[RuntimeDirectory], group: &str) -> Option<GroupReport> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + DAEMON_TIMEOUT;
     let name: String = form_urlencoded::byte_serialize(group.as_bytes()).collect();
     let path = format!("/status?group={name}");
     let report = |directory: &RuntimeDirectory| {
-        let answer = ask(&directory.socket(group), &path, MAX_ANSWER, until);
-        report_in(&answer.ok()?, group)
+        let response = http_get(&directory.socket(group), &path, MAX_GROUP_RESPONSE, until);
+        report_in(&response.ok()?, group)
     };
     directories.iter().find_map(report)
 }
 
-/// Extracts the report for `group` from `answer`, a daemon's raw HTTP response including the
+/// Extracts the report for `group` from `response`, a daemon's raw HTTP response including the
 /// headers.
-pub fn report_in(answer: &[u8], group: &str) -> Option<GroupReport> {
-    all_in(answer)?.find(|one| one.group == group)
+pub fn report_in(response: &[u8], group: &str) -> Option<GroupReport> {
+    all_in(response)?.find(|one| one.group == group)
 }
 
 /// Returns the reports of the daemon that answers at a socket; none if it does not answer in time.
-pub(super) fn reports_at(socket: &Path, patience: Duration) -> Vec<GroupReport> {
-    let until = Instant::now() + patience;
-    let answer = ask(socket, "/status", MAX_ANSWER_ABOUT_ALL, until);
-    let reports = answer.ok().and_then(|answer| all_in(&answer));
+pub(super) fn reports_at(socket: &Path, timeout: Duration) -> Vec<GroupReport> {
+    let until = Instant::now() + timeout;
+    let response = http_get(socket, "/status", MAX_FULL_RESPONSE, until);
+    let reports = response.ok().and_then(|response| all_in(&response));
     reports.into_iter().flatten().collect()
 }
 
-fn all_in(answer: &[u8]) -> Option<impl Iterator<Item = GroupReport> + use<>> {
-    let report: Report = serde_json::from_slice(body(answer)?).ok()?;
+fn all_in(response: &[u8]) -> Option<impl Iterator<Item = GroupReport> + use<>> {
+    let report: Report = serde_json::from_slice(body(response)?).ok()?;
     let refused = report.refused_reload;
     let groups = report.groups.into_iter().map(move |group| GroupReport {
         refused_reload: refused.clone(),
@@ -94,22 +94,22 @@ fn all_in(answer: &[u8]) -> Option<impl Iterator<Item = GroupReport> + use<>> {
 
 /// Sends an HTTP GET request over a new connection to `socket`, and reads the response until the
 /// daemon closes it. Fails if the response exceeds `most` bytes or the deadline `until` passes.
-fn ask(socket: &Path, path: &str, most: usize, until: Instant) -> io::Result<Vec<u8>> {
+fn http_get(socket: &Path, path: &str, most: usize, until: Instant) -> io::Result<Vec<u8>> {
     let mut stream = UnixStream::connect(socket)?;
-    stream.set_write_timeout(Some(PATIENCE))?;
-    let question = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    stream.write_all(question.as_bytes())?;
-    let mut answer = Vec::new();
+    stream.set_write_timeout(Some(DAEMON_TIMEOUT))?;
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes())?;
+    let mut response = Vec::new();
     let mut part = [0; 16 * 1024];
     loop {
         let left = until.saturating_duration_since(Instant::now());
         stream.set_read_timeout(Some(left.max(Duration::from_millis(1))))?;
         let length = stream.read(&mut part)?;
         if length == 0 {
-            return Ok(answer);
+            return Ok(response);
         }
-        answer.extend_from_slice(&part[..length]);
-        if answer.len() > most || left.is_zero() {
+        response.extend_from_slice(&part[..length]);
+        if response.len() > most || left.is_zero() {
             return Err(io::ErrorKind::InvalidData.into());
         }
     }
@@ -117,16 +117,16 @@ fn ask(socket: &Path, path: &str, most: usize, until: Instant) -> io::Result<Vec
 
 /// Returns the body of an HTTP response if it has status 200 and a `Content-Length` (RFC 9112,
 /// section 6).
-fn body(answer: &[u8]) -> Option<&[u8]> {
-    let end = answer.windows(4).position(|four| four == b"\r\n\r\n")?;
-    let head = std::str::from_utf8(&answer[..end]).ok()?;
+fn body(response: &[u8]) -> Option<&[u8]> {
+    let end = response.windows(4).position(|four| four == b"\r\n\r\n")?;
+    let head = std::str::from_utf8(&response[..end]).ok()?;
     let mut lines = head.split("\r\n");
     let status = lines.next()?.split(' ').nth(1)?;
     let length = lines
         .filter_map(|line| line.split_once(':'))
         .find(|(name, _)| name.eq_ignore_ascii_case("content-length"))?;
     let length: usize = length.1.trim().parse().ok()?;
-    let body = &answer[end + 4..];
+    let body = &response[end + 4..];
     (status == "200" && body.len() >= length).then(|| &body[..length])
 }
 
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn http_body_requires_status_200_and_honours_content_length() {
-        for (answer, expected) in [
+        for (response, expected) in [
             ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}", Some("{}")),
             (
                 "HTTP/1.1 200 OK\r\nx: y\r\ncontent-length:  2 \r\n\r\n{}more",
@@ -148,8 +148,8 @@ mod tests {
             ("garbage", None),
             ("", None),
         ] {
-            let body = body(answer.as_bytes()).map(|body| std::str::from_utf8(body).unwrap());
-            assert_eq!(body, expected, "{answer:?}");
+            let body = body(response.as_bytes()).map(|body| std::str::from_utf8(body).unwrap());
+            assert_eq!(body, expected, "{response:?}");
         }
     }
 }

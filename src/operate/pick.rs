@@ -8,7 +8,7 @@ use super::text::one_line;
 use crate::config::Group;
 
 /// The maximum number of groups listed in the error for an unknown group name.
-const LISTED: usize = 10;
+const MAX_LISTED_GROUPS: usize = 10;
 
 /// A group that an operator can name.
 pub(crate) trait Named {
@@ -71,7 +71,7 @@ fn unknown(groups: &[&str], name: &str) -> String {
     let what = format!("no group named {} in this configuration", one_line(name));
     match similar {
         Some(similar) => format!("{what}; did you mean {similar}?"),
-        None => format!("{what}; known groups: {}", listed(groups, LISTED)),
+        None => format!("{what}; known groups: {}", listed(groups, MAX_LISTED_GROUPS)),
     }
 }
 

@@ -19,13 +19,13 @@ impl<S: Admin> Operator<'_, S> {
         let unled = views.iter().filter(|view| view.leader.is_none()).count();
         if unled > 0 {
             let unled = text::groups(unled);
-            self.say(&format!(
+            self.print_line(&format!(
                 "skipped {unled} without a leader; run `vip-elector status` to see why"
             ));
         }
         let moves = balance::moves(&views);
         if moves.is_empty() {
-            self.say("nothing to move: the groups are already spread as evenly as possible");
+            self.print_line("nothing to move: the groups are already spread as evenly as possible");
             return Ok(true);
         }
         let views: BTreeMap<&str, &GroupView> = views

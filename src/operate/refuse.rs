@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use vip_store::entries::{drain_key, host_drain_key};
 use vip_store::text::shell_word;
 
-use super::group::remarks::TAKES_NO_PART;
+use super::group::remarks::NOT_IN_GROUP;
 use super::group::view::{GroupView, HostRole, HostView, Lock};
 use super::render::reasons::without_numbers;
 use crate::status::verdict::Kind;
@@ -15,13 +15,13 @@ use crate::wording;
 /// Why a switchover is not possible.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 #[error("{what}{quoted}")]
-pub(super) struct NoSwitchover {
+pub(super) struct SwitchoverRefusal {
     what: String,
     /// The end of the sentence, which quotes the group's state and may contain times and addresses.
     quoted: String,
 }
 
-impl NoSwitchover {
+impl SwitchoverRefusal {
     /// Returns this refusal with the numbers removed from `quoted`, so that similar refusals of
     /// different groups compare equal.
     pub(super) fn kind(&self) -> Self {
@@ -40,8 +40,8 @@ pub(super) fn switchover(
     view: &GroupView,
     group: &str,
     to: Option<&str>,
-) -> Result<(), NoSwitchover> {
-    let quoting = |what, quoted| Err(NoSwitchover { what, quoted });
+) -> Result<(), SwitchoverRefusal> {
+    let quoting = |what, quoted| Err(SwitchoverRefusal { what, quoted });
     let refuse = |what| quoting(what, String::new());
     let Some(leader) = &view.leader else {
         let what = format!("cannot switch over, because {group} has no leader: ");
@@ -67,7 +67,7 @@ pub(super) fn switchover(
         let what = format!("there is no standby that could lead {group}");
         return match view.candidates().any(|host| is_fit_successor(view, host)) {
             true => Ok(()),
-            false => quoting(what, others(view)),
+            false => quoting(what, describe_unfit_hosts(view)),
         };
     };
     match view.host(to) {
@@ -108,15 +108,15 @@ pub(super) fn is_drained(view: &GroupView, host: &str) -> bool {
 
 /// Returns whether a switchover that is refused now may become possible shortly. A host that has
 /// just handed over or just started takes a moment to become a candidate.
-pub(super) fn is_passing(view: &GroupView, to: Option<&str>) -> bool {
+pub(super) fn is_temporary(view: &GroupView, to: Option<&str>) -> bool {
     let may_be_ready = |host: &HostView| {
         view.leader.as_ref() != Some(&host.host)
             && !host.drained
             && (!host.fit || host.is_failing())
             && (to.is_some() || host.role != HostRole::Missing)
     };
-    let mut others = view.hosts.iter().filter(|host| may_be_ready(host));
-    view.leader.is_some() && others.any(|host| to.is_none_or(|to| host.host == to))
+    let mut describe_unfit_hosts = view.hosts.iter().filter(|host| may_be_ready(host));
+    view.leader.is_some() && describe_unfit_hosts.any(|host| to.is_none_or(|to| host.host == to))
 }
 
 /// Returns why a host cannot lead a group next. `None` if it can, or if it leads the group.
@@ -124,7 +124,7 @@ pub(super) fn why_not_ready(view: &GroupView, host: &str) -> Option<String> {
     match view.host(host) {
         Some(host) if host.fit && host.may_lead() => None,
         Some(host) => Some(host.health.clone()),
-        None => Some(TAKES_NO_PART.to_owned()),
+        None => Some(NOT_IN_GROUP.to_owned()),
     }
 }
 
@@ -165,27 +165,27 @@ pub(super) fn drain(views: &[GroupView], host: &str) -> Result<(), String> {
 }
 
 /// Returns whether a drain of this host leaves the group without a leader.
-pub(super) fn leaves_nobody(view: &GroupView, host: &str) -> bool {
-    let is_needed = view.leader.as_deref() == Some(host) || able(view).any(|able| able == host);
-    is_needed && stand_in(view, host).is_none()
+pub(super) fn leaves_no_leader(view: &GroupView, host: &str) -> bool {
+    let is_needed = view.leader.as_deref() == Some(host) || eligible_hosts(view).any(|eligible_hosts| eligible_hosts == host);
+    is_needed && expected_successor(view, host).is_none()
 }
 
 /// Returns whether a drain of this host leaves the group to hosts that fail their health check.
 pub(super) fn leaves_only_failing(view: &GroupView, host: &str) -> bool {
-    let is_needed = view.leader.as_deref() == Some(host) || sound(view).any(|sound| sound == host);
-    is_needed && sound(view).all(|sound| sound == host) && stand_in(view, host).is_some()
+    let is_needed = view.leader.as_deref() == Some(host) || healthy_hosts(view).any(|healthy_hosts| healthy_hosts == host);
+    is_needed && healthy_hosts(view).all(|healthy_hosts| healthy_hosts == host) && expected_successor(view, host).is_some()
 }
 
 /// Returns a host that can lead the group if `host` is drained, if possible one that `switchover`
 /// would accept.
-pub(super) fn stand_in<'a>(view: &'a GroupView, host: &str) -> Option<&'a str> {
-    sound(view).chain(able(view)).find(|other| *other != host)
+pub(super) fn expected_successor<'a>(view: &'a GroupView, host: &str) -> Option<&'a str> {
+    healthy_hosts(view).chain(eligible_hosts(view)).find(|other| *other != host)
 }
 
-/// Returns the [`able`] hosts that are either the leader or healthy enough to be a switchover
+/// Returns the [`eligible_hosts`] hosts that are either the leader or healthy enough to be a switchover
 /// target.
-fn sound(view: &GroupView) -> impl Iterator<Item = &str> {
-    able(view).filter(|name| {
+fn healthy_hosts(view: &GroupView) -> impl Iterator<Item = &str> {
+    eligible_hosts(view).filter(|name| {
         view.leader.as_deref() == Some(name)
             || view
                 .host(name)
@@ -195,7 +195,7 @@ fn sound(view: &GroupView) -> impl Iterator<Item = &str> {
 
 /// Returns the leader and the fit candidates. Drained hosts are excluded, even if their daemons
 /// have not reacted to the drain yet.
-pub(super) fn able(view: &GroupView) -> impl Iterator<Item = &str> {
+pub(super) fn eligible_hosts(view: &GroupView) -> impl Iterator<Item = &str> {
     let ready = view.candidates().filter(|host| host.fit);
     let hosts = view.leader.iter().chain(ready.map(|host| &host.host));
     hosts
@@ -228,7 +228,7 @@ fn no_such_host(group: &str, host: &str, known: &[String]) -> String {
 
 /// Returns a parenthesised list of the unfit or unhealthy hosts with their reasons, or an empty
 /// string if there are none.
-pub(super) fn others(view: &GroupView) -> String {
+pub(super) fn describe_unfit_hosts(view: &GroupView) -> String {
     let unfit = view
         .hosts
         .iter()

@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::local::PATIENCE;
+use super::local::DAEMON_TIMEOUT;
 use super::local::control::{Control, directories};
 use super::local::daemons::{RunningDaemon, running};
-use super::local::service::why_none_runs;
+use super::local::service::why_no_daemon;
 use super::local::settings::{SettingsError, choose, not_root};
 use super::text::sentence;
-use super::{Error, PACE};
+use super::{Error, POLL_INTERVAL};
 use crate::cli::Cli;
 use crate::config::process_environment;
 use crate::runtime::control::{DONE, RELOAD_AND_WARN, RELOAD_BY_FORCE};
@@ -45,14 +45,14 @@ impl Reload {
         let (named, began) = (cli.process(), Instant::now());
         loop {
             let found = find(cli)?;
-            if found.is_some() || began.elapsed() > PATIENCE {
+            if found.is_some() || began.elapsed() > DAEMON_TIMEOUT {
                 return Ok(Self {
                     named,
                     found,
                     is_forced: cli.force,
                 });
             }
-            sleep(PACE);
+            sleep(POLL_INTERVAL);
         }
     }
 
@@ -69,7 +69,7 @@ impl Reload {
                 Some(pid) => format!(
                     "not reloaded: process {pid} is not a responding vip-elector daemon; omit the process ID"
                 ),
-                None => format!("not reloaded: {}", why_none_runs()),
+                None => format!("not reloaded: {}", why_no_daemon()),
             }));
         };
         match Control::of(pid) {
@@ -109,7 +109,7 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
         RELOAD_AND_WARN
     };
     let pid = control.pid;
-    let answer = control.ask(request, RELOAD_TIMEOUT).map_err(|error| {
+    let response = control.request(request, RELOAD_TIMEOUT).map_err(|error| {
         let what = match error.kind() == ErrorKind::WouldBlock {
             true => format!("did not respond within {} s", RELOAD_TIMEOUT.as_secs()),
             false => format!("did not respond ({error})"),
@@ -125,10 +125,10 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
             "process {pid} {what}; check its log to see whether it reloaded or exited{hint}"
         ))
     })?;
-    let answer = String::from_utf8_lossy(&answer);
-    let warnings = answer
+    let response = String::from_utf8_lossy(&response);
+    let warnings = response
         .strip_prefix(DONE)
-        .ok_or_else(|| refused(&answer))?
+        .ok_or_else(|| refused(&response))?
         .lines();
     let warnings =
         String::from_iter(warnings.map(|warning| format!("WARNING: {}\n", sentence(warning))));
@@ -140,7 +140,7 @@ fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
 fn by_signal(pid: u32) -> Result<String, Error> {
     let mut daemons = running(&directories()).seen.into_iter();
     let daemon = daemons.find(|daemon| daemon.pid == pid);
-    let refusal = |daemon: &RunningDaemon| daemon.reports(PATIENCE).pop()?.refused_reload;
+    let refusal = |daemon: &RunningDaemon| daemon.reports(DAEMON_TIMEOUT).pop()?.refused_reload;
     let before = daemon.as_ref().and_then(refusal);
     // Never signal PID 0. The kernel reports it for a process in another container, but kill(2)
     // takes it to mean our whole process group.
@@ -153,8 +153,8 @@ fn by_signal(pid: u32) -> Result<String, Error> {
         source: errno.into(),
     })?;
     let began = Instant::now();
-    while let Some(daemon) = daemon.as_ref().filter(|_| began.elapsed() < PATIENCE) {
-        sleep(PACE);
+    while let Some(daemon) = daemon.as_ref().filter(|_| began.elapsed() < DAEMON_TIMEOUT) {
+        sleep(POLL_INTERVAL);
         if let Some(new) = refusal(daemon).filter(|now| Some(now) != before.as_ref()) {
             return Err(refused(&new.why));
         }

@@ -4,11 +4,11 @@ use vip_core::election::call::Failure;
 use vip_store::admin::Admin;
 use vip_store::entries;
 
-use super::group::inspect::PATIENCE;
+use super::group::inspect::REQUEST_TIMEOUT;
 use super::group::view::{HostRole, HostView, groups_where};
-use super::handovers::succession::takes_part;
+use super::handovers::succession::is_leader_or_candidate;
 use super::render::reasons::{Quoted, Reasons};
-use super::wait::{self, UNTIL_READY, interruptible};
+use super::wait::{self, READY_TIMEOUT, interruptible};
 use super::{Error, Operator, refuse, text};
 use crate::wording;
 
@@ -16,9 +16,9 @@ impl<S: Admin> Operator<'_, S> {
     /// Ends the drains of a host, and waits until it is a candidate again, where it can be one.
     pub(super) async fn resume(&self, host: &str) -> Result<(), Error> {
         let (views, host_drains) =
-            wait::read(async || self.inspector.look_at_all(self.groups).await).await?;
+            wait::read(async || self.inspector.read_views(self.groups).await).await?;
         let views = self.without_foreign(views)?;
-        let only = self.only(&views);
+        let only = self.single_view(&views);
         if let Some(note) = only.and_then(|view| view.host_drains.get(host)) {
             return Err(Error::Refused(format!(
                 "{host} is drained in all its groups, by {}; to resume it, rerun with --config-dir set to the directory of those groups{}",
@@ -31,13 +31,13 @@ impl<S: Admin> Operator<'_, S> {
             view.host(host).is_some_and(|shown| shown.drained)
         });
         if host_drains.contains_key(host) {
-            self.store().resume_everywhere(host, PATIENCE).await?;
+            self.store().resume_everywhere(host, REQUEST_TIMEOUT).await?;
         } else if drained.is_empty() {
             refuse::resume(&views, host).map_err(Error::Refused)?;
-            self.say(&format!("{who} is not drained"));
+            self.print_line(&format!("{who} is not drained"));
             return Ok(());
         }
-        self.store().resume_each(&drained, host, PATIENCE).await?;
+        self.store().resume_each(&drained, host, REQUEST_TIMEOUT).await?;
         let is_off = |shown: &HostView| {
             shown.role == HostRole::Missing
                 || shown.role == HostRole::Absent && shown.node.is_none()
@@ -52,7 +52,7 @@ impl<S: Admin> Operator<'_, S> {
         let state = state.unwrap_or_else(|failure| {
             format!("; cannot check whether it can lead: {}", failure.message)
         });
-        self.say(&format!("{who} is no longer drained{state}"));
+        self.print_line(&format!("{who} is no longer drained{state}"));
         Ok(())
     }
 
@@ -60,10 +60,10 @@ impl<S: Admin> Operator<'_, S> {
     /// append to "HOST is no longer drained".
     async fn state_after_resume(&self, host: &str, resumed: &[&str]) -> Result<String, Failure> {
         let mut is_witness = false;
-        let back = self.settle(UNTIL_READY, resumed.to_vec(), |_, now| {
+        let back = self.settle(READY_TIMEOUT, resumed.to_vec(), |_, now| {
             let witnesses = &now.entries.read.witnesses;
             is_witness = witnesses.iter().any(|witness| witness.value == host);
-            !is_witness && !takes_part(host, now)
+            !is_witness && !is_leader_or_candidate(host, now)
         });
         let missing = back.await?;
         let now = match missing.is_empty() {

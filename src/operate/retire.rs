@@ -4,7 +4,7 @@ use vip_store::admin::Admin;
 use vip_store::entries::host_drain_key;
 use vip_store::text::shell_word;
 
-use super::group::inspect::PATIENCE;
+use super::group::inspect::REQUEST_TIMEOUT;
 use super::group::view::{HostRole, groups_where};
 use super::{Error, Operator, refuse, text};
 use crate::wording;
@@ -12,7 +12,7 @@ use crate::wording;
 impl<S: Admin> Operator<'_, S> {
     /// Removes `host` and its drain key from each group in which the host is known but offline.
     pub(super) async fn retire(&self, host: &str) -> Result<(), Error> {
-        let (views, _) = self.inspector.look_at_all(self.groups).await?;
+        let (views, _) = self.inspector.read_views(self.groups).await?;
         let missed = groups_where(&views, |view| {
             view.host(host)
                 .is_some_and(|shown| shown.role == HostRole::Missing)
@@ -23,9 +23,9 @@ impl<S: Admin> Operator<'_, S> {
                 format!("{host} still appears to be running; stop and disable vip-elector there first. If {host} died while it was unfit, try again in 10 minutes")
             })));
         }
-        self.store().resume_each(&missed, host, PATIENCE).await?;
-        self.store().retire(&missed, host, PATIENCE).await?;
-        self.say(&match missed.as_slice() {
+        self.store().resume_each(&missed, host, REQUEST_TIMEOUT).await?;
+        self.store().retire(&missed, host, REQUEST_TIMEOUT).await?;
+        self.print_line(&match missed.as_slice() {
             [group] => format!("{group}: {host} is retired"),
             groups => format!("{host} is retired from {}", text::groups(groups.len())),
         });
@@ -36,7 +36,7 @@ impl<S: Admin> Operator<'_, S> {
                 "; if it is in no other group, remove the drain",
                 &shell_word(&host_drain_key(host)),
             );
-            self.say(&format!("{host} stays drained for all groups{delete}"));
+            self.print_line(&format!("{host} stays drained for all groups{delete}"));
         }
         Ok(())
     }

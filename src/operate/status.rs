@@ -14,21 +14,21 @@ use std::time::{Duration, SystemTime};
 use tokio::time::sleep;
 
 use self::reader::{Purpose, Reading, StatusReader};
-use super::group::view::{GroupView, Survey};
+use super::group::view::{GroupView, GroupsReport};
 use super::render::layout::Layout;
 use super::render::list::list;
 use super::render::report::Report;
-use super::render::summary::{FEW, summarize};
+use super::render::summary::{MAX_DETAILED_GROUPS, summarize};
 use super::text::one_line;
 use super::wait::interruptible;
-use super::{Error, PACE, concurrently, warn, write};
+use super::{Error, POLL_INTERVAL, concurrently, warn, write};
 use crate::cli::style::{self, Style};
 use crate::cli::{Cli, output};
 use crate::wording;
 
-/// The polling interval of `--watch`. While a lock-delay is counting down, [`PACE`] is used
+/// The polling interval of `--watch`. While a lock-delay is counting down, [`POLL_INTERVAL`] is used
 /// instead.
-pub(super) const WATCH_PACE: Duration = Duration::from_secs(1);
+pub(super) const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Prints the state of the groups. Returns true if every group has a leader and none is down.
 ///
@@ -45,12 +45,12 @@ pub(crate) fn show_status(readers: &[StatusReader<'_>], cli: &Cli) -> Result<boo
     } else {
         Purpose::Text
     };
-    let (mut shown, mut is_well, mut pause) = (None, false, Duration::ZERO);
+    let (mut shown, mut is_ok, mut pause) = (None, false, Duration::ZERO);
     loop {
         let Some(mut readings) = read_all(readers, purpose, pause)? else {
-            return Ok(is_well);
+            return Ok(is_ok);
         };
-        is_well = readings.iter().all(|reading| reading.is_well);
+        is_ok = readings.iter().all(|reading| reading.is_ok);
         let mut error = readings.iter_mut().find_map(|reading| reading.error.take());
         // An unknown name is fatal only on the first read. Later during `--watch`, the named host
         // may just be temporarily absent.
@@ -62,12 +62,12 @@ pub(crate) fn show_status(readers: &[StatusReader<'_>], cli: &Cli) -> Result<boo
         let now = layout(cli);
         if !cli.watch {
             write(&render(&readings, cli, now))?;
-            return error.map_or(Ok(is_well), Err);
+            return error.map_or(Ok(is_ok), Err);
         }
         // `--watch` goes on after an error, so that it shows when the problem is over.
         let error = error.filter(|_| !cli.json);
         let error = error.map(|error| format!("{error}\n")).unwrap_or_default();
-        let text = now.fit(&error) + &render(&readings, cli, now);
+        let text = now.wrap_lines(&error) + &render(&readings, cli, now);
         // Without a terminal, print a new report only if something other than an age has changed.
         let known = Some(match io::stdout().is_terminal() {
             true => text.clone(),
@@ -78,11 +78,11 @@ pub(crate) fn show_status(readers: &[StatusReader<'_>], cli: &Cli) -> Result<boo
             false => write(&redrawn(&text, shown.is_none() || cli.json))?,
         };
         if !is_read {
-            return Ok(is_well);
+            return Ok(is_ok);
         }
         (shown, pause) = (
             known,
-            pace(readings.iter().flat_map(|reading| &reading.groups)),
+            poll_interval(readings.iter().flat_map(|reading| &reading.groups)),
         );
     }
 }
@@ -107,7 +107,7 @@ fn read_all(
 fn render(readings: &[Reading], cli: &Cli, layout: Layout) -> String {
     let groups = || Vec::from_iter(readings.iter().flat_map(|reading| reading.groups.clone()));
     if cli.json {
-        return json(&Survey { groups: groups() }, cli.watch);
+        return json(&GroupsReport { groups: groups() }, cli.watch);
     }
     let is_of_host = readings.iter().any(|reading| reading.is_of_host);
     let mut report = Report::new(layout);
@@ -125,7 +125,7 @@ fn render(readings: &[Reading], cli: &Cli, layout: Layout) -> String {
     } else {
         for reading in readings {
             wording::choose(reading.wording);
-            if cli.groups().is_empty() && reading.groups.len() > FEW {
+            if cli.groups().is_empty() && reading.groups.len() > MAX_DETAILED_GROUPS {
                 report.add_paragraph(&summarize(&reading.groups, &reading.drains, layout));
             } else {
                 report.add_groups(&reading.groups, reading.is_follower);
@@ -134,7 +134,7 @@ fn render(readings: &[Reading], cli: &Cli, layout: Layout) -> String {
     }
     // Append the suggested shell commands unwrapped, so that they can be copied and pasted.
     let commands = readings.iter().map(|reading| reading.commands.as_str());
-    layout.fit(&layout.with_ages(&report.finish())) + &String::from_iter(commands)
+    layout.wrap_lines(&layout.with_ages(&report.finish())) + &String::from_iter(commands)
 }
 
 /// Returns the text to print for an update. On a terminal, it replaces the one before;
@@ -159,7 +159,7 @@ pub(super) fn layout(cli: &Cli) -> Layout {
 }
 
 /// Returns the groups as JSON. With `--watch`, each document is one line.
-fn json(survey: &Survey, watch: bool) -> String {
+fn json(survey: &GroupsReport, watch: bool) -> String {
     let text = match watch {
         true => serde_json::to_string(survey),
         false => serde_json::to_string_pretty(survey),
@@ -169,8 +169,8 @@ fn json(survey: &Survey, watch: bool) -> String {
 }
 
 /// Returns how long `--watch` waits before it reads these groups again.
-pub(super) fn pace<'a>(groups: impl IntoIterator<Item = &'a GroupView>) -> Duration {
+pub(super) fn poll_interval<'a>(groups: impl IntoIterator<Item = &'a GroupView>) -> Duration {
     let mut daemons = groups.into_iter().flat_map(|group| &group.daemon);
     let waits = daemons.any(|daemon| daemon.lock_delay_left_ms.is_some());
-    if waits { PACE } else { WATCH_PACE }
+    if waits { POLL_INTERVAL } else { WATCH_INTERVAL }
 }

@@ -10,14 +10,14 @@ use tokio::time::Instant;
 use vip_store::admin::Admin;
 use vip_store::text::shell_word;
 
-use super::group::inspect::PATIENCE;
+use super::group::inspect::REQUEST_TIMEOUT;
 use super::group::view::{GroupView, groups_where};
 use super::handovers::succession::Succession;
-use super::handovers::{NoHandover, Outcome};
+use super::handovers::{HandoverError, Outcome};
 use super::pick::listed;
 use super::render::reasons::Reasons;
-use super::wait::{UNTIL_READY, until};
-use super::{Error, NAMED, Operator, refuse, text};
+use super::wait::{READY_TIMEOUT, until};
+use super::{Error, MAX_LISTED_GROUPS, Operator, refuse, text};
 use crate::config::Group;
 use crate::status::reported::Reported;
 
@@ -35,11 +35,11 @@ impl<S: Admin> Operator<'_, S> {
             return Ok(true);
         }
         let done = self.switch_over(groups, to.map(String::as_str)).await;
-        let is_group = |name: &&String| self.picked(std::slice::from_ref(name)).is_ok();
+        let is_group = |name: &&String| self.select_groups(std::slice::from_ref(name)).is_ok();
         if let Some(group) = to.filter(is_group)
             && !matches!(done, Ok(true))
         {
-            self.say(&format!(
+            self.print_line(&format!(
                 "{group} is a group, not a host; name the new leader first: vip-elector switchover HOST {}",
                 shell_word(group)
             ));
@@ -57,11 +57,11 @@ impl<S: Admin> Operator<'_, S> {
             checked.map_err(|why| Error::Refused(why.to_string()))?;
             let one = Succession::new(view, to);
             let whom = to.unwrap_or("the best standby");
-            let asked = format!(
+            let requested = format!(
                 "{}: requested a handover from {} to {whom}",
                 one.group, one.from
             );
-            for outcome in self.hand_over(vec![one], Some(&asked)).await? {
+            for outcome in self.hand_over(vec![one], Some(&requested)).await? {
                 self.report_only(groups, view, outcome).await?;
             }
             return Ok(true);
@@ -72,12 +72,12 @@ impl<S: Admin> Operator<'_, S> {
             match refuse::switchover(view, "the group", to) {
                 Ok(()) => wanted.push(one),
                 Err(_) if to.is_some() && view.leader.as_deref() == to => led += 1,
-                Err(why) => outcomes.push((one, Err(NoHandover::Refused(why)))),
+                Err(why) => outcomes.push((one, Err(HandoverError::Refused(why)))),
             }
         }
         outcomes.extend(self.hand_over(wanted, None).await?);
         if let Some(to) = to.filter(|_| led > 0) {
-            self.say(&format!("{to} already leads {}", text::groups(led)));
+            self.print_line(&format!("{to} already leads {}", text::groups(led)));
         }
         Ok(self.report(&outcomes, began))
     }
@@ -98,24 +98,24 @@ impl<S: Admin> Operator<'_, S> {
                 .iter()
                 .filter(|view| refuse::switchover(view, &view.group, to).is_err());
             refused
-                .filter(|view| is_there && !shows(view) || refuse::is_passing(view, to))
+                .filter(|view| is_there && !shows(view) || refuse::is_temporary(view, to))
                 .count()
         };
-        let look = async || {
-            let (views, _) = self.inspector.look_at_all(groups).await?;
+        let poll = async || {
+            let (views, _) = self.inspector.read_views(groups).await?;
             if let Some(to) = to {
                 // An explicit switchover overrides the target's hold-down after repeated VIP
                 // failures. Rewriting its `hosts/` key ends the hold-down.
                 let is_pausing = |view: &&GroupView| {
                     view.host(to)
-                        .is_some_and(|host| host.states.contains(&Reported::Pausing))
+                        .is_some_and(|host| host.states.contains(&Reported::HoldDown))
                 };
                 let pausing = groups_where(&views, is_pausing);
-                self.store().enrol(&pausing, to, PATIENCE).await?;
+                self.store().enrol(&pausing, to, REQUEST_TIMEOUT).await?;
             }
             Ok((passing(&views), views))
         };
-        Ok(until(UNTIL_READY, look).await?)
+        Ok(until(READY_TIMEOUT, poll).await?)
     }
 
     /// Prints the result of a switchover of a single group, or returns the reason for its failure.
@@ -127,17 +127,17 @@ impl<S: Admin> Operator<'_, S> {
         (one, outcome): Outcome,
     ) -> Result<(), Error> {
         let (name, leader) = (&one.group, &one.from);
-        if let Ok(new) | Err(NoHandover::OtherLeader { leader: new, .. }) = &outcome {
-            self.say(&format!("{name}: {}", one.leads_now(new)));
+        if let Ok(new) | Err(HandoverError::OtherLeader { leader: new, .. }) = &outcome {
+            self.print_line(&format!("{name}: {}", one.leads_now(new)));
             let priority = |host: &str| before.host(host)?.priority;
             if priority(new).is_some_and(|new| priority(leader) > Some(new)) {
-                self.say(&format!("{name}: {leader} has a higher priority, so preempt or reclaim-after would move the VIP back; drain {leader} to prevent that"));
+                self.print_line(&format!("{name}: {leader} has a higher priority, so preempt or reclaim-after would move the VIP back; drain {leader} to prevent that"));
             }
         }
         match outcome {
             Ok(_) => Ok(()),
-            Err(NoHandover::StoreSilent(message)) => Err(Error::Silent(message)),
-            Err(why @ NoHandover::Ignored) => {
+            Err(HandoverError::StoreUnreachable(message)) => Err(Error::Unreachable(message)),
+            Err(why @ HandoverError::Ignored) => {
                 let state = match self.views(groups).await {
                     Ok(views) => views.iter().map(|view| view.remarks.join("; ")).collect(),
                     Err(failure) => failure.message,
@@ -162,16 +162,16 @@ impl<S: Admin> Operator<'_, S> {
         let count: usize = moved.values().map(Vec::len).sum();
         if count > 0 {
             let (groups, time) = (text::groups(count), began.elapsed().as_secs_f64());
-            self.say(&format!("moved {groups} in {time:.2} s"));
+            self.print_line(&format!("moved {groups} in {time:.2} s"));
         }
         for ((from, to), groups) in &moved {
-            let (count, named) = (text::groups(groups.len()), listed(groups, NAMED));
-            self.say(&format!("  {from} -> {to}  {count}: {named}"));
+            let (count, named) = (text::groups(groups.len()), listed(groups, MAX_LISTED_GROUPS));
+            self.print_line(&format!("  {from} -> {to}  {count}: {named}"));
         }
         if !failed.is_empty() {
             let kept = text::groups(outcomes.len() - count);
             let why = failed.show();
-            self.say(&format!(
+            self.print_line(&format!(
                 "the switchover failed for {kept}:\n{}",
                 why.trim_end()
             ));

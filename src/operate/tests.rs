@@ -13,15 +13,15 @@ use vip_core::election::candidate::{Candidate, Contact, GroupRead, Request, Secr
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
-use vip_store::admin::{Check, CheckState, Instance, Note, Session};
+use vip_store::admin::{Check, CheckState, Instance, Attribution, Session};
 use vip_store::consul::kv::{Entry, KeyRead};
 use vip_store::consul::lock::LOCK_FLAG;
 use vip_store::reason::NotLeadingReason;
 use vip_store::servers::{Server, Servers};
 
-use super::group::{alone, survey};
+use super::group::{local_only, build_view};
 use super::status::reader::leads;
-use super::status::{WATCH_PACE, pace};
+use super::status::{WATCH_INTERVAL, poll_interval};
 use super::*;
 use crate::cli::style::Style;
 use crate::operate::group::view::Lock;
@@ -43,11 +43,11 @@ const PLAIN: Layout = Layout {
 thread_local! {
     /// Captures the commands' output while it is `Some`. They write directly to stdout, which the
     /// test runner does not capture.
-    static SAID: RefCell<Option<String>> = const { RefCell::new(None) };
+    static PRINTED: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 pub(super) fn catches(line: &str) -> bool {
-    SAID.with_borrow_mut(|said| said.as_mut().map(|said| said.push_str(line)).is_some())
+    PRINTED.with_borrow_mut(|said| said.as_mut().map(|said| said.push_str(line)).is_some())
 }
 
 fn lock(session: Option<&str>, value: &str, flags: u64) -> LockState {
@@ -122,7 +122,7 @@ fn edit<T: Clone>(list: &mut Result<Arc<Vec<T>>, String>) -> &mut Vec<T> {
 fn usual() -> GroupData {
     GroupData {
         lock: lock(Some("of web1"), "web1", LOCK_FLAG),
-        below: GroupRead {
+        entries: GroupRead {
             index: 50,
             candidates: vec![candidate("web1", 0), candidate("web2", 10)],
             request: None,
@@ -141,7 +141,7 @@ fn usual() -> GroupData {
         host_drains: Arc::default(),
         notes: BTreeMap::from([(
             "web3".to_owned(),
-            Note {
+            Attribution {
                 by: "ada@desk".to_owned(),
                 since: "2026-11-22T12:00:00Z".to_owned(),
             },
@@ -234,7 +234,7 @@ fn seen(own: &str, seen: GroupData) -> GroupView {
         alarms: Ok(Vec::new()),
     }
     .into());
-    survey::survey(
+    build_view::build_view(
         KEY,
         own,
         Some("vip-http"),
@@ -246,7 +246,7 @@ fn seen(own: &str, seen: GroupData) -> GroupView {
 
 fn shown(own: &str, from: GroupData) -> String {
     let groups = vec![seen(own, from)];
-    show(&Survey { groups }, PLAIN)
+    show(&GroupsReport { groups }, PLAIN)
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn status_of_healthy_group_matches_snapshots() {
     };
     insta::assert_snapshot!("leader", shown("web1", leader.clone()));
     let groups = vec![seen("web1", leader)];
-    insta::assert_snapshot!("leader_coloured", show(&Survey { groups }, Style::Coloured));
+    insta::assert_snapshot!("leader_coloured", show(&GroupsReport { groups }, Style::Coloured));
     let standby = GroupData {
         daemon: Some(daemon("web2", Own::Standby, Some("web1 leads"))),
         ..usual()
@@ -290,7 +290,7 @@ fn terminal_output_shows_ages_and_wraps_long_lines() {
         verbose: true,
     };
     let groups = vec![seen("web2", data)];
-    let text = layout.fit(&layout.with_ages(&show(&Survey { groups }, layout)));
+    let text = layout.wrap_lines(&layout.with_ages(&show(&GroupsReport { groups }, layout)));
     assert!(
         text.lines().all(|line| line.chars().count() <= 80),
         "{text}"
@@ -301,8 +301,8 @@ fn terminal_output_shows_ages_and_wraps_long_lines() {
 #[test]
 fn status_shows_local_daemon_report_if_store_is_unreachable() {
     let shown_alone = |daemon| {
-        let groups = vec![alone::view(KEY, "no answer", Some(daemon))];
-        show(&Survey { groups }, PLAIN)
+        let groups = vec![local_only::view(KEY, "no answer", Some(daemon))];
+        show(&GroupsReport { groups }, PLAIN)
     };
     let leader = daemon("web1", Own::Leader, None);
     insta::assert_snapshot!("daemon_leads", shown_alone(leader));
@@ -313,21 +313,21 @@ fn status_shows_local_daemon_report_if_store_is_unreachable() {
 #[test]
 fn leader_is_shown_during_store_outage_only_if_it_reports_so_itself() {
     let silent = "no answer from http://127.0.0.1:8500 within 5000 ms";
-    let alone = |daemon| alone::view(KEY, silent, daemon);
+    let alone = |daemon| local_only::view(KEY, silent, daemon);
     let leading = alone(Some(daemon("web1", Own::Leader, None)));
     assert!(leads(&leading));
     assert!(!leads(&alone(None)));
     let standby = alone(Some(daemon("web2", Own::Standby, Some("web1 leads"))));
     assert!(!leads(&standby), "what it knows may be old");
     let groups = vec![leading, standby, alone(None)];
-    let text = serde_json::to_string_pretty(&Survey { groups }).unwrap();
+    let text = serde_json::to_string_pretty(&GroupsReport { groups }).unwrap();
     insta::assert_snapshot!("json_alone", text);
 }
 
 #[test]
 fn witness_host_is_shown_as_healthy() {
     let mut group = usual();
-    group.below.witnesses.push(candidate("web5", 0));
+    group.entries.witnesses.push(candidate("web5", 0));
     let host = seen("desk", group).host("web5").cloned().unwrap();
     assert_eq!((host.role, host.fit), (HostRole::Witness, true));
 }
@@ -353,11 +353,11 @@ fn leader_that_lost_its_session_is_still_shown_while_known_to_be_alive() {
         hosts: vec![host("web1"), host("web2")],
     };
     let mut group = usual();
-    for candidate in &mut group.below.candidates {
+    for candidate in &mut group.entries.candidates {
         candidate.machine = Some(MachineId(1));
         candidate.contact = Some(contact);
     }
-    group.below.voters = Some(VotersRead {
+    group.entries.voters = Some(VotersRead {
         index: 41,
         voters,
         since: None,
@@ -376,7 +376,7 @@ fn leader_that_lost_its_session_is_still_shown_while_known_to_be_alive() {
 
     // web1 has disappeared from Consul, but web2's daemon still reports it as the leader.
     let mut vouched = group.clone();
-    vouched.below.candidates.remove(0);
+    vouched.entries.candidates.remove(0);
     edit(&mut vouched.sessions).remove(0);
     edit(&mut vouched.services).remove(0);
     vouched.daemon = Some(daemon("web2", Own::Standby, Some("web1 leads")));
@@ -394,12 +394,12 @@ fn leader_that_lost_its_session_is_still_shown_while_known_to_be_alive() {
 
     // If the listed voter is a different machine named web2, the lack of heartbeats on this one
     // proves nothing.
-    let list = &mut group.below.voters.as_mut().unwrap().voters;
+    let list = &mut group.entries.voters.as_mut().unwrap().voters;
     list.hosts[1].address = "192.0.2.2:8547".parse().ok();
     assert_eq!(seen("web2", group.clone()).leader.as_deref(), Some("web1"));
 
     // The running web1 is a different machine from the one that led.
-    group.below.candidates[0].machine = Some(MachineId(2));
+    group.entries.candidates[0].machine = Some(MachineId(2));
     assert_eq!(seen("web2", group).leader, None);
 }
 
@@ -536,7 +536,7 @@ fn reason_for_not_leading_is_shown_with_its_time() {
             since: "2026-11-22T12:04:05.678Z".to_owned(),
         })
     };
-    sick.below.candidates.retain(|one| one.value != "web2");
+    sick.entries.candidates.retain(|one| one.value != "web2");
     let services = edit(&mut sick.services);
     services[1].not_leading = word("http://127.0.0.1/ answered 500\u{1b}[31m");
     services[3].not_leading = word("check 'vip-http' is critical");
@@ -577,9 +577,9 @@ fn reason_for_not_leading_is_shown_with_its_time() {
     daemon.unlisted_wait_left_ms = Some(561_200);
     insta::assert_snapshot!("long_wait", shown("web2", long));
     let groups = vec![seen("web2", waiting)];
-    assert_eq!(pace(&groups), PACE, "it is seen to tick");
+    assert_eq!(poll_interval(&groups), POLL_INTERVAL, "it is seen to tick");
     let groups = vec![seen("web2", usual())];
-    assert_eq!(pace(&groups), WATCH_PACE);
+    assert_eq!(poll_interval(&groups), WATCH_INTERVAL);
 }
 
 /// The time must come from the voter list, because the Consul service only records when the process
@@ -596,7 +596,7 @@ fn leadership_start_time_is_read_from_leaders_current_peer_list() {
         lock_delay: Duration::from_secs(3),
         hosts,
     };
-    group.below.voters = Some(VotersRead {
+    group.entries.voters = Some(VotersRead {
         index: 41,
         voters,
         since: None,
@@ -620,11 +620,11 @@ fn status_of_faulty_groups_matches_snapshots() {
     let below = |drained: &[&str]| GroupRead {
         candidates: Vec::new(),
         drained: drained.iter().map(ToString::to_string).collect(),
-        ..usual().below
+        ..usual().entries
     };
     let nobody = GroupData {
         lock: lock(None, "", LOCK_FLAG),
-        below: below(&["web3"]),
+        entries: below(&["web3"]),
         sessions: all([session("web3", "n3")]),
         services: all([service("web4", "n4", false)]),
         ..usual()
@@ -652,19 +652,19 @@ fn status_of_faulty_groups_matches_snapshots() {
         services: Err(
             "cannot list the services 'vip-elector': the token needs node_prefix".to_owned(),
         ),
-        below: GroupRead {
+        entries: GroupRead {
             request: Some(Request {
                 index: 49,
                 to: Some("web2".to_owned()),
             }),
-            ..usual().below
+            ..usual().entries
         },
         ..usual()
     };
     insta::assert_snapshot!("little_right", shown("desk", hidden));
     let nothing = GroupData {
         lock: LockState::Missing,
-        below: below(&[]),
+        entries: below(&[]),
         sessions: all([]),
         services: all([]),
         ..usual()
@@ -675,7 +675,7 @@ fn status_of_faulty_groups_matches_snapshots() {
 #[test]
 fn status_json_matches_snapshot() {
     let groups = vec![seen("desk", usual())];
-    let text = serde_json::to_string_pretty(&Survey { groups }).unwrap();
+    let text = serde_json::to_string_pretty(&GroupsReport { groups }).unwrap();
     insta::assert_snapshot!("json", text);
 }
 
@@ -724,7 +724,7 @@ fn host_is_found_if_session_is_named_after_another_group() {
         ..service("web1", "n1", false)
     };
     edit(&mut seen.services).insert(0, dead);
-    let view = survey(KEY, "desk", None, seen, None, (Duration::ZERO, 0));
+    let view = build_view(KEY, "desk", None, seen, None, (Duration::ZERO, 0));
     let host = |name: &str| view.hosts.iter().find(|host| host.host == name).unwrap();
     assert_eq!(host("web1").node.as_deref(), Some("n1"));
     assert!(host("web1").fit);
@@ -733,7 +733,7 @@ fn host_is_found_if_session_is_named_after_another_group() {
 
 #[test]
 fn host_wide_drain_is_shown_in_every_group() {
-    let note = Note {
+    let note = Attribution {
         by: "ada@desk".to_owned(),
         since: "2026-11-22T12:00:00Z".to_owned(),
     };
@@ -747,7 +747,7 @@ fn host_wide_drain_is_shown_in_every_group() {
     let mut hidden = seen("desk", drained.clone());
     hidden.hosts.retain(|host| host.host != "web2");
     let mut views = [seen("desk", drained), hidden];
-    survey::show_host_drains(&mut views, &drains);
+    build_view::show_host_drains(&mut views, &drains);
     for view in &views {
         let host = view.host("web2").unwrap();
         assert!(host.drained && !host.fit, "{host:?}");

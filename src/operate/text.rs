@@ -7,11 +7,11 @@ use vip_store::text::is_unprintable;
 use crate::status::since::Since;
 
 /// The maximum number of characters of untrusted text in a table cell.
-const SHOWN: usize = 120;
+const MAX_CELL_CHARS: usize = 120;
 
 /// The maximum number of characters of an untrusted message on its own line. It is generous because
 /// the advice often comes at the end.
-const SHOWN_IN_FULL: usize = 600;
+const MAX_MESSAGE_CHARS: usize = 600;
 
 /// Formats `count` as "1 group" or "N groups".
 pub(super) fn groups(count: usize) -> String {
@@ -29,14 +29,14 @@ pub(super) fn named(hosts: &[String]) -> String {
 
 /// Returns `what` with ", since TIME" appended, unless `since` is empty.
 pub(super) fn since_when(what: &str, since: &str) -> String {
-    match moment(since).as_str() {
+    match timestamp(since).as_str() {
         "" => what.to_owned(),
-        since => Since::Aside.time(what, since),
+        since => Since::Parenthetical.time(what, since),
     }
 }
 
 /// Sanitises an untrusted timestamp and removes its fractional seconds.
-pub(super) fn moment(since: &str) -> String {
+pub(super) fn timestamp(since: &str) -> String {
     one_line(&whole_seconds(since))
 }
 
@@ -57,12 +57,12 @@ pub(super) fn with(what: &str, output: &str) -> String {
 /// Turns untrusted text into one short line, without control characters that could manipulate the
 /// terminal.
 pub(super) fn one_line(text: &str) -> String {
-    line(text, SHOWN)
+    line(text, MAX_CELL_CHARS)
 }
 
 /// Like `one_line`, but with the higher length limit for a message that is printed on its own line.
 pub(super) fn sentence(text: &str) -> String {
-    line(text, SHOWN_IN_FULL)
+    line(text, MAX_MESSAGE_CHARS)
 }
 
 fn line(text: &str, most: usize) -> String {

@@ -10,48 +10,48 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::{Admin, GroupState};
 
 use super::group::view::GroupView;
-use super::{Error, Operator, PACE};
+use super::{Error, Operator, POLL_INTERVAL};
 use crate::config::Group;
 
 /// How long a daemon may take to act on a request, and how long the new leader may take to appear.
-pub(super) const LIMIT: Duration = Duration::from_secs(15);
+pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long a host may take to become a candidate or a voter. This takes half a second after a
 /// handover. After a restart it takes Consul's lock-delay, which also applies to the candidate's
 /// key.
-pub(super) const UNTIL_READY: Duration = Duration::from_secs(5);
+pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The minimum pause between two polls, and therefore the resolution of measured handover times.
-const LEAST_PAUSE: Duration = Duration::from_millis(20);
+const MIN_POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// The pause after a poll, as a multiple of that poll's duration. This limits the load on the
 /// store, because leaders step down if it responds too slowly.
-const SHARE: u32 = 4;
+const PAUSE_FACTOR: u32 = 4;
 
-/// Calls `look`, which returns a count of pending items and a value, until the count is zero or has
-/// not decreased for `patience`. Returns the last value.
+/// Calls `poll`, which returns a count of pending items and a value, until the count is zero or has
+/// not decreased for `timeout`. Returns the last value.
 ///
-/// If the store is unavailable, the read is retried at least once, even after `patience` has run
+/// If the store is unavailable, the read is retried at least once, even after `timeout` has run
 /// out, because the store may be electing a Raft leader.
 pub(super) async fn until<T>(
-    patience: Duration,
-    mut look: impl AsyncFnMut() -> Result<(usize, T), Failure>,
+    timeout: Duration,
+    mut poll: impl AsyncFnMut() -> Result<(usize, T), Failure>,
 ) -> Result<T, Failure> {
     let (mut fewest, mut progressed, mut has_failed) = (usize::MAX, Instant::now(), false);
     loop {
         let began = Instant::now();
-        let seen = look().await;
+        let seen = poll().await;
         let is_new_failure = !std::mem::replace(&mut has_failed, seen.is_err()) && has_failed;
         let (is_over, pause) = match &seen {
             Ok((open, _)) => {
                 if *open < fewest {
                     (fewest, progressed) = (*open, Instant::now());
                 }
-                (*open == 0, LEAST_PAUSE.max(began.elapsed() * SHARE))
+                (*open == 0, MIN_POLL_PAUSE.max(began.elapsed() * PAUSE_FACTOR))
             }
-            Err(failure) => (failure.kind != FailureKind::Unavailable, PACE),
+            Err(failure) => (failure.kind != FailureKind::Unavailable, POLL_INTERVAL),
         };
-        if is_over || progressed.elapsed() >= patience && !is_new_failure {
+        if is_over || progressed.elapsed() >= timeout && !is_new_failure {
             return seen.map(|(_, seen)| seen);
         }
         sleep(pause).await;
@@ -86,30 +86,30 @@ impl<S: Admin> Operator<'_, S> {
         self.views_when(groups, Duration::ZERO, |_| 0).await
     }
 
-    /// Polls `groups` until `open` returns zero or stops decreasing for `patience`, and returns
+    /// Polls `groups` until `open` returns zero or stops decreasing for `timeout`, and returns
     /// their last state.
     pub(super) async fn views_when(
         &self,
         groups: &[Arc<Group>],
-        patience: Duration,
+        timeout: Duration,
         open: impl Fn(&[GroupView]) -> usize,
     ) -> Result<Vec<GroupView>, Failure> {
-        until(patience, async || {
-            let (views, _) = self.inspector.look_at_all(groups).await?;
+        until(timeout, async || {
+            let (views, _) = self.inspector.read_views(groups).await?;
             Ok((open(&views), views))
         })
         .await
     }
 
     /// Polls the groups in `open`, and drops each one as soon as `is_open` returns false for it.
-    /// Returns the groups that remain after no progress was made for `patience`.
+    /// Returns the groups that remain after no progress was made for `timeout`.
     pub(super) async fn settle<T: AsRef<str>>(
         &self,
-        patience: Duration,
+        timeout: Duration,
         mut open: Vec<T>,
         mut is_open: impl FnMut(&mut T, &GroupState) -> bool,
     ) -> Result<Vec<T>, Failure> {
-        let look = async || {
+        let poll = async || {
             if !open.is_empty() {
                 let groups = Vec::from_iter(open.iter().map(T::as_ref));
                 let mut states = self.inspector.states(&groups).await?.into_iter();
@@ -117,6 +117,6 @@ impl<S: Admin> Operator<'_, S> {
             }
             Ok((open.len(), ()))
         };
-        until(patience, look).await.map(|()| open)
+        until(timeout, poll).await.map(|()| open)
     }
 }

@@ -40,7 +40,7 @@ pub(crate) fn on_interface(
         };
     own.iter()
         .filter(|own| own.address != vip && !other_vips.contains(&own.address))
-        .filter(|own| is_heard(listen, own.address) && is_global(own.address))
+        .filter(|own| is_listened_on(listen, own.address) && is_global(own.address))
         .min_by_key(|own| (!own.lasts, closeness(own)))
         .map(|own| (own.address, listen.port()).into())
 }
@@ -57,13 +57,13 @@ pub(crate) fn on_route(listen: SocketAddr, sources: &[IpAddr]) -> Option<SocketA
     }
     sources
         .iter()
-        .find(|source| is_heard(listen, **source) && is_global(**source))
+        .find(|source| is_listened_on(listen, **source) && is_global(**source))
         .map(|source| (*source, listen.port()).into())
 }
 
 /// Returns whether a socket bound to the wildcard `listen` receives datagrams sent to `address`.
 /// `[::]` receives both families.
-const fn is_heard(listen: SocketAddr, address: IpAddr) -> bool {
+const fn is_listened_on(listen: SocketAddr, address: IpAddr) -> bool {
     listen.is_ipv6() || address.is_ipv4()
 }
 

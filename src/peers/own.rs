@@ -9,7 +9,7 @@ use thiserror::Error;
 use vip_core::election::candidate::Secret;
 use vip_core::election::voters::MachineId;
 
-use crate::interfaces::{finds, glance, ip};
+use crate::interfaces::{finds, read_cached, ip};
 
 /// The kernel provided no random numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -56,7 +56,7 @@ pub(crate) fn goes_through(interface: &str, address: IpAddr) -> bool {
         return false;
     };
     let has = |one: &InterfaceAddress| one.interface_name == interface && ip(one) == Some(source);
-    glance(|tables| {
+    read_cached(|tables| {
         tables
             .link(interface)
             .is_some_and(|link| tables.at(link.index, source).next().is_some())

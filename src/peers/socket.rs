@@ -17,9 +17,9 @@
 //! many groups, only some heartbeats get a reply. The newest heartbeat is kept, so that a group can
 //! check it before declaring the leader dead.
 //!
-//! A `Question`, which asks a peer whether it still receives a leader's heartbeats, is sent once
+//! A `SentQuery`, which asks a peer whether it still receives a leader's heartbeats, is sent once
 //! for all groups, and the reply goes to all of them. Otherwise, losing one datagram among those of
-//! a thousand groups would end the session that they all share. An incoming `Question` is answered
+//! a thousand groups would end the session that they all share. An incoming `SentQuery` is answered
 //! once, by the first group that knows its sender, since the sender need not belong to every group.
 //!
 //! On a leader, the socket repeats the heartbeat once for all groups. When the groups stop sending,
@@ -31,7 +31,7 @@ mod counts;
 mod inbox;
 mod inboxes;
 mod listeners;
-mod proxy;
+mod delegation;
 mod repeats;
 mod vouching;
 
@@ -66,7 +66,7 @@ use self::inboxes::{InboxState, SharedInboxes};
 pub(crate) use self::listeners::Listeners;
 use self::repeats::Repeat;
 use self::vouching::Vouching;
-use crate::peers::Heard;
+use crate::peers::Received;
 use crate::peers::wire::inquiry::Inquiry;
 use crate::peers::wire::list::{self, Part};
 use crate::peers::wire::{Key, SecretId, Unverified, vouch};
@@ -76,13 +76,13 @@ use crate::peers::wire::{Key, SecretId, Unverified, vouch};
 const BUFFER: usize = 1 << 20;
 
 /// The maximum number of datagrams read before yielding to other tasks.
-const TURN: usize = 32;
+const READ_BATCH: usize = 32;
 
 /// A group whose heartbeat interval is at most this long is not woken by heartbeat replies. It
 /// processes them when it sends its next heartbeat.
 const SOON: Duration = Duration::from_millis(50);
 
-/// How long a sent `Question` is remembered in order to match its reply.
+/// How long a sent `SentQuery` is remembered in order to match its reply.
 const REMEMBERED: Duration = Duration::from_secs(5);
 
 /// The pause after a failed read, and the longest wait before heartbeats are checked again.
@@ -132,9 +132,9 @@ pub struct PeerSocket {
     /// Notified when an inbox is opened.
     opened: Arc<Notify>,
     repeats: Arc<Mutex<BTreeMap<Route, Repeat>>>,
-    /// The recently sent `Question` datagrams, which ask a peer whether it still hears a leader.
-    questions: Arc<Mutex<VecDeque<Question>>>,
-    /// The `Question` datagrams that were recently answered, each by its sender, leader and
+    /// The recently sent `SentQuery` datagrams, which ask a peer whether it still hears a leader.
+    queries: Arc<Mutex<VecDeque<SentQuery>>>,
+    /// The `SentQuery` datagrams that were recently answered, each by its sender, leader and
     /// sequence number.
     answered: Arc<Mutex<VecDeque<(Route, u64)>>>,
     /// The groups for which this process has ever sent a heartbeat.
@@ -160,13 +160,13 @@ type Route = (SocketAddr, Secret, SessionId);
 
 /// A sent query about whether a peer still receives a leader's heartbeats.
 #[derive(Debug)]
-struct Question {
+struct SentQuery {
     /// The peer that was queried, and the leader that the query concerns.
     route: Route,
     sequence: u64,
     at: Timestamp,
     /// The answer, if one has arrived.
-    answer: Option<Heard>,
+    answer: Option<Received>,
 }
 
 impl PeerSocket {
@@ -225,7 +225,7 @@ impl PeerSocket {
             inboxes: Arc::default(),
             opened: Arc::default(),
             repeats: Arc::default(),
-            questions: Arc::default(),
+            queries: Arc::default(),
             answered: Arc::default(),
             led: Arc::default(),
             confirms: Arc::default(),
@@ -346,7 +346,7 @@ impl PeerSocket {
                 readable = socket.readable() => readable,
                 () = due => continue,
             };
-            let read = |socket: &UdpSocket| self.take_turn(socket, &mut bytes);
+            let read = |socket: &UdpSocket| self.read_batch(socket, &mut bytes);
             match readable.and_then(|_| socket.try_io(Interest::READABLE, read)) {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
                     trace!(%error, "cannot receive datagrams from other hosts");
@@ -366,7 +366,7 @@ impl PeerSocket {
         slots.values().find(|slot| slot.interval.is_some())?;
         let now = clock::now();
         lock(&self.reading).record(now);
-        let silence = slots.values().filter_map(|slot| slot.look_for_silence(now));
+        let silence = slots.values().filter_map(|slot| slot.check_heartbeat_timeouts(now));
         let silence = silence.min();
         drop(slots);
         let wait = self.repeat(now);
@@ -374,8 +374,8 @@ impl PeerSocket {
     }
 
     /// Reads some of the datagrams that have arrived.
-    fn take_turn(&self, socket: &UdpSocket, bytes: &mut [u8]) -> io::Result<()> {
-        for _ in 0..TURN {
+    fn read_batch(&self, socket: &UdpSocket, bytes: &mut [u8]) -> io::Result<()> {
+        for _ in 0..READ_BATCH {
             let (length, from) = socket.recv_from(bytes)?;
             self.dispatch(&bytes[..length], from);
         }
@@ -394,7 +394,7 @@ impl PeerSocket {
             return match self.vouching.open(&sealed) {
                 Some((by, said)) => {
                     self.confirms.answered(from.ip());
-                    count(&self.counts.heard, 1);
+                    count(&self.counts.received, 1);
                     for slot in slots.values() {
                         vouching::deliver(slot, by, &said);
                     }
@@ -420,36 +420,36 @@ impl PeerSocket {
         let Some((slot, datagram)) = read else {
             return count(&self.counts.refused, 1);
         };
-        count(&self.counts.heard, 1);
-        let heard = Heard {
+        count(&self.counts.received, 1);
+        let received = Received {
             at: clock::now(),
             from: (from.ip().to_canonical(), from.port()).into(),
-            said: datagram,
+            datagram: datagram,
         };
-        match (slot.interval, heard.said.message) {
-            (Some(_), Message::Heartbeat { question, .. }) => {
-                let to = heard.from;
-                let asleep = slot.put_heartbeat(heard);
+        match (slot.interval, received.datagram.message) {
+            (Some(_), Message::Heartbeat { vouch_request: question, .. }) => {
+                let to = received.from;
+                let asleep = slot.put_heartbeat(received);
                 return self.vouch_by_proxy(&slot.key, to, question, &asleep);
             }
-            (Some(_), Message::Heard { question, .. }) => {
-                let mut questions = lock(&self.questions);
-                let Some(asked) = questions.iter_mut().find(|one| one.sequence == question) else {
+            (Some(_), Message::LeaderHeard { vouch_request: question, .. }) => {
+                let mut queries = lock(&self.queries);
+                let Some(asked) = queries.iter_mut().find(|one| one.sequence == question) else {
                     return;
                 };
-                asked.answer = Some(heard.clone());
+                asked.answer = Some(received.clone());
             }
             _ => {}
         }
-        let lost = slot.put(&heard);
+        let lost = slot.put(&received);
         count(&self.counts.overrun, lost);
     }
 
     /// Signs and sends a datagram. It is dropped if the send buffer is full, there is no route, or
     /// the socket does not support the address family.
-    fn say(&self, contact: &Contact, datagram: &Datagram) {
+    fn send_datagram(&self, contact: &Contact, datagram: &Datagram) {
         let key = self.vouching.key_of(&contact.secret);
-        let asking = self.vouching.ask(contact.secret, &key, datagram);
+        let asking = self.vouching.prepare_request(contact.secret, &key, datagram);
         let Some(bytes) = key.sign(asking.as_ref().unwrap_or(datagram)) else {
             count(&self.counts.unsent, 1);
             trace!(

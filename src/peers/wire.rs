@@ -94,12 +94,12 @@ impl Key {
     /// is not a UUID in lower case.
     pub fn sign(&self, datagram: &Datagram) -> Option<[u8; LENGTH]> {
         let (kind, number, time) = match datagram.message {
-            Message::Heartbeat { patience, question } => (HEARTBEAT, question, patience),
-            Message::Question => (QUESTION, 0, Duration::ZERO),
-            Message::Heard { question, ago } => (HEARD, question, ago),
-            Message::Given { group } => (GIVEN, group.0, Duration::ZERO),
-            Message::GivingWay { group } => (GIVING_WAY, group.0, Duration::ZERO),
-            Message::Asked { group, silence } => (ASKED, group.0, silence),
+            Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question } => (HEARTBEAT, question, patience),
+            Message::LeaderQuery => (QUESTION, 0, Duration::ZERO),
+            Message::LeaderHeard { vouch_request: question, ago } => (HEARD, question, ago),
+            Message::HandedOver { group } => (GIVEN, group.0, Duration::ZERO),
+            Message::SteppingDown { group } => (GIVING_WAY, group.0, Duration::ZERO),
+            Message::ProbeReport { group, silence } => (ASKED, group.0, silence),
         };
         let mut bytes = [0; LENGTH];
         let mut rest = &mut bytes[..];
@@ -152,21 +152,21 @@ impl<'a> Unverified<'a> {
         let time = Duration::from_millis(u32::from_be_bytes(take(&mut rest)?).into());
         let message = match self.0.kind {
             HEARTBEAT => Message::Heartbeat {
-                patience: time,
-                question: number,
+                heartbeat_timeout: time,
+                vouch_request: number,
             },
-            QUESTION => Message::Question,
-            HEARD => Message::Heard {
-                question: number,
+            QUESTION => Message::LeaderQuery,
+            HEARD => Message::LeaderHeard {
+                vouch_request: number,
                 ago: time,
             },
-            GIVEN => Message::Given {
+            GIVEN => Message::HandedOver {
                 group: GroupId(number),
             },
-            GIVING_WAY => Message::GivingWay {
+            GIVING_WAY => Message::SteppingDown {
                 group: GroupId(number),
             },
-            ASKED => Message::Asked {
+            ASKED => Message::ProbeReport {
                 group: GroupId(number),
                 silence: time,
             },

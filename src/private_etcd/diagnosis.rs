@@ -9,7 +9,7 @@ use vip_base::calendar::{rfc3339, whole_seconds};
 use vip_store::text::shell_word;
 use vip_store::validity::Validity;
 
-use super::last_words::LastWords;
+use super::exit_cause::ExitCause;
 use super::{DATA, ETCD};
 use crate::system::etcd::Version;
 use crate::system::unit;
@@ -22,20 +22,20 @@ pub(super) const NEARLY_FULL: u128 = 100 * MEGABYTE;
 
 /// How long a restarted process must run before it is no longer considered to be crashing. In a
 /// crash loop, systemd shows a unit as running for part of the time.
-const SURVIVED: Duration = Duration::from_secs(15);
+const STABLE_UPTIME: Duration = Duration::from_secs(15);
 
 const REPAIR: &str = "with the other machines running, run: sudo vip-elector join --repair";
 const RESTART: &str = "sudo systemctl restart vip-elector-etcd";
 const SET_CLOCK: &str =
     "sudo timedatectl set-ntp true, or without a time server: sudo date --set 'YYYY-MM-DD hh:mm'";
-pub(crate) const MAKE_ROOM: &str = "free at least 300 MB on that disk (`sudo du -ah \
+pub(crate) const FREE_DISK_SPACE: &str = "free at least 300 MB on that disk (`sudo du -ah \
     --threshold=50M /var` lists large files); in etcd's data directory, delete only set-aside-*";
 pub(crate) const RENEW: &str = "run `vip-elector init --update ca --output renewed` where you \
     keep the ca directory, then run `sudo vip-elector join FILE` on each machine with its new \
     .join file";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Trouble {
+pub(crate) struct EtcdProblem {
     pub(crate) effect: Effect,
     pub(crate) what: String,
     pub(crate) remedy: String,
@@ -55,10 +55,10 @@ pub(crate) enum Effect {
     /// The disk is nearly full, but the member has not crashed because of it.
     DiskFills,
     /// Nothing has failed yet, but it may later, for example after a reboot.
-    Later,
+    Latent,
 }
 
-pub(super) struct Facts {
+pub(super) struct EtcdFacts {
     pub(super) now: SystemTime,
     pub(super) certificates: Vec<Validity>,
     /// The IP address in this machine's certificate, if no interface has it any more.
@@ -80,16 +80,16 @@ pub(super) struct WrongSource {
 
 pub(super) struct Member {
     pub(super) unit: Unit,
-    pub(super) has_program: bool,
+    pub(super) has_binary: bool,
     /// The path of an `etcd` binary that the unit's user is not allowed to execute.
-    pub(super) closed_program: Option<PathBuf>,
+    pub(super) inaccessible_binary: Option<PathBuf>,
     /// The version of the etcd binary. It is determined only after a crash that an outdated version
     /// would explain.
     pub(super) version: Option<Version>,
     pub(super) data: Data,
     pub(super) free_bytes: Option<u128>,
     pub(super) is_read_only: bool,
-    pub(super) last_words: Option<LastWords>,
+    pub(super) exit_cause: Option<ExitCause>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,14 +102,14 @@ pub(super) enum Data {
 
 pub(super) struct Unit {
     name: String,
-    pub(super) run: Run,
+    pub(super) run: RunState,
     pub(super) pid: u32,
     is_masked: bool,
     is_disabled: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Run {
+pub(super) enum RunState {
     Running,
     Stopped,
     Crashing,
@@ -117,12 +117,12 @@ pub(super) enum Run {
 
 impl Effect {
     /// Returns whether the problem has not caused a failure yet.
-    pub(crate) const fn is_later(self) -> bool {
-        matches!(self, Self::DiskFills | Self::Later)
+    pub(crate) const fn is_latent(self) -> bool {
+        matches!(self, Self::DiskFills | Self::Latent)
     }
 
-    fn because(self, what: impl Into<String>, remedy: impl Into<String>) -> Trouble {
-        Trouble {
+    fn because(self, what: impl Into<String>, remedy: impl Into<String>) -> EtcdProblem {
+        EtcdProblem {
             effect: self,
             what: what.into(),
             remedy: remedy.into(),
@@ -136,17 +136,17 @@ impl Unit {
     pub(super) fn read(name: &str, shown: &unit::Unit, now: Duration) -> Option<Self> {
         let started = shown.get("ExecMainStartTimestampMonotonic").parse().ok()?;
         let age = now.saturating_sub(Duration::from_micros(started));
-        let has_just_crashed = shown.get("NRestarts").parse::<u64>().ok()? > 0 && age < SURVIVED;
+        let has_just_crashed = shown.get("NRestarts").parse::<u64>().ok()? > 0 && age < STABLE_UPTIME;
         (shown.get("LoadState") != "not-found").then_some(Self {
             name: name.to_owned(),
             run: match shown.get("ActiveState") {
                 // These units restart indefinitely, so `failed` is not a crash loop: the unit stays
                 // down until an operator starts it.
-                "inactive" | "failed" => Run::Stopped,
+                "inactive" | "failed" => RunState::Stopped,
                 _ if has_just_crashed || shown.get("SubState").starts_with("auto-restart") => {
-                    Run::Crashing
+                    RunState::Crashing
                 }
-                _ => Run::Running,
+                _ => RunState::Running,
             },
             pid: shown.get("MainPID").parse().ok()?,
             is_masked: shown.get("LoadState") == "masked",
@@ -154,7 +154,7 @@ impl Unit {
         })
     }
 
-    fn trouble(&self, if_stopped: Effect) -> Option<Trouble> {
+    fn problem(&self, if_stopped: Effect) -> Option<EtcdProblem> {
         let name = &self.name;
         let enable = format!("sudo systemctl enable --now {name}");
         let (state, command) = match (self.is_masked, self.is_disabled, self.run) {
@@ -163,12 +163,12 @@ impl Unit {
                 format!("sudo systemctl unmask {name} && {enable}"),
             ),
             (false, true, _) => ("disabled", enable),
-            (false, false, Run::Stopped) => ("stopped", format!("sudo systemctl start {name}")),
-            (false, false, Run::Running | Run::Crashing) => return None,
+            (false, false, RunState::Stopped) => ("stopped", format!("sudo systemctl start {name}")),
+            (false, false, RunState::Running | RunState::Crashing) => return None,
         };
         let (effect, result) = match self.run {
-            Run::Stopped => (if_stopped, ""),
-            Run::Running | Run::Crashing => (Effect::Later, ", and may not start after a reboot"),
+            RunState::Stopped => (if_stopped, ""),
+            RunState::Running | RunState::Crashing => (Effect::Latent, ", and may not start after a reboot"),
         };
         Some(effect.because(
             format!("the service {name} is {state} on this machine{result}"),
@@ -178,7 +178,7 @@ impl Unit {
 }
 
 /// Returns this machine's problems in the order in which they must be fixed.
-pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
+pub(super) fn problems(facts: &EtcdFacts) -> Vec<EtcdProblem> {
     // Report only the lost IP address: without it the member cannot start, and no other fix would
     // help.
     if let Some(address) = facts.lost_address {
@@ -192,7 +192,7 @@ pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
     let daemon = facts
         .daemon
         .as_ref()
-        .and_then(|unit| unit.trouble(Effect::DaemonDown));
+        .and_then(|unit| unit.problem(Effect::DaemonDown));
     // A wrong source address matters only for an etcd member, because only the peer port checks it
     // against the certificate.
     let source = facts.member.as_ref().and(facts.wrong_source).map(of_source);
@@ -204,14 +204,14 @@ pub(super) fn troubles(facts: &Facts) -> Vec<Trouble> {
         .collect()
 }
 
-fn of_source(WrongSource { own, to, used }: WrongSource) -> Trouble {
+fn of_source(WrongSource { own, to, used }: WrongSource) -> EtcdProblem {
     Effect::Refused.because(
         format!("this machine connects to {to} from {used}, but etcd accepts its new connections only from {own}"),
         format!("remove {used} from this machine, or add `src {own}` to the routes to the other machines; make the change permanent before you restart any machine"),
     )
 }
 
-fn of_lost_address(address: IpAddr, has_member: bool) -> Trouble {
+fn of_lost_address(address: IpAddr, has_member: bool) -> EtcdProblem {
     let effect = if has_member {
         Effect::MemberDown
     } else {
@@ -228,7 +228,7 @@ fn of_lost_address(address: IpAddr, has_member: bool) -> Trouble {
     )
 }
 
-fn of_clock(now: SystemTime, Validity { from, until }: Validity) -> Option<Trouble> {
+fn of_clock(now: SystemTime, Validity { from, until }: Validity) -> Option<EtcdProblem> {
     // Avoid RFC 3339 here, because the status output would convert such a timestamp into an age.
     let date = |time| {
         whole_seconds(&rfc3339(time))
@@ -253,31 +253,31 @@ fn of_clock(now: SystemTime, Validity { from, until }: Validity) -> Option<Troub
     })
 }
 
-fn of_member(member: &Member) -> Vec<Trouble> {
+fn of_member(member: &Member) -> Vec<EtcdProblem> {
     let run = member.unit.run;
-    let effect = if run == Run::Running {
-        Effect::Later
+    let effect = if run == RunState::Running {
+        Effect::Latent
     } else {
         Effect::MemberDown
     };
-    let then = if run == Run::Crashing {
+    let then = if run == RunState::Crashing {
         format!(", then run: {RESTART}")
     } else {
         String::new()
     };
     let is_short = member.free_bytes.is_some_and(|free| free < NEARLY_FULL);
-    let disk = (is_short || member.last_words == Some(LastWords::DiskFull)).then(|| {
+    let disk = (is_short || member.exit_cause == Some(ExitCause::DiskFull)).then(|| {
         let free = member.free_bytes.unwrap_or_default() / MEGABYTE;
-        let how = if free > 0 && run != Run::Crashing { "nearly full" } else { "full" };
-        let effect = if run == Run::Crashing { effect } else { Effect::DiskFills };
+        let how = if free > 0 && run != RunState::Crashing { "nearly full" } else { "full" };
+        let effect = if run == RunState::Crashing { effect } else { Effect::DiskFills };
         effect.because(
             format!("this machine's disk is {how}: {free} MB free for {DATA}; etcd stops when it runs out of space"),
-            format!("{MAKE_ROOM}{then}"),
+            format!("{FREE_DISK_SPACE}{then}"),
         )
     });
-    let program = (!member.has_program).then(|| {
-        if let Some(path) = &member.closed_program {
-            return of_closed_program(path, effect);
+    let binary = (!member.has_binary).then(|| {
+        if let Some(path) = &member.inaccessible_binary {
+            return of_inaccessible_binary(path, effect);
         }
         effect.because(
             "the etcd executable is missing on this machine",
@@ -299,17 +299,17 @@ fn of_member(member: &Member) -> Vec<Trouble> {
     // unless it is masked.
     let unit = member
         .unit
-        .trouble(Effect::MemberDown)
+        .problem(Effect::MemberDown)
         .filter(|_| data.is_none() || member.unit.is_masked);
-    let is_explained = disk.is_some() || program.is_some() || data.is_some();
-    let crash = (run == Run::Crashing && !is_explained).then(|| of_crash(member));
-    [disk, program, unit, data, crash]
+    let is_explained = disk.is_some() || binary.is_some() || data.is_some();
+    let crash = (run == RunState::Crashing && !is_explained).then(|| of_crash(member));
+    [disk, binary, unit, data, crash]
         .into_iter()
         .flatten()
         .collect()
 }
 
-pub(super) fn of_closed_program(path: &Path, effect: Effect) -> Trouble {
+pub(super) fn of_inaccessible_binary(path: &Path, effect: Effect) -> EtcdProblem {
     let (word, path) = (shell_word(&path.to_string_lossy()), path.display());
     effect.because(
         format!("the service {ETCD} does not use {path}, because the service's user may not execute it"),
@@ -319,40 +319,40 @@ pub(super) fn of_closed_program(path: &Path, effect: Effect) -> Trouble {
     )
 }
 
-fn of_crash(member: &Member) -> Trouble {
+fn of_crash(member: &Member) -> EtcdProblem {
     let down = Effect::MemberDown;
     let see_log = format!(
         "find the cause with `sudo journalctl -eu {ETCD}` and fix it; if the data is damaged, then {REPAIR}"
     );
-    match &member.last_words {
-        Some(LastWords::Damaged | LastWords::Other(_)) | None if member.is_read_only => down.because(
+    match &member.exit_cause {
+        Some(ExitCause::Damaged | ExitCause::Other(_)) | None if member.is_read_only => down.because(
             format!("this machine's disk is read-only at {DATA}, so etcd cannot run"),
             "check `sudo dmesg` for disk errors; repair or replace the disk, and reboot",
         ),
-        Some(LastWords::Damaged) => down.because("etcd's data on this machine is damaged", REPAIR),
+        Some(ExitCause::Damaged) => down.because("etcd's data on this machine is damaged", REPAIR),
         // Damage can look like a rollback, because etcd mistakes some corruption for a torn write
         // and truncates its WAL there.
-        Some(LastWords::RolledBack) => down.because("etcd's data on this machine is damaged, or was rolled back by a snapshot or a backup", REPAIR),
-        Some(LastWords::Removed) => down.because(
+        Some(ExitCause::RolledBack) => down.because("etcd's data on this machine is damaged, or was rolled back by a snapshot or a backup", REPAIR),
+        Some(ExitCause::Removed) => down.because(
             "this machine was removed from the etcd cluster, or its data predates a repair",
             format!("if no other machine has replaced this one, then {REPAIR}"),
         ),
-        Some(LastWords::TooOld { needed }) => down.because(
+        Some(ExitCause::TooOld { needed }) => down.because(
             format!("etcd on this machine is too old: the other members require at least {needed}"),
             format!("install etcd {needed} here, as on the other machines, then run: {RESTART}"),
         ),
-        Some(LastWords::UnknownEntry) => down.because(
+        Some(ExitCause::UnknownEntry) => down.because(
             "etcd on this machine is too old for data written by a newer member, and panics with \"not implemented\"",
             format!(
                 "keep the data; on each machine with this error, {}, then run: {RESTART}",
-                member.version.map_or_else(|| "install the next minor version of etcd".to_owned(), |own| own.series.next().how_to_install())
+                member.version.map_or_else(|| "install the next minor version of etcd".to_owned(), |own| own.minor.next().how_to_install())
             ),
         ),
-        Some(LastWords::PortTaken(said)) => down.because(
-            format!("another program is using one of etcd's ports on this machine ({said})"),
+        Some(ExitCause::PortTaken(message)) => down.because(
+            format!("another program is using one of etcd's ports on this machine ({message})"),
             format!("find that program with `sudo ss -ltnp` and stop it, then run: {RESTART}"),
         ),
-        Some(LastWords::Other(said)) => down.because(format!("etcd has crashed on this machine with the error: {said}"), see_log),
-        Some(LastWords::DiskFull) | None => down.because("etcd has crashed on this machine", see_log),
+        Some(ExitCause::Other(message)) => down.because(format!("etcd has crashed on this machine with the error: {message}"), see_log),
+        Some(ExitCause::DiskFull) | None => down.because("etcd has crashed on this machine", see_log),
     }
 }

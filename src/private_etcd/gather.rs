@@ -15,8 +15,8 @@ use vip_base::file;
 use vip_store::access::Tls;
 use vip_store::validity::Validity;
 
-use super::diagnosis::{Data, Facts, Member, Run, Unit, WrongSource};
-use super::last_words::{self, LastWords};
+use super::diagnosis::{Data, EtcdFacts, Member, RunState, Unit, WrongSource};
+use super::exit_cause::{self, ExitCause};
 use super::{CA, CERTIFICATE, DATA, ETCD, SETTINGS};
 use crate::interfaces::lacks_address;
 use crate::system::disk::Disk;
@@ -24,9 +24,9 @@ use crate::system::{self, etcd};
 
 const LOG: &str = "member/wal";
 
-pub(super) fn facts(daemon: Option<&str>, members: &[SocketAddr]) -> Facts {
+pub(super) fn facts(daemon: Option<&str>, members: &[SocketAddr]) -> EtcdFacts {
     let own = own_address();
-    Facts {
+    EtcdFacts {
         now: SystemTime::now(),
         certificates: [CERTIFICATE, CA].into_iter().filter_map(validity).collect(),
         lost_address: own.filter(|own| lacks_address(*own)),
@@ -89,8 +89,8 @@ fn validity(path: &str) -> Option<Validity> {
 
 fn member() -> Option<Member> {
     let mut unit = unit(ETCD)?;
-    if unit.run == Run::Crashing && keeps_running(unit.pid) {
-        unit.run = Run::Running;
+    if unit.run == RunState::Crashing && keeps_running(unit.pid) {
+        unit.run = RunState::Running;
     }
     let disk = Disk::of(DATA);
     // Read many lines, because a Go panic can print hundreds, but only recent ones, because an old
@@ -107,16 +107,16 @@ fn member() -> Option<Member> {
         "--unit",
         ETCD,
     ];
-    let last_words = (unit.run == Run::Crashing)
-        .then(|| last_words::find(&system::output_of(&journal).ok()?))
+    let exit_cause = (unit.run == RunState::Crashing)
+        .then(|| exit_cause::find(&system::output_of(&journal).ok()?))
         .flatten();
     Some(Member {
-        has_program: etcd::program().is_some(),
-        closed_program: etcd::closed_program(),
-        version: (last_words == Some(LastWords::UnknownEntry))
+        has_binary: etcd::binary().is_some(),
+        inaccessible_binary: etcd::inaccessible_binary(),
+        version: (exit_cause == Some(ExitCause::UnknownEntry))
             .then(etcd::installed_version)
             .and_then(Result::ok),
-        last_words,
+        exit_cause,
         unit,
         data: data(),
         free_bytes: disk.map(|disk| disk.free_bytes),

@@ -2,8 +2,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use vip_store::validity::Validity;
 
-use super::diagnosis::{Data, Effect, Facts, Member, Run, Unit, WrongSource, troubles};
-use super::last_words::{LastWords, find};
+use super::diagnosis::{Data, Effect, EtcdFacts, Member, RunState, Unit, WrongSource, problems};
+use super::exit_cause::{ExitCause, find};
 use crate::status::verdict::{Kind, State, Verdict};
 use crate::system::etcd::Version;
 
@@ -20,20 +20,20 @@ fn unit(changed: &str, age: u64) -> Unit {
 
 /// Returns the facts of a healthy machine on day `today`, modified by `change`. Its certificates
 /// are valid from day 10 to day 20.
-fn machine(today: u64, change: impl FnOnce(&mut Member)) -> Facts {
+fn machine(today: u64, change: impl FnOnce(&mut Member)) -> EtcdFacts {
     let day = |day: u64| UNIX_EPOCH + Duration::from_secs(day * 86_400);
     let mut member = Member {
         unit: unit("", 0),
-        has_program: true,
-        closed_program: None,
+        has_binary: true,
+        inaccessible_binary: None,
         version: None,
         data: Data::Present,
         free_bytes: Some(1 << 30),
         is_read_only: false,
-        last_words: None,
+        exit_cause: None,
     };
     change(&mut member);
-    Facts {
+    EtcdFacts {
         now: day(today),
         certificates: vec![Validity {
             from: day(10),
@@ -48,20 +48,20 @@ fn machine(today: u64, change: impl FnOnce(&mut Member)) -> Facts {
 
 #[test]
 fn etcd_unit_counts_as_crashing_until_restarted_process_stays_up() {
-    assert_eq!(unit("", 1).run, Run::Running);
-    assert_eq!(unit("NRestarts=3", 1).run, Run::Crashing);
-    assert_eq!(unit("NRestarts=3", 60).run, Run::Running);
-    assert_eq!(unit("SubState=auto-restart", 60).run, Run::Crashing);
+    assert_eq!(unit("", 1).run, RunState::Running);
+    assert_eq!(unit("NRestarts=3", 1).run, RunState::Crashing);
+    assert_eq!(unit("NRestarts=3", 60).run, RunState::Running);
+    assert_eq!(unit("SubState=auto-restart", 60).run, RunState::Crashing);
     assert_eq!(
         unit("NRestarts=3\nActiveState=inactive", 1).run,
-        Run::Stopped
+        RunState::Stopped
     );
 }
 
 #[test]
 fn certificate_dates_are_checked_on_host_without_etcd_member() {
     let on = |day| {
-        troubles(&Facts {
+        problems(&EtcdFacts {
             member: None,
             ..machine(day, |_| ())
         })
@@ -81,17 +81,17 @@ fn wrong_source_address_is_reported_only_for_etcd_member() {
     let mut facts = machine(15, |_| ());
     facts.wrong_source = Some(WrongSource { own, to, used });
     let mut silent = Verdict::unknown("silence", "wait");
-    silent.explain_by(&troubles(&facts), true);
+    silent.explain_by(&problems(&facts), true);
     assert!(silent.summary().contains("from 192.0.2.99"));
     facts.member = None;
-    assert_eq!(troubles(&facts), []);
+    assert_eq!(problems(&facts), []);
 }
 
 #[test]
 fn full_disk_is_reported_instead_of_data_corruption() {
-    let found = troubles(&machine(15, |member| {
+    let found = problems(&machine(15, |member| {
         member.unit = unit("NRestarts=1", 1);
-        (member.free_bytes, member.last_words) = (Some(0), Some(LastWords::Damaged));
+        (member.free_bytes, member.exit_cause) = (Some(0), Some(ExitCause::Damaged));
     }));
     assert!(matches!(&found[..], [only] if only.what.contains("disk is full")));
 }
@@ -102,7 +102,7 @@ fn exit_cause_uses_error_logged_before_latest_panic() {
 {"level":"panic","msg":"failed to open database","error":"permission denied\u001b"}
 {"level":"fatal","msg":"discovery failed","error":"walpb: crc mismatch"}"#;
     assert!(
-        matches!(find(log), Some(LastWords::Other(said)) if said.contains("denied") && !said.contains('\x1b'))
+        matches!(find(log), Some(ExitCause::Other(message)) if message.contains("denied") && !message.contains('\x1b'))
     );
     let killed = "etcd.service: Failed with result 'signal'.\nStarting etcd.service";
     assert_eq!(find(&format!("{killed}\n{log}")), None);
@@ -112,9 +112,9 @@ fn exit_cause_uses_error_logged_before_latest_panic() {
 #[test]
 fn panic_on_unknown_raft_entry_leads_to_advice_to_install_next_etcd_minor_version() {
     let remedy = |own, log| {
-        let found = troubles(&machine(15, |member| {
+        let found = problems(&machine(15, |member| {
             member.unit = unit("NRestarts=1", 1);
-            (member.version, member.last_words) = (Version::read(own), find(log));
+            (member.version, member.exit_cause) = (Version::read(own), find(log));
         }));
         found[0].remedy.clone()
     };
@@ -129,7 +129,7 @@ fn panic_on_unknown_raft_entry_leads_to_advice_to_install_next_etcd_minor_versio
 fn repeated_clean_exits_are_diagnosed_as_removed_member() {
     let ending = "etcd.service: Scheduled restart job\netcd.service: Deactivated successfully.\n";
     assert_eq!(find(&format!("{ending}panic: earlier")), None);
-    assert_eq!(find(&ending.repeat(2)), Some(LastWords::Removed));
+    assert_eq!(find(&ending.repeat(2)), Some(ExitCause::Removed));
 }
 
 #[test]
@@ -140,16 +140,16 @@ fn corruption_is_diagnosed_only_if_crashing_goroutine_is_in_bbolt() {
         ))
     };
     let database = "go.etcd.io/bbolt.(*DB).freepages";
-    assert_eq!(crash(database, "main.main"), Some(LastWords::Damaged));
+    assert_eq!(crash(database, "main.main"), Some(ExitCause::Damaged));
     assert_eq!(
         crash("main.main", database),
-        Some(LastWords::Other("fatal error: fault".into()))
+        Some(ExitCause::Other("fatal error: fault".into()))
     );
 }
 
 #[test]
 fn local_etcd_problem_leaves_down_or_unknown_group_state_unchanged() {
-    let stopped = troubles(&machine(15, |member| {
+    let stopped = problems(&machine(15, |member| {
         member.unit = unit("ActiveState=inactive", 1)
     }));
     assert_eq!(stopped[0].effect, Effect::MemberDown);
@@ -182,7 +182,7 @@ fn etcd_3_6_is_too_old_for_the_data_of_3_7() {
     let line = r#"{"level":"fatal","msg":"discovery failed","error":"version \"3.7.0\" is not supported"}"#;
     assert_eq!(
         find(line),
-        Some(LastWords::TooOld {
+        Some(ExitCause::TooOld {
             needed: "3.7".to_owned()
         })
     );

@@ -16,7 +16,7 @@ const LAST_LINES: Duration = Duration::from_millis(20);
 /// the VIP when its lifetime expires, and the next process resumes the session.
 pub fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
-        let _ = writeln!(io::stderr(), "{}", say(panic.location(), panic.payload()));
+        let _ = writeln!(io::stderr(), "{}", panic_message(panic.location(), panic.payload()));
         // Another thread writes the log, and its last lines show what led to the panic.
         thread::sleep(LAST_LINES);
         std::process::abort();
@@ -25,13 +25,13 @@ pub fn abort_on_panic() {
 
 /// Formats the panic message. Only a message that is a constant in the source code is shown. One
 /// that was formatted at run time may contain anything, even a token.
-fn say(location: Option<&Location<'_>>, payload: &(dyn Any + Send)) -> String {
+fn panic_message(location: Option<&Location<'_>>, payload: &(dyn Any + Send)) -> String {
     let place = location.map_or_else(|| "an unknown location".to_owned(), Location::to_string);
-    let words = match payload.downcast_ref::<&'static str>() {
-        Some(words) => words,
+    let text = match payload.downcast_ref::<&'static str>() {
+        Some(text) => text,
         None => "message omitted, because it may contain a secret",
     };
-    format!("vip-elector: this is a bug, please report it: panicked at {place}: {words}")
+    format!("vip-elector: this is a bug, please report it: panicked at {place}: {text}")
 }
 
 #[cfg(test)]
@@ -43,10 +43,10 @@ mod tests {
         let here = Location::caller();
         let fixed: &(dyn Any + Send) = &"index out of reach";
         let made: &(dyn Any + Send) = &"token s3cr3t".to_owned();
-        let said = say(Some(here), fixed);
-        assert!(said.contains("src/process/crash.rs:"), "{said}");
-        assert!(said.ends_with("index out of reach"), "{said}");
-        assert!(!say(Some(here), made).contains("s3cr3t"));
-        assert!(say(None, made).contains("unknown location"));
+        let message = panic_message(Some(here), fixed);
+        assert!(message.contains("src/process/crash.rs:"), "{message}");
+        assert!(message.ends_with("index out of reach"), "{message}");
+        assert!(!panic_message(Some(here), made).contains("s3cr3t"));
+        assert!(panic_message(None, made).contains("unknown location"));
     }
 }

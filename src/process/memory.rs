@@ -20,7 +20,7 @@ const PIECE: usize = 64 << 10;
 ///
 /// The systemd units raise only the hard `RLIMIT_MEMLOCK`. The soft limit is restored afterwards,
 /// so that child processes run with the usual one.
-pub(crate) fn lock_program() -> io::Result<()> {
+pub(crate) fn lock_mapped_files() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_MEMLOCK)?;
     setrlimit(Resource::RLIMIT_MEMLOCK, hard, hard)?;
     // Continue after an error, so that as much as fits under a low limit is locked.
@@ -50,7 +50,7 @@ fn mapped_files(maps: &str) -> impl Iterator<Item = Range<usize>> {
         let address = |text| usize::from_str_radix(text, 16).ok();
         is_wanted.then_some(address(start)?..address(end)?)
     }));
-    let own_code = (lock_program as *const ()).addr();
+    let own_code = (lock_mapped_files as *const ()).addr();
     parts.sort_by_key(|part| !part.contains(&own_code));
     parts.into_iter()
 }

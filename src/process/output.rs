@@ -30,7 +30,7 @@ pub(crate) struct Failed {
     /// The command's exit code; `None` if it was killed or never started.
     pub(crate) code: Option<i32>,
     /// The last non-empty line that the command printed; empty if there is none.
-    pub(crate) said: String,
+    pub(crate) last_line: String,
 }
 
 impl From<String> for Failed {
@@ -43,10 +43,10 @@ impl From<String> for Failed {
 }
 
 impl From<Failed> for Explanation {
-    fn from(Failed { why, said, .. }: Failed) -> Self {
-        match said.as_str() {
+    fn from(Failed { why, last_line, .. }: Failed) -> Self {
+        match last_line.as_str() {
             "" => why.into(),
-            said => Self::quoting_output(format!("{why}, and said \"{said}\""), why),
+            last_line => Self::quoting_output(format!("{why}, and said \"{last_line}\""), why),
         }
     }
 }
@@ -104,10 +104,10 @@ impl<F: FnMut(&str)> Output<F> {
             );
         }
         let last = String::from_utf8_lossy(&self.last);
-        let said = printable(last.trim()).chars().take(QUOTED).collect();
+        let last_line = printable(last.trim()).chars().take(QUOTED).collect();
         let code = ended.as_ref().ok().and_then(ExitStatus::code);
         let result = ended.and_then(check_exit_status);
-        result.map_err(|why| Failed { why, code, said })
+        result.map_err(|why| Failed { why, code, last_line })
     }
 
     fn read(&mut self, is_last: bool) -> Read {

@@ -105,8 +105,8 @@ mod tests {
             shell.args(EXPOSE),
             "cat /proc/self/oom_score_adj; echo \"$0\" $# 'a  b'",
         );
-        let said = shell.output().unwrap().stdout;
-        assert_eq!(String::from_utf8_lossy(&said), "0\n/bin/sh 0 a  b\n");
+        let stdout = shell.output().unwrap().stdout;
+        assert_eq!(String::from_utf8_lossy(&stdout), "0\n/bin/sh 0 a  b\n");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use vip_core::election::note::{PreviousSession, SessionRecord};
+use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_core::election::session::SessionId;
 
 use super::RuntimeDirectory;
@@ -69,7 +69,7 @@ impl SessionFile {
         directory: &RuntimeDirectory,
         group: &str,
         value: &str,
-        terms: String,
+        settings: String,
     ) -> io::Result<Self> {
         Ok(Self {
             directory: directory.clone(),
@@ -78,7 +78,7 @@ impl SessionFile {
                 boot_id: super::boot_id()?,
                 network: super::network()?,
                 value: value.to_owned(),
-                terms,
+                terms: settings,
             },
         })
     }
@@ -90,12 +90,12 @@ impl SessionFile {
 
     /// Reads the file, and returns the session that the previous process left behind.
     pub fn before(&self) -> PreviousSession {
-        self.judge(&LastRecord(super::read(&self.path)))
+        self.classify(&LastRecord(super::read(&self.path)))
     }
 
     /// Classifies the session in `last` as adoptable or as a leftover to clean up. A record from
     /// another host or container is ignored.
-    pub(crate) fn judge(&self, last: &LastRecord) -> PreviousSession {
+    pub(crate) fn classify(&self, last: &LastRecord) -> PreviousSession {
         let Some(record) = last.0.clone() else {
             return PreviousSession::Nothing;
         };
@@ -132,8 +132,8 @@ impl SessionFile {
     ///
     /// If the write fails, for example on a full disk, the old record is deleted instead, which
     /// needs no space.
-    pub fn remember(&self, note: &SessionRecord) -> (bool, Option<String>) {
-        match self.write(note) {
+    pub fn remember(&self, session_record: &SessionRecord) -> (bool, Option<String>) {
+        match self.write(session_record) {
             Ok(()) => (true, None),
             Err(error) => {
                 let kept = super::remove(&self.path).is_ok();
@@ -142,8 +142,8 @@ impl SessionFile {
         }
     }
 
-    fn write(&self, note: &SessionRecord) -> io::Result<()> {
-        let (name, session, spent) = match note {
+    fn write(&self, session_record: &SessionRecord) -> io::Result<()> {
+        let (name, session, spent) = match session_record {
             SessionRecord::Nothing => return super::remove(&self.path),
             SessionRecord::Creating { name } => (name, None, false),
             SessionRecord::Live { name, session } => (name, Some(session), false),
@@ -172,11 +172,11 @@ pub(crate) struct SessionWriter {
 impl driver::SessionRecorder for Option<SessionWriter> {
     fn remember(
         &mut self,
-        note: SessionRecord,
+        session_record: SessionRecord,
     ) -> impl Future<Output = (bool, Option<String>)> + Send + 'static {
         let writing = self.as_ref().map(|SessionWriter { file, disk }| {
             let file = file.clone();
-            disk.run(move || file.remember(&note))
+            disk.run(move || file.remember(&session_record))
         });
         async move {
             match writing {
@@ -200,9 +200,9 @@ mod tests {
 
     const TERMS: &str = "ttl=10s lock-delay=3s check-id=vip";
 
-    fn file(directory: &Path, value: &str, terms: &str) -> SessionFile {
+    fn file(directory: &Path, value: &str, settings: &str) -> SessionFile {
         let directory = RuntimeDirectory::of(directory.to_str());
-        SessionFile::of(&directory, "key", value, terms.to_owned()).unwrap()
+        SessionFile::of(&directory, "key", value, settings.to_owned()).unwrap()
     }
 
     fn live() -> SessionRecord {
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(file.before(), PreviousSession::Nothing);
         let name = || "ours-0".to_owned();
         let session = || SessionId::new("id");
-        for (note, before) in [
+        for (session_record, before) in [
             (
                 SessionRecord::Creating { name: name() },
                 PreviousSession::Leftover {
@@ -250,8 +250,8 @@ mod tests {
             ),
             (SessionRecord::Nothing, PreviousSession::Nothing),
         ] {
-            assert_eq!(file.remember(&note), (true, None));
-            assert_eq!(file.before(), before, "{note:?}");
+            assert_eq!(file.remember(&session_record), (true, None));
+            assert_eq!(file.before(), before, "{session_record:?}");
         }
     }
 

@@ -114,13 +114,13 @@ impl KeyPair {
 /// The identity in a machine's certificate: its name, site (the issuing CA) and IP address. Renewal
 /// does not change any of these.
 #[derive(PartialEq, Eq)]
-pub(super) struct Holder {
+pub(super) struct Subject {
     pub(super) name: String,
     pub(super) site: String,
     pub(super) address: Option<IpAddr>,
 }
 
-impl Holder {
+impl Subject {
     pub(super) fn of(certificate: &str) -> anyhow::Result<Self> {
         let certificate = X509::from_pem(certificate.as_bytes())?;
         Ok(Self {

@@ -52,7 +52,7 @@ impl Change {
     }
 
     /// Returns the VIPs that the group no longer has after this change.
-    pub(super) fn given_up(&self) -> Vec<IpAddr> {
+    pub(super) fn removed_vips(&self) -> Vec<IpAddr> {
         match &self.kind {
             Kind::RemoveGroup { addresses, .. } => addresses.clone(),
             Kind::Remove { address } => vec![*address],

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use vip_netlink::{Netlink, Tables, is_covered};
 
-use super::certificates::Holder;
+use super::certificates::Subject;
 use super::group::Group;
 use super::site::JoinFile;
-use super::{files, fitness, keepalived, renumber, system};
+use super::{files, member_preflight, keepalived, renumber, system};
 use crate::config::Vip;
 use crate::health::script;
 use crate::private_etcd::wrong_source;
@@ -20,7 +20,7 @@ use crate::vip::fence;
 /// each of the `new` groups. Returns the problems found.
 pub(super) async fn network(join: &JoinFile, new: &mut [Group]) -> anyhow::Result<Vec<String>> {
     let (name, address) = (&join.machine.name, join.machine.address);
-    let look = |tables: &Tables| {
+    let check = |tables: &Tables| {
         if tables.count(address) == 0 {
             let instead = join
                 .neighbours()
@@ -44,7 +44,7 @@ pub(super) async fn network(join: &JoinFile, new: &mut [Group]) -> anyhow::Resul
         }
         problems
     };
-    Ok(Netlink::open()?.look(look).await?)
+    Ok(Netlink::open()?.read_fresh(check).await?)
 }
 
 /// Fails if the old VIP was in one of its interface's subnets but the new VIP is not, which
@@ -56,7 +56,7 @@ pub(super) async fn interface(old: &Vip, new: &Vip) -> anyhow::Result<()> {
         Some(is_near(old) && !is_near(new))
     };
     anyhow::ensure!(
-        Netlink::open()?.look(leaves).await? != Some(true),
+        Netlink::open()?.read_fresh(leaves).await? != Some(true),
         "{} is not in any subnet of {}; if that is intended, set the VIP and its interface in the file manually, then rerun this command",
         new.address,
         new.interface
@@ -153,8 +153,8 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
                 .all(|line| text.lines().any(|written| written == line))
         }
         Err(_) if old_address.is_some() => false,
-        Err(_) => match system::holder() {
-            Ok(installed) => Holder::of(&join.certificate).is_ok_and(|new| new != installed),
+        Err(_) => match system::certificate_subject() {
+            Ok(installed) => Subject::of(&join.certificate).is_ok_and(|new| new != installed),
             Err(_) => system::has_data(),
         },
     };
@@ -167,7 +167,7 @@ pub(super) fn installation(join: &JoinFile, new: &[Group]) -> Vec<String> {
         ));
     }
     if join.is_member() && !system::has_data() {
-        problems.extend(fitness::disk());
+        problems.extend(member_preflight::disk());
     }
     let mut ports = Vec::new();
     if join.is_member() && !system::is_active(files::ETCD) {
@@ -269,7 +269,7 @@ pub(super) async fn keepalived<'a>(
             if join.machine.is_witness
                 || !system::is_active("keepalived")
                 || Netlink::open()?
-                    .look(|tables| tables.count(address))
+                    .read_fresh(|tables| tables.count(address))
                     .await?
                     == 0
             {

@@ -15,7 +15,7 @@ use super::group::{Group, trigger_key};
 use super::progress::Progress;
 use super::services::Services;
 use super::site::JoinFile;
-use super::{files, say, system};
+use super::{files, print_line, system};
 use crate::config;
 use crate::daemon::store;
 use crate::status::mistakes::list;
@@ -45,7 +45,7 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
                 "run join there with the newest .join file",
             ),
         };
-        if services.is_left_off(&group) {
+        if services.is_skipped(&group) {
             continue;
         }
         let lacking = join
@@ -57,16 +57,16 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
             let late = join.neighbours().map(|machine| machine.name.as_str());
             let late = Vec::from_iter(late.filter(|name| hosts.contains(*name))).join(" and ");
             if !late.is_empty() {
-                say(format!(
+                print_line(format!(
                     "{group} still runs on {late}; run join there with the newest .join file."
                 ));
             }
         } else if !is_installed {
-            say(format!(
+            print_line(format!(
                 "warning: other machines also run the group {group:?}, which is not in this .join file; {here}"
             ));
         } else if !lacking.is_empty() {
-            say(format!("{group} does not run on {lacking} yet; {there}."));
+            print_line(format!("{group} does not run on {lacking} yet; {there}."));
         }
     }
 }
@@ -76,7 +76,7 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
 pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
     let behind = etcd.with_earlier_files().await.join(" and ");
     if !behind.is_empty() {
-        say(format!(
+        print_line(format!(
             "Not done yet: also run join on {behind}, with the files from the same `init --update`."
         ));
     }
@@ -87,7 +87,7 @@ pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
         .filter(|machine| !join.site.is_member(machine));
     let added = Vec::from_iter(added.map(|machine| machine.name.as_str())).join(" and ");
     if !added.is_empty() {
-        say(format!(
+        print_line(format!(
             "Also run join on {added} with those files, if you have not done so yet."
         ));
     }
@@ -121,7 +121,7 @@ pub(super) async fn addresses(
 ) -> Vec<String> {
     let mut warnings = Vec::new();
     for name in system::installed_groups().into_keys() {
-        if services.is_left_off(&name) {
+        if services.is_skipped(&name) {
             continue;
         }
         let Some((own, _, read)) = read(&name).await else {
@@ -137,7 +137,7 @@ pub(super) async fn addresses(
             !theirs.is_empty() && BTreeSet::from_iter(&**theirs) != BTreeSet::from_iter(&ours)
         });
         let differing = match differing {
-            None => left_behind(join, etcd, &name, &read).await,
+            None => host_with_old_vip(join, etcd, &name, &read).await,
             found => found,
         };
         // A witness never adds the VIP, so outdated VIPs in its config file do not matter.
@@ -157,7 +157,7 @@ pub(super) async fn addresses(
 /// Returns a host that has not yet applied the group's latest VIP replacement, together with the
 /// old VIP. If that was its only VIP, the host has dropped out of the candidates, so comparing
 /// candidates would miss it.
-async fn left_behind<'a>(
+async fn host_with_old_vip<'a>(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     name: &str,
@@ -165,7 +165,7 @@ async fn left_behind<'a>(
 ) -> Option<(&'a String, Arc<[IpAddr]>)> {
     let changes = &join.site.changes;
     let position = changes.iter().rposition(|change| change.group == name)?;
-    let (change, old) = (&changes[position], changes[position].given_up());
+    let (change, old) = (&changes[position], changes[position].removed_vips());
     (matches!(change.kind, Kind::Replace { .. }) && !old.is_empty()).then_some(())?;
     let progress = Progress::read(join, etcd).await;
     let host = read.known.iter().map(|host| &host.value).find(|host| {
@@ -184,7 +184,7 @@ async fn left_behind<'a>(
 pub(super) async fn settings(services: &Services) -> (Vec<String>, Vec<String>) {
     let (mut risks, mut notes) = (Vec::new(), Vec::new());
     for name in system::installed_groups().into_keys() {
-        if services.is_left_off(&name) {
+        if services.is_skipped(&name) {
             continue;
         }
         let Some((own, ours, read)) = read(&name).await else {

@@ -11,7 +11,7 @@ use super::group::address_of;
 const NAMES: [&str; 3] = ["trigger-key", "trigger-value", "ETCD_NAME"];
 
 /// Returns the byte ranges where `address` occurs in `text` as a whole word, in any valid spelling.
-fn places(text: &str, address: IpAddr) -> Vec<Range<usize>> {
+fn occurrences(text: &str, address: IpAddr) -> Vec<Range<usize>> {
     let is_part = |byte: u8| {
         byte.is_ascii_alphanumeric() || b".-_".contains(&byte) || byte == b':' && address.is_ipv6()
     };
@@ -36,17 +36,17 @@ fn leading_prefix(text: &str) -> &str {
 pub(super) fn replace(text: &str, old: &str, new: &str) -> String {
     let old_prefix = old.find('/').map(|slash| &old[slash..]);
     let bare = new.split_once('/').map_or(new, |(address, _)| address);
-    let found = address_of(old).map(|old| places(text, old));
+    let found = address_of(old).map(|old| occurrences(text, old));
     let mut edited = text.to_owned();
-    for place in found.into_iter().flatten().rev() {
-        let line = text[..place.start].rsplit('\n').next().unwrap_or_default();
+    for range in found.into_iter().flatten().rev() {
+        let line = text[..range.start].rsplit('\n').next().unwrap_or_default();
         if NAMES.iter().any(|name| line.contains(name)) {
             continue;
         }
-        let prefix = leading_prefix(&text[place.end..]);
+        let prefix = leading_prefix(&text[range.end..]);
         match Some(prefix) == old_prefix && bare != new {
-            true => edited.replace_range(place.start..place.end + prefix.len(), new),
-            false => edited.replace_range(place, bare),
+            true => edited.replace_range(range.start..range.end + prefix.len(), new),
+            false => edited.replace_range(range, bare),
         }
     }
     edited
@@ -56,8 +56,8 @@ pub(super) fn replace(text: &str, old: &str, new: &str) -> String {
 /// best-effort text edit, so the caller must verify the result.
 pub(super) fn with_netmask(text: &str, address: IpAddr, prefix: u8) -> String {
     let mut edited = text.to_owned();
-    let mut found = places(text, address).into_iter();
-    if let Some(digits) = found.find_map(|place| netmask_beside(text, place.start)) {
+    let mut found = occurrences(text, address).into_iter();
+    if let Some(digits) = found.find_map(|range| sibling_netmask(text, range.start)) {
         edited.replace_range(digits, &prefix.to_string());
     }
     edited
@@ -65,7 +65,7 @@ pub(super) fn with_netmask(text: &str, address: IpAddr, prefix: u8) -> String {
 
 /// Returns the byte range of the `netmask` value that belongs to the `ip` whose value starts at
 /// offset `value`.
-fn netmask_beside(text: &str, value: usize) -> Option<Range<usize>> {
+fn sibling_netmask(text: &str, value: usize) -> Option<Range<usize>> {
     const PADDING: [char; 3] = [' ', '"', '\''];
     let before_key = text[..value]
         .trim_end_matches(PADDING)
@@ -100,8 +100,8 @@ fn mapping_at(text: &str, key: usize) -> Option<usize> {
 /// best-effort text edit, so the caller must verify the result.
 pub(super) fn without_item(text: &str, address: IpAddr) -> String {
     let edit = |line: &str| {
-        let place = places(line, address).into_iter().next()?;
-        let (before, after) = (&line[..place.start], &line[place.end..]);
+        let range = occurrences(line, address).into_iter().next()?;
+        let (before, after) = (&line[..range.start], &line[range.end..]);
         let (before, after) = match before
             .rsplit_once('{')
             .filter(|(_, inside)| !inside.contains('}'))

@@ -16,10 +16,10 @@ use vip_store::text::shorten;
 use vip_store::tls::{Certificates, Server};
 use vip_store::validity::Validity;
 
-use super::membership::{Answer, Member};
+use super::membership::{PeerResponse, Member};
 use super::retry::WAIT_LIMIT;
 use super::site::{JoinFile, Machine};
-use crate::private_etcd::series::Running;
+use crate::private_etcd::minor_version::Running;
 use crate::system::etcd::Version;
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
@@ -67,7 +67,7 @@ impl<'a> Etcd<'a> {
 
     /// Requests the etcd member list from every other machine. The results are in the order of
     /// `JoinFile::others`.
-    pub(super) async fn survey(&self) -> Vec<Answer> {
+    pub(super) async fn query_member_lists(&self) -> Vec<PeerResponse> {
         let is_closed = |error: &anyhow::Error| {
             let cause = error.root_cause().downcast_ref::<io::Error>();
             cause.is_some_and(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
@@ -75,11 +75,11 @@ impl<'a> Etcd<'a> {
         join_all(self.join.others().map(async |machine| {
             let url = self.join.site.peer_url(machine);
             match self.members(&url).await {
-                Ok(members) => Answer::Members(members),
-                Err(error) if is_closed(&error) => Answer::Closed,
+                Ok(members) => PeerResponse::Members(members),
+                Err(error) if is_closed(&error) => PeerResponse::Closed,
                 Err(error) => {
                     let why = cause(&error);
-                    Answer::Unknown(format!("{} ({url}: {why})", machine.name))
+                    PeerResponse::Unknown(format!("{} ({url}: {why})", machine.name))
                 }
             }
         }))
@@ -90,12 +90,12 @@ impl<'a> Etcd<'a> {
     /// other machine that lists it.
     pub(super) async fn served(&self) -> Vec<Member> {
         let lists = self
-            .survey()
+            .query_member_lists()
             .await
             .into_iter()
-            .filter_map(|answer| match answer {
-                Answer::Members(members) => Some(members),
-                Answer::Closed | Answer::Unknown(_) => None,
+            .filter_map(|response| match response {
+                PeerResponse::Members(members) => Some(members),
+                PeerResponse::Closed | PeerResponse::Unknown(_) => None,
             });
         lists.flatten().filter(Member::has_served).collect()
     }
@@ -107,17 +107,17 @@ impl<'a> Etcd<'a> {
 
     /// Returns the etcd versions of those `machines` that respond. This works without a quorum.
     pub(super) async fn versions(&self, machines: &[&Machine]) -> Vec<Running> {
-        let answers = join_all(machines.iter().map(async |machine| {
+        let responses = join_all(machines.iter().map(async |machine| {
             let url = format!("{}/version", self.join.site.peer_url(machine));
-            let answer: Value = send(self.client.get(url)).await.ok()?;
-            let version = |field: &str| Version::read(answer[field].as_str()?);
+            let response: Value = send(self.client.get(url)).await.ok()?;
+            let version = |field: &str| Version::read(response[field].as_str()?);
             Some(Running {
                 machine: machine.name.clone(),
                 version: version("etcdserver")?,
-                cluster: version("etcdcluster").map(|version| version.series),
+                cluster: version("etcdcluster").map(|version| version.minor),
             })
         }));
-        answers.await.into_iter().flatten().collect()
+        responses.await.into_iter().flatten().collect()
     }
 
     /// Returns the other etcd members whose certificates expire earlier than the one in this
@@ -128,13 +128,13 @@ impl<'a> Etcd<'a> {
         // each of them.
         const SAME_RUN: Duration = Duration::from_secs(1);
         let own = Validity::of_client(&self.tls);
-        let answers = join_all(self.join.others().map(async |machine| {
+        let responses = join_all(self.join.others().map(async |machine| {
             let endpoint = Endpoint::Http(self.join.site.peer_url(machine).parse().ok()?);
             let theirs =
                 Validity::of_server(&endpoint, &self.tls, &self.certificates, REQUEST_TIMEOUT);
             (theirs.await.ok()??.until + SAME_RUN < own?.until).then_some(machine.name.as_str())
         }));
-        answers.await.into_iter().flatten().collect()
+        responses.await.into_iter().flatten().collect()
     }
 
     /// Reads a key from the etcd member on `machine`. The read is linearizable, so the member first
@@ -166,14 +166,14 @@ impl<'a> Etcd<'a> {
             .map(drop)
     }
 
-    /// Reads all keys under the prefix `folder/`. Returns their values, parsed as JSON, by the last
+    /// Reads all keys under the prefix `prefix/`. Returns their values, parsed as JSON, by the last
     /// segment of the key.
     pub(super) async fn values<T: DeserializeOwned>(
         &self,
-        folder: &str,
+        prefix: &str,
     ) -> anyhow::Result<BTreeMap<String, T>> {
-        let [key, end] = ['/', '0'].map(|last| BASE64_STANDARD.encode(format!("{folder}{last}")));
-        let answer = self
+        let [key, end] = ['/', '0'].map(|last| BASE64_STANDARD.encode(format!("{prefix}{last}")));
+        let response = self
             .post("kv/range", json!({"key": key, "range_end": end}))
             .await?;
         let text =
@@ -182,7 +182,7 @@ impl<'a> Etcd<'a> {
             let name = text(&entry["key"])?.rsplit('/').next()?.to_owned();
             Some((name, serde_json::from_str(&text(&entry["value"])?).ok()?))
         };
-        Ok(answer["kvs"]
+        Ok(response["kvs"]
             .as_array()
             .into_iter()
             .flatten()
@@ -213,16 +213,16 @@ impl<'a> Etcd<'a> {
         self.hosts(&["hosts"]).await
     }
 
-    async fn hosts(&self, folders: &[&str]) -> anyhow::Result<Hosts> {
+    async fn hosts(&self, prefixes: &[&str]) -> anyhow::Result<Hosts> {
         let [key, end] = ["vip/", "vip0"].map(|key| BASE64_STANDARD.encode(key));
         let range = json!({"key": key, "range_end": end, "keys_only": true});
-        let answer = self.post("kv/range", range).await?;
+        let response = self.post("kv/range", range).await?;
         let mut groups = Hosts::new();
-        for entry in answer["kvs"].as_array().into_iter().flatten() {
+        for entry in response["kvs"].as_array().into_iter().flatten() {
             let key = BASE64_STANDARD.decode(entry["key"].as_str().unwrap_or_default())?;
             let key = String::from_utf8_lossy(&key);
-            if let [_, group, folder, host] = Vec::from_iter(key.split('/'))[..]
-                && folders.contains(&folder)
+            if let [_, group, prefix, host] = Vec::from_iter(key.split('/'))[..]
+                && prefixes.contains(&prefix)
             {
                 groups
                     .entry(group.to_owned())
@@ -263,7 +263,7 @@ impl<'a> Etcd<'a> {
             .then_some(&self.join.machine);
         for machine in self.join.others().chain(alone) {
             match send(self.request(machine, call, &body)).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) => failures.push(format!("{}: {}", machine.name, cause(&error))),
             }
         }
@@ -293,12 +293,12 @@ pub(super) fn cause(error: &anyhow::Error) -> String {
 }
 
 async fn send<T: DeserializeOwned>(request: reqwest::RequestBuilder) -> anyhow::Result<T> {
-    let (mut answer, mut body) = (request.send().await?, Vec::new());
-    while let Some(chunk) = answer.chunk().await? {
+    let (mut response, mut body) = (request.send().await?, Vec::new());
+    while let Some(chunk) = response.chunk().await? {
         body.extend(chunk);
         ensure!(body.len() <= MAX_BODY, "the response is too large");
     }
-    if !answer.status().is_success() {
+    if !response.status().is_success() {
         let error: Value = serde_json::from_slice(&body).unwrap_or_default();
         bail!(
             "{}",

@@ -3,7 +3,7 @@
 //!
 //! etcd's systemd unit runs this when it stops. During a system shutdown, that is after the local
 //! daemons have stopped and handed over. Stopping only a daemon does not trigger it.
-//! `core/src/election/machine/voters/support/alone.rs` describes how a leader reacts to the
+//! `core/src/election/machine/voters/support/leader_only.rs` describes how a leader reacts to the
 //! warning.
 
 use std::time::Duration;
@@ -17,7 +17,7 @@ use vip_core::election::lock::LockState;
 use vip_store::admin::{Admin, Freshness};
 use vip_store::servers::Server;
 
-use super::{files, say, system};
+use super::{files, print_line, system};
 use crate::config::Group;
 use crate::daemon::store;
 
@@ -38,7 +38,7 @@ pub(super) async fn run() {
     join_all(system::installed_groups().keys().map(async |name| {
         let warned = timeout(WAIT_LIMIT, warn_leaders(name)).await;
         if let Err(why) = warned.context("no response from the leader").flatten() {
-            say(format!(
+            print_line(format!(
                 "cannot notify the leader of {name} that etcd is stopping here: {why:#}; if \
                  another machine is off, power it on to keep the VIP up"
             ));
@@ -96,7 +96,7 @@ async fn take_step(
     let Some(index) = *warning else {
         *warning = Some(
             store
-                .ask_for_switchover(key, Some(QUORUM_ENDS), own, REQUEST_TIMEOUT)
+                .request_switchover(key, Some(QUORUM_ENDS), own, REQUEST_TIMEOUT)
                 .await?,
         );
         return Ok(false);
@@ -111,7 +111,7 @@ async fn take_step(
         Some(1) => "alone, for up to 10 minutes",
         Some(_) | None => "only with the support of other hosts",
     };
-    say(format!(
+    print_line(format!(
         "etcd has no quorum without this machine; {leader:?} keeps the VIP of {key} {how}"
     ));
     Ok(true)

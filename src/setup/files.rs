@@ -13,12 +13,12 @@ use super::site::{JoinFile, Site};
 use crate::config::{self, Config, Flags, Problem, Sources};
 pub(super) use crate::private_etcd::{CA, CERTIFICATE, DATA, ETCD, KEY, SETTINGS};
 
-pub(super) const FOLDER: &str = "/etc/vip-elector/etcd";
+pub(super) const DIRECTORY: &str = "/etc/vip-elector/etcd";
 /// The machine file, with the host-specific settings. Shared config files refer to it through
 /// `machine-file`.
 pub(super) const MACHINE: &str = "/etc/vip-elector/etcd/machine.yml";
 /// A file that lists the groups that `join` has started on this machine, one per line. It is in
-/// [`FOLDER`], so `leave` and a package purge delete it.
+/// [`DIRECTORY`], so `leave` and a package purge delete it.
 pub(super) const STARTED: &str = "/etc/vip-elector/etcd/started";
 /// A file that records the VIP changes that `join` has applied on this machine.
 pub(super) const CHANGES: &str = "/etc/vip-elector/etcd/changes.json";
@@ -202,7 +202,7 @@ pub(super) fn of_group(join: &JoinFile, group: &Group) -> Vec<File> {
     }
     let text = match site.shares_files {
         true => shared_text(site, group),
-        false => whole_text(join, group),
+        false => per_machine_text(join, group),
     };
     files.push((configuration(name), text));
     files
@@ -214,7 +214,7 @@ pub(super) fn shared_text(site: &Site, group: &Group) -> String {
 
 /// Returns a self-contained config file that includes the host-specific settings, as used by sites
 /// set up with 0.6 or earlier.
-fn whole_text(join: &JoinFile, group: &Group) -> String {
+fn per_machine_text(join: &JoinFile, group: &Group) -> String {
     let (top, mut own) = of_machine(join, heartbeats(join, group));
     own.extend(join.machine.is_witness.then(|| ("witness", true.into())));
     format!(
@@ -249,7 +249,7 @@ fn endpoints(join: &JoinFile) -> Value {
 pub(super) fn load(join: &JoinFile, group: &Group) -> Result<Config, Vec<String>> {
     let mut group = group.clone();
     group.interface.get_or_insert_with(|| "eth0".to_owned());
-    let text = (configuration(&group.name), whole_text(join, &group));
+    let text = (configuration(&group.name), per_machine_text(join, &group));
     let files = Vec::from_iter(access(join).into_iter().chain([text]));
     let read = |path: &Path| {
         let found = files.iter().find(|(name, _)| Path::new(name) == path);

@@ -10,7 +10,7 @@ pub(super) type Keys = Vec<(String, Value)>;
 
 /// The timing options for a new site. The longer lock-delay allows less frequent heartbeats and
 /// liveness renewals.
-pub(super) const PATIENT: [(&str, &str); 3] = [
+pub(super) const DEFAULT_TIMINGS: [(&str, &str); 3] = [
     ("lock-delay", "2s"),
     ("peer-interval", "150ms"),
     ("liveness-ttl", "4s"),
@@ -18,7 +18,7 @@ pub(super) const PATIENT: [(&str, &str); 3] = [
 
 /// Explains the effect of the 2 s lock-delay in generated config files. Do not reword it: `join`
 /// recognises an unedited shared file, also from an older release, by comparing the whole text.
-const PATIENT_MEANS: &str =
+const DEFAULT_TIMINGS_EFFECT: &str =
     "a pause of up to 1.5 s, as for a snapshot, moves nothing, and a dead host costs 2 s";
 
 /// The UDP heartbeat port of the first group.
@@ -34,7 +34,7 @@ pub(super) struct Group {
     pub(super) ip: String,
     /// The VIP's interface. If `None`, `join` selects the interface whose subnet contains the VIP.
     pub(super) interface: Option<String>,
-    /// The group's UDP heartbeat port. It is 0 until [`give_ports`] assigns one, also when read
+    /// The group's UDP heartbeat port. It is 0 until [`assign_ports`] assigns one, also when read
     /// from a file written by 0.5 or earlier.
     #[serde(default)]
     pub(super) port: u16,
@@ -91,9 +91,9 @@ impl Group {
         let own = own.iter().map(|(key, value)| (*key, value));
         let options = self.options.iter().map(|(key, value)| (&**key, value));
         for (key, value) in own.chain(options) {
-            if (key, value.as_str()) == (PATIENT[0].0, Some(PATIENT[0].1)) {
+            if (key, value.as_str()) == (DEFAULT_TIMINGS[0].0, Some(DEFAULT_TIMINGS[0].1)) {
                 text += &format!(
-                    "  # With these three times, {PATIENT_MEANS}.\n  # Without them, it is 0.6 s and 0.9 s. Keep them the same on all machines.\n"
+                    "  # With these three times, {DEFAULT_TIMINGS_EFFECT}.\n  # Without them, it is 0.6 s and 0.9 s. Keep them the same on all machines.\n"
                 );
             }
             text += &format!("  {}", line(key, value));
@@ -140,7 +140,7 @@ pub(super) const fn heartbeat_port(position: usize) -> usize {
 
 /// Assigns a heartbeat port to each group that has none: the port of a `removed` group with the
 /// same name, or else the next free one.
-pub(super) fn give_ports(groups: &mut [Group], removed: &[(&str, u16)]) {
+pub(super) fn assign_ports(groups: &mut [Group], removed: &[(&str, u16)]) {
     let used = groups.iter().map(|group| group.port);
     let used = Vec::from_iter(used.chain(removed.iter().map(|(_, port)| *port)));
     let all = (0..).map_while(|position| u16::try_from(heartbeat_port(position)).ok());

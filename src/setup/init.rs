@@ -10,7 +10,7 @@ use anyhow::Context;
 
 use super::certificates::KeyPair;
 use super::site::{ADDRESSES, FORMAT, JoinFile, Machine, Site};
-use super::{files, init_changes, init_groups, init_steps, refuse, say, system};
+use super::{files, init_changes, init_groups, init_steps, refuse, print_line, system};
 use crate::cli::setup::Init;
 use crate::config::WarningKind;
 
@@ -19,8 +19,8 @@ const SITE: &str = "site.json";
 
 pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     let (mut site, ca) = match &flags.update {
-        Some(folder) => {
-            read_site(folder).context("--update needs the ca directory written by the last init")?
+        Some(directory) => {
+            read_site(directory).context("--update needs the ca directory written by the last init")?
         }
         None => new_site(flags.etcd_port)?,
     };
@@ -43,7 +43,7 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     // Upgrade the format only now, after `problems` has validated that of a site loaded by
     // `--update`.
     site.format = FORMAT;
-    site.give_ports();
+    site.assign_ports();
     problems.extend(init_changes::make_all(&mut site, flags));
 
     let mut written = vec![
@@ -87,9 +87,9 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     let shared = shared_files(&site, &before, &flags.output, &mut warnings);
     create_all(&flags.output, &written, &shared)?;
     if !warnings.is_empty() {
-        say(warnings.join("\n") + "\n");
+        print_line(warnings.join("\n") + "\n");
     }
-    say(init_steps::text(&before, &site, flags));
+    print_line(init_steps::text(&before, &site, flags));
     Ok(())
 }
 
@@ -111,9 +111,9 @@ fn new_site(etcd_port: u16) -> anyhow::Result<(Site, KeyPair)> {
     Ok((site, ca))
 }
 
-fn read_site(folder: &Path) -> anyhow::Result<(Site, KeyPair)> {
-    let mut site: Site = system::read_json(&folder.join(SITE))?;
-    let ca = KeyPair::from_pem(&site.ca, &system::read(&folder.join(CA_KEY))?)?.backdated()?;
+fn read_site(directory: &Path) -> anyhow::Result<(Site, KeyPair)> {
+    let mut site: Site = system::read_json(&directory.join(SITE))?;
+    let ca = KeyPair::from_pem(&site.ca, &system::read(&directory.join(CA_KEY))?)?.backdated()?;
     site.ca = ca.to_pem()?.0;
     Ok((site, ca))
 }
@@ -259,12 +259,12 @@ fn create_all(
 ) -> anyhow::Result<()> {
     let for_shared = (!shared.is_empty()).then_some((ADDRESSES, 0o755));
     for (name, mode) in [("ca", 0o700)].into_iter().chain(for_shared) {
-        let folder = output.join(name);
+        let directory = output.join(name);
         let made = fs::DirBuilder::new()
             .recursive(true)
             .mode(mode)
-            .create(&folder);
-        made.with_context(|| format!("creating {}", folder.display()))?;
+            .create(&directory);
+        made.with_context(|| format!("creating {}", directory.display()))?;
     }
     let all = || private.iter().chain(shared);
     for (done, (path, text)) in all().enumerate() {

@@ -48,9 +48,9 @@ pub(super) fn make_all(site: &mut Site, flags: &Init) -> Vec<String> {
     if left.is_empty() && !changes.is_empty() {
         problems.push("the site would have no VIP left; use --change-ip, or run `vip-elector leave` on all machines".to_owned());
     }
-    let given_up = Vec::from_iter(changes.iter().flat_map(Change::given_up));
-    for (position, address) in given_up.iter().enumerate() {
-        if given_up[..position].contains(address) {
+    let removed_vips = Vec::from_iter(changes.iter().flat_map(Change::removed_vips));
+    for (position, address) in removed_vips.iter().enumerate() {
+        if removed_vips[..position].contains(address) {
             problems.push(format!(
                 "{address} is given twice; either remove it or change it, once"
             ));

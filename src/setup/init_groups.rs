@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::group::{Group, Keys, PATIENT};
+use super::group::{Group, Keys, DEFAULT_TIMINGS};
 use super::keepalived::{self, Difference, Import};
 use super::site::Site;
 use crate::cli::setup::Init;
@@ -85,15 +85,15 @@ fn times(site: &Site, flags: &Init) -> Keys {
     }
     let pair = |(key, value): (&str, &str)| (key.to_owned(), value.into());
     match flags.lock_delay.as_deref() {
-        Some(chosen) if chosen != PATIENT[0].1 => vec![pair((PATIENT[0].0, chosen))],
-        Some(_) | None => PATIENT.map(pair).into(),
+        Some(chosen) if chosen != DEFAULT_TIMINGS[0].1 => vec![pair((DEFAULT_TIMINGS[0].0, chosen))],
+        Some(_) | None => DEFAULT_TIMINGS.map(pair).into(),
     }
 }
 
 /// Returns a message that explains the lock-delay of the new groups; `None` if no group is added.
 pub(super) fn explain_lock_delay(site: &Site, flags: &Init) -> Option<String> {
     let times = times(site, flags);
-    let chosen = times.iter().find(|(key, _)| key == PATIENT[0].0);
+    let chosen = times.iter().find(|(key, _)| key == DEFAULT_TIMINGS[0].0);
     let delay = chosen.and_then(|(_, value)| value.as_str());
     Some(match (delay, &flags.update) {
         (_, Some(_)) if flags.ip.is_empty() && flags.from.is_empty() => return None,
@@ -102,7 +102,7 @@ pub(super) fn explain_lock_delay(site: &Site, flags: &Init) -> Option<String> {
             "The new group gets lock-delay: {delay}, as in the first init. If you have since \
              changed it in /etc/vip-elector, change it in the new file too."
         ),
-        (Some(delay), None) if delay == PATIENT[0].1 => format!(
+        (Some(delay), None) if delay == DEFAULT_TIMINGS[0].1 => format!(
             "The site has lock-delay: {delay}, so failover takes 2 s. Pauses under 1.5 s, such \
              as VM snapshots, do not trigger it. Use --lock-delay to change this."
         ),
@@ -113,7 +113,7 @@ pub(super) fn explain_lock_delay(site: &Site, flags: &Init) -> Option<String> {
 }
 
 fn is_time(option: &str) -> bool {
-    PATIENT.iter().any(|(key, _)| *key == option)
+    DEFAULT_TIMINGS.iter().any(|(key, _)| *key == option)
 }
 
 /// Imports the keepalived files given by `--from`, and returns the groups of each host.
@@ -138,7 +138,7 @@ fn imported(
             }
         }
     }
-    let (changes, _) = keepalived::apart(imports.iter().flat_map(|import| &import.notes));
+    let (changes, _) = keepalived::split_differences(imports.iter().flat_map(|import| &import.notes));
     warnings.extend(changes.iter().map(|change| format!("warning: {change}")));
     if flags.from.len() == 1
         && matches!(&imports[..], [one, other, ..] if one.groups == other.groups)
@@ -152,7 +152,7 @@ fn imported(
 /// about running as root and about keepalived's stop scripts are omitted, because `join` detects
 /// those itself.
 fn with_warnings(Import { mut groups, notes }: Import) -> Vec<Group> {
-    let (mut changes, _) = keepalived::apart(&notes);
+    let (mut changes, _) = keepalived::split_differences(&notes);
     changes
         .retain(|change| !matches!(change.difference, Some(Difference::Root | Difference::Stop)));
     if let Some(first) = groups.first_mut() {

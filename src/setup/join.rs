@@ -6,17 +6,17 @@ use std::path::Path;
 use anyhow::{Context, anyhow, ensure};
 
 use super::etcd::Etcd;
-use super::group::{Group, give_ports};
-use super::membership::{self, Answer};
-use super::pending::Pending;
+use super::group::{Group, assign_ports};
+use super::membership::{self, PeerResponse};
+use super::vip_changes::Pending;
 use super::retry::retry_briefly;
 use super::services::{self, Services};
 use super::site::JoinFile;
 use super::system::{self, put, systemctl};
 use super::verdict::verdict;
 use super::{
-    certificates, checks, compare, files, fitness, marks, member, new_address, progress, refuse,
-    renumber, say, takeover, try_again,
+    certificates, checks, compare, files, member_preflight, tombstones, member, new_address, progress, refuse,
+    renumber, print_line, takeover, with_rerun_advice,
 };
 use crate::cli::setup::Join;
 
@@ -36,23 +36,23 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     let mut services = Services::find(&join, &etcd, &pending).await;
     let installed = pending.installed_afterwards();
     let is_new = |group: &Group| match installed.get(&group.name) {
-        None => !services.is_left_off(&group.name),
+        None => !services.is_skipped(&group.name),
         Some(text) => {
-            services.starts_anew(&group.name) && *text == files::shared_text(&join.site, group)
+            services.is_first_start(&group.name) && *text == files::shared_text(&join.site, group)
         }
     };
     let (new, mut problems) = prepare(&join, flags, is_new).await?;
     let mut written = Vec::from_iter(new.iter().flat_map(|group| files::of_group(&join, group)));
-    written.retain(|(path, _)| !is_owners(path, &new));
+    written.retain(|(path, _)| !is_existing_local_file(path, &new));
     for (name, text) in installed.iter().filter(|(_, text)| files::is_shared(text)) {
-        if services.starts_anew(name) && !new.iter().any(|group| group.name == *name) {
-            written.extend(beside_owners_file(&join, flags, name));
+        if services.is_first_start(name) && !new.iter().any(|group| group.name == *name) {
+            written.extend(missing_companion_files(&join, flags, name));
             let loaded = system::load_for(&join, name, text, &written, true);
             problems.extend(loaded.err().iter().flat_map(lines));
         }
     }
     if join.is_member() {
-        problems.extend(fitness::version(&join, &etcd, false).await);
+        problems.extend(member_preflight::version(&join, &etcd, false).await);
     }
     problems.extend(checks::installation(&join, &new));
     let (of_changes, of_others) = tokio::join!(
@@ -61,7 +61,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     );
     problems.extend(of_changes.into_iter().chain(of_others));
     let groups = join.machine.groups.iter();
-    let wanted = groups.filter(|group| !services.is_left_off(&group.name));
+    let wanted = groups.filter(|group| !services.is_skipped(&group.name));
     let of_keepalived = checks::keepalived(&join, wanted, &mut problems).await?;
     refuse(&problems)?;
     let _lock = system::lock()?;
@@ -78,34 +78,34 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
                 .context("nothing was changed")?
     };
     if system::is_new_machine(&installed) && !system::has_data() {
-        progress::start_anew(&join, &etcd, needs_quorum)
+        progress::reset_for_new_machine(&join, &etcd, needs_quorum)
             .await
             .context("nothing was changed")?;
     }
 
     new_address::wait_for_standby(&join, &etcd, &pending).await?;
-    let concerns_all = system::holder().is_ok() || renumber::is_known_elsewhere(&join, &etcd).await;
+    let concerns_all = system::certificate_subject().is_ok() || renumber::is_known_elsewhere(&join, &etcd).await;
     let is_first_time = flags.first_time && !system::has_data();
     if let Some(old) = renumber::old_address(&join) {
         renumber::leave_address(&join, &etcd, old).await?;
     }
     warn_of(&join, &new);
-    services.name_those_left_off();
-    services.note().map_err(try_again)?;
-    pending.apply().await.map_err(try_again)?;
-    install(&join, &written).map_err(try_again)?;
+    services.report_skipped();
+    services.record_started().map_err(with_rerun_advice)?;
+    pending.apply().await.map_err(with_rerun_advice)?;
+    install(&join, &written).map_err(with_rerun_advice)?;
     if join.is_member() && system::has_data() {
         member::resume(&join, &etcd).await?;
     } else if join.is_member() {
-        member::start_anew(&join, &etcd, is_first_time)
+        member::start_without_data(&join, &etcd, is_first_time)
             .await
-            .map_err(try_again)?;
+            .map_err(with_rerun_advice)?;
     }
-    write_marks(&join, &etcd, &services, &pending, is_first_time)
+    write_tombstones(&join, &etcd, &services, &pending, is_first_time)
         .await
-        .map_err(try_again)?;
-    services.start(&join).map_err(try_again)?;
-    progress::publish(&join, &etcd, |group| services.is_left_off(group)).await;
+        .map_err(with_rerun_advice)?;
+    services.start(&join).map_err(with_rerun_advice)?;
+    progress::publish(&join, &etcd, |group| services.is_skipped(group)).await;
     report(&join, &etcd, &services, &new, &of_keepalived).await?;
     if concerns_all {
         compare::join_files(&join, &etcd).await;
@@ -116,7 +116,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
 /// Writes the tombstones of removed VIPs to etcd. A failure is normally only a warning, because
 /// etcd may lack a quorum until the next machine joins. It is an error if a daemon would otherwise
 /// start on the stale keys of a removed group with the same name.
-async fn write_marks(
+async fn write_tombstones(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     services: &Services,
@@ -128,17 +128,17 @@ async fn write_marks(
     if join.machine.is_witness {
         return Ok(());
     }
-    let Err(why) = marks::write(join, etcd, pending.first()).await else {
+    let Err(why) = tombstones::write(join, etcd, pending.first()).await else {
         return Ok(());
     };
     for Group { name, .. } in &join.machine.groups {
-        let starts = !services.is_left_off(name) && !system::is_active(&files::unit(name));
+        let starts = !services.is_skipped(name) && !system::is_active(&files::unit(name));
         ensure!(
-            !starts || is_first_time || marks::last_removal(join, name).is_none(),
+            !starts || is_first_time || tombstones::last_removal(join, name).is_none(),
             "cannot record in etcd that the group name {name} is in use again ({why}); run `sudo vip-elector status` to diagnose etcd"
         );
     }
-    say(format!(
+    print_line(format!(
         "warning: cannot record the removed VIPs in etcd ({why}); rerun this command when etcd \
          works. Until then, do not give a removed VIP to another server; a VIP that you have \
          added back stays down"
@@ -149,7 +149,7 @@ async fn write_marks(
 fn read(file: &Path) -> anyhow::Result<JoinFile> {
     let mut join: JoinFile = system::read_json(file)?;
     refuse(&join.problems())?;
-    give_ports(&mut join.machine.groups, &[]);
+    assign_ports(&mut join.machine.groups, &[]);
     Ok(join)
 }
 
@@ -172,13 +172,13 @@ async fn prepare(
 
 /// Returns whether `path` is an existing local override file of one of `groups`. It belongs to the
 /// operator, and must not be overwritten.
-fn is_owners(path: &str, groups: &[Group]) -> bool {
+fn is_existing_local_file(path: &str, groups: &[Group]) -> bool {
     groups.iter().any(|group| files::local(&group.name) == path) && Path::new(path).exists()
 }
 
 /// Returns the files still missing for a group whose shared config file the operator has already
 /// copied here: a local override with an imported priority, or a systemd drop-in.
-fn beside_owners_file(join: &JoinFile, flags: &Join, name: &str) -> Vec<files::File> {
+fn missing_companion_files(join: &JoinFile, flags: &Join, name: &str) -> Vec<files::File> {
     let Some(mut group) = join
         .machine
         .groups
@@ -200,14 +200,14 @@ fn lines(error: &anyhow::Error) -> Vec<String> {
 
 fn warn_of(join: &JoinFile, groups: &[Group]) {
     if let Some(warning) = checks::kernel(join, groups) {
-        say(warning);
+        print_line(warning);
     }
     for group in groups {
         for warning in &group.warnings {
-            say(format!("warning: {}", vip_store::text::printable(warning)));
+            print_line(format!("warning: {}", vip_store::text::printable(warning)));
         }
         if group.runs_as_root {
-            say(format!(
+            print_line(format!(
                 "warning: [root] {} runs as root and without a sandbox, because its config has commands; if you remove them all, delete {}",
                 files::unit(&group.name),
                 files::scripts_drop_in(&group.name)
@@ -231,7 +231,7 @@ fn write_below(root: &Path, join: &JoinFile, groups: &[Group]) -> anyhow::Result
         let mode = if path == files::KEY { 0o600 } else { 0o644 };
         let path = root.join(path.trim_start_matches('/'));
         system::write(&path, &text, mode, None)?;
-        say(format!("wrote {}", path.display()));
+        print_line(format!("wrote {}", path.display()));
     }
     Ok(())
 }
@@ -249,7 +249,7 @@ fn install(join: &JoinFile, of_groups: &[files::File]) -> anyhow::Result<()> {
         let path = files::configuration(&name);
         match files::with_endpoints(join, &text) {
             Some(text) => put(&(path, text))?,
-            None => say(format!(
+            None => print_line(format!(
                 "warning: dcs-endpoints in {path} was edited manually, so join no longer updates it"
             )),
         }
@@ -269,11 +269,11 @@ async fn report(
 ) -> anyhow::Result<()> {
     let absent =
         join.others()
-            .zip(etcd.survey().await)
-            .filter_map(|(machine, answer)| match answer {
-                Answer::Members(_) => None,
-                Answer::Closed => Some(machine.name.clone()),
-                Answer::Unknown(why) => Some(why),
+            .zip(etcd.query_member_lists().await)
+            .filter_map(|(machine, response)| match response {
+                PeerResponse::Members(_) => None,
+                PeerResponse::Closed => Some(machine.name.clone()),
+                PeerResponse::Unknown(why) => Some(why),
             });
     let absent = Vec::from_iter(absent);
     let is_complete = absent.is_empty();
@@ -286,25 +286,25 @@ async fn report(
         let (risks, notes) = compare::settings(services).await;
         differences.extend(risks);
         if !differences.is_empty() {
-            differences.iter().for_each(say);
+            differences.iter().for_each(print_line);
         } else if is_ahead {
-            say(
+            print_line(
                 "This machine is set up for the new VIP, and waits for the others to join with their new files.",
             );
         } else if services.can_be_ready() {
-            say(
+            print_line(
                 "this machine is set up, and etcd runs on the others; checking that failover is ready",
             );
-            say(verdict(join).await);
+            print_line(verdict(join).await);
         } else {
-            say(
+            print_line(
                 "all machines have joined; a group was not started on this machine (see the note above)",
             );
         }
         compare::groups(join, etcd, services).await;
-        notes.iter().for_each(say);
+        notes.iter().for_each(print_line);
     } else {
-        say(format!(
+        print_line(format!(
             "This machine is set up, and waits for {} to join.",
             absent.join(" and ")
         ));

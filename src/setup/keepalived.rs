@@ -20,15 +20,15 @@ use anyhow::{Context, anyhow, bail, ensure};
 
 use self::directive::Directive;
 use self::notes::Note;
-pub(super) use self::notes::{Difference, apart};
-use self::parser::{Files, Host, MOST_BYTES};
+pub(super) use self::notes::{Difference, split_differences};
+use self::parser::{Files, Host, MAX_BYTES};
 use self::scripts::Inspect;
 use super::group::{Group, heartbeat_port};
 use crate::config::{self, Flags, Problem, Sources};
 use crate::health::script;
 
 /// The maximum number of directory entries examined while expanding all `include` patterns.
-const MOST_NAMES: usize = 20_000;
+const MAX_NAMES: usize = 20_000;
 
 /// The result of converting a `keepalived.conf`: the groups, and notes for the operator.
 pub(super) struct Import {
@@ -59,7 +59,7 @@ pub(super) fn stop_scripts(path: &Path) -> Vec<String> {
     translation::groups(&root, &|_| Vec::new(), &|_, _| {});
     let (mut notes, _) = root.report();
     notes.retain(|note| note.difference == Some(Difference::Stop));
-    notes.into_iter().map(|note| note.place).collect()
+    notes.into_iter().map(|note| note.location).collect()
 }
 
 fn host_name() -> String {
@@ -134,7 +134,7 @@ impl Import {
         if let Some(name) = only.filter(|name| !names.contains(name)) {
             bail!("there is no group {name:?}; the file has: {all}");
         }
-        let (changes, rest) = apart(&self.notes);
+        let (changes, rest) = split_differences(&self.notes);
         let mut text = String::new();
         if !changes.is_empty() {
             text += "# READ THIS FIRST. Differences from keepalived:\n";
@@ -165,7 +165,7 @@ impl Import {
         if !rest.is_empty() {
             text += "\n# Other notes:\n";
             text.extend(rest.iter().map(|note| match note.difference {
-                Some(_) => format!("# {}: see the top of this file\n", note.place),
+                Some(_) => format!("# {}: see the top of this file\n", note.location),
                 None => format!("# {note}\n"),
             }));
         }
@@ -174,7 +174,7 @@ impl Import {
 }
 
 fn translate(path: &Path, root: &Directive, inspect: Inspect<'_>) -> anyhow::Result<Import> {
-    let groups = translation::groups(root, &objections, inspect);
+    let groups = translation::groups(root, &config_problems, inspect);
     let (notes, mut problems) = root.report();
     if problems.is_empty() && groups.is_empty() {
         problems.push("the file has no `vrrp_instance`, so there is no VIP to import".to_owned());
@@ -189,7 +189,7 @@ fn translate(path: &Path, root: &Directive, inspect: Inspect<'_>) -> anyhow::Res
 
 /// Returns the errors that `check-config` would report for `group`, assuming that its interfaces
 /// exist.
-fn objections(group: &Group) -> Vec<String> {
+fn config_problems(group: &Group) -> Vec<String> {
     let file = group.file(&[("dcs-type", "consul".into())], &[]);
     let read = |_: &Path| Ok(file.clone().into());
     let loaded = config::load(&Flags::for_file("/vip.yml"), &Sources::of_files(&read));
@@ -207,13 +207,13 @@ impl Files for Disk {
         if !fs::metadata(path)?.is_file() {
             return Err(io::Error::other("not a regular file"));
         }
-        vip_base::file::read_start(&File::open(path)?, MOST_BYTES + 1)
+        vip_base::file::read_start(&File::open(path)?, MAX_BYTES + 1)
     }
 
     // Walk the directories manually, because the `glob` crate's traversal cannot be stopped in a
     // symlink loop.
-    fn find(&mut self, folder: &Path, pattern: &str) -> io::Result<Vec<PathBuf>> {
-        let mut found = vec![folder.to_owned()];
+    fn find(&mut self, directory: &Path, pattern: &str) -> io::Result<Vec<PathBuf>> {
+        let mut found = vec![directory.to_owned()];
         for part in Path::new(pattern).iter().map(|part| part.to_string_lossy()) {
             if !part.contains(['*', '?', '[']) {
                 found.iter_mut().for_each(|path| path.push(&*part));
@@ -221,8 +221,8 @@ impl Files for Disk {
             }
             let pattern =
                 glob::Pattern::new(&part.replace("[^", "[!")).map_err(io::Error::other)?;
-            for folder in std::mem::take(&mut found) {
-                let entries = match fs::read_dir(folder.join(".")) {
+            for directory in std::mem::take(&mut found) {
+                let entries = match fs::read_dir(directory.join(".")) {
                     Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                         return Err(error);
                     }
@@ -230,13 +230,13 @@ impl Files for Disk {
                 };
                 for entry in entries {
                     self.names += 1;
-                    if self.names > MOST_NAMES {
+                    if self.names > MAX_NAMES {
                         return Err(io::Error::other("there are too many files to search"));
                     }
                     let name = entry?.file_name();
                     let text = name.to_string_lossy();
                     if pattern.matches(&text) && (part.starts_with('.') || !text.starts_with('.')) {
-                        found.push(folder.join(name));
+                        found.push(directory.join(name));
                     }
                 }
             }

@@ -8,10 +8,10 @@ use anyhow::{anyhow, ensure};
 use vip_store::admin::Admin;
 use vip_store::text::shell_word;
 
-use super::certificates::Holder;
+use super::certificates::Subject;
 use super::files::{self, ETCD};
 use super::retry::retry_briefly;
-use super::say;
+use super::print_line;
 use super::system::{self, systemctl};
 use crate::daemon::store;
 use crate::system::unit::{DAEMONS, Unit, show};
@@ -21,7 +21,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     let groups = Vec::from_iter(system::installed_groups().into_keys());
-    let further_host = system::holder()
+    let added_host = system::certificate_subject()
         .ok()
         .filter(|_| !Path::new(files::SETTINGS).exists() && !system::has_data());
     // Stop the daemons before etcd, so that they can still hand over.
@@ -29,7 +29,7 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
         groups
             .iter()
             .map(|group| files::unit(group))
-            .chain(further_host.is_none().then(|| ETCD.to_owned())),
+            .chain(added_host.is_none().then(|| ETCD.to_owned())),
     );
     let of_groups = groups.iter().flat_map(|group| {
         [
@@ -41,7 +41,7 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     let of_etcd = [
         files::FIRST_START,
         files::DATA,
-        files::FOLDER,
+        files::DIRECTORY,
         files::DROP_IN,
         files::USER,
     ];
@@ -51,16 +51,16 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
             .filter(|path| Path::new(path).exists()),
     );
     if paths.is_empty() {
-        say("this machine has not joined a site");
+        print_line("this machine has not joined a site");
         return Ok(());
     }
-    let price = match further_host {
+    let consequence = match added_host {
         Some(_) => "The other machines continue without this host.",
         None => "Once half of the machines have left or are down, the VIP goes down.",
     };
     ensure!(
         is_forced && nix::unistd::geteuid().is_root(),
-        "this would stop {}, and delete\n  {}\n{price} To proceed, run: sudo vip-elector leave --force",
+        "this would stop {}, and delete\n  {}\n{consequence} To proceed, run: sudo vip-elector leave --force",
         units.join(" and "),
         paths.join("\n  ")
     );
@@ -68,10 +68,10 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     for unit in &units {
         systemctl(&["disable", "--now", unit])?;
     }
-    if let Some(Holder { name, .. }) = &further_host
+    if let Some(Subject { name, .. }) = &added_host
         && let Err(why) = retire(&groups).await
     {
-        say(format!(
+        print_line(format!(
             "warning: cannot notify the other machines that this host is leaving: {why:#}\nif \
              they report this host as missing, run on one of them: sudo vip-elector retire {}",
             shell_word(name)
@@ -79,20 +79,20 @@ pub(super) async fn run(is_forced: bool) -> anyhow::Result<()> {
     }
     system::unmute(|_| true).await?;
     if let Err(why) = delete_fence() {
-        say(format!(
+        print_line(format!(
             "warning: cannot delete vip-elector's nftables tables, so they remain until the next reboot: {why:#}"
         ));
     }
     if nix::unistd::User::from_name(ETCD)?.is_some()
         && let Err(why) = system::run("userdel", &[ETCD])
     {
-        say(format!("warning: cannot delete the user {ETCD}: {why:#}"));
+        print_line(format!("warning: cannot delete the user {ETCD}: {why:#}"));
     }
     // Whether `userdel` also deletes the user's group depends on `login.defs`.
     if nix::unistd::Group::from_name(ETCD)?.is_some()
         && let Err(why) = system::run("groupdel", &[ETCD])
     {
-        say(format!("warning: cannot delete the group {ETCD}: {why:#}"));
+        print_line(format!("warning: cannot delete the group {ETCD}: {why:#}"));
     }
     paths.iter().try_for_each(|path| system::remove(path))?;
     systemctl(&["daemon-reload"])?;
@@ -127,7 +127,7 @@ async fn retire(groups: &[String]) -> anyhow::Result<()> {
             };
             retry_briefly(async || forget().await.map_err(|failure| anyhow!(failure.message)))
                 .await?;
-            say(format!("{key}: {host} is retired"));
+            print_line(format!("{key}: {host} is retired"));
         }
     }
     Ok(())

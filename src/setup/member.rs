@@ -8,8 +8,8 @@ use super::membership::{self, Step};
 use super::retry::{retry, retry_briefly};
 use super::site::JoinFile;
 use super::system::{self, systemctl};
-use super::{fitness, say};
-use crate::private_etcd::local_trouble;
+use super::{member_preflight, print_line};
+use crate::private_etcd::local_problem;
 
 /// Waits briefly for a running etcd member to write its first data. An interrupted `join` may have
 /// only just started it.
@@ -35,10 +35,10 @@ pub(super) async fn check_cluster(
     );
     let mut last = Vec::new();
     let step = retry(
-        async || match membership::next(join, &etcd.survey().await, is_first_time) {
+        async || match membership::next(join, &etcd.query_member_lists().await, is_first_time) {
             Step::Wait(whom) => {
                 if last.len() != whom.len() {
-                    say(format!("waiting for {}", whom.join(", ")));
+                    print_line(format!("waiting for {}", whom.join(", ")));
                 }
                 last = whom;
                 bail!(
@@ -62,7 +62,7 @@ pub(super) async fn check_cluster(
         }
     }
     let is_added = !matches!(step, Step::Start(_));
-    if let Some(problem) = fitness::version(join, etcd, is_added).await {
+    if let Some(problem) = member_preflight::version(join, etcd, is_added).await {
         bail!(problem);
     }
     if is_added && let Err(why) = etcd.check_quorum().await {
@@ -85,10 +85,10 @@ pub(super) fn try_to_start() -> anyhow::Result<()> {
 
 /// Stops the etcd member and moves its data aside. The unit does not start etcd without data, so
 /// the member stays down.
-pub(super) fn stop_for_good() -> anyhow::Result<()> {
+pub(super) fn stop_and_set_data_aside() -> anyhow::Result<()> {
     systemctl(&["stop", ETCD])?;
     if let Some(path) = system::set_data_aside()? {
-        say(format!(
+        print_line(format!(
             "moved the old etcd data to {path}; you can delete it once the site is healthy"
         ));
     }
@@ -108,25 +108,25 @@ pub(super) async fn resume(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<(
         Ok(())
     });
     if let Err(why) = works.await {
-        let cause = fitness::version(join, etcd, false)
+        let cause = member_preflight::version(join, etcd, false)
             .await
-            .or_else(local_trouble);
+            .or_else(local_problem);
         bail!(cause.unwrap_or_else(|| format!(
             "{}\nif etcd's data is damaged or was rolled back, run: sudo vip-elector join --repair",
-            silence(&why)
+            no_response_message(&why)
         )));
     }
-    say(format!("{ETCD} is running"));
+    print_line(format!("{ETCD} is running"));
     Ok(())
 }
 
 /// Starts this machine as a new etcd member. Any remaining old data is moved aside.
-pub(super) async fn start_anew(
+pub(super) async fn start_without_data(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<()> {
-    stop_for_good()?;
+    stop_and_set_data_aside()?;
     systemctl(&["enable", ETCD])?;
     // Retry, because a first start fails if the member list changes concurrently, as when all
     // machines join at once.
@@ -138,16 +138,16 @@ pub(super) async fn start_anew(
             }
             systemctl(&["restart", ETCD])?;
         }
-        let answer = etcd.members(&join.peer_url()).await.map(drop);
-        answer.map_err(|why| anyhow!(local_trouble().unwrap_or_else(|| silence(&why))))
+        let response = etcd.members(&join.peer_url()).await.map(drop);
+        response.map_err(|why| anyhow!(local_problem().unwrap_or_else(|| no_response_message(&why))))
     })
     .await?;
-    say(format!("{ETCD} is running"));
+    print_line(format!("{ETCD} is running"));
     Ok(())
 }
 
 /// Returns the error message for a local etcd member that does not respond.
-fn silence(error: &anyhow::Error) -> String {
+fn no_response_message(error: &anyhow::Error) -> String {
     format!(
         "no response from etcd on this machine ({}); see `journalctl -u {ETCD}`",
         error.root_cause()
@@ -162,14 +162,14 @@ async fn become_member(
     etcd: &Etcd<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<String> {
-    match membership::next(join, &etcd.survey().await, is_first_time) {
+    match membership::next(join, &etcd.query_member_lists().await, is_first_time) {
         Step::Start(settings) => return Ok(settings),
         Step::Wait(whom) => bail!("no response from {}", whom.join(", ")),
         Step::Remove(old) => {
             etcd.remove(&old)
                 .await
                 .context("removing the lost member from etcd")?;
-            say(format!(
+            print_line(format!(
                 "removed the old member {} from etcd, because its data is gone",
                 join.machine.name
             ));

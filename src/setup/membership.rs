@@ -23,7 +23,7 @@ pub(super) struct Member {
 
 /// The result of requesting the member list from another machine's etcd peer port.
 #[derive(Clone, Debug)]
-pub(super) enum Answer {
+pub(super) enum PeerResponse {
     Members(Vec<Member>),
     /// The connection was refused: the machine is up, but runs no etcd member.
     Closed,
@@ -49,19 +49,19 @@ impl Member {
     }
 }
 
-/// Returns the next step towards membership, given the other machines' `answers`. With
+/// Returns the next step towards membership, given the other machines' `responses`. With
 /// `is_first_time` (`--first-time`), the operator asserts that unreachable machines have never
 /// joined.
-pub(super) fn next(join: &JoinFile, answers: &[Answer], is_first_time: bool) -> Step {
+pub(super) fn next(join: &JoinFile, responses: &[PeerResponse], is_first_time: bool) -> Step {
     let (mut clusters, mut unknown) = (Vec::new(), Vec::new());
-    for (machine, answer) in join.others().zip(answers) {
-        match answer {
-            Answer::Members(all) if all.iter().any(Member::has_served) => clusters.push(all),
-            Answer::Unknown(why) if !is_first_time => unknown.push(why.clone()),
-            Answer::Members(_) | Answer::Closed if join.has_cluster && !is_first_time => {
+    for (machine, response) in join.others().zip(responses) {
+        match response {
+            PeerResponse::Members(all) if all.iter().any(Member::has_served) => clusters.push(all),
+            PeerResponse::Unknown(why) if !is_first_time => unknown.push(why.clone()),
+            PeerResponse::Members(_) | PeerResponse::Closed if join.has_cluster && !is_first_time => {
                 unknown.push(machine.name.clone())
             }
-            Answer::Members(_) | Answer::Closed | Answer::Unknown(_) => {}
+            PeerResponse::Members(_) | PeerResponse::Closed | PeerResponse::Unknown(_) => {}
         }
     }
     let Some(members) = clusters.first() else {
@@ -120,12 +120,12 @@ fn first_start(state: &str, members: impl Iterator<Item = String>) -> String {
 mod tests {
     use serde_json::json;
 
-    use super::Answer::{Closed, Members, Unknown};
+    use super::PeerResponse::{Closed, Members, Unknown};
     use super::*;
 
     /// Returns the next step for the first of three machines, given the responses of the other two.
-    fn step(answers: [Answer; 2], is_first_time: bool) -> Step {
-        next(&first_file(), &answers, is_first_time)
+    fn step(responses: [PeerResponse; 2], is_first_time: bool) -> Step {
+        next(&first_file(), &responses, is_first_time)
     }
 
     fn first_file() -> JoinFile {
@@ -161,7 +161,7 @@ mod tests {
         }
     }
 
-    fn cluster_with(own: Member) -> Answer {
+    fn cluster_with(own: Member) -> PeerResponse {
         Members(vec![own, member(2, "m2", true)])
     }
 

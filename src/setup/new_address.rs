@@ -9,11 +9,11 @@ use std::net::IpAddr;
 use anyhow::{bail, ensure};
 
 use super::etcd::Etcd;
-use super::marks::GroupKeys;
-use super::pending::Pending;
+use super::tombstones::GroupKeys;
+use super::vip_changes::Pending;
 use super::progress::Progress;
 use super::retry::retry;
-use super::say;
+use super::print_line;
 use super::site::JoinFile;
 use crate::status::verdict::Kind;
 
@@ -40,7 +40,7 @@ pub(super) async fn wait_for_standby(
         let ahead = Vec::from_iter(standbys.filter(|host| !progress.is_behind(host, position)));
         let is_free = !ahead.is_empty() && until_free(etcd, group, address, &ahead).await?;
         if !is_free {
-            say(format!(
+            print_line(format!(
                 "warning: this host is the leader of {group}, and no standby is ready for \
                  {address}. The new VIP will be down for about 10 s while this host checks that \
                  no other machine uses it; to avoid that, run join on a standby first"
@@ -58,7 +58,7 @@ async fn until_free(
     address: IpAddr,
     standbys: &[&str],
 ) -> anyhow::Result<bool> {
-    say(format!(
+    print_line(format!(
         "waiting for {} to check that no other machine uses {address}",
         standbys.join(" or ")
     ));
@@ -69,7 +69,7 @@ async fn until_free(
             .iter()
             .find_map(|host| keys.reason(host, Kind::NewAddress));
         let is_ready = |host: &&str| {
-            keys.stands_with(host, address) && keys.reason(host, Kind::NewAddress).is_none()
+            keys.is_candidate_with(host, address) && keys.reason(host, Kind::NewAddress).is_none()
         };
         ensure!(standbys.iter().any(is_ready) || !keys.is_new(address));
         Ok(())

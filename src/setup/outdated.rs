@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::etcd::Etcd;
 use super::group::Group;
-use super::marks::{self, GroupKeys};
+use super::tombstones::{self, GroupKeys};
 use super::progress::Progress;
 use super::retry::retry_briefly;
 use super::site::JoinFile;
@@ -52,7 +52,7 @@ pub(super) async fn find(
     let progress = Progress::read(join, etcd).await;
     missing.retain(|group| {
         progress
-            .taken_back()
+            .reverted_changes()
             .iter()
             .all(|change| change.group != group.name)
     });
@@ -106,7 +106,7 @@ fn in_store(
     let is_returning = |address| {
         changes
             .clone()
-            .any(|(_, change)| change.given_up().contains(address))
+            .any(|(_, change)| change.removed_vips().contains(address))
     };
     if let Some(removed) = own
         .iter()
@@ -114,7 +114,7 @@ fn in_store(
     {
         return Some(format!("{removed} was removed from the group"));
     }
-    let is_under_way = changes.clone().any(|(position, change)| {
+    let is_in_progress = changes.clone().any(|(position, change)| {
         let mut hosts = change.hosts.iter();
         hosts.any(|host| {
             join.neighbours().any(|machine| machine.name == *host)
@@ -123,9 +123,9 @@ fn in_store(
     });
     // If the group's name is being reused, ignore the last leader's VIPs, which belonged to the
     // removed group.
-    let mut theirs = keys.named_addresses(marks::last_removal(join, &group.name).is_none());
+    let mut theirs = keys.named_addresses(tombstones::last_removal(join, &group.name).is_none());
     theirs.retain(|address| own.contains(address) || !keys.is_removed(*address));
-    let has_changed = !theirs.is_empty() && theirs != own && !is_under_way;
+    let has_changed = !theirs.is_empty() && theirs != own && !is_in_progress;
     // Without shared files, the operator repeats manual edits in the file that `join` installs,
     // and must not copy another host's file. The `.join` file does not show that a site has been
     // converted to shared files, nor do the VIP records, which hosts write on any site.

@@ -14,12 +14,12 @@ use super::change::Change;
 use super::etcd::{Etcd, Hosts};
 use super::retry::retry_briefly;
 use super::site::{JoinFile, Machine};
-use super::{files, marks, say, system};
+use super::{files, tombstones, print_line, system};
 
 /// The etcd key prefix under which each machine records the VIP changes that it has applied.
-const FOLDER: &str = "vip-elector-changes";
+const PREFIX: &str = "vip-elector-changes";
 
-const ASK_STATUS: &str =
+const STATUS_ADVICE: &str =
     "run `sudo vip-elector status` on another machine, follow its advice, then rerun this command";
 
 pub(super) struct Progress<'a> {
@@ -42,9 +42,9 @@ impl<'a> Progress<'a> {
         // Skip the read if the etcd cluster has not formed yet, since it would only time out.
         let made = match etcd.served().await.is_empty() {
             true => BTreeMap::new(),
-            false => etcd.values(FOLDER).await.unwrap_or_else(|why| {
+            false => etcd.values(PREFIX).await.unwrap_or_else(|why| {
                 if !join.site.changes.is_empty() {
-                    say(format!("warning: cannot compare this .join file with the changes that the other machines have applied ({why}); rerun this command when etcd works"));
+                    print_line(format!("warning: cannot compare this .join file with the changes that the other machines have applied ({why}); rerun this command when etcd works"));
                 }
                 BTreeMap::new()
             }),
@@ -77,11 +77,11 @@ impl<'a> Progress<'a> {
 
     /// Returns whether another host may legitimately have the VIP that the change at index
     /// `position` introduces. That is so if the host has applied this change, or has not yet
-    /// applied the earlier one (`given_up_at`) that removed the same VIP.
-    pub(super) fn expects(&self, position: usize, given_up_at: Option<usize>) -> bool {
+    /// applied the earlier one (`removed_at`) that removed the same VIP.
+    pub(super) fn expects(&self, position: usize, removed_at: Option<usize>) -> bool {
         let mut hosts = self.join.neighbours().filter(|other| !other.is_witness);
         hosts.any(|Machine { name, .. }| {
-            self.has_made(name, position) || given_up_at.is_some_and(|at| !self.has_made(name, at))
+            self.has_made(name, position) || removed_at.is_some_and(|at| !self.has_made(name, at))
         })
     }
 
@@ -130,7 +130,7 @@ impl<'a> Progress<'a> {
 
     /// Returns the changes that a previous machine with this name had applied, but that are not in
     /// the `.join` file.
-    pub(super) fn taken_back(&self) -> &[Change] {
+    pub(super) fn reverted_changes(&self) -> &[Change] {
         let made = self.made.get(&self.join.machine.name);
         let made = made.map_or(&[][..], Vec::as_slice);
         let pairs = made.iter().zip(&self.join.site.changes);
@@ -154,7 +154,7 @@ impl<'a> Progress<'a> {
 
 /// Checks a new machine's `.join` file against etcd, and resets the record left by a previous
 /// machine with the same name. That machine may have applied changes that this file lacks.
-pub(super) async fn start_anew(
+pub(super) async fn reset_for_new_machine(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     needs_quorum: bool,
@@ -164,23 +164,23 @@ pub(super) async fn start_anew(
     if !needs_quorum && (etcd.served().await.is_empty() || etcd.check_quorum().await.is_err()) {
         return Ok(());
     }
-    let made = retry_briefly(async || etcd.values(FOLDER).await)
+    let made = retry_briefly(async || etcd.values(PREFIX).await)
         .await
         .map_err(|why| {
-            anyhow!("cannot read the other machines' VIP changes from etcd ({why}); {ASK_STATUS}")
+            anyhow!("cannot read the other machines' VIP changes from etcd ({why}); {STATUS_ADVICE}")
         })?;
     let (progress, name) = (Progress { join, made }, &join.machine.name);
     progress.check_file(true)?;
     if progress.made.get(name).is_some_and(|made| !made.is_empty()) {
-        let taking_back = async {
+        let reverting = async {
             if !join.machine.is_witness {
-                marks::take_back(etcd, progress.taken_back()).await?;
+                tombstones::revert_changes(etcd, progress.reverted_changes()).await?;
             }
             retry_briefly(async || etcd.put(&key(join), "[]").await).await
         };
-        taking_back.await.map_err(|why| {
+        reverting.await.map_err(|why| {
             anyhow!(
-                "cannot remove the VIP changes of the previous {name} from etcd ({why}); {ASK_STATUS}"
+                "cannot remove the VIP changes of the previous {name} from etcd ({why}); {STATUS_ADVICE}"
             )
         })?;
     }
@@ -188,7 +188,7 @@ pub(super) async fn start_anew(
 }
 
 fn key(join: &JoinFile) -> String {
-    format!("{FOLDER}/{}", join.machine.name)
+    format!("{PREFIX}/{}", join.machine.name)
 }
 
 /// Records in etcd that this machine's daemons now run with all VIP changes applied.
@@ -204,7 +204,7 @@ pub(super) async fn publish(join: &JoinFile, etcd: &Etcd<'_>, is_left_off: impl 
     }
     let (_, made) = files::changes(changes);
     if let Err(why) = retry_briefly(async || etcd.put(&key(join), &made).await).await {
-        say(format!(
+        print_line(format!(
             "warning: cannot record in etcd that this machine has applied all changes ({why}); rerun this command when etcd works"
         ));
     }

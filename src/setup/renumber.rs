@@ -11,18 +11,18 @@ use std::net::IpAddr;
 
 use anyhow::{Context, anyhow, ensure};
 
-use super::certificates::Holder;
+use super::certificates::Subject;
 use super::etcd::{Etcd, cause};
 use super::files::{self, SETTINGS};
 use super::retry::retry_briefly;
 use super::site::JoinFile;
 use super::system::{self, systemctl};
-use super::{edit, fitness, repair, say, try_again};
+use super::{edit, member_preflight, repair, print_line, with_rerun_advice};
 
 /// Returns this machine's previous IP address if the `.join` file renumbers it, that is, if the
 /// file has the same name and site as the installed certificate but another address.
 pub(super) fn old_address(join: &JoinFile) -> Option<IpAddr> {
-    let (old, new) = (system::holder().ok()?, Holder::of(&join.certificate).ok()?);
+    let (old, new) = (system::certificate_subject().ok()?, Subject::of(&join.certificate).ok()?);
     old.address
         .filter(|_| old != new && (&old.name, &old.site) == (&new.name, &new.site))
 }
@@ -70,8 +70,8 @@ pub(super) async fn leave_address(
             .context("nothing was changed")?;
         repair::set_member_aside(join, etcd).await?;
     }
-    rewrite(join, old).map_err(try_again)?;
-    say(format!(
+    rewrite(join, old).map_err(with_rerun_advice)?;
+    print_line(format!(
         "changing the IP address of {} from {old} to {}",
         join.machine.name, join.machine.address
     ));
@@ -107,9 +107,9 @@ async fn check(join: &JoinFile, etcd: &Etcd<'_>, old: IpAddr) -> anyhow::Result<
         "another machine still runs {} at {old}; if this machine is a clone, power off the original first",
         join.machine.name
     );
-    let problem = fitness::version(join, etcd, true)
+    let problem = member_preflight::version(join, etcd, true)
         .await
-        .or_else(fitness::disk);
+        .or_else(member_preflight::disk);
     problem.map_or(Ok(()), |problem| Err(anyhow::Error::msg(problem)))
 }
 

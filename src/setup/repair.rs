@@ -7,9 +7,9 @@
 //!   added again under a new ID.
 //! - **The cluster works without the member.** It is removed only after the others have committed a
 //!   write while it was stopped. Their raft leader then has everything that was ever committed.
-//!   [`proof`] explains why they must be the original cluster.
+//!   [`write_test`] explains why they must be the original cluster.
 //! - **The quorum is preserved.** A working member is left alone. A broken one is stopped only
-//!   while a majority works without it, and on one machine at a time ([`turn`]). Removing a stopped
+//!   while a majority works without it, and on one machine at a time ([`repair_lock`]). Removing a stopped
 //!   member costs no vote, and etcd adds a member only while all others run. The exception is a
 //!   member that etcd itself reports as corrupt: it is stopped and its data moved aside at once,
 //!   because until then no member serves requests.
@@ -20,20 +20,20 @@
 
 mod alarms;
 mod installed;
-mod proof;
-mod turn;
+mod write_test;
+mod repair_lock;
 
 use anyhow::{Context, anyhow, bail, ensure};
 
-use self::proof::Proof;
+use self::write_test::QuorumCheck;
 use super::etcd::Etcd;
 use super::files::ETCD;
-use super::membership::{Answer, Member};
+use super::membership::{PeerResponse, Member};
 use super::retry::{retry, retry_briefly};
 use super::site::JoinFile;
 use super::system::{self, systemctl};
 use super::verdict::verdict;
-use super::{fitness, member, refuse, say, try_again};
+use super::{member_preflight, member, refuse, print_line, with_rerun_advice};
 
 pub(super) async fn run() -> anyhow::Result<()> {
     ensure!(
@@ -43,19 +43,19 @@ pub(super) async fn run() -> anyhow::Result<()> {
     let _lock = system::lock()?;
     let (join, members) = installed::read().await.context("nothing was changed")?;
     let etcd = Etcd::new(&join)?;
-    refuse(fitness::version(&join, &etcd, false).await.as_slice())?;
+    refuse(member_preflight::version(&join, &etcd, false).await.as_slice())?;
     // Try to start the member first: it may merely be stopped, for example by an interrupted
     // repair.
     if system::has_data() {
         member::try_to_start()?;
     }
-    say("checking etcd on all machines");
+    print_line("checking etcd on all machines");
     let alarms = retry_briefly(async || alarms::list(&etcd).await)
         .await
         .map_err(no_quorum)?;
     let is_corrupt = alarms::is_corrupt_here(&join, &members, &alarms)?;
     if !is_corrupt {
-        alarms::make_room(&join, &etcd, &alarms).await?;
+        alarms::reclaim_space(&join, &etcd, &alarms).await?;
     }
     if !is_corrupt
         && system::has_data()
@@ -63,40 +63,40 @@ pub(super) async fn run() -> anyhow::Result<()> {
             .await
             .is_ok()
     {
-        say("etcd works on this machine; its data was kept");
+        print_line("etcd works on this machine; its data was kept");
     } else {
-        let problems = [fitness::disk(), fitness::version(&join, &etcd, true).await];
+        let problems = [member_preflight::disk(), member_preflight::version(&join, &etcd, true).await];
         refuse(&Vec::from_iter(problems.into_iter().flatten()))?;
         if is_corrupt {
             alarms::end_corruption(&etcd, &alarms).await?;
         }
-        turn::take(&join, &etcd).await?;
+        repair_lock::acquire(&join, &etcd).await?;
         let replaced = replace(&join, &etcd).await;
-        turn::give_back(&join, &etcd).await;
+        repair_lock::release(&join, &etcd).await;
         replaced?;
-        say("etcd works on this machine again, with data copied from the other members");
+        print_line("etcd works on this machine again, with data copied from the other members");
     }
-    say(verdict(&join).await);
+    print_line(verdict(&join).await);
     Ok(())
 }
 
 async fn works(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
-    Proof::ask(join, etcd).await?.with_this_machine()
+    QuorumCheck::run(join, etcd).await?.with_this_machine()
 }
 
 /// Stops the etcd member and moves its data aside, after verifying that the cluster works without
 /// it. It is not removed from the member list.
 pub(super) async fn set_member_aside(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
-    turn::take(join, etcd).await?;
+    repair_lock::acquire(join, etcd).await?;
     let stopped = stop(join, etcd).await;
-    turn::give_back(join, etcd).await;
-    stopped.and_then(|_| member::stop_for_good())
+    repair_lock::release(join, etcd).await;
+    stopped.and_then(|_| member::stop_and_set_data_aside())
 }
 
 /// Stops the etcd member, verifying both before and after that a majority commits writes without
 /// it. Returns the site reduced to the machines of that majority.
 async fn stop(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<JoinFile> {
-    let prove = async || Proof::ask(join, etcd).await?.without_this_machine();
+    let prove = async || QuorumCheck::run(join, etcd).await?.without_this_machine();
     retry_briefly(prove).await.map_err(no_quorum)?;
     systemctl(&["stop", ETCD])?;
     let proven = retry_briefly(prove).await;
@@ -111,18 +111,18 @@ async fn replace(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
     let replaced = async {
         let majority = Etcd::new(&proven)?;
         retry(async || remove(&proven, &majority).await).await?;
-        member::start_anew(&proven, &majority, false).await?;
+        member::start_without_data(&proven, &majority, false).await?;
         retry(async || works(join, etcd).await).await
     };
-    replaced.await.map_err(try_again)
+    replaced.await.map_err(with_rerun_advice)
 }
 
 /// Removes the etcd member at this machine's address, and succeeds only once no machine lists it
 /// any more. Even a member that never served clients must be removed, since it may have voted.
 async fn remove(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
     let is_here = |member: &&Member| member.peer_urls.contains(&join.peer_url());
-    for (machine, answer) in join.others().zip(etcd.survey().await) {
-        let Answer::Members(members) = answer else {
+    for (machine, response) in join.others().zip(etcd.query_member_lists().await) {
+        let PeerResponse::Members(members) = response else {
             bail!(
                 "no response from {} on TCP port {}",
                 machine.name,
@@ -133,7 +133,7 @@ async fn remove(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
             etcd.remove(old)
                 .await
                 .context("removing this machine's member from etcd")?;
-            say(format!(
+            print_line(format!(
                 "removed the old member {} from etcd",
                 join.machine.name
             ));

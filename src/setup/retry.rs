@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(30);
 /// The shorter retry timeout, for operations whose failure is an expected outcome.
 const BRIEF_LIMIT: Duration = Duration::from_secs(8);
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Retries `attempt` for up to `WAIT_LIMIT`. Returns the first success, or the last error.
 pub(super) async fn retry<T>(attempt: impl AsyncFnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
@@ -28,7 +28,7 @@ async fn within<T>(
     let deadline = Instant::now() + limit;
     loop {
         match attempt().await {
-            Err(_) if Instant::now() < deadline => sleep(PAUSE).await,
+            Err(_) if Instant::now() < deadline => sleep(RETRY_INTERVAL).await,
             result => return result,
         }
     }

@@ -10,24 +10,24 @@ use std::path::Path;
 use super::etcd::Etcd;
 use super::files::{self, STARTED};
 use super::membership::Member;
-use super::pending::Pending;
+use super::vip_changes::Pending;
 use super::retry::retry_briefly;
 use super::site::JoinFile;
 use super::system::{self, systemctl};
-use super::{outdated, say};
+use super::{outdated, print_line};
 use crate::system::unit::Unit;
 
 pub(super) struct Services {
     started: BTreeSet<String>,
     /// The groups that `join` does not start, each with a message that explains why and how to
     /// enable it again.
-    left_off: BTreeMap<String, String>,
+    skipped: BTreeMap<String, String>,
 }
 
 /// Returns whether an earlier `join` on this machine got as far as its last step, starting the
 /// daemons.
 pub(super) fn has_started_any() -> bool {
-    noted(STARTED).is_some_and(|started| !started.is_empty())
+    read_started(STARTED).is_some_and(|started| !started.is_empty())
         || Path::new(files::CERTIFICATE).exists()
             && system::installed_groups()
                 .keys()
@@ -41,7 +41,7 @@ impl Services {
         let installed = pending.installed_afterwards();
         let outdated = outdated::find(join, etcd, &installed).await;
         let listed = BTreeSet::from_iter(join.machine.groups.iter().map(|group| &group.name));
-        let (mut started, is_guess) = match noted(STARTED) {
+        let (mut started, is_guess) = match read_started(STARTED) {
             Some(started) => (started, false),
             None if is_new_machine && !Path::new(files::CERTIFICATE).exists() => {
                 (BTreeSet::new(), false)
@@ -49,7 +49,7 @@ impl Services {
             None => started_by_earlier_version(join, etcd).await,
         };
         started.retain(|name| !pending.removes(name));
-        let mut left_off = BTreeMap::new();
+        let mut skipped = BTreeMap::new();
         for &name in &BTreeSet::from_iter(installed.keys().chain(listed.iter().copied())) {
             let unit = files::unit(name);
             let is_masked =
@@ -63,7 +63,7 @@ impl Services {
                      still in use and has no other config file here, copy your {name}.yml to \
                      {file}, and run `sudo systemctl enable --now {unit}`"
                 );
-                left_off.insert(name.clone(), sentence);
+                skipped.insert(name.clone(), sentence);
                 continue;
             }
             // The first `join` also starts shared config files that the operator has copied here,
@@ -104,19 +104,19 @@ impl Services {
                 "join does not start the group {name} here, because {why}. To start the group, \
                  check that no other server uses its VIP, then run `{commands}`{then}{still}"
             );
-            left_off.insert(name.clone(), sentence);
+            skipped.insert(name.clone(), sentence);
         }
-        Self { started, left_off }
+        Self { started, skipped }
     }
 
-    pub(super) fn is_left_off(&self, group: &str) -> bool {
-        self.left_off.contains_key(group)
+    pub(super) fn is_skipped(&self, group: &str) -> bool {
+        self.skipped.contains_key(group)
     }
 
     /// Returns whether this `join` will start `group` on this machine for the first time, provided
     /// that it has a config file.
-    pub(super) fn starts_anew(&self, group: &str) -> bool {
-        !self.started.contains(group) && !self.is_left_off(group)
+    pub(super) fn is_first_start(&self, group: &str) -> bool {
+        !self.started.contains(group) && !self.is_skipped(group)
     }
 
     /// Returns whether the failover verdict can become `ready`. It cannot if a group that `join`
@@ -124,20 +124,20 @@ impl Services {
     /// too.
     pub(super) fn can_be_ready(&self) -> bool {
         let installed = system::installed_groups();
-        let counts =
+        let is_relevant =
             |name: &String| installed.contains_key(name) || system::is_active(&files::unit(name));
-        !installed.is_empty() && !self.left_off.keys().any(counts)
+        !installed.is_empty() && !self.skipped.keys().any(is_relevant)
     }
 
-    pub(super) fn name_those_left_off(&self) {
-        for sentence in self.left_off.values() {
-            say(format!("note: {}", vip_store::text::printable(sentence)));
+    pub(super) fn report_skipped(&self) {
+        for sentence in self.skipped.values() {
+            print_line(format!("note: {}", vip_store::text::printable(sentence)));
         }
     }
 
     /// Writes the list of started groups. It must exist before any other file is installed, or an
     /// interrupted `join` would look like an installation by 0.5 or earlier, which kept no list.
-    pub(super) fn note(&self) -> anyhow::Result<()> {
+    pub(super) fn record_started(&self) -> anyhow::Result<()> {
         let lines = String::from_iter(self.started.iter().map(|name| format!("{name}\n")));
         system::write(STARTED.as_ref(), &lines, 0o644, None)
     }
@@ -154,27 +154,27 @@ impl Services {
         };
         names.sort_by_key(|name| last_change(name).unwrap_or(usize::MAX));
         for name in names {
-            let (unit, is_left_off) = (files::unit(&name), self.is_left_off(&name));
-            if !is_left_off {
+            let (unit, is_skipped) = (files::unit(&name), self.is_skipped(&name));
+            if !is_skipped {
                 systemctl(&["enable", &unit])?;
             }
             if self.started.insert(name) {
-                self.note()?;
+                self.record_started()?;
             }
-            if is_left_off {
+            if is_skipped {
                 // Reload the daemon if it still runs, so that it gets the new etcd endpoints. For a
                 // stopped one, this fails harmlessly and starts nothing.
                 let _ = systemctl(&["reload", &unit]);
             } else {
                 systemctl(&["reload-or-restart", &unit])?;
-                say(format!("{unit} is running"));
+                print_line(format!("{unit} is running"));
             }
         }
         Ok(())
     }
 }
 
-fn noted(path: &str) -> Option<BTreeSet<String>> {
+fn read_started(path: &str) -> Option<BTreeSet<String>> {
     let text = system::read(path.as_ref()).ok()?;
     Some(text.split_whitespace().map(str::to_owned).collect())
 }
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn started_groups_file_from_0_6_is_readable() {
         let root = env!("CARGO_MANIFEST_DIR");
-        let started = super::noted(&format!("{root}/tests/released/d5fe8649/started"));
+        let started = super::read_started(&format!("{root}/tests/released/d5fe8649/started"));
         assert_eq!(started, Some(["vip".to_owned()].into()));
     }
 }

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use serde::{Deserialize, Serialize};
 
 use super::change::Change;
-use super::group::{Group, give_ports, is_name};
+use super::group::{Group, assign_ports, is_name};
 
 /// The format version of `ca/site.json` and `NAME.join`. Versions 1 and 2 can still be read; they
 /// have the same fields, except for `changes`.
@@ -18,11 +18,11 @@ pub(super) const ADDRESSES: &str = "addresses";
 
 /// The maximum number of etcd members, as recommended by etcd: each additional member slows down
 /// every write.
-const MOST_MACHINES: usize = 7;
-const MOST_FURTHER_HOSTS: usize = 25;
+const MAX_MACHINES: usize = 7;
+const MAX_ADDED_HOSTS: usize = 25;
 /// The maximum number of groups, which matches VRRP's limit on virtual routers. Each group runs as
 /// a separate process.
-const MOST_GROUPS: usize = 255;
+const MAX_GROUPS: usize = 255;
 
 /// The content of `ca/site.json`.
 #[derive(Clone, Serialize, Deserialize)]
@@ -108,11 +108,11 @@ impl Site {
         groups(self).filter(move |new| groups(before).all(|old| old.name != new.name))
     }
 
-    pub(super) fn give_ports(&mut self) {
+    pub(super) fn assign_ports(&mut self) {
         let changes = self.changes.clone();
         let removed = Vec::from_iter(changes.iter().filter_map(Change::removed_group));
         for machine in self.all_mut() {
-            give_ports(&mut machine.groups, &removed);
+            assign_ports(&mut machine.groups, &removed);
         }
     }
 
@@ -120,15 +120,15 @@ impl Site {
     /// other checks take quadratic time.
     pub(super) fn excess(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        if self.machines.len() > MOST_MACHINES {
-            problems.push(format!("at most {MOST_MACHINES} machines are allowed here, because each runs an etcd member; add more hosts later with `init --update` and --add-host"));
+        if self.machines.len() > MAX_MACHINES {
+            problems.push(format!("at most {MAX_MACHINES} machines are allowed here, because each runs an etcd member; add more hosts later with `init --update` and --add-host"));
         }
-        if self.further_hosts.len() > MOST_FURTHER_HOSTS {
+        if self.further_hosts.len() > MAX_ADDED_HOSTS {
             problems.push(format!(
-                "a site can have at most {MOST_FURTHER_HOSTS} hosts added with --add-host; set up a second site"
+                "a site can have at most {MAX_ADDED_HOSTS} hosts added with --add-host; set up a second site"
             ));
         }
-        if self.all().any(|machine| machine.groups.len() > MOST_GROUPS) {
+        if self.all().any(|machine| machine.groups.len() > MAX_GROUPS) {
             problems.push(too_many_groups());
         }
         problems
@@ -230,7 +230,7 @@ impl Machine {
 impl JoinFile {
     pub(super) fn problems(&self) -> Vec<String> {
         let (own, mut problems) = (&self.machine, self.site.excess());
-        problems.extend((own.groups.len() > MOST_GROUPS).then(too_many_groups));
+        problems.extend((own.groups.len() > MAX_GROUPS).then(too_many_groups));
         if !problems.is_empty() {
             return problems;
         }
@@ -278,5 +278,5 @@ impl JoinFile {
 }
 
 fn too_many_groups() -> String {
-    format!("a site can have at most {MOST_GROUPS} groups; put several VIPs in one group")
+    format!("a site can have at most {MAX_GROUPS} groups; put several VIPs in one group")
 }

@@ -13,11 +13,11 @@ use anyhow::{Context, anyhow, bail, ensure};
 use nix::sys::stat::{Mode, umask};
 use serde::de::DeserializeOwned;
 
-use super::certificates::Holder;
+use super::certificates::Subject;
 use super::files::{self, ETCD, File};
-use super::say;
+use super::print_line;
 use super::site::JoinFile;
-use crate::config::{self, Config, Flags, Sources, Stray, list_directory};
+use crate::config::{self, Config, Flags, Sources, DirectoryWarning, list_directory};
 use crate::operate;
 use crate::private_etcd::has_log;
 use crate::system::PATH;
@@ -56,12 +56,12 @@ pub(super) fn is_enabled(unit: &str) -> bool {
     systemctl(&["is-enabled", unit]).is_ok()
 }
 
-/// Removes the VIPs selected by `is_meant` from the nftables fence, if their daemons no longer run.
+/// Removes the VIPs selected by `is_selected` from the nftables fence, if their daemons no longer run.
 /// Only a daemon that was killed leaves VIPs there.
-pub(super) async fn unmute(is_meant: impl Fn(IpAddr) -> bool) -> anyhow::Result<()> {
+pub(super) async fn unmute(is_selected: impl Fn(IpAddr) -> bool) -> anyhow::Result<()> {
     // Ignore errors: if nftables cannot be queried, there is no fence to clean up.
     for leftover in leftovers::find().await.unwrap_or_default() {
-        if is_meant(leftover.address) {
+        if is_selected(leftover.address) {
             leftovers::remove(leftover.address)?;
         }
     }
@@ -126,8 +126,8 @@ pub(super) fn clear_runtime_files() -> anyhow::Result<()> {
 
 /// Returns the name, site and IP address under which this machine joined, from its installed
 /// certificate.
-pub(super) fn holder() -> anyhow::Result<Holder> {
-    Holder::of(&read(files::CERTIFICATE.as_ref())?)
+pub(super) fn certificate_subject() -> anyhow::Result<Subject> {
+    Subject::of(&read(files::CERTIFICATE.as_ref())?)
 }
 
 /// Returns the config file text of each installed group that uses the private etcd, by group name.
@@ -206,8 +206,8 @@ fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Co
             Some((_, text)) => Ok(text.clone().into()),
             None => vip_base::file::read(path),
         },
-        list: &|folder| match is_strict {
-            true => list_directory(folder),
+        list: &|directory| match is_strict {
+            true => list_directory(directory),
             false => Ok(Vec::new()),
         },
         interface_exists: &|name| !is_strict || nix::net::if_::if_nametoindex(name).is_ok(),
@@ -217,7 +217,7 @@ fn load_with(name: &str, written: &[File], is_strict: bool) -> anyhow::Result<Co
     let config = config::load(&Flags::for_file(files::configuration(name)), &sources)?;
     // Treat a conflicting file without a service as an error too, because `join` may be about to
     // enable services for both files.
-    if let Some(Stray::Copy(what)) = config.strays.first() {
+    if let Some(DirectoryWarning::Duplicate(what)) = config.directory_warnings.first() {
         anyhow::bail!("{what}");
     }
     Ok(config)
@@ -257,32 +257,32 @@ pub(super) fn put((path, text): &File) -> anyhow::Result<()> {
     } else {
         write(path.as_ref(), text, 0o644, None)?;
     }
-    say(format!("wrote {path}"));
+    print_line(format!("wrote {path}"));
     Ok(())
 }
 
 /// Removes a file or directory that `join` installed, if it exists.
 pub(super) fn remove(path: &str) -> anyhow::Result<()> {
-    let place = Path::new(path);
-    if !place.exists() {
+    let target = Path::new(path);
+    if !target.exists() {
         return Ok(());
     }
-    let removed = match place.is_dir() {
-        true => fs::remove_dir_all(place),
-        false => fs::remove_file(place),
+    let removed = match target.is_dir() {
+        true => fs::remove_dir_all(target),
+        false => fs::remove_file(target),
     };
     removed.with_context(|| format!("removing {path}"))?;
-    say(format!("removed {path}"));
-    if let Some(folder) = place
+    print_line(format!("removed {path}"));
+    if let Some(directory) = target
         .parent()
-        .filter(|folder| folder.starts_with("/etc/systemd") || folder.ends_with("local"))
+        .filter(|directory| directory.starts_with("/etc/systemd") || directory.ends_with("local"))
     {
         // Also remove the parent directory if it is now empty; otherwise this fails harmlessly.
-        let _ = fs::remove_dir(folder);
+        let _ = fs::remove_dir(directory);
     }
     if path == files::configuration("vip") {
-        write(place, include_str!("../../packaging/vip.yml"), 0o644, None)?;
-        say("restored the package's example vip.yml");
+        write(target, include_str!("../../packaging/vip.yml"), 0o644, None)?;
+        print_line("restored the package's example vip.yml");
     }
     Ok(())
 }
@@ -290,7 +290,7 @@ pub(super) fn remove(path: &str) -> anyhow::Result<()> {
 /// Replaces a file atomically, so that an interruption or power loss leaves either the old or the
 /// new content.
 pub(super) fn write(path: &Path, text: &str, mode: u32, group: Option<u32>) -> anyhow::Result<()> {
-    let (folder, new) = (
+    let (directory, new) = (
         path.parent().unwrap_or(path),
         path.with_extension("partial"),
     );
@@ -298,12 +298,12 @@ pub(super) fn write(path: &Path, text: &str, mode: u32, group: Option<u32>) -> a
     // umask is stricter.
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
     let _ = fs::remove_file(&new);
-    let written = fs::create_dir_all(folder).and_then(|()| {
+    let written = fs::create_dir_all(directory).and_then(|()| {
         let file = create_private(&new, text)?;
         fchown(&file, None, group)?;
         file.set_permissions(Permissions::from_mode(mode))?;
         fs::rename(&new, path)?;
-        fs::File::open(folder)?.sync_all()
+        fs::File::open(directory)?.sync_all()
     });
     written.with_context(|| format!("writing {}", path.display()))
 }

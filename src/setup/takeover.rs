@@ -14,23 +14,23 @@ use super::etcd::{Etcd, Hosts};
 use super::group::Group;
 use super::retry::retry;
 use super::site::JoinFile;
-use super::{checks, say, system};
+use super::{checks, print_line, system};
 use crate::status::reported::{Reported, Statement};
 
 /// A map from each group's name to the host on which keepalived holds its VIP.
-type Heirs = BTreeMap<String, String>;
+type SwitchoverTargets = BTreeMap<String, String>;
 
 /// Prints instructions for a host on which keepalived holds a VIP while other machines have yet to
 /// join.
 pub(super) fn ask_to_wait() {
     warn_of_stop_scripts();
-    say("Leave keepalived running here; the last `join` prints when to stop it.");
+    print_line("Leave keepalived running here; the last `join` prints when to stop it.");
 }
 
 fn warn_of_stop_scripts() {
     let scripts = checks::stop_scripts().join("\n  ");
     if !scripts.is_empty() {
-        say(format!(
+        print_line(format!(
             "FIRST remove these lines, or keepalived will run them when it stops, which may stop \
              your service:\n  {scripts}\nThen run: sudo systemctl reload keepalived\n"
         ));
@@ -45,49 +45,49 @@ pub(super) async fn prepare(
     etcd: &Etcd<'_>,
     held_here: &[&Group],
 ) -> anyhow::Result<bool> {
-    let heirs = match retry(async || heirs(join, etcd, held_here).await).await {
-        Ok(heirs) if !heirs.is_empty() => heirs,
+    let switchover_targets = match retry(async || switchover_targets(join, etcd, held_here).await).await {
+        Ok(switchover_targets) if !switchover_targets.is_empty() => switchover_targets,
         Err(why) if !held_here.is_empty() => {
-            say(format!("{why:#}"));
+            print_line(format!("{why:#}"));
             ask_to_wait();
             return Ok(true);
         }
         Ok(_) | Err(_) => return Ok(false),
     };
-    say("all machines have joined; preparing to take over from keepalived");
+    print_line("all machines have joined; preparing to take over from keepalived");
     let program = std::env::current_exe()?;
-    for (group, host) in &heirs {
+    for (group, host) in &switchover_targets {
         let arguments = ["switchover", host, "--daemon", &format!("vip/{group}")];
-        let asked = retry(async || system::run(&program.to_string_lossy(), &arguments)).await;
-        asked.map_err(|error| {
+        let result = retry(async || system::run(&program.to_string_lossy(), &arguments)).await;
+        result.map_err(|error| {
             anyhow!("{error:#}\nleave keepalived running, fix the problem, then rerun join")
         })?;
     }
-    for host in BTreeSet::from_iter(heirs.values()) {
-        let place = if *host == join.machine.name {
+    for host in BTreeSet::from_iter(switchover_targets.values()) {
+        let location = if *host == join.machine.name {
             warn_of_stop_scripts();
             "here".to_owned()
         } else {
-            say(format!(
+            print_line(format!(
                 "If `join` on {host} listed lines to remove from keepalived.conf, remove them FIRST."
             ));
             format!("on {host}")
         };
-        say(format!(
+        print_line(format!(
             "keepalived still holds the VIP. Once keepalived is stopped on all other machines, \
-             stop it {place}: sudo systemctl disable --now keepalived"
+             stop it {location}: sudo systemctl disable --now keepalived"
         ));
     }
-    say("Then remove the VIP from keepalived.conf on all machines, or move that file away.");
+    print_line("Then remove the VIP from keepalived.conf on all machines, or move that file away.");
     Ok(true)
 }
 
 /// Finds the host on which keepalived holds each group's VIP. Fails if, for a group that has never
 /// had a leader, a host does not run the group yet or has not published its state.
-async fn heirs(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow::Result<Heirs> {
+async fn switchover_targets(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow::Result<SwitchoverTargets> {
     let (led, running, fit) = tokio::try_join!(etcd.known(), etcd.running(), etcd.candidates())
         .context("no response from etcd")?;
-    let mut heirs = Heirs::new();
+    let mut switchover_targets = SwitchoverTargets::new();
     for group in system::installed_groups().into_keys() {
         let is_here = held_here.iter().any(|held| held.name == group);
         if !is_here && led.contains_key(&group) {
@@ -106,13 +106,13 @@ async fn heirs(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow
             );
             reasons.extend(why.map(|why| (name, why)));
         }
-        let heir = match is_here {
+        let switchover_target = match is_here {
             true => Some(&*join.machine.name),
-            false => heir(&reasons),
+            false => switchover_target(&reasons),
         };
-        heirs.extend(heir.map(|heir| (group, heir.to_owned())));
+        switchover_targets.extend(switchover_target.map(|switchover_target| (group, switchover_target.to_owned())));
     }
-    Ok(heirs)
+    Ok(switchover_targets)
 }
 
 /// Extracts the reason why a host is not leading from its record under `vip-elector/daemons/`.
@@ -125,12 +125,12 @@ fn statement_in(record: &Value) -> Option<Statement> {
 /// Returns the host on which keepalived holds the VIP, judging by each host's reason for not
 /// leading. Returns `None` if keepalived runs on several hosts, or another program holds the VIP,
 /// since a backup elsewhere might then take the VIP too.
-fn heir<'a>(reasons: &[(&'a str, Statement)]) -> Option<&'a str> {
-    let mut beside = reasons
+fn switchover_target<'a>(reasons: &[(&'a str, Statement)]) -> Option<&'a str> {
+    let mut with_keepalived = reasons
         .iter()
         .filter(|(_, why)| why.has(Reported::Keepalived));
-    let (host, why) = beside.next()?;
-    (why.is_inheritable() && beside.next().is_none()).then_some(*host)
+    let (host, why) = with_keepalived.next()?;
+    (why.is_inheritable() && with_keepalived.next().is_none()).then_some(*host)
 }
 
 #[cfg(test)]
@@ -139,19 +139,19 @@ mod tests {
 
     #[test]
     fn migration_picks_keepalived_master_as_target_once_backups_have_stopped_keepalived() {
-        let said = |codes: &[&str]| {
+        let statement = |codes: &[&str]| {
             statement_in(&serde_json::json!({ "not_leading": "", "not_leading_codes": codes }))
                 .unwrap()
         };
-        let master = || said(&["foreign-address", "keepalived"]);
-        let backup = || said(&["keepalived"]);
+        let master = || statement(&["foreign-address", "keepalived"]);
+        let backup = || statement(&["keepalived"]);
         assert_eq!(
-            heir(&[("a", said(&["drained"])), ("b", master())]),
+            switchover_target(&[("a", statement(&["drained"])), ("b", master())]),
             Some("b")
         );
-        assert_eq!(heir(&[("a", master()), ("b", backup())]), None);
-        assert_eq!(heir(&[("a", backup())]), None);
-        assert_eq!(heir(&[("a", said(&["foreign-address"]))]), None);
+        assert_eq!(switchover_target(&[("a", master()), ("b", backup())]), None);
+        assert_eq!(switchover_target(&[("a", backup())]), None);
+        assert_eq!(switchover_target(&[("a", statement(&["foreign-address"]))]), None);
     }
 
     #[test]

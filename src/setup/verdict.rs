@@ -11,13 +11,13 @@ use super::site::JoinFile;
 /// timeout. Returns the last output.
 pub(super) async fn verdict(join: &JoinFile) -> String {
     let line = retry(async || {
-        let asked = Command::new(std::env::current_exe()?)
+        let output = Command::new(std::env::current_exe()?)
             .args(["status", "--check"])
             .output()?;
-        let line = String::from_utf8_lossy(&asked.stdout).trim().to_owned();
+        let line = String::from_utf8_lossy(&output.stdout).trim().to_owned();
         // For a single machine, the best possible verdict is `at risk` (exit status 1).
         let best = i32::from(join.site.machines.len() == 1);
-        ensure!(asked.status.code() == Some(best), "{line}");
+        ensure!(output.status.code() == Some(best), "{line}");
         Ok(line)
     });
     line.await.unwrap_or_else(|worse| worse.to_string())

@@ -1,6 +1,6 @@
 //! Pure: why the role of this host has changed.
 
-use vip_core::election::status::{Ending, Outcome, Phase, Status};
+use vip_core::election::status::{StepDownReason, Outcome, Phase, Status};
 
 use crate::wording;
 
@@ -55,29 +55,29 @@ impl Cause {
     }
 
     /// Maps the reason why a leader stepped down to the cause that is reported.
-    const fn of(ending: &Ending) -> Self {
+    const fn of(ending: &StepDownReason) -> Self {
         match ending {
-            Ending::LeaseExpired => Self::LeaseExpired,
-            Ending::SessionGone => Self::SessionGone,
-            Ending::KeyDeleted => Self::KeyDeleted,
-            Ending::Unlocked => Self::Unlocked,
-            Ending::TakenBy(_) => Self::Taken,
-            Ending::Blocked(_) => Self::Blocked,
-            Ending::Unhealthy(_) => Self::Unhealthy,
-            Ending::Drained => Self::Drained,
-            Ending::Switchover(_) => Self::Switchover,
-            Ending::Preempted(_) => Self::Preempted,
-            Ending::Unanswered(_) => Self::Unreachable,
-            Ending::Stopping => Self::Stopping,
+            StepDownReason::LeaseExpired => Self::LeaseExpired,
+            StepDownReason::SessionGone => Self::SessionGone,
+            StepDownReason::KeyDeleted => Self::KeyDeleted,
+            StepDownReason::Unlocked => Self::Unlocked,
+            StepDownReason::TakenBy(_) => Self::Taken,
+            StepDownReason::Blocked(_) => Self::Blocked,
+            StepDownReason::Unhealthy(_) => Self::Unhealthy,
+            StepDownReason::Drained => Self::Drained,
+            StepDownReason::Switchover(_) => Self::Switchover,
+            StepDownReason::Preempted(_) => Self::Preempted,
+            StepDownReason::Unanswered(_) => Self::Unreachable,
+            StepDownReason::Stopping => Self::Stopping,
         }
     }
 }
 
 /// Returns the cause of the role change from `before` to `after`, and a sentence that describes it.
 pub(super) fn why(before: &Status, after: &Status) -> (Cause, String) {
-    let ended = || match &after.ending {
+    let ended = || match &after.step_down_reason {
         Some(ending) => (Cause::of(ending), wording::of_core(ending)),
-        None => (Cause::Stopping, Ending::Stopping.to_string()),
+        None => (Cause::Stopping, StepDownReason::Stopping.to_string()),
     };
     match (&before.phase, &after.phase) {
         (_, Phase::Leading(_)) => (Cause::Acquired, "acquired the lock".to_owned()),
@@ -106,7 +106,7 @@ pub(super) fn stopped(outcome: &Outcome) -> String {
         Outcome::Stopped => "the daemon was stopped".to_owned(),
         Outcome::SessionLeft => "the daemon was stopped, but could not end its session".to_owned(),
         Outcome::NotALock(found) => {
-            format!("the trigger key is not a lock ({})", found.mark)
+            format!("the trigger key is not a lock ({})", found.difference)
         }
     }
 }

@@ -21,7 +21,7 @@ use crate::wording::Wording;
 
 /// Warn about a certificate during the last twelfth of its lifetime, but for at most 30 days.
 /// Automatic renewal of a short-lived certificate should have happened by then.
-const LAST_PART: u32 = 12;
+const WARNING_FRACTION: u32 = 12;
 const LONGEST_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 /// The age at which a check of the store's servers is outdated. By then, two further checks should
@@ -45,7 +45,7 @@ pub(crate) struct Checks {
     pub(crate) unlisted: Vec<String>,
     /// The codes of the problems that have persisted in some group for long enough to advise a
     /// repair. `None` if this daemon does not track that.
-    pub(crate) lasting: Option<BTreeSet<String>>,
+    pub(crate) persistent_codes: Option<BTreeSet<String>>,
     pub(crate) certificates: Vec<Certificate>,
     /// Problems with this host's access to the store. `unchecked` lists what could not be checked.
     pub(crate) reasons: Vec<Reason>,
@@ -133,9 +133,9 @@ fn life(from: SystemTime, until: SystemTime) -> Duration {
 
 impl Certificate {
     /// Returns a problem for the verdict if the certificate has expired or will expire soon.
-    pub(crate) fn judge(&self, store: &Wording, now: SystemTime) -> Option<Reason> {
+    pub(crate) fn expiry_warning(&self, store: &Wording, now: SystemTime) -> Option<Reason> {
         let Validity { from, until } = self.validity;
-        let warning = (life(from, until) / LAST_PART).min(LONGEST_WARNING);
+        let warning = (life(from, until) / WARNING_FRACTION).min(LONGEST_WARNING);
         let (which, remedy) = match self.name.as_str() {
             server if server.contains(':') => (
                 format!("the certificate of {server}"),

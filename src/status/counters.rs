@@ -53,7 +53,7 @@ pub struct Conflict {
     /// When the claim was received, in wall-clock time.
     pub at: SystemTime,
     /// When the claim was received, on the monotonic clock that the elections use.
-    pub heard: Timestamp,
+    pub received_at: Timestamp,
 }
 
 /// Counters and state that are updated by the task that manages a group's VIPs, and read by other
@@ -205,7 +205,7 @@ impl Histogram {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timed {
     /// A consistent read that confirms who holds the lock.
-    Proof,
+    Confirmation,
     /// A renewal of the session.
     Renewal,
 }
@@ -213,8 +213,8 @@ pub enum Timed {
 impl Timed {
     /// Returns which kind of timed request this is; `None` for most requests, which are not timed.
     pub(crate) fn of(call: &Call) -> Option<Self> {
-        let proof = matches!(call, Call::Read).then_some(Self::Proof);
-        proof.or(matches!(call, Call::RenewSession(_)).then_some(Self::Renewal))
+        let confirmation = matches!(call, Call::Read).then_some(Self::Confirmation);
+        confirmation.or(matches!(call, Call::RenewSession(_)).then_some(Self::Renewal))
     }
 }
 

@@ -12,19 +12,19 @@ use serde::Serialize;
 use vip_core::election::candidate::GroupRead;
 
 /// How many role changes are kept per group; older ones are dropped.
-pub(crate) const CHANGES: usize = 20;
+pub(crate) const MAX_CHANGES: usize = 20;
 
 /// How long a host that has left the group is still listed.
-const GONE: Duration = Duration::from_secs(24 * 60 * 60);
+const FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The maximum number of listed hosts, which equals the limit on a group's candidates plus
 /// witnesses.
-const HOSTS: usize = 2 * GroupRead::MAX_CANDIDATES;
+const MAX_HOSTS: usize = 2 * GroupRead::MAX_CANDIDATES;
 
 /// A role that a host has for less than this time is omitted from the history, unless the host led.
 /// Such roles are transient: a host's entries appear and disappear one at a time, and a leader
 /// whose session has ended may continue with its peers' support.
-const BLINK: Duration = Duration::from_secs(1);
+const MIN_SHOWN_DURATION: Duration = Duration::from_secs(1);
 
 /// The maximum lengths, in bytes, of a stored host name and of a stored reason.
 const MAX_NAME: usize = 256;
@@ -33,7 +33,7 @@ const MAX_REASON: usize = 200;
 /// A host's role in a group, as seen by the other hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Part {
+pub(crate) enum HostState {
     /// The host is the leader.
     Leads,
     /// The host is a standby, and could lead next.
@@ -52,23 +52,23 @@ pub(crate) struct Host {
     /// The host's name in the group (its trigger value).
     pub name: Arc<str>,
     /// The host's current role.
-    pub part: Part,
+    pub part: HostState,
     /// When the host took its current role or, if `already` is set, when this daemon first saw it.
     pub since: SystemTime,
     /// Whether the host already had its current role when this daemon first saw it.
     pub already: bool,
     /// The host's role according to the entries below the trigger key, regardless of who leads.
-    entry: Part,
+    entry: HostState,
     /// The previous values of `part`, `since` and `already`, which are restored if a change turns
     /// out to be transient.
-    before: (Part, SystemTime, bool),
+    before: (HostState, SystemTime, bool),
 }
 
 impl Host {
     /// Returns whether the host left the group so long ago that it should no longer be listed.
     pub(super) fn is_gone(&self, at: SystemTime) -> bool {
         let since = at.duration_since(self.since).unwrap_or_default();
-        self.part == Part::Out && since >= GONE
+        self.part == HostState::Out && since >= FORGET_AFTER
     }
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct HostChange {
     /// The name of the host whose role changed.
     pub name: Arc<str>,
     /// The host's new role.
-    pub part: Part,
+    pub part: HostState,
     /// Whether this is no real change, but the role that the host had when this daemon first saw
     /// it.
     pub already: bool,
@@ -121,8 +121,8 @@ impl Hosts {
 
     /// Returns whether the hosts' roles in `read` differ from the recorded ones. Always true for
     /// the first read.
-    pub(super) fn is_news(&self, read: &GroupRead) -> bool {
-        let known = self.hosts.iter().filter(|host| host.entry != Part::Out);
+    pub(super) fn has_changed(&self, read: &GroupRead) -> bool {
+        let known = self.hosts.iter().filter(|host| host.entry != HostState::Out);
         let known = known.map(|host| (&*host.name, host.entry));
         !self.is_read || !known.eq(entries(read))
     }
@@ -145,15 +145,15 @@ impl Hosts {
     }
 
     /// Updates each host's role, regardless of who leads. Known hosts that are missing from
-    /// `entries` become `Part::Out`.
+    /// `entries` become `HostState::Out`.
     pub(super) fn record(
         &mut self,
         at: SystemTime,
-        entries: BTreeMap<&str, Part>,
+        entries: BTreeMap<&str, HostState>,
         why: impl Fn(&str) -> Option<String>,
     ) {
         for host in &mut self.hosts {
-            host.entry = entries.get(&*host.name).copied().unwrap_or(Part::Out);
+            host.entry = entries.get(&*host.name).copied().unwrap_or(HostState::Out);
         }
         let already = !self.is_read;
         for (name, entry) in entries {
@@ -184,11 +184,11 @@ impl Hosts {
         let position = self.position(name).unwrap_or_else(|position| {
             let host = Host {
                 name: name.into(),
-                part: Part::Out,
+                part: HostState::Out,
                 since: at,
                 already: false,
-                entry: Part::Out,
-                before: (Part::Out, at, false),
+                entry: HostState::Out,
+                before: (HostState::Out, at, false),
             };
             self.hosts.insert(position, host);
             position
@@ -205,16 +205,16 @@ impl Hosts {
         let leader = self.leader.as_ref().and_then(Option::as_deref);
         for host in &mut self.hosts {
             let part = match leader == Some(&*host.name) {
-                true => Part::Leads,
+                true => HostState::Leads,
                 false => host.entry,
             };
             let was = std::mem::replace(&mut host.part, part);
             if was == part {
                 continue;
             }
-            let is_worse = was == Part::Leads || part == Part::Out;
-            let mut why = why(&host.name).filter(|_| is_worse && part != Part::Drained);
-            match blink(&mut self.changes, host, at) {
+            let is_worse = was == HostState::Leads || part == HostState::Out;
+            let mut why = why(&host.name).filter(|_| is_worse && part != HostState::Drained);
+            match take_brief_change(&mut self.changes, host, at) {
                 Some(left_out) => {
                     why = why.or_else(|| Some(left_out.why?.to_string()));
                     if host.before.0 == part {
@@ -225,7 +225,7 @@ impl Hosts {
                 None => host.before = (was, host.since, host.already),
             }
             (host.since, host.already) = (at, already);
-            if self.changes.len() == CHANGES {
+            if self.changes.len() == MAX_CHANGES {
                 self.changes.pop_front();
             }
             let why = why.map(|why| shared(&self.changes, &why));
@@ -238,29 +238,29 @@ impl Hosts {
             });
         }
         self.hosts.retain(|host| !host.is_gone(at));
-        while self.hosts.len() > HOSTS {
-            let out = self.hosts.iter().position(|host| host.part == Part::Out);
+        while self.hosts.len() > MAX_HOSTS {
+            let out = self.hosts.iter().position(|host| host.part == HostState::Out);
             self.hosts.remove(out.unwrap_or_default());
         }
     }
 }
 
-/// Removes and returns the host's last change if the resulting role lasted for less than `BLINK`.
-fn blink(changes: &mut VecDeque<HostChange>, host: &Host, at: SystemTime) -> Option<HostChange> {
+/// Removes and returns the host's last change if the resulting role lasted for less than `MIN_SHOWN_DURATION`.
+fn take_brief_change(changes: &mut VecDeque<HostChange>, host: &Host, at: SystemTime) -> Option<HostChange> {
     let last = changes.iter().rposition(|one| one.name == host.name)?;
     let is_short = |one: &HostChange| {
         let lasted = at.duration_since(one.at).unwrap_or_default();
-        one.part != Part::Leads && !one.already && lasted < BLINK
+        one.part != HostState::Leads && !one.already && lasted < MIN_SHOWN_DURATION
     };
     changes.get(last).filter(|one| is_short(one))?;
     changes.remove(last)
 }
 
 /// Returns the role of each host that has an entry below the trigger key.
-fn entries(read: &GroupRead) -> BTreeMap<&str, Part> {
-    let witnesses = read.witnesses.iter().map(|one| (&one.value, Part::Vouches));
-    let candidates = read.candidates.iter().map(|one| (&one.value, Part::Ready));
-    let drained = read.drained.iter().map(|one| (one, Part::Drained));
+fn entries(read: &GroupRead) -> BTreeMap<&str, HostState> {
+    let witnesses = read.witnesses.iter().map(|one| (&one.value, HostState::Vouches));
+    let candidates = read.candidates.iter().map(|one| (&one.value, HostState::Ready));
+    let drained = read.drained.iter().map(|one| (one, HostState::Drained));
     // If a host has several entries, the later one in this chain wins.
     let all = witnesses.chain(candidates).chain(drained);
     all.map(|(name, part)| (name.as_str(), part)).collect()

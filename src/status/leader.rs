@@ -7,54 +7,54 @@ use vip_core::election::voters::{ListNumber, Voters};
 
 use super::{GroupReport, Role};
 
-/// The caller of `who_leads`. This determines whether the lock or the daemon's report is the more
+/// The caller of `current_leader`. This determines whether the lock or the daemon's report is the more
 /// recent source.
 #[derive(Clone, Copy)]
-pub(crate) enum Asker<'a> {
+pub(crate) enum Viewer<'a> {
     /// The daemon. Its election state is at least as recent as its last read of the lock.
     Daemon,
     /// A command that has just read the lock, the group's entries and the hosts' state from the
     /// store.
-    Command(&'a GroupRead, &'a [HostSigns<'a>]),
+    Command(&'a GroupRead, &'a [HostEvidence<'a>]),
     /// A command that cannot reach the store.
     CommandWithoutStore,
 }
 
 /// A host's state according to its session and service registration in the store.
-pub(crate) struct HostSigns<'a> {
+pub(crate) struct HostEvidence<'a> {
     pub(crate) value: &'a str,
     pub(crate) has_lock: bool,
     pub(crate) alive: Option<bool>,
-    pub(crate) says_it_leads: bool,
+    pub(crate) reports_leading: bool,
 }
 
 /// Returns the leader's name (trigger value), if there is a leader. `daemon` is the report of this
 /// host's daemon.
-pub(crate) fn who_leads<'a>(
-    asker: Asker<'a>,
+pub(crate) fn current_leader<'a>(
+    viewer: Viewer<'a>,
     lock: Option<&'a LockState>,
     daemon: Option<&'a GroupReport>,
 ) -> Option<&'a str> {
     let elected = daemon.and_then(|daemon| daemon.leader.as_deref());
     let daemon_of = |host: &str| daemon.filter(|daemon| daemon.value == host);
-    match (asker, lock) {
+    match (viewer, lock) {
         // Fall back to the lock's value, because a standby reports no leader while it is verifying
         // the lock's holder.
-        (Asker::Daemon, Some(LockState::Held { value, .. })) if daemon_of(value).is_none() => {
+        (Viewer::Daemon, Some(LockState::Held { value, .. })) if daemon_of(value).is_none() => {
             elected.or(Some(value))
         }
-        (Asker::Daemon, _) => elected,
+        (Viewer::Daemon, _) => elected,
         // Without the store, trust the daemon only about itself; its information about other hosts
         // may be stale.
-        (Asker::CommandWithoutStore, _) => daemon
+        (Viewer::CommandWithoutStore, _) => daemon
             .filter(|daemon| daemon.role == Role::Leader)
             .map(|daemon| daemon.value.as_str()),
-        (Asker::Command(_, hosts), Some(LockState::Held { by, value, .. })) => {
+        (Viewer::Command(_, hosts), Some(LockState::Held { by, value, .. })) => {
             // Prefer the owner of the lock's session, because any client can overwrite the key's
             // value.
             let owner = hosts.iter().find(|host| host.has_lock);
             let holder = owner.map_or(value.trim(), |host| host.value);
-            let is_silent = match daemon_of(holder) {
+            let is_unresponsive = match daemon_of(holder) {
                 // Compare the sessions, too: a daemon that has just gained or lost the lock may
                 // still report its previous role.
                 Some(own) => {
@@ -64,12 +64,12 @@ pub(crate) fn who_leads<'a>(
                     .iter()
                     .any(|host| host.value == holder && host.alive == Some(false)),
             };
-            (!is_silent && !holder.is_empty()).then_some(holder)
+            (!is_unresponsive && !holder.is_empty()).then_some(holder)
         }
-        (Asker::Command(entries, hosts), Some(LockState::Abandoned { value, list, .. })) => {
-            goes_on(value, (*list)?, entries, hosts, daemon).then_some(value)
+        (Viewer::Command(entries, hosts), Some(LockState::Abandoned { value, list, .. })) => {
+            is_sessionless_leader(value, (*list)?, entries, hosts, daemon).then_some(value)
         }
-        (Asker::Command(..), _) => None,
+        (Viewer::Command(..), _) => None,
     }
 }
 
@@ -78,17 +78,17 @@ pub(crate) fn who_leads<'a>(
 ///
 /// The leader's daemon and its voters know this first-hand. If this host's daemon is neither, the
 /// leader's service registration in the store decides.
-fn goes_on(
+fn is_sessionless_leader(
     leader: &str,
     list: ListNumber,
     entries: &GroupRead,
-    hosts: &[HostSigns<'_>],
+    hosts: &[HostEvidence<'_>],
     daemon: Option<&GroupReport>,
 ) -> bool {
     let listed = entries.voters.as_ref().map(|read| &read.voters);
     let listed = listed.filter(|voters| voters.number == list);
     let is_listed = |daemon| listed.is_some_and(|list| lists_daemon(list, daemon, entries));
-    let is_namesake = |entry: &Candidate| {
+    let has_same_name = |entry: &Candidate| {
         entry.value == leader && listed.is_some_and(|list| !lists_entry(list, entry))
     };
     match daemon {
@@ -97,10 +97,10 @@ fn goes_on(
         Some(daemon) if daemon.value == leader || is_listed(daemon) => false,
         // Ignore the service registration if another machine has the leader's name, since it may
         // belong to that replacement.
-        _ if entries.candidates.iter().any(is_namesake) => false,
+        _ if entries.candidates.iter().any(has_same_name) => false,
         Some(_) | None => hosts
             .iter()
-            .any(|host| host.value == leader && host.alive == Some(true) && host.says_it_leads),
+            .any(|host| host.value == leader && host.alive == Some(true) && host.reports_leading),
     }
 }
 

@@ -16,7 +16,7 @@ use vip_core::election::time::Timestamp;
 
 use self::page::Page;
 use crate::config::MetricsDetail;
-use crate::status::board::View;
+use crate::status::registry::View;
 use crate::wording;
 
 /// The format of the metrics.

@@ -11,7 +11,7 @@ use vip_base::calendar::rfc3339;
 use vip_store::history::Move;
 
 use crate::status::RefusedReload;
-use crate::status::hosts::{HostChange, Part};
+use crate::status::hosts::{HostChange, HostState};
 use crate::status::page_context::{PageContext, part_of};
 use crate::status::problems::{Problem, Shown, take_problems};
 use crate::status::snapshot::Snapshot;
@@ -124,7 +124,7 @@ pub(crate) struct HostDetails {
     /// The host's name (its trigger value).
     pub host: String,
     /// The host's role in the group.
-    pub part: Part,
+    pub part: HostState,
     /// Since when the host has had this role, if known.
     pub since: Option<String>,
     /// Whether the host may have had this role since before `since`.
@@ -141,7 +141,7 @@ pub(crate) struct ChangeLine {
     /// The name of the host whose role changed.
     pub host: String,
     /// The host's new role.
-    pub part: Part,
+    pub part: HostState,
     /// Whether this is no real change, but the role that the host had when this daemon started.
     pub already: bool,
     /// The reason for the change, if known.
@@ -160,7 +160,7 @@ pub(super) struct LastSummary {
 }
 
 /// The maximum age of a cached summary, because parts of it depend on the current time.
-const LASTS: Duration = Duration::from_secs(60);
+const SUMMARY_MAX_AGE: Duration = Duration::from_secs(60);
 
 impl LastSummary {
     /// Returns the ID of the current summary and the summary itself, recomputing them if they are
@@ -174,8 +174,8 @@ impl LastSummary {
             context
                 .at
                 .duration_since(last.at)
-                .is_ok_and(|age| age < LASTS)
-                && last.words == context.words
+                .is_ok_and(|age| age < SUMMARY_MAX_AGE)
+                && last.host_reasons == context.host_reasons
                 && Arc::ptr_eq(&last.checks, &context.checks)
         });
         let is_as_before = |(last, group): (&watch::Receiver<Snapshot>, _)| {
@@ -230,14 +230,14 @@ fn count(hosts: &mut BTreeMap<String, HostLine>, group: &Snapshot, context: &Pag
         let line = hosts.entry(host.to_owned()).or_default();
         host.clone_into(&mut line.host);
         match part_of(seen) {
-            Part::Leads => line.leads += 1,
-            Part::Ready => line.ready += 1,
-            Part::Vouches => line.vouches += 1,
-            Part::Drained => line.drained += 1,
-            Part::Out => line.out += 1,
+            HostState::Leads => line.leads += 1,
+            HostState::Ready => line.ready += 1,
+            HostState::Vouches => line.vouches += 1,
+            HostState::Drained => line.drained += 1,
+            HostState::Out => line.out += 1,
         }
-        if part_of(seen) == Part::Out && line.why.is_none() {
-            line.why = context.why_out(group, host);
+        if part_of(seen) == HostState::Out && line.why.is_none() {
+            line.why = context.unfit_reason(group, host);
         }
     }
 }
@@ -247,7 +247,7 @@ impl Lead {
         let leader = group.leader();
         let since = match group.lease() {
             Some(_) => Some((rfc3339(group.since), false)),
-            None => leader.and_then(|leader| group.sight.led_since(leader)),
+            None => leader.and_then(|leader| group.observed_hosts.led_since(leader)),
         };
         let vips = group.about.vips.iter();
         Self {
@@ -255,7 +255,7 @@ impl Lead {
             longer: since.as_ref().is_some_and(|(_, longer)| *longer),
             since: since.map(|(since, _)| since),
             addresses: vips.map(|vip| vip.address.to_string()).collect(),
-            old: group.may_be_old(),
+            old: group.may_be_stale(),
         }
     }
 }
@@ -270,13 +270,13 @@ impl Details {
         let hosts = context.hosts(group).into_iter().map(|(host, seen)| {
             let part = part_of(seen);
             let (since, longer) = match seen {
-                _ if part == Part::Leads && lead.since.is_some() => {
+                _ if part == HostState::Leads && lead.since.is_some() => {
                     (lead.since.clone(), lead.longer)
                 }
                 Some(seen) => (Some(rfc3339(seen.since)), seen.already),
                 None => (None, false),
             };
-            let why = context.why_out(group, host).filter(|_| part == Part::Out);
+            let why = context.unfit_reason(group, host).filter(|_| part == HostState::Out);
             HostDetails {
                 host: host.to_owned(),
                 part,
@@ -289,7 +289,7 @@ impl Details {
         shown
             .0
             .extend(hosts.iter().filter_map(|host| host.why.clone()));
-        let mut changes = Vec::from_iter(group.sight.hosts().changes().map(ChangeLine::from));
+        let mut changes = Vec::from_iter(group.observed_hosts.hosts().changes().map(ChangeLine::from));
         // Remove repeated text only from this host's reasons, since only they include a health
         // check's output.
         let newest_first = changes.iter_mut().rev();

@@ -20,14 +20,14 @@ pub(super) fn readiness(group: &Snapshot) -> Result<String, String> {
     let (status, role) = (&group.status, ready_as(group));
     let mut line = role.map(str::to_owned).or(group.why()).unwrap_or_default();
     let health = (status.health != Health::Good).then(|| group.health());
-    let trouble = status.trouble.as_ref().filter(|_| role.is_none());
+    let problem = status.problem.as_ref().filter(|_| role.is_none());
     for (what, detail) in [
         (
             "health",
             health.as_deref().filter(|_| group.failed().is_none()),
         ),
         ("network", status.cut_off.then_some(CUT_OFF)),
-        ("store", trouble.map(|trouble| &*trouble.message)),
+        ("store", problem.map(|problem| &*problem.message)),
     ] {
         if let Some(detail) = detail.filter(|detail| !line.contains(detail)) {
             line += &format!("; {what}: {detail}");

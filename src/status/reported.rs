@@ -10,7 +10,7 @@ use vip_core::election::target::Blocker;
 pub(crate) enum Reported {
     Drained,
     /// The host lets others lead first, because it has lost the VIP several times (hold-down).
-    Pausing,
+    HoldDown,
     /// Another program has added the VIP on the host.
     ForeignAddress,
     /// Another program holds the VIP on the host, and the host will lead as soon as that program is
@@ -19,17 +19,17 @@ pub(crate) enum Reported {
     /// The VIP is in use, and keepalived runs on the host.
     Keepalived,
     /// The host leads, and no other host answers its heartbeats.
-    Unheard,
+    NoHostReplies,
 }
 
 impl Reported {
     const ALL: [Self; 6] = [
         Self::Drained,
-        Self::Pausing,
+        Self::HoldDown,
         Self::ForeignAddress,
         Self::Prepared,
         Self::Keepalived,
-        Self::Unheard,
+        Self::NoHostReplies,
     ];
 
     /// Returns the state's machine-readable code. Other processes depend on it, so it must never
@@ -37,11 +37,11 @@ impl Reported {
     pub(crate) const fn code(self) -> &'static str {
         match self {
             Self::Drained => "drained",
-            Self::Pausing => "hold-down",
+            Self::HoldDown => "hold-down",
             Self::ForeignAddress => "foreign-address",
             Self::Prepared => "prepared",
             Self::Keepalived => "keepalived",
-            Self::Unheard => "no-host-answers",
+            Self::NoHostReplies => "no-host-answers",
         }
     }
 
@@ -49,7 +49,7 @@ impl Reported {
     pub(crate) const fn phrase(self) -> &'static str {
         match self {
             Self::Drained => "drained",
-            Self::Pausing => "lets others go first",
+            Self::HoldDown => "lets others go first",
             Self::ForeignAddress => {
                 "the address is already on this host and was not put there by vip-elector; choose \
                  another virtual IP if it is this host's own, else remove it, or stop what adds it"
@@ -59,7 +59,7 @@ impl Reported {
                  added it is stopped"
             }
             Self::Keepalived => "keepalived runs on this host",
-            Self::Unheard => "no other host answers",
+            Self::NoHostReplies => "no other host answers",
         }
     }
 
@@ -72,8 +72,8 @@ impl Reported {
     fn is_in(self, sentence: &str) -> bool {
         match self {
             Self::Drained => sentence.starts_with(self.phrase()),
-            Self::Unheard => sentence == self.phrase(),
-            Self::Pausing | Self::ForeignAddress | Self::Prepared | Self::Keepalived => {
+            Self::NoHostReplies => sentence == self.phrase(),
+            Self::HoldDown | Self::ForeignAddress | Self::Prepared | Self::Keepalived => {
                 sentence.contains(self.phrase())
             }
         }
@@ -131,19 +131,19 @@ mod tests {
         let foreign = &Blocker::Foreign;
         for (reason, states) in [
             (NotLeading::Blocked(foreign), &[ForeignAddress][..]),
-            (NotLeading::WasBlocked(foreign), &[Pausing, ForeignAddress]),
+            (NotLeading::WasBlocked(foreign), &[HoldDown, ForeignAddress]),
             (NotLeading::Prepared, &[Prepared]),
             (NotLeading::Unhealthy(&"the pool is drained".into()), &[]),
         ] {
             assert_eq!(read(&reason), states);
             assert_eq!(reason.states(), states);
         }
-        assert_eq!(read(&NoVotersReason::NobodyAnswers), [Unheard]);
+        assert_eq!(read(&NoVotersReason::NoHostReplies), [NoHostReplies]);
         // These two sentences are worded as version 0.8 sends them.
         assert_eq!(read(&"drained by root@web1"), [Drained]);
         assert_eq!(
             read(&"it lets others go first for up to 10 minutes"),
-            [Pausing]
+            [HoldDown]
         );
     }
 

@@ -34,7 +34,7 @@ impl Roster {
                 && !read.drained.contains(host)
                 && !read.members.iter().any(|member| member.value == ***host)
         };
-        let room = MAX_KNOWN.saturating_sub(known.len());
+        let capacity = MAX_KNOWN.saturating_sub(known.len());
         Self {
             missing: known
                 .difference(&live)
@@ -43,7 +43,7 @@ impl Roster {
                 .collect(),
             new: live
                 .difference(&known)
-                .take(room)
+                .take(capacity)
                 .map(|name| (*name).clone())
                 .collect(),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use vip_core::election::time::Timestamp;
 
 use crate::status::Role;
-use crate::status::board::View;
+use crate::status::registry::View;
 use crate::status::http::{Request, Response, Status};
 use crate::status::metrics::{self, Format};
 use crate::status::readiness::readiness;
@@ -13,7 +13,7 @@ use crate::status::snapshot::Snapshot;
 
 /// How long past its interval a group's event loop may stall before `/livez` fails. This exceeds
 /// the pauses of a merely busy machine.
-const STUCK: Duration = Duration::from_secs(4);
+const STUCK_AFTER: Duration = Duration::from_secs(4);
 
 const ROUTES: &str = "\
 /         status page (in a browser)
@@ -32,12 +32,12 @@ pub(crate) fn group_of(request: &Request) -> Option<&str> {
     group.filter(|_| request.path != "/metrics")
 }
 
-/// Builds the response to `request` from `seen`, a fresh copy of the daemon's status.
-pub fn answer(mut seen: View, now: Timestamp, request: &Request) -> Response {
+/// Builds the response to `request` from `view`, a fresh copy of the daemon's status.
+pub fn answer(mut view: View, now: Timestamp, request: &Request) -> Response {
     let answer = match request.path.as_str() {
         "/" => return Response::text(Status::Ok, ROUTES),
-        "/status" => |seen: &View, now| Response::json(&seen.report(now)),
-        "/metrics" => return measured(&seen, now, request.format),
+        "/status" => |view: &View, now| Response::json(&view.report(now)),
+        "/metrics" => return metrics_response(&view, now, request.format),
         "/livez" => live,
         "/readyz" => ready,
         "/leader" => leader,
@@ -47,48 +47,48 @@ pub fn answer(mut seen: View, now: Timestamp, request: &Request) -> Response {
         }
     };
     if let Some(name) = group_of(request) {
-        seen.groups.retain(|group| group.about.group == name);
-        if seen.groups.is_empty() {
+        view.groups.retain(|group| group.about.group == name);
+        if view.groups.is_empty() {
             return Response::text(Status::NotFound, "this daemon has no such group\n");
         }
     }
-    answer(&seen, now)
+    answer(&view, now)
 }
 
-fn measured(seen: &View, now: Timestamp, format: Format) -> Response {
+fn metrics_response(view: &View, now: Timestamp, format: Format) -> Response {
     Response {
         status: Status::Ok,
         content_type: format.content_type(),
         headers: "",
-        body: metrics::write(seen, now, format),
+        body: metrics::write(view, now, format),
     }
 }
 
-fn live(seen: &View, now: Timestamp) -> Response {
-    of_each(seen, |group| {
-        let still = now.since(group.loop_ran_at);
-        if still < group.loop_interval + STUCK || group.role == Role::Stopped {
+fn live(view: &View, now: Timestamp) -> Response {
+    of_each(view, |group| {
+        let stalled_for = now.since(group.loop_ran_at);
+        if stalled_for < group.loop_interval + STUCK_AFTER || group.role == Role::Stopped {
             Ok("alive".to_owned())
         } else {
-            Err(format!("stuck for {} s", still.as_secs()))
+            Err(format!("stuck for {} s", stalled_for.as_secs()))
         }
     })
 }
 
-fn ready(seen: &View, _: Timestamp) -> Response {
-    if seen.groups.is_empty() {
+fn ready(view: &View, _: Timestamp) -> Response {
+    if view.groups.is_empty() {
         return Response::text(Status::Unavailable, "this daemon has no group yet\n");
     }
-    of_each(seen, readiness)
+    of_each(view, readiness)
 }
 
 /// Serves `/leader` with a status code and an empty body. Its clients read only the code, and
 /// vip-manager never closes a response body.
-fn leader(seen: &View, now: Timestamp) -> Response {
-    if seen.groups.is_empty() {
+fn leader(view: &View, now: Timestamp) -> Response {
+    if view.groups.is_empty() {
         return Response::text(Status::NotFound, "this daemon has no group yet\n");
     }
-    let [group] = seen.groups.as_slice() else {
+    let [group] = view.groups.as_slice() else {
         return Response::text(
             Status::BadRequest,
             "this daemon has several groups; name one: /leader?group=TRIGGER-KEY\n",
@@ -102,13 +102,13 @@ fn leader(seen: &View, now: Timestamp) -> Response {
     Response::text(status, "")
 }
 
-/// Builds a response with one line per group. The status code is 200 only if `judge` returns `Ok`
+/// Builds a response with one line per group. The status code is 200 only if `evaluate` returns `Ok`
 /// for every group.
-fn of_each(seen: &View, judge: impl Fn(&Snapshot) -> Result<String, String>) -> Response {
+fn of_each(view: &View, evaluate: impl Fn(&Snapshot) -> Result<String, String>) -> Response {
     let mut status = Status::Ok;
     let mut body = String::new();
-    for group in &seen.groups {
-        let (Ok(word) | Err(word)) = judge(group).inspect_err(|_| status = Status::Unavailable);
+    for group in &view.groups {
+        let (Ok(word) | Err(word)) = evaluate(group).inspect_err(|_| status = Status::Unavailable);
         body.push_str(&format!("{}: {word}\n", group.about.group));
     }
     Response::text(status, body)

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 use vip_base::clock;
 
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 use crate::status::http::{self, MAX_HEAD, Request, Response};
 use crate::status::{page, routes};
 
@@ -46,7 +46,7 @@ const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Serves HTTP over TCP at the latest address in `listen`, rebinding when it changes. Returns when
 /// the sender of `listen` is dropped.
-pub async fn serve_tcp(mut listen: watch::Receiver<Option<SocketAddr>>, board: Board) {
+pub async fn serve_tcp(mut listen: watch::Receiver<Option<SocketAddr>>, board: StatusRegistry) {
     loop {
         let address = *listen.borrow_and_update();
         let serving = async {
@@ -64,7 +64,7 @@ pub async fn serve_tcp(mut listen: watch::Receiver<Option<SocketAddr>>, board: B
 
 /// Binds the address, and retries until it exists on this host and no other program uses it.
 async fn bound(address: SocketAddr) -> TcpListener {
-    let mut said = None;
+    let mut logged_error = None;
     loop {
         match TcpListener::bind(address).await {
             Ok(listener) => {
@@ -73,7 +73,7 @@ async fn bound(address: SocketAddr) -> TcpListener {
             }
             Err(error) => {
                 let error = error.to_string();
-                if said.as_ref() != Some(&error) {
+                if logged_error.as_ref() != Some(&error) {
                     warn!(
                         %address,
                         error,
@@ -81,7 +81,7 @@ async fn bound(address: SocketAddr) -> TcpListener {
                          --listen to a local IP address and a port of 1024 or higher"
                     );
                 }
-                said = Some(error);
+                logged_error = Some(error);
                 tokio::time::sleep(BIND_RETRY_DELAY).await;
             }
         }
@@ -94,7 +94,7 @@ pub(super) trait Listener {
     fn next(&self) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 
     /// Returns how many connections are accepted in each [`WINDOW`].
-    fn accepts(&self, _: &Board) -> usize {
+    fn accepts(&self, _: &StatusRegistry) -> usize {
         ACCEPTS_PER_WINDOW
     }
 }
@@ -116,12 +116,12 @@ impl Listener for UnixListener {
 
     /// Scales the limit with the number of groups, because commands query the Unix socket once per
     /// group.
-    fn accepts(&self, board: &Board) -> usize {
+    fn accepts(&self, board: &StatusRegistry) -> usize {
         ACCEPTS_PER_WINDOW * board.groups().borrow().present.len().max(1)
     }
 }
 
-pub(super) async fn serve<L: Listener>(listener: &L, board: &Board) {
+pub(super) async fn serve<L: Listener>(listener: &L, board: &StatusRegistry) {
     let mut tasks = JoinSet::new();
     let mut open: VecDeque<AbortHandle> = VecDeque::new();
     let mut window = (Instant::now(), 0);
@@ -155,7 +155,7 @@ pub(super) async fn serve<L: Listener>(listener: &L, board: &Board) {
 }
 
 /// Returns the response to a request.
-pub fn respond(board: &Board, request: &Request) -> Response {
+pub fn respond(board: &StatusRegistry, request: &Request) -> Response {
     if request.path == "/" && request.html {
         return page::page();
     }
@@ -163,16 +163,16 @@ pub fn respond(board: &Board, request: &Request) -> Response {
         let (list, group) = (request.list.as_deref(), request.group.as_deref());
         return Response::json(&board.overview(SystemTime::now(), list, group));
     }
-    let seen = board.look(routes::group_of(request));
-    routes::answer(seen, clock::now(), request)
+    let view = board.view(routes::group_of(request));
+    routes::answer(view, clock::now(), request)
 }
 
-async fn answer<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, board: &Board) -> io::Result<()> {
+async fn answer<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, board: &StatusRegistry) -> io::Result<()> {
     let mut head = Vec::new();
     let mut request = None;
     for _ in 0..READS {
-        let room = MAX_HEAD - head.len();
-        if (&mut stream).take(room as u64).read_buf(&mut head).await? == 0 {
+        let capacity = MAX_HEAD - head.len();
+        if (&mut stream).take(capacity as u64).read_buf(&mut head).await? == 0 {
             return Ok(());
         }
         request = http::parse(&head);

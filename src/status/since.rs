@@ -7,42 +7,42 @@ pub(crate) enum Since {
     /// An ongoing state: `leads since TIME`, shown as `leads for 5m`.
     State,
     /// A side remark: `it fails, since TIME`, shown as `it fails (for 5m)`.
-    Aside,
+    Parenthetical,
     /// A past action: `drained by root since TIME`, shown as `drained by root 5m ago`. `for 5m`
     /// would suggest that the drain expires.
-    Deed,
+    Action,
 }
 
 impl Since {
     /// Returns the text between the statement and the timestamp.
-    pub(crate) const fn words(self) -> &'static str {
+    pub(crate) const fn separator(self) -> &'static str {
         match self {
-            Self::State | Self::Deed => " since ",
-            Self::Aside => ", since ",
+            Self::State | Self::Action => " since ",
+            Self::Parenthetical => ", since ",
         }
     }
 
     pub(crate) fn time(self, what: &str, time: &str) -> String {
-        format!("{what}{}{time}", self.words())
+        format!("{what}{}{time}", self.separator())
     }
 
     pub(crate) fn age(self, what: &str, age: &str) -> String {
         match self {
             Self::State => format!("{what} for {age}"),
-            Self::Aside => format!("{what} (for {age})"),
-            Self::Deed => format!("{what} {age} ago"),
+            Self::Parenthetical => format!("{what} (for {age})"),
+            Self::Action => format!("{what} {age} ago"),
         }
     }
 
     /// Parses the text that precedes a timestamp into its phrasing and the statement. Returns
     /// `None` if the text does not end in "since".
     pub(crate) fn read(before: &str) -> Option<(Self, &str)> {
-        if let Some(what) = before.strip_suffix(Self::Aside.words()) {
-            return Some((Self::Aside, what));
+        if let Some(what) = before.strip_suffix(Self::Parenthetical.separator()) {
+            return Some((Self::Parenthetical, what));
         }
-        let what = before.strip_suffix(Self::State.words())?;
+        let what = before.strip_suffix(Self::State.separator())?;
         match what.trim_end().rsplit(' ').nth(1) {
-            Some("by") => Some((Self::Deed, what)),
+            Some("by") => Some((Self::Action, what)),
             Some(_) | None => Some((Self::State, what)),
         }
     }
@@ -56,8 +56,8 @@ mod tests {
     fn timestamp_phrasing_round_trips_through_parser() {
         for (since, what) in [
             (Since::State, "web1 leads"),
-            (Since::Aside, "it fails"),
-            (Since::Deed, "drained by root"),
+            (Since::Parenthetical, "it fails"),
+            (Since::Action, "drained by root"),
         ] {
             assert_eq!(Since::read(&since.time(what, "")), Some((since, what)));
         }

@@ -19,14 +19,14 @@ use std::time::{Duration, SystemTime};
 use vip_base::lock::lock;
 use vip_core::election::call::FailureKind;
 use vip_core::election::candidate::GroupRead;
-use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::lease::{Lease, LeaseParams};
 use vip_core::election::lock::LockState;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{Phase, Status, VoterSupport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::Seen;
-use vip_core::vip::others::OtherMachines;
+use vip_core::vip::other_machines::OtherMachines;
 
 pub(crate) use self::follow::Following;
 pub(crate) use self::store_notice::NOTICE_INTERVAL;
@@ -37,7 +37,7 @@ use crate::history::MoveObserver;
 use crate::status::checks::Checks;
 use crate::status::counters::{AddressCounters, Counters, HookRuns};
 use crate::status::roster::Roster;
-use crate::status::sight::ObservedHosts;
+use crate::status::observed_hosts::ObservedHosts;
 use crate::status::takeover::{self, Obstacles, Takeover};
 use crate::status::verdict::network::NetworkReport;
 use crate::status::{Role, Transition};
@@ -52,7 +52,7 @@ pub struct About {
     /// This host's priority; higher is better.
     pub priority: i32,
     /// The lease parameters, such as the TTL and the lock-delay.
-    pub terms: LeaseTerms,
+    pub terms: LeaseParams,
     /// The virtual IPs that this host manages; empty without `--manage-vip`.
     pub vips: Vec<Vip>,
     /// The counters of operations on the VIPs.
@@ -86,7 +86,7 @@ pub struct Snapshot {
     pub(crate) roster: Roster,
     pub(crate) moves: MoveObserver,
     /// The observed role of each host of the group.
-    pub sight: ObservedHosts,
+    pub observed_hosts: ObservedHosts,
     /// Whether the kernel has confirmed that at least one VIP is up and was added by us.
     pub held: bool,
     /// Whether another program has added the VIP on this host. Kept here because `status` omits
@@ -139,7 +139,7 @@ pub struct Snapshot {
     last_store_notice: Option<(SessionId, Timestamp)>,
     /// In Patroni mode, the member that Patroni has chosen, once that is known.
     chosen: Option<Seen>,
-    /// The results of the daemon's periodic checks. Only filled in on the copies that `Board::look`
+    /// The results of the daemon's periodic checks. Only filled in on the copies that `StatusRegistry::look`
     /// returns.
     pub(super) checks: Arc<Checks>,
 }
@@ -161,7 +161,7 @@ impl Snapshot {
             candidates: None,
             ready: Arc::default(),
             roster: Roster::default(),
-            sight: ObservedHosts::default(),
+            observed_hosts: ObservedHosts::default(),
             moves: MoveObserver::default(),
             held: false,
             has_foreign_address: false,
@@ -208,7 +208,7 @@ impl Snapshot {
     }
 
     /// Resets the snapshot for a restart of the group. The counters keep their values.
-    pub fn begin_again(&mut self, about: About, at: SystemTime, now: Timestamp) {
+    pub fn restart(&mut self, about: About, at: SystemTime, now: Timestamp) {
         self.leave(Role::Joining, at);
         // Clear the route errors: a crashed VIP task has not done so, and the new task may have
         // different VIPs.
@@ -235,15 +235,15 @@ impl Snapshot {
 
     /// Returns whether this leader keeps its lease only because other hosts (its voters) extend it,
     /// since the store does not confirm the lock.
-    pub(crate) fn stands_on_voters(&self) -> bool {
-        stands_on_voters(&self.status)
+    pub(crate) fn relies_on_voters(&self) -> bool {
+        relies_on_voters(&self.status)
     }
 
     /// Returns this leader's voters: the hosts that extend its lease during a store outage.
     pub(crate) fn voters(&self) -> Option<&[String]> {
-        match &self.status.backing {
+        match &self.status.voter_support {
             Some(VoterSupport::Voters { hosts, .. }) => Some(hosts),
-            Some(VoterSupport::Nobody(_)) | None => None,
+            Some(VoterSupport::NoVoters(_)) | None => None,
         }
     }
 
@@ -267,7 +267,7 @@ impl Snapshot {
     /// Returns the length of the lease right after a confirmation from the store. With fast
     /// takeover, it is shorter than the configured one.
     pub(super) fn whole_lease(&self) -> Duration {
-        let terms = self.lease().map_or(&self.about.terms, Lease::terms);
+        let terms = self.lease().map_or(&self.about.terms, Lease::params);
         terms.span().saturating_sub(terms.margin())
     }
 
@@ -306,10 +306,10 @@ impl Snapshot {
 
     /// Returns whether this host's view of the other hosts may be stale, because it does not lead
     /// and cannot reach the store.
-    pub(crate) fn may_be_old(&self) -> bool {
-        let trouble = self.status.trouble.as_ref();
+    pub(crate) fn may_be_stale(&self) -> bool {
+        let problem = self.status.problem.as_ref();
         self.lease().is_none()
-            && trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
+            && problem.is_some_and(|problem| problem.kind == FailureKind::Unavailable)
     }
 
     /// Returns whether another host is a candidate and is not drained, so that it could take over.
@@ -318,9 +318,9 @@ impl Snapshot {
     }
 }
 
-const fn stands_on_voters(status: &Status) -> bool {
+const fn relies_on_voters(status: &Status) -> bool {
     matches!(
-        status.backing,
+        status.voter_support,
         Some(VoterSupport::Voters { needed: true, .. })
     )
 }

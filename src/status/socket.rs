@@ -14,7 +14,7 @@ use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use vip_base::lock::lock;
 
-use crate::status::board::Board;
+use crate::status::registry::StatusRegistry;
 use crate::status::serve::serve;
 
 /// Permissions of the socket: the daemon's user and group, and root, may send requests. The answers
@@ -24,7 +24,7 @@ const MODE: u32 = 0o660;
 /// The Unix socket on which a process serves the status of all of its groups.
 #[derive(Debug)]
 pub struct StatusSocket {
-    board: Board,
+    board: StatusRegistry,
     /// The most recently added path, to which the next path is hard-linked.
     newest: Mutex<Weak<SocketPath>>,
 }
@@ -35,12 +35,12 @@ pub struct StatusSocket {
 pub struct SocketPath {
     path: PathBuf,
     inode: u64,
-    answering: Arc<JoinSet<()>>,
+    server_tasks: Arc<JoinSet<()>>,
 }
 
 impl StatusSocket {
     /// Creates a socket that has no path yet.
-    pub const fn new(board: Board) -> Self {
+    pub const fn new(board: StatusRegistry) -> Self {
         Self {
             board,
             newest: Mutex::new(Weak::new()),
@@ -53,7 +53,7 @@ impl StatusSocket {
     /// # Errors
     ///
     /// Fails if the socket cannot be created.
-    pub fn answer_at(&self, path: &Path) -> io::Result<Arc<SocketPath>> {
+    pub fn serve_at(&self, path: &Path) -> io::Result<Arc<SocketPath>> {
         match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
@@ -64,14 +64,14 @@ impl StatusSocket {
         let linked = newest
             .upgrade()
             .filter(|other| fs::hard_link(&other.path, path).is_ok());
-        let answering = match linked {
-            Some(other) => Arc::clone(&other.answering),
+        let server_tasks = match linked {
+            Some(other) => Arc::clone(&other.server_tasks),
             None => Arc::new(self.listen(path)?),
         };
         let added = Arc::new(SocketPath {
             path: path.to_owned(),
             inode: fs::symlink_metadata(path)?.ino(),
-            answering,
+            server_tasks,
         });
         *newest = Arc::downgrade(&added);
         Ok(added)
@@ -81,9 +81,9 @@ impl StatusSocket {
         let listener = UnixListener::bind(path)?;
         fs::set_permissions(path, fs::Permissions::from_mode(MODE))?;
         let board = self.board.clone();
-        let mut answering = JoinSet::new();
-        answering.spawn(async move { serve(&listener, &board).await });
-        Ok(answering)
+        let mut server_tasks = JoinSet::new();
+        server_tasks.spawn(async move { serve(&listener, &board).await });
+        Ok(server_tasks)
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use vip_core::election::lease::LeaseTerms;
+use vip_core::election::lease::LeaseParams;
 use vip_core::election::status::{LongLeaseReason, Phase, Status, VoterSupport};
 
 use crate::config::{Config, Group, ShortLeaseObstacle};
@@ -73,7 +73,7 @@ pub(crate) const fn name_setting(obstacle: ShortLeaseObstacle) -> &'static str {
 
 /// Returns the sentence for `check-config` on how soon a dead leader is replaced. `None` if the
 /// daemon manages no VIP or runs in Patroni mode.
-pub fn outlook(config: &Config) -> Option<String> {
+pub fn describe_failover(config: &Config) -> Option<String> {
     if !config.manage_vip || config.groups.is_empty() || config.follow.is_some() {
         return None;
     }
@@ -104,25 +104,25 @@ pub(super) struct Takeover {
     /// when they detect it.
     pub(super) lock_delay: Duration,
     /// Why fast takeover is unavailable. `None` if it is available.
-    pub(super) not_quick: Option<String>,
+    pub(super) slow_reason: Option<String>,
 }
 
 /// Returns how soon another host would take over if this one died, given the group's lease
 /// parameters `terms`. `None` if this host does not lead or does not manage the VIP.
-pub(super) fn of(terms: &LeaseTerms, obstacles: &Obstacles, status: &Status) -> Option<Takeover> {
+pub(super) fn of(terms: &LeaseParams, obstacles: &Obstacles, status: &Status) -> Option<Takeover> {
     if !matches!(status.phase, Phase::Leading(_)) || !terms.is_managed() {
         return None;
     }
-    let not_quick = obstacles.first().or_else(|| match &status.backing {
-        Some(VoterSupport::Nobody(_)) | None => Some("the leader has no voters".to_owned()),
-        Some(VoterSupport::Voters { .. }) => status.caution.map(explain),
+    let not_quick = obstacles.first().or_else(|| match &status.voter_support {
+        Some(VoterSupport::NoVoters(_)) | None => Some("the leader has no voters".to_owned()),
+        Some(VoterSupport::Voters { .. }) => status.long_lease_reason.map(explain),
     });
     Some(Takeover {
         lock_delay: match not_quick {
             Some(_) => terms.lock_delay(),
             None => terms.direct().lock_delay(),
         },
-        not_quick,
+        slow_reason: not_quick,
     })
 }
 
@@ -150,8 +150,8 @@ mod tests {
 
     const TTL: Duration = Duration::from_secs(10);
 
-    fn usual() -> LeaseTerms {
-        LeaseTerms::managed(Duration::from_secs(3), TTL)
+    fn usual() -> LeaseParams {
+        LeaseParams::managed(Duration::from_secs(3), TTL)
             .with_fence()
             .with_direct_lock_delay(DIRECT_LOCK_DELAY)
     }
@@ -161,15 +161,15 @@ mod tests {
         leading(usual().direct(), true)
     }
 
-    fn leading(terms: LeaseTerms, has_voters: bool) -> Status {
+    fn leading(terms: LeaseParams, has_voters: bool) -> Status {
         Status {
             phase: Phase::Leading(Lease::new(terms, Timestamp::ZERO)),
-            backing: Some(match has_voters {
+            voter_support: Some(match has_voters {
                 true => VoterSupport::Voters {
                     hosts: ["web2".to_owned()].into(),
                     needed: false,
                 },
-                false => VoterSupport::Nobody(NoVotersReason::NobodyAnswers),
+                false => VoterSupport::NoVoters(NoVotersReason::NoHostReplies),
             }),
             ..Status::default()
         }
@@ -187,7 +187,7 @@ mod tests {
             ..setting.clone()
         };
         let new = Status {
-            caution: Some(LongLeaseReason::NotYet),
+            long_lease_reason: Some(LongLeaseReason::NotYet),
             ..leading(usual(), true)
         };
         let rows = [
@@ -215,13 +215,13 @@ mod tests {
                     Some(_) => Duration::from_secs(3),
                     None => DIRECT_LOCK_DELAY,
                 },
-                not_quick: not_quick.map(str::to_owned),
+                slow_reason: not_quick.map(str::to_owned),
             };
             let found = of(&usual(), obstacles, &status);
             assert_eq!(found, Some(expected));
         }
         assert_eq!(of(&usual(), &none, &Status::default()), None);
-        let companion = LeaseTerms::companion(Duration::from_secs(2), TTL);
+        let companion = LeaseParams::companion(Duration::from_secs(2), TTL);
         assert_eq!(of(&companion, &none, &quick()), None);
     }
 }

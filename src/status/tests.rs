@@ -55,7 +55,7 @@ const FAULTS: &[(Kind, Fault)] = &[
         site.b.checks.of_settings = found(Kind::ChecksAddress, on)
     }),
     (Kind::ClosedPort, |site, on| {
-        site.a.status.silent_hosts = list(on, "b".to_owned())
+        site.a.status.unreachable_hosts = list(on, "b".to_owned())
     }),
     (Kind::CutOff, |site, on| site.b.status.cut_off = on),
     (Kind::DiskFull, |site, on| {
@@ -86,7 +86,7 @@ const FAULTS: &[(Kind, Fault)] = &[
         site.b.checks.settings = settings(json!({"checks": list(!on, "health-port")}));
     }),
     (Kind::NewAddress, |site, on| {
-        lock(&site.b.snapshot.others).note_new(&NewAddresses {
+        lock(&site.b.snapshot.others).record_new(&NewAddresses {
             awaited: list(on, VIP),
             ..NewAddresses::default()
         });
@@ -97,7 +97,7 @@ const FAULTS: &[(Kind, Fault)] = &[
     }),
     (Kind::NoFollower, |site, on| {
         patroni(site);
-        site.b.status.silent_hosts = list(on, "c".to_owned());
+        site.b.status.unreachable_hosts = list(on, "c".to_owned());
     }),
     (Kind::NoLeader, |site, on| site.has_leader = !on),
     (Kind::NoStandby, |site, on| {
@@ -133,7 +133,7 @@ const FAULTS: &[(Kind, Fault)] = &[
         patroni(site).members.insert("c".to_owned(), answer);
     }),
     (Kind::Removed, |site, on| {
-        lock(&site.b.snapshot.others).note_removed(Some(&list(on, VIP)));
+        lock(&site.b.snapshot.others).record_removed(Some(&list(on, VIP)));
     }),
     (Kind::Route, |site, on| {
         site.b.checks.of_groups = of_group(on, found(Kind::Route, on))
@@ -143,7 +143,7 @@ const FAULTS: &[(Kind, Fault)] = &[
         if on {
             lock(&about.address_counters.refused_routes).insert(VIP, "refused".to_owned());
         } else {
-            site.a.snapshot.begin_again(about, UNIX_EPOCH, NOW);
+            site.a.snapshot.restart(about, UNIX_EPOCH, NOW);
         }
     }),
     (Kind::SameName, |site, on| {
@@ -156,10 +156,10 @@ const FAULTS: &[(Kind, Fault)] = &[
         site.servers.voters[2].is_up = Some(!on)
     }),
     (Kind::StoreSilent, |site, on| {
-        site.a.status.trouble = trouble(FailureKind::Unavailable, on)
+        site.a.status.problem = trouble(FailureKind::Unavailable, on)
     }),
     (Kind::StoreTrouble, |site, on| {
-        site.b.status.trouble = trouble(FailureKind::Denied, on)
+        site.b.status.problem = trouble(FailureKind::Denied, on)
     }),
     (Kind::StoreTrouble, |site, on| {
         site.b.checks.refusal = on.then(|| "denied".to_owned())
@@ -222,7 +222,7 @@ fn conflict_ends_while_vip_is_away(site: &mut Site, on: bool) {
             address: VIP,
             mac: "02:00:00:00:00:07".to_owned(),
             at: UNIX_EPOCH,
-            heard: NOW,
+            received_at: NOW,
         });
     } else {
         site.a.has_vip = false;
@@ -258,7 +258,7 @@ fn patroni(site: &mut Site) -> &mut Patroni {
 
 fn trouble(kind: FailureKind, on: bool) -> Option<StoreProblem> {
     on.then(|| StoreProblem {
-        doing: StoreOperation::Renewing,
+        operation: StoreOperation::Renewing,
         kind,
         message: "the request failed".to_owned(),
         causes: Vec::new(),

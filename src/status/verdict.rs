@@ -1,19 +1,19 @@
 //! Pure: computes a group's verdict: whether its VIP is being served, and would still be after the
 //! failure of any one machine.
 //!
-//! Every verdict is created by `judge`. A command may then add findings about its own machine, such
+//! Every verdict is created by `evaluate`. A command may then add findings about its own machine, such
 //! as a service that is not running. The election never depends on the verdict.
 
 pub(crate) mod drift;
 mod facts;
-mod first;
+mod setup_hints;
 mod host;
 mod kind;
 pub(crate) mod leader;
 pub(crate) mod links;
 mod local;
 pub(crate) mod network;
-pub(crate) mod patience;
+pub(crate) mod repair_delay;
 mod patroni;
 pub(crate) mod removed;
 pub(crate) mod servers;
@@ -32,7 +32,7 @@ use std::time::Duration;
 use vip_core::election::lock::LockState;
 
 pub use self::facts::HostReport;
-pub(crate) use self::facts::{Election, Facts, Patroni};
+pub(crate) use self::facts::{Election, VerdictFacts, Patroni};
 #[cfg(test)]
 pub(crate) use self::host::reasons as of_host;
 pub(crate) use self::host::reasons_to_share;
@@ -42,14 +42,14 @@ pub use self::value::{State, Verdict};
 pub(crate) use self::value::{check_line, line};
 
 /// Computes a group's verdict: whether its VIP is being served, and whether a failover would work.
-pub(crate) fn judge(facts: &Facts<'_>) -> Verdict {
-    let mut verdict = judge_at_once(facts);
-    patience::postpone_silences(&mut verdict, facts.daemon);
+pub(crate) fn evaluate(facts: &VerdictFacts<'_>) -> Verdict {
+    let mut verdict = evaluate_without_delay(facts);
+    repair_delay::postpone_transient(&mut verdict, facts.daemon);
     verdict
 }
 
 /// Computes the verdict with all repair advice included, even for problems that may be transient.
-fn judge_at_once(facts: &Facts<'_>) -> Verdict {
+fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
     let mut verdict = Verdict::default();
     if let Some(daemon) = facts.daemon {
         verdict.reasons = host::reasons(facts.store, daemon);
@@ -58,20 +58,20 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
     if let Some(own) = facts.own_report() {
         verdict.unchecked.clone_from(&own.unchecked);
     }
-    if let Some(why) = facts.silent_store {
+    if let Some(why) = facts.store_error {
         // Return only this reason. Any others would be mere symptoms of the unreachable store, or
         // of probing a VIP that this host has itself.
-        if let Some(reason) = first::without_store(facts, why) {
+        if let Some(reason) = setup_hints::without_store(facts, why) {
             return Verdict::of(reason);
         }
-        store::judge_silent(facts, why, &mut verdict);
+        store::evaluate_unreachable(facts, why, &mut verdict);
         return verdict.conclude(None);
     }
     let reports = facts.reports();
     let takeover = match (facts.patroni, facts.election, facts.leader) {
-        (Some(patroni), _, _) => patroni::judge(facts, patroni, &mut verdict),
+        (Some(patroni), _, _) => patroni::evaluate(facts, patroni, &mut verdict),
         (None, Some(election), Some(leader)) => {
-            judge_led(facts, election, leader, &reports, &mut verdict)
+            evaluate_with_leader(facts, election, leader, &reports, &mut verdict)
         }
         (None, Some(election), None) => {
             if let Some(reason) = removed::of_group(facts, election) {
@@ -79,18 +79,18 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
             }
             // Hide reasons that advise a switchover, since there is no leader to switch over from.
             verdict.hide_symptoms(Kind::NoLeader);
-            if let Some(reason) = first::step_left(facts, election) {
+            if let Some(reason) = setup_hints::next_setup_step(facts, election) {
                 verdict.reasons.insert(0, reason);
                 return verdict.conclude(None);
             }
-            verdict.reasons.push(leader::nobody(facts, election));
+            verdict.reasons.push(leader::no_leader(facts, election));
             None
         }
         (None, None, _) => {
             let why = facts.daemon.and_then(|daemon| daemon.why.as_deref());
             let why = why.unwrap_or("the daemon has just started");
             let what = format!("the group has not been read from the store yet: {why}");
-            verdict.doubt(
+            verdict.mark_unknown(
                 Kind::NotChecked,
                 &what,
                 "check the daemon's log if this persists",
@@ -106,7 +106,7 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
         return verdict.conclude(None);
     }
     verdict.reasons.extend(version::unsupported_hosts(facts));
-    let outlives_leader = store::judge(facts, &reports, &mut verdict);
+    let outlives_leader = store::evaluate(facts, &reports, &mut verdict);
     if facts.patroni.is_none() && store::shows_only_lock(facts, &reports) {
         verdict.drop_risks();
     }
@@ -115,8 +115,8 @@ fn judge_at_once(facts: &Facts<'_>) -> Verdict {
 
 /// Adds the problems of the hosts in a group that has a leader. Returns the estimated failover
 /// time, or `None` if there is no standby.
-fn judge_led(
-    facts: &Facts<'_>,
+fn evaluate_with_leader(
+    facts: &VerdictFacts<'_>,
     election: Election<'_>,
     leader: &str,
     reports: &facts::Reports<'_>,
@@ -126,7 +126,7 @@ fn judge_led(
         let reason = leader::without_session(facts.store, leader);
         verdict.reasons.push(reason);
     }
-    let takeover = standbys::judge(facts, election, leader, reports, verdict);
+    let takeover = standbys::evaluate(facts, election, leader, reports, verdict);
     let mut settings = BTreeMap::new();
     for (host, report) in reports {
         settings.extend(report.settings.as_ref().map(|settings| (*host, settings)));

@@ -7,7 +7,7 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::lock::NotALock;
 use vip_core::election::status::{
-    Ending, LockDelay, Occupant, Outcome, Phase, Status, StoreProblem,
+    StepDownReason, LockDelay, Occupant, Outcome, Phase, Status, StoreProblem,
 };
 use vip_core::election::target::Blocker;
 use vip_store::explanation::Explanation;
@@ -23,7 +23,7 @@ pub(super) enum NotLeading<'a> {
     Adopting,
     Clearing,
     Joining,
-    Resigning(Option<&'a Ending>),
+    Resigning(Option<&'a StepDownReason>),
     Stopped(&'a Outcome),
     NotALock(&'a NotALock),
     Drained,
@@ -33,24 +33,24 @@ pub(super) enum NotLeading<'a> {
     Prepared,
     Follows(&'a str),
     HealthUnknown,
-    Trouble(&'a StoreProblem),
+    Problem(&'a StoreProblem),
     Occupied(Occupant),
     StillHeld(Occupant),
     LockDelay(LockDelay),
-    Free(Option<&'a Ending>),
+    Free(Option<&'a StepDownReason>),
 }
 
 impl<'a> NotLeading<'a> {
     /// Returns why the host does not lead, or `None` if it does. If several reasons apply, returns
     /// the one that must be resolved first.
     pub(super) fn of(status: &'a Status) -> Option<Self> {
-        let trouble = status.trouble.as_ref().map(Self::Trouble);
-        let ending = status.ending.as_ref();
+        let problem = status.problem.as_ref().map(Self::Problem);
+        let ending = status.step_down_reason.as_ref();
         Some(match &status.phase {
             Phase::Leading(_) => return None,
             Phase::Adopting => Self::Adopting,
             Phase::Clearing => Self::Clearing,
-            Phase::Preflight | Phase::Joining => match (&status.health, &status.trouble) {
+            Phase::Preflight | Phase::Joining => match (&status.health, &status.problem) {
                 // Prefer the health check's own message, because the store's refusal of the session
                 // lacks the check's output.
                 (
@@ -60,7 +60,7 @@ impl<'a> NotLeading<'a> {
                         ..
                     }),
                 ) => Self::Unhealthy(reason),
-                (_, _) => trouble.unwrap_or(Self::Joining),
+                (_, _) => problem.unwrap_or(Self::Joining),
             },
             Phase::Resigning => Self::Resigning(ending),
             Phase::Stopped(outcome) => Self::Stopped(outcome),
@@ -80,7 +80,7 @@ impl<'a> NotLeading<'a> {
                     (None, _, Some(blocker), _) => Self::Blocked(blocker),
                     (None, _, None, Some(leader)) => Self::Follows(leader),
                     (None, Health::Unknown | Health::Stale, None, None) => Self::HealthUnknown,
-                    (None, Health::Good | Health::Failing { .. }, None, None) => trouble
+                    (None, Health::Good | Health::Failing { .. }, None, None) => problem
                         .or(status.occupant.map(Self::Occupied))
                         .or(status.lock_delay.map(Self::LockDelay))
                         .unwrap_or(Self::Free(ending)),
@@ -90,9 +90,9 @@ impl<'a> NotLeading<'a> {
     }
 
     /// Returns whether both values describe the same problem, even if their details differ.
-    pub(super) fn is_still(&self, other: &Self) -> bool {
+    pub(super) fn is_same_as(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Trouble(one), Self::Trouble(other)) => one.kind == other.kind,
+            (Self::Problem(one), Self::Problem(other)) => one.kind == other.kind,
             (_, _) => discriminant(self) == discriminant(other),
         }
     }
@@ -106,7 +106,7 @@ impl<'a> NotLeading<'a> {
     pub(super) fn states(&self) -> Vec<Reported> {
         let mut states =
             Vec::from_iter(matches!(self, Self::Prepared).then_some(Reported::Prepared));
-        states.extend(matches!(self, Self::WasBlocked(_)).then_some(Reported::Pausing));
+        states.extend(matches!(self, Self::WasBlocked(_)).then_some(Reported::HoldDown));
         if let Self::Blocked(blocker) | Self::WasBlocked(blocker) = self {
             states.extend(Reported::of_blocker(blocker));
         }
@@ -123,13 +123,13 @@ impl<'a> NotLeading<'a> {
             | Self::Prepared
             | Self::Occupied(_)
             | Self::StillHeld(_) => Some(self.to_string().into()),
-            Self::Trouble(trouble) => match trouble.kind {
+            Self::Problem(problem) => match problem.kind {
                 FailureKind::CheckCritical
                 | FailureKind::CheckRemoved
                 | FailureKind::CheckPending
                 | FailureKind::CheckMissing
                 | FailureKind::Denied
-                | FailureKind::Refused => Some(trouble.summary()),
+                | FailureKind::Refused => Some(problem.summary()),
                 FailureKind::SessionGone
                 | FailureKind::Held
                 | FailureKind::LockDelayed
@@ -162,11 +162,11 @@ impl fmt::Display for NotLeading<'_> {
             }
             Self::Resigning(None) => f.write_str("ending its session"),
             Self::Stopped(outcome) => f.write_str(&stopped(outcome)),
-            Self::NotALock(NotALock { mark, delete, .. }) => write!(
+            Self::NotALock(NotALock { difference: mark, delete, .. }) => write!(
                 f,
                 "the trigger key is no longer a lock ({mark}); delete it with `{}`, unless \
                  another program, such as Patroni, uses it for its own election",
-                wording::aimed(delete)
+                wording::with_current_endpoints(delete)
             ),
             Self::Drained => f.write_str("the host is drained until you run `vip-elector resume`"),
             Self::Unhealthy(reason) => write!(f, "unhealthy: {reason}"),
@@ -177,7 +177,7 @@ impl fmt::Display for NotLeading<'_> {
                 f,
                 "lost the VIP several times, so it {} for up to 10 minutes, or until a \
                  `vip-elector switchover` to it; last cause: {}",
-                Reported::Pausing.phrase(),
+                Reported::HoldDown.phrase(),
                 wording::of_core(*blocker)
             ),
             Self::Prepared => f.write_str(Reported::Prepared.phrase()),
@@ -187,7 +187,7 @@ impl fmt::Display for NotLeading<'_> {
             Self::StillHeld(holder) => write!(f, "{STILL_HELD}: {holder}"),
             Self::Follows(leader) => write!(f, "{leader} is the leader"),
             Self::HealthUnknown => f.write_str("waiting for a health check result"),
-            Self::Trouble(trouble) => trouble.summary().fmt(f),
+            Self::Problem(problem) => problem.summary().fmt(f),
             Self::LockDelay(LockDelay::Unlisted(_)) => f.write_str(
                 "waiting until the lost leader can no longer have the VIP (this host was not one \
                  of its voters); to end the wait, power that leader off first, then run \

@@ -12,11 +12,11 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Reads the file system that contains `folder`, or on which `folder` would be created. May
+    /// Reads the file system that contains `directory`, or on which `directory` would be created. May
     /// block.
-    pub(crate) fn of(folder: impl AsRef<Path>) -> Option<Self> {
-        let mut folders = folder.as_ref().ancestors();
-        let disk = folders.find_map(|folder| statvfs(folder).ok())?;
+    pub(crate) fn of(directory: impl AsRef<Path>) -> Option<Self> {
+        let mut directories = directory.as_ref().ancestors();
+        let disk = directories.find_map(|directory| statvfs(directory).ok())?;
         // A file system without a size limit reports a total of zero blocks.
         let free_bytes = match disk.blocks() {
             _ if disk.files() > 0 && disk.files_available() == 0 => 0,

@@ -13,13 +13,13 @@ pub(crate) const ETCD: &str = "vip-elector-etcd";
 
 /// Returns the etcd binary that the systemd unit would start: the first one on the path that the
 /// unit's user may execute.
-pub(crate) fn program() -> Option<PathBuf> {
+pub(crate) fn binary() -> Option<PathBuf> {
     installed().find(|path| may_run(path))
 }
 
 /// Returns the first etcd binary on the path if the unit's user may not execute it, as happens
 /// after a `cp` under a strict umask.
-pub(crate) fn closed_program() -> Option<PathBuf> {
+pub(crate) fn inaccessible_binary() -> Option<PathBuf> {
     installed().next().filter(|path| !may_run(path))
 }
 
@@ -50,40 +50,40 @@ fn may_run(path: &Path) -> bool {
 /// Returns the version of the etcd binary that the systemd unit would start, or why it cannot be
 /// determined.
 pub(crate) fn installed_version() -> Result<Version, String> {
-    let mut command = Command::new(program().ok_or("not installed")?);
+    let mut command = Command::new(binary().ok_or("not installed")?);
     let output = command.arg("--version").stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("cannot run `etcd --version`: {error}"))?;
     let printed = String::from_utf8_lossy(&output.stdout);
     let read = |line: &str| Version::read(line.strip_prefix("etcd Version: ")?);
     printed.lines().find_map(read).ok_or_else(|| {
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        String::from(format!("`etcd --version` printed no version. {complaint}").trim_end())
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        String::from(format!("`etcd --version` printed no version. {stderr}").trim_end())
     })
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Version {
-    pub(crate) series: Series,
+    pub(crate) minor: MinorVersion,
     pub(crate) patch: u32,
 }
 
 /// The major and minor number of an etcd version. etcd can only run alongside, and upgrade to, an
 /// adjacent minor version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Series(pub(crate) u32, pub(crate) u32);
+pub(crate) struct MinorVersion(pub(crate) u32, pub(crate) u32);
 
 impl Version {
     /// Parses a version such as `3.5.16` or `3.6.0-rc.1`.
     pub(crate) fn read(text: &str) -> Option<Self> {
         let mut numbers = text.split(['.', '-']).map_while(|part| part.parse().ok());
         Some(Self {
-            series: Series(numbers.next()?, numbers.next()?),
+            minor: MinorVersion(numbers.next()?, numbers.next()?),
             patch: numbers.next().unwrap_or_default(),
         })
     }
 }
 
-impl Series {
+impl MinorVersion {
     pub(crate) const fn next(self) -> Self {
         Self(self.0, self.1.saturating_add(1))
     }
@@ -103,11 +103,11 @@ impl Series {
 
 impl fmt::Display for Version {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}.{}", self.series, self.patch)
+        write!(formatter, "{}.{}", self.minor, self.patch)
     }
 }
 
-impl fmt::Display for Series {
+impl fmt::Display for MinorVersion {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}.{}", self.0, self.1)
     }

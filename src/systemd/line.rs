@@ -81,14 +81,14 @@ fn many(groups: &[GroupReport]) -> String {
         (Role::Resigning, "stepping down from"),
         (Role::Stopped, "out of"),
     ];
-    let parts = order.iter().filter_map(|(role, words)| {
+    let parts = order.iter().filter_map(|(role, label)| {
         let named = groups.iter().filter(|group| group.role == *role);
         let names: Vec<&str> = named.map(|group| group.group.as_str()).collect();
-        let told = match groups.len() {
+        let listed = match groups.len() {
             0..=MOST_NAMED => names.join(", "),
             _ => names.len().to_string(),
         };
-        (!names.is_empty()).then(|| format!("{words} {told}"))
+        (!names.is_empty()).then(|| format!("{label} {listed}"))
     });
     parts.collect::<Vec<_>>().join("; ")
 }
@@ -175,7 +175,7 @@ mod tests {
         address.held = false;
         leader.addresses = vec![address];
         assert!(line(&[leader]).ends_with(", 10.0.0.200 not yet on eth0"));
-        for (role, words) in [
+        for (role, label) in [
             (
                 Role::Standby,
                 "standby of service/db since 2026-11-22 12:03:11 UTC: web2 leads",
@@ -186,7 +186,7 @@ mod tests {
         ] {
             assert_eq!(
                 line(&[report("service/db", role, Some("web2 leads"))]),
-                words
+                label
             );
         }
     }

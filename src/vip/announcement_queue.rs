@@ -20,12 +20,12 @@ use vip_base::clock;
 use vip_base::error_chain::Chain;
 use vip_base::lock::lock;
 use vip_core::election::time::Timestamp;
-use vip_core::vip::pace::RateLimit;
+use vip_core::vip::rate_limit::RateLimit;
 use vip_netlink::{Announcer, Error, Link, Netlink, NodeKind, ipv6_forwarding};
 
 use crate::clients::Clients;
-use crate::vip::ask::Asker;
-use crate::vip::ask::pace::ARP_GAP;
+use crate::vip::probing::Prober;
+use crate::vip::probing::rate_limits::ARP_GAP;
 use crate::vip::fence::AddressFence;
 
 /// The rate limit for announcements: a switch handles broadcast frames on one slow processor, and
@@ -36,7 +36,7 @@ const ANNOUNCEMENT_RATE: RateLimit = RateLimit::new(32, Duration::from_millis(1)
 pub(crate) struct AnnouncementQueue {
     shared: Arc<Shared>,
     /// Sends probes through the same packet socket.
-    pub(crate) asker: Arc<Asker>,
+    pub(crate) prober: Arc<Prober>,
     // Dropping this ends the tasks.
     _task: JoinSet<()>,
 }
@@ -63,7 +63,7 @@ struct Shared {
 }
 
 struct Queue {
-    pace: RateLimit,
+    rate_limit: RateLimit,
     news: VecDeque<Wanted>,
     again: VecDeque<Wanted>,
     /// The contents of `news` and `again` as a set, for fast duplicate checks.
@@ -88,7 +88,7 @@ impl AnnouncementQueue {
         clients: Option<Clients>,
     ) -> Result<Self, Error> {
         let announcer = Arc::new(Announcer::open()?);
-        let asker = Arc::new(Asker::new(Arc::clone(&netlink), Arc::clone(&announcer)));
+        let prober = Arc::new(Prober::new(Arc::clone(&netlink), Arc::clone(&announcer)));
         let shared = Arc::new(Shared {
             netlink,
             fence,
@@ -106,7 +106,7 @@ impl AnnouncementQueue {
         task.spawn(async move { running.run_routine().await });
         Ok(Self {
             shared,
-            asker,
+            prober,
             _task: task,
         })
     }
@@ -131,7 +131,7 @@ impl AnnouncementQueue {
     ) -> Result<(), Error> {
         let wanted = (interface, address);
         if lock(&self.shared.queue).admits(clock::now(), wanted, urgency) {
-            return self.shared.tell(wanted).await;
+            return self.shared.send_announcement(wanted).await;
         }
         self.shared.filled.notify_one();
         Ok(())
@@ -149,7 +149,7 @@ impl AnnouncementQueue {
     /// # Errors
     ///
     /// Those of [`Announcer::solicit`].
-    pub(crate) fn ask_others(
+    pub(crate) fn probe_others(
         &self,
         link: &Link,
         source: IpAddr,
@@ -158,14 +158,14 @@ impl AnnouncementQueue {
         if self.shared.is_mute(source) {
             return Ok(());
         }
-        self.asker.send(link, Some(source), address)
+        self.prober.send(link, Some(source), address)
     }
 }
 
 impl Queue {
     const fn new() -> Self {
         Self {
-            pace: ANNOUNCEMENT_RATE,
+            rate_limit: ANNOUNCEMENT_RATE,
             news: VecDeque::new(),
             again: VecDeque::new(),
             queued: BTreeSet::new(),
@@ -175,8 +175,8 @@ impl Queue {
     /// Returns whether the announcement may be sent now. If not, it is queued.
     fn admits(&mut self, now: Timestamp, wanted: Wanted, urgency: Urgency) -> bool {
         let nobody_waits = self.news.is_empty() && self.again.is_empty();
-        if nobody_waits && self.pace.next(now) <= now {
-            self.pace.sent(now);
+        if nobody_waits && self.rate_limit.next(now) <= now {
+            self.rate_limit.sent(now);
             return true;
         }
         let line = match urgency {
@@ -192,12 +192,12 @@ impl Queue {
     /// Returns when the next announcement may be sent, if one is waiting.
     fn due(&self, now: Timestamp) -> Option<Timestamp> {
         let waits = !self.news.is_empty() || !self.again.is_empty();
-        waits.then(|| self.pace.next(now))
+        waits.then(|| self.rate_limit.next(now))
     }
 
     /// Removes the next announcement from the queue, and counts it as sent.
     fn pop(&mut self, now: Timestamp) -> Option<Wanted> {
-        self.pace.sent(now);
+        self.rate_limit.sent(now);
         let next = match self.news.pop_front() {
             Some(news) => (Urgency::News, news),
             None => (Urgency::Again, self.again.pop_front()?),
@@ -215,7 +215,7 @@ impl Shared {
             match due {
                 None => self.filled.notified().await,
                 Some(at) if at > now => tokio::time::sleep(at.since(now)).await,
-                Some(_) => self.tell_next().await,
+                Some(_) => self.announce_next().await,
             }
         }
     }
@@ -228,24 +228,24 @@ impl Shared {
                 lock(&self.routine).remove(&wanted);
                 let is_here = self
                     .netlink
-                    .look(|tables| tables.at(interface, address).next().is_some());
+                    .read_fresh(|tables| tables.at(interface, address).next().is_some());
                 if is_here.await.unwrap_or(true) {
-                    self.tell_or_warn(wanted).await;
+                    self.announce_or_warn(wanted).await;
                     tokio::time::sleep(ARP_GAP).await;
                 }
             }
         }
     }
 
-    async fn tell_next(&self) {
+    async fn announce_next(&self) {
         let next = lock(&self.queue).pop(clock::now());
         if let Some(wanted) = next {
-            self.tell_or_warn(wanted).await;
+            self.announce_or_warn(wanted).await;
         }
     }
 
-    async fn tell_or_warn(&self, wanted: Wanted) {
-        if let Err(error) = self.tell(wanted).await {
+    async fn announce_or_warn(&self, wanted: Wanted) {
+        if let Err(error) = self.send_announcement(wanted).await {
             warn!(
                 address = %wanted.1,
                 error = %Chain(&error),
@@ -256,8 +256,8 @@ impl Shared {
     }
 
     /// Announces a VIP, unless it is missing from the interface, tentative, or past its lease.
-    async fn tell(&self, (interface, address): Wanted) -> Result<(), Error> {
-        let there = self.netlink.look(|tables| {
+    async fn send_announcement(&self, (interface, address): Wanted) -> Result<(), Error> {
+        let there = self.netlink.read_fresh(|tables| {
             let usable = tables.at(interface, address).any(|one| !one.tentative);
             tables.link_at(interface).filter(|_| usable).cloned()
         });
@@ -265,15 +265,15 @@ impl Shared {
         let Some((kind, link)) = there.filter(|_| !self.is_mute(address)) else {
             return Ok(());
         };
-        let told = match self.announcer.announce(&link, address, kind) {
+        let sent = match self.announcer.announce(&link, address, kind) {
             // Loopback and tunnels have no neighbours that need to know.
             Err(Error::NotEthernet(_)) => Ok(()),
-            told => told,
+            sent => sent,
         };
-        if let (Ok(()), Some(clients)) = (&told, &self.clients) {
+        if let (Ok(()), Some(clients)) = (&sent, &self.clients) {
             clients.announced(address);
         }
-        told
+        sent
     }
 
     /// Returns whether a VIP's lease has expired. A daemon that resumes from a pause has overdue

@@ -23,7 +23,7 @@ use vip_netlink::{Claim, Interest, Listener, Netlink, Tables};
 
 use crate::status::counters::{AddressCounters, Conflict};
 use crate::vip::announcement_queue::{AnnouncementQueue, Urgency};
-use crate::vip::conflict_questions::{ConflictQuestions, Place};
+use crate::vip::conflict_probes::{ConflictProbes, LinkAddress};
 
 /// The pause after a failed read.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -51,18 +51,18 @@ pub(crate) struct MonitoredGroup {
 struct Shared {
     netlink: Arc<Netlink>,
     announcements: Arc<AnnouncementQueue>,
-    monitored: Mutex<BTreeMap<Place, (MonitoredGroup, AddressDefence)>>,
+    monitored: Mutex<BTreeMap<LinkAddress, (MonitoredGroup, AddressDefence)>>,
     /// The last reported conflict for each VIP, kept until the other machine stops claiming it.
     /// Lock this after `monitored`.
-    told: Mutex<BTreeMap<Place, Conflict>>,
-    questions: ConflictQuestions,
+    reported: Mutex<BTreeMap<LinkAddress, Conflict>>,
+    probes: ConflictProbes,
     /// By group name, the channel that forwards conflicts to the election. It is open only while a
     /// conflict would make the leader step down.
     claims: Mutex<BTreeMap<String, mpsc::Sender<Occupant>>>,
     v4: Notify,
     v6: Notify,
     /// Notified when a VIP is added to the monitor.
-    asking: Notify,
+    vip_added: Notify,
     /// Notified when another machine claims a monitored VIP.
     contested: Notify,
 }
@@ -70,17 +70,17 @@ struct Shared {
 impl ConflictMonitor {
     /// Spawns the tasks on the current tokio runtime.
     pub(crate) fn start(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
-        let questions = ConflictQuestions::new(Arc::clone(&netlink), Arc::clone(&announcements));
+        let probes = ConflictProbes::new(Arc::clone(&netlink), Arc::clone(&announcements));
         let shared = Arc::new(Shared {
             netlink,
             announcements,
             monitored: Mutex::default(),
-            told: Mutex::default(),
-            questions,
+            reported: Mutex::default(),
+            probes,
             claims: Mutex::default(),
             v4: Notify::new(),
             v6: Notify::new(),
-            asking: Notify::new(),
+            vip_added: Notify::new(),
             contested: Notify::new(),
         });
         let mut tasks = JoinSet::new();
@@ -88,8 +88,8 @@ impl ConflictMonitor {
             let shared = Arc::clone(&shared);
             tasks.spawn(async move { shared.run(interest).await });
         }
-        let asking = Arc::clone(&shared);
-        tasks.spawn(async move { asking.ask().await });
+        let vip_added = Arc::clone(&shared);
+        tasks.spawn(async move { vip_added.probe_periodically().await });
         let following = Arc::clone(&shared);
         tasks.spawn(async move { following.follow_up().await });
         Self {
@@ -104,13 +104,13 @@ impl ConflictMonitor {
         let monitored = &mut lock(&self.shared.monitored);
         monitored.insert((interface, address), (group, guard));
         self.shared.bell(address.is_ipv4()).notify_one();
-        self.shared.asking.notify_one();
+        self.shared.vip_added.notify_one();
     }
 
     /// Stops watching for conflicts on a VIP.
     pub(crate) fn forget_address(&self, interface: u32, address: IpAddr) {
         lock(&self.shared.monitored).remove(&(interface, address));
-        lock(&self.shared.told).remove(&(interface, address));
+        lock(&self.shared.reported).remove(&(interface, address));
         self.shared.bell(address.is_ipv4()).notify_one();
     }
 
@@ -128,7 +128,7 @@ impl ConflictMonitor {
 impl Shared {
     /// Forwards a conflicting claim to the group's election if that has subscribed. Returns whether
     /// it has.
-    fn gives_way_to(&self, group: &str, Claim { address, mac, .. }: Claim) -> bool {
+    fn forward_claim(&self, group: &str, Claim { address, mac, .. }: Claim) -> bool {
         let claims = lock(&self.claims);
         let Some(claims) = claims.get(group).filter(|claims| !claims.is_closed()) else {
             return false;
@@ -163,7 +163,7 @@ impl Shared {
             loop {
                 tokio::select! {
                     heard = listener.next() => match heard {
-                        Ok((interface, claim)) => self.hear(interface, claim).await,
+                        Ok((interface, claim)) => self.handle_claim(interface, claim).await,
                         Err(error) => {
                             debug!(error = %Chain(&error), "cannot listen for address conflicts");
                             tokio::time::sleep(PAUSE).await;
@@ -176,12 +176,12 @@ impl Shared {
     }
 
     /// Periodically probes all held VIPs for duplicates.
-    async fn ask(&self) {
+    async fn probe_periodically(&self) {
         loop {
-            let places: Vec<Place> = lock(&self.monitored).keys().copied().collect();
+            let places: Vec<LinkAddress> = lock(&self.monitored).keys().copied().collect();
             match places.is_empty() {
-                true => self.asking.notified().await,
-                false => self.questions.ask_for_all(&places).await,
+                true => self.vip_added.notified().await,
+                false => self.probes.probe_all(&places).await,
             }
         }
     }
@@ -190,7 +190,7 @@ impl Shared {
     /// `AddressDefence` requires.
     async fn follow_up(&self) {
         loop {
-            let places: Vec<Place> = lock(&self.monitored)
+            let places: Vec<LinkAddress> = lock(&self.monitored)
                 .iter()
                 .filter_map(|(place, (_, guard))| guard.is_contested().then_some(*place))
                 .collect();
@@ -199,7 +199,7 @@ impl Shared {
             }
             for place in places {
                 let asked_at = clock::now();
-                self.questions.ask_for(place).await;
+                self.probes.probe_address(place).await;
                 tokio::time::sleep(FOLLOW_UP).await;
                 let is_due = lock(&self.monitored)
                     .get_mut(&place)
@@ -214,35 +214,35 @@ impl Shared {
 
     /// Clears a VIP's conflict if the other machine has stopped claiming it. The group then reports
     /// its newest conflict on another VIP, if any.
-    fn end_conflict(&self, place: Place) {
+    fn end_conflict(&self, place: LinkAddress) {
         let monitored = lock(&self.monitored);
-        let mut told = lock(&self.told);
+        let mut reported = lock(&self.reported);
         if let Some((group, guard)) = monitored.get(&place)
-            && guard.has_rival_gone(clock::now())
-            && let Some(Conflict { address, mac, .. }) = told.remove(&place)
+            && guard.has_conflict_ended(clock::now())
+            && let Some(Conflict { address, mac, .. }) = reported.remove(&place)
         {
             let is_ours = |place| {
                 monitored
                     .get(place)
                     .is_some_and(|(of, _)| of.group == group.group)
             };
-            let others = told.iter().filter(|(place, _)| is_ours(place));
+            let others = reported.iter().filter(|(place, _)| is_ours(place));
             let newest = others
                 .map(|(_, conflict)| conflict)
-                .max_by_key(|conflict| conflict.heard);
+                .max_by_key(|conflict| conflict.received_at);
             *lock(&group.counters.last_conflict) = newest.cloned();
             info!(group = &*group.group, %address, mac, "the other machine no longer responds for the VIP");
         }
     }
 
-    async fn hear(&self, interface: u32, claim: Claim) {
+    async fn handle_claim(&self, interface: u32, claim: Claim) {
         let Claim {
             address,
             mac,
             is_answer,
         } = claim;
         let key = (interface, address);
-        let is_control = self.questions.is_control(key);
+        let is_control = self.probes.is_control(key);
         if !is_control && !lock(&self.monitored).contains_key(&key) {
             return;
         }
@@ -250,23 +250,23 @@ impl Shared {
         // interfaces may reply. Also ignore a VIP that the kernel has removed meanwhile.
         let concerns =
             |tables: &Tables| !tables.is_own(mac) && tables.at(interface, address).next().is_some();
-        if self.netlink.look(concerns).await.ok() != Some(true) {
+        if self.netlink.read_fresh(concerns).await.ok() != Some(true) {
             return;
         }
         if is_control {
             if is_answer {
-                self.questions.control_answered(key, mac);
+                self.probes.control_answered(key, mac);
             }
             return;
         }
-        if is_answer && self.questions.answers_for_all(interface, mac) {
+        if is_answer && self.probes.answers_for_all(interface, mac) {
             debug!(%address, %mac, "ignoring a reply from a machine that responds for every address");
             return;
         }
         let is_mute = self.announcements.is_mute(address);
         let verdict = match lock(&self.monitored).get_mut(&key) {
             // The leader is about to step down, so do not attract clients with an announcement.
-            Some((group, _)) if !is_answer && self.gives_way_to(&group.group, claim) => return,
+            Some((group, _)) if !is_answer && self.forward_claim(&group.group, claim) => return,
             // A leader that resumes from a pause may hear its successor before removing its own
             // expired VIP. That is no conflict.
             Some(_) if is_mute => return,
@@ -278,9 +278,9 @@ impl Shared {
                         address,
                         mac: mac.to_string(),
                         at: SystemTime::now(),
-                        heard: clock::now(),
+                        received_at: clock::now(),
                     };
-                    lock(&self.told).insert(key, conflict.clone());
+                    lock(&self.reported).insert(key, conflict.clone());
                     *lock(&group.counters.last_conflict) = Some(conflict);
                     warn!(
                         group = &*group.group,
@@ -300,11 +300,11 @@ impl Shared {
         }
     }
 
-    async fn defend(&self, (interface, address): Place) {
-        let told = self
+    async fn defend(&self, (interface, address): LinkAddress) {
+        let reported = self
             .announcements
             .announce(interface, address, Urgency::News);
-        if let Err(error) = told.await {
+        if let Err(error) = reported.await {
             debug!(%address, error = %Chain(&error), "cannot announce the VIP");
         }
     }

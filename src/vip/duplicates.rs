@@ -11,21 +11,21 @@ use tracing::warn;
 use vip_base::lock::lock;
 use vip_core::election::target::VipReport;
 use vip_core::vip::duplicates::{REPEATS, Reply};
-use vip_core::vip::others::OtherMachines;
+use vip_core::vip::other_machines::OtherMachines;
 
 use crate::config::Group;
 use crate::status::mistakes::{IF_WITHHELD, withheld};
-use crate::vip::ask::Asker;
+use crate::vip::probing::Prober;
 
 pub(crate) struct DuplicateWatch {
     pub(crate) others: Arc<Mutex<OtherMachines>>,
-    pub(crate) asker: Arc<Asker>,
+    pub(crate) prober: Arc<Prober>,
     pub(crate) group: Arc<Group>,
     pub(crate) lock_delay: Duration,
     /// The runtime of the elections, on which the probes run. The VIP tasks' thread can block in
     /// the kernel, which would make a probe appear unanswered.
     pub(crate) runtime: Handle,
-    pub(crate) question: JoinSet<Vec<(IpAddr, Reply)>>,
+    pub(crate) probes: JoinSet<Vec<(IpAddr, Reply)>>,
 }
 
 impl DuplicateWatch {
@@ -35,27 +35,27 @@ impl DuplicateWatch {
         let mut others = lock(&self.others);
         if !leads {
             others.end_tenure();
-            self.question = JoinSet::new();
-        } else if self.question.is_empty()
-            && let Some((addresses, is_repetition)) = others.next_question()
+            self.probes = JoinSet::new();
+        } else if self.probes.is_empty()
+            && let Some((addresses, is_repetition)) = others.next_probe()
         {
             let mut open = self.group.vips.clone();
             open.retain(|vip| addresses.contains(&vip.address));
-            let (asker, pause) = (Arc::clone(&self.asker), self.lock_delay / REPEATS);
-            let asking = async move {
+            let (prober, pause) = (Arc::clone(&self.prober), self.lock_delay / REPEATS);
+            let probing = async move {
                 match is_repetition {
-                    false => asker.survey(&open, &[], None).await.1,
-                    true => asker.survey_slowly(&open, pause).await,
+                    false => prober.probe_holder(&open, &[], None).await.1,
+                    true => prober.probe_holder_slowly(&open, pause).await,
                 }
             };
-            self.question.spawn_on(asking, &self.runtime);
+            self.probes.spawn_on(probing, &self.runtime);
         }
     }
 
     /// Waits for the probe in flight, and returns its results; `None` if there is no probe. Cancel
     /// safe.
     pub(super) async fn replies(&mut self) -> Option<Vec<(IpAddr, Reply)>> {
-        Some(self.question.join_next().await?.unwrap_or_default())
+        Some(self.probes.join_next().await?.unwrap_or_default())
     }
 
     /// Records probe results, and warns of each VIP that is newly withheld because it may be in

@@ -114,7 +114,7 @@ pub(crate) struct AddressFence<K = Fence> {
     kernel: Arc<K>,
     leases: Arc<Mutex<Leases>>,
     changes: mpsc::UnboundedSender<Change>,
-    trouble: watch::Sender<Option<String>>,
+    problem: watch::Sender<Option<String>>,
 }
 
 impl AddressFence {
@@ -145,8 +145,8 @@ impl<K: KernelFence> AddressFence<K> {
     fn start(open: impl FnOnce() -> Result<K, Error> + Send + 'static) -> Result<Self, String> {
         let leases = Arc::default();
         let (changes, todo) = mpsc::unbounded_channel();
-        let trouble = watch::Sender::new(None);
-        let trouble_tx = trouble.clone();
+        let problem = watch::Sender::new(None);
+        let problem_tx = problem.clone();
         let (opened_tx, opened) = std::sync::mpsc::channel();
         let of_thread = Arc::clone(&leases);
         let work = move || {
@@ -169,7 +169,7 @@ impl<K: KernelFence> AddressFence<K> {
                     let keeper = Keeper {
                         kernel,
                         leases: of_thread,
-                        trouble: trouble_tx,
+                        problem: problem_tx,
                         restore_at: None,
                     };
                     keeper.run(todo).await;
@@ -183,14 +183,14 @@ impl<K: KernelFence> AddressFence<K> {
             kernel,
             leases,
             changes,
-            trouble,
+            problem,
         })
     }
 
     /// Returns a channel that holds an error message while the fence is missing, and `None` while
     /// it works.
-    pub(crate) fn trouble(&self) -> watch::Receiver<Option<String>> {
-        self.trouble.subscribe()
+    pub(crate) fn problem(&self) -> watch::Receiver<Option<String>> {
+        self.problem.subscribe()
     }
 
     /// Returns whether a VIP is in the fence without an unexpired lease from this process.
@@ -234,7 +234,7 @@ impl<K: KernelFence> AddressFence<K> {
     /// Sets a VIP's lease to expire at `end`, overriding the `end` passed to other methods from now
     /// on. Never blocks. Returns true if the renewal succeeded and the VIP's kernel lifetime needs
     /// no refresh.
-    pub(super) fn order(&self, address: IpAddr, end: Timestamp) -> bool {
+    pub(super) fn set_deadline(&self, address: IpAddr, end: Timestamp) -> bool {
         lock(&self.leases).ordered.insert(address, end);
         self.renew(address)
             && lock(&self.leases)
@@ -250,7 +250,7 @@ impl<K: KernelFence> AddressFence<K> {
         }
     }
 
-    /// Returns the lease expiry last set by [`order`](Self::order), or `None` if restoring the
+    /// Returns the lease expiry last set by [`set_deadline`](Self::set_deadline), or `None` if restoring the
     /// fence has failed.
     pub(super) fn ordered_end(&self, address: IpAddr) -> Option<Timestamp> {
         let leases = lock(&self.leases);
@@ -280,7 +280,7 @@ impl<K: KernelFence> AddressFence<K> {
             lease.reach(Stage::Requested);
             lease.stage == Stage::Confirmed
         };
-        if is_confirmed && self.trouble.borrow().is_none() && self.renew(address) {
+        if is_confirmed && self.problem.borrow().is_none() && self.renew(address) {
             return Ok(());
         }
         let (done_tx, done) = oneshot::channel();
@@ -302,13 +302,13 @@ impl<K: KernelFence> AddressFence<K> {
 
     /// Extends the lease of a VIP that is already on the interface until `end`. Never blocks.
     ///
-    /// The VIP is kept even while the fence is missing: [`trouble`](Self::trouble) reports that,
+    /// The VIP is kept even while the fence is missing: [`problem`](Self::problem) reports that,
     /// and the leader then makes the other hosts wait longer before a takeover.
     ///
     /// # Errors
     ///
     /// [`Error::NoAnswer`] if too little of the lease is left to renew it.
-    pub(crate) fn prolong(
+    pub(crate) fn extend_lease(
         &self,
         link: &Link,
         address: IpAddr,
@@ -318,10 +318,10 @@ impl<K: KernelFence> AddressFence<K> {
             let mut leases = lock(&self.leases);
             let lease = leases.entry(link, address);
             lease.end = end;
-            let given = lease.given;
+            let given = lease.renewed_until;
             given == leases.end(address)
         };
-        if is_given || self.renew(address) || self.trouble.borrow().is_some() {
+        if is_given || self.renew(address) || self.problem.borrow().is_some() {
             return Ok(());
         }
         let operation = Operation::Fence(address, link.name.clone());
@@ -350,16 +350,16 @@ impl<K: KernelFence> AddressFence<K> {
         // kernel only notifies us of a ruleset flush once the whole transaction is done.
         let has_time =
             end.is_some_and(|end| end.since(clock::now()).min(left()) >= SHORTEST_RENEWAL);
-        if !is_live && has_time && report_missing(&self.trouble) {
+        if !is_live && has_time && report_missing(&self.problem) {
             let _ = self.changes.send(Change::Restore);
         }
         if let Some(lease) = lock(&self.leases).fenced.get_mut(&address) {
-            let is_revived = is_live && !was_live && lease.given.is_some();
+            let is_revived = is_live && !was_live && lease.renewed_until.is_some();
             lease.revivals = lease.revivals.wrapping_add(is_revived.into());
-            lease.given = if is_live {
+            lease.renewed_until = if is_live {
                 end
             } else {
-                lease.given.map(|_| Timestamp::ZERO)
+                lease.renewed_until.map(|_| Timestamp::ZERO)
             };
         }
         is_live
@@ -387,7 +387,7 @@ impl<K: KernelFence> AddressFence<K> {
 
     /// Stops tracking these VIPs, and waits for pending fence changes. The nftables entries stay
     /// for the next process, so a VIP that is still on an interface stays muted after its lease.
-    pub(crate) async fn hand_back(&self, addresses: &[IpAddr]) {
+    pub(crate) async fn untrack(&self, addresses: &[IpAddr]) {
         for address in addresses {
             let mut leases = lock(&self.leases);
             leases.exempt.remove(address);
@@ -400,7 +400,7 @@ impl<K: KernelFence> AddressFence<K> {
     /// Waits until the fence thread has applied all queued changes.
     async fn until_made(&self) {
         let (done_tx, done) = oneshot::channel();
-        let _ = self.changes.send(Change::Tell(done_tx));
+        let _ = self.changes.send(Change::Flush(done_tx));
         let _ = done.await;
     }
 }

@@ -21,7 +21,7 @@ use vip_netlink::{
     is_covered,
 };
 
-use self::lifetime::{Given, Request};
+use self::lifetime::{AppliedLifetime, Request};
 use crate::config;
 use crate::runtime::address::AddressFile;
 use crate::vip::announcement_queue::Urgency;
@@ -49,7 +49,7 @@ pub(crate) struct LinkKernel {
     placed: Option<u32>,
     /// Whether the search of other interfaces for a VIP left by an earlier process is done, or
     /// impossible on this kernel.
-    looked: bool,
+    searched: bool,
     /// The priority of the next announcement: high while neighbours may still have the VIP's old
     /// MAC address.
     urgency: Urgency,
@@ -63,7 +63,7 @@ pub(crate) struct LinkKernel {
     is_lent: bool,
     /// The interface index and the lifetime from the last add or refresh; `None` if the VIP is gone
     /// or was modified.
-    kept: Option<(u32, Given)>,
+    kept: Option<(u32, AppliedLifetime)>,
     /// The value of `address-lifetime`.
     chosen_lifetime: Option<Duration>,
     /// Whether this host needs us to add a route in order to reach the VIP's subnet.
@@ -98,7 +98,7 @@ impl LinkKernel {
             unmarked,
             link: None,
             placed: None,
-            looked: !marks,
+            searched: !marks,
             urgency: Urgency::News,
             announced_at: Timestamp::ZERO,
             carrier,
@@ -198,7 +198,7 @@ impl LinkKernel {
         let named = tables.link(&self.vip.interface);
         let elsewhere = |index: u32| named.is_none_or(|named| named.index != index);
         let carriers = || tables.carriers_of(address).map(|link| link.index);
-        let placed = match self.looked {
+        let placed = match self.searched {
             true => self.placed,
             false => carriers().find(|index| elsewhere(*index)),
         };
@@ -243,7 +243,7 @@ impl LinkKernel {
                 }),
                 vips: seen_at(link.index),
                 prefix: single,
-                asks: self.shared.options.probe.is_some(),
+                probes_first: self.shared.options.probe.is_some(),
                 detects: address.is_ipv6() && self.shared.options.ipv6_dad,
                 lacks_ipv6: address.is_ipv6()
                     && tables.at(link.index, address).next().is_none()
@@ -277,9 +277,9 @@ struct KernelView {
 impl Kernel for LinkKernel {
     async fn observe(&mut self) -> Result<Observed, String> {
         let netlink = Arc::clone(&self.shared.netlink);
-        let sight = netlink.look(|tables| {
+        let sight = netlink.read_fresh(|tables| {
             if let Some(unmarked) = &mut self.unmarked {
-                unmarked.look(tables, &self.vip, self.placed);
+                unmarked.find_own_copy(tables, &self.vip, self.placed);
             }
             self.has_own_address = self.finds_own_address(tables);
             (
@@ -322,7 +322,7 @@ impl Kernel for LinkKernel {
         if self.link != link {
             self.urgency = Urgency::News;
         }
-        self.looked = true;
+        self.searched = true;
         self.placed = placed;
         self.link = link;
         self.needs_route = needs_route;
@@ -389,7 +389,7 @@ impl Kernel for LinkKernel {
                 self.set_here(false);
                 self.leave();
             }
-            (Step::Announce | Step::Ask, Ok(())) | (_, Err(_)) => {}
+            (Step::Announce | Step::Probe, Ok(())) | (_, Err(_)) => {}
         }
         done
     }
@@ -498,14 +498,14 @@ impl LinkKernel {
         muted_at: Option<Timestamp>,
     ) -> Result<(), String> {
         let options = self.shared.options;
-        let manner = Ipv6Options {
+        let ipv6_options = Ipv6Options {
             detects: options.ipv6_dad,
             is_source: options.is_source,
         };
         let vip = |prefix| {
             Vip::new(self.vip.address, prefix)
                 .map(|vip| vip.labelled(self.vip.label.as_deref().and_then(Label::new)))
-                .map(|vip| vip.with_ipv6_options(manner))
+                .map(|vip| vip.with_ipv6_options(ipv6_options))
                 .ok_or_else(|| {
                     format!(
                         "{} cannot have the prefix length {prefix}",
@@ -513,10 +513,10 @@ impl LinkKernel {
                     )
                 })
         };
-        let prolongs = matches!(step, Step::Refresh { .. });
+        let is_refresh = matches!(step, Step::Refresh { .. });
         if let (Some(end), Some(fence)) = (muted_at, &self.shared.fence) {
-            let muted = if prolongs {
-                fence.prolong(link, self.vip.address, end)
+            let muted = if is_refresh {
+                fence.extend_lease(link, self.vip.address, end)
             } else {
                 fence.mute_at(link, self.vip.address, end).await
             };
@@ -577,14 +577,14 @@ impl LinkKernel {
                     announcements.announce_routinely(link.index, self.vip.address);
                     return Ok(());
                 }
-                let told = announcements.announce(link.index, self.vip.address, urgency);
-                told.await.map_err(describe)
+                let sent = announcements.announce(link.index, self.vip.address, urgency);
+                sent.await.map_err(describe)
             }
-            Step::Ask => self.ask(link, options.probe.unwrap_or_default()).await,
+            Step::Probe => self.probe_duplicate(link, options.probe.unwrap_or_default()).await,
         }
     }
 
-    fn keep(&mut self, link: &Link, request: Request, given: Given) {
+    fn keep(&mut self, link: &Link, request: Request, given: AppliedLifetime) {
         self.kept = Some((link.index, given));
         if let Some(fence) = &self.shared.fence {
             fence.cover(self.vip.address, request.covered_until(given));
@@ -593,9 +593,9 @@ impl LinkKernel {
 
     /// Probes whether another machine has the VIP, and fails only if one replies. If the probe
     /// cannot be sent, this host takes the VIP anyway.
-    async fn ask(&self, link: &Link, within: Duration) -> Result<(), String> {
+    async fn probe_duplicate(&self, link: &Link, within: Duration) -> Result<(), String> {
         let address = self.vip.address;
-        let asker = &self.shared.announcements.asker;
+        let asker = &self.shared.announcements.prober;
         let claims = asker
             .who_answers(link, None, address, within, |_| true)
             .await;

@@ -157,7 +157,7 @@ fn through_interface(
     let Some(name) = &route.interface else {
         return change(netlink, route, None);
     };
-    match netlink.glance(|tables| tables.link(name).cloned()) {
+    match netlink.read_cached(|tables| tables.link(name).cloned()) {
         Some(Some(link)) => change(netlink, route, Some(&link)),
         Some(None) => Err(io::Error::new(
             io::ErrorKind::NotFound,

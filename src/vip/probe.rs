@@ -15,7 +15,7 @@ use vip_netlink::{Error, Mac};
 
 use crate::config::{Group, Vip};
 use crate::interfaces::{exposes_address, lacks_address};
-use crate::vip::ask::Manner;
+use crate::vip::probing::ProbeMode;
 use crate::vip::shared_kernel::SharedKernel;
 
 /// Checks whether VIPs are in use, for all groups in the current configuration.
@@ -48,7 +48,7 @@ impl Prober {
 
     /// Returns how long vip-manager may need to remove the VIP (`None` if this host certainly lacks
     /// it), and whether this host has a VIP that would conflict with the next leader's.
-    pub(crate) fn look_for_address(&self, group: &Group) -> (Option<Duration>, bool) {
+    pub(crate) fn check_local_vip(&self, group: &Group) -> (Option<Duration>, bool) {
         // Check both the old and the new settings, since vip-manager may still run with those from
         // the group's start.
         let newest = lock(&self.managers).get(group.name()).copied();
@@ -76,16 +76,16 @@ impl Prober {
         let Some(kernel) = &self.kernel else {
             return Vec::new();
         };
-        let manner = if is_urgent {
-            Manner::Urgent
+        let mode = if is_urgent {
+            ProbeMode::Urgent
         } else {
-            Manner::Routine
+            ProbeMode::Routine
         };
-        let asking = vips.iter().map(|vip| async move {
+        let probing = vips.iter().map(|vip| async move {
             let address = vip.address;
             let is_vip = |other: &IpAddr| lock(&self.vips).contains(other);
             let found = match kernel.netlink.link(&vip.interface).await {
-                Ok(link) => kernel.announcements.asker.occupant(&link?, address, is_vip, manner).await,
+                Ok(link) => kernel.announcements.prober.occupant(&link?, address, is_vip, mode).await,
                 Err(error) => Err(error),
             };
             if let Err(error) = &found && !matches!(error, Error::NotEthernet(_)) {
@@ -94,7 +94,7 @@ impl Prober {
             let Mac(mac) = found.ok()??;
             Some(Occupant { address, mac })
         });
-        join_all(asking).await.into_iter().flatten().collect()
+        join_all(probing).await.into_iter().flatten().collect()
     }
 }
 

@@ -30,12 +30,12 @@ use vip_core::vip::proxy::Answered;
 use vip_netlink::{Claim, Link, Mac, Netlink, Tables, is_covered};
 
 use crate::vip::announcement_queue::AnnouncementQueue;
-use crate::vip::ask::source::{self, Source};
-use crate::vip::ask::{Asker, answers_probe};
+use crate::vip::probing::source::{self, Source};
+use crate::vip::probing::{Prober, answers_probe};
 
 /// The maximum number of machines probed: the gateways first, then the most recently seen
 /// neighbours.
-const ASKED: usize = 8;
+const MAX_PROBED: usize = 8;
 
 /// How long a result is reused by other groups, since many of them probe at once.
 const SHARED: Duration = Duration::from_millis(50);
@@ -43,12 +43,12 @@ const SHARED: Duration = Duration::from_millis(50);
 /// Checks whether other machines respond on an interface's network, for all groups of a process.
 pub(crate) struct Reach {
     netlink: Arc<Netlink>,
-    asker: Arc<Asker>,
-    answers: Mutex<BTreeMap<Question, Arc<Answer>>>,
+    prober: Arc<Prober>,
+    answers: Mutex<BTreeMap<ProbeKey, Arc<Answer>>>,
 }
 
 /// The key for sharing a check's result: the interface name, and the leader's host IP if known.
-type Question = (Box<str>, Option<IpAddr>);
+type ProbeKey = (Box<str>, Option<IpAddr>);
 
 /// The last result of a check, with its time. The mutex makes other groups wait for a check in
 /// flight.
@@ -82,7 +82,7 @@ impl Reach {
     pub(crate) fn new(netlink: Arc<Netlink>, announcements: Arc<AnnouncementQueue>) -> Self {
         Self {
             netlink,
-            asker: Arc::clone(&announcements.asker),
+            prober: Arc::clone(&announcements.prober),
             answers: Mutex::default(),
         }
     }
@@ -92,7 +92,7 @@ impl Reach {
     ///
     /// Returns `None` if the interface cannot be probed. Waits up to `within` for replies, and a
     /// shorter time on top to detect a proxy.
-    pub(crate) async fn ask(
+    pub(crate) async fn probe_network(
         &self,
         interface: &str,
         leader: Option<IpAddr>,
@@ -135,17 +135,17 @@ impl Reach {
         // off.
         let nobody = match others.is_empty() {
             true => Neighbours::Alone,
-            false => Neighbours::Nobody,
+            false => Neighbours::NoReplies,
         };
         // An idle standby has an empty neighbour table, so add machines seen in ARP traffic. Keep
         // only those in our subnets, since a port in the wrong VLAN sees machines too.
-        let mut overheard = self.asker.overheard(&link);
+        let mut overheard = self.prober.overheard(&link);
         overheard.retain(|one| one.is_ipv4() && is_third(one) && !others.contains(one));
         let keep_near =
             |tables: &Tables| overheard.retain(|one| is_covered(*one, tables.networks(link.index)));
-        self.netlink.look(keep_near).await.ok()?;
+        self.netlink.read_fresh(keep_near).await.ok()?;
         others.extend(overheard);
-        others.truncate(ASKED);
+        others.truncate(MAX_PROBED);
         let others = self.any_answers(&link, others, vips, within);
         let leader = async { self.answer_of_leader(&link, leader?, vips, within).await };
         // Wait for both probes, since only a full timeout shows that the leader's host does not
@@ -204,7 +204,7 @@ impl Reach {
         for _ in 0..2 {
             if !reply.to_probe {
                 let claims = self
-                    .asker
+                    .prober
                     .who_replies(link, None, leader, within / 4, answers_probe);
                 reply.to_probe = claims.await.iter().flatten().any(answers_probe);
             }
@@ -216,13 +216,13 @@ impl Reach {
     async fn any_answers(
         &self,
         link: &Link,
-        asked: Vec<IpAddr>,
+        probed: Vec<IpAddr>,
         vips: &BTreeSet<IpAddr>,
         within: Duration,
     ) -> Option<Reply> {
-        let answers = (0..).zip(asked).map(|(number, address)| async move {
+        let answers = (0..).zip(probed).map(|(number, address)| async move {
             // Stagger the probes: usually the first machine replies, which saves sending the rest.
-            let delay = within / 4 * number / ASKED as u32;
+            let delay = within / 4 * number / MAX_PROBED as u32;
             sleep(delay).await;
             // Try twice, since a frame may be lost. For a machine in another subnet, which may
             // ignore our IP, the second try has no source IP.
@@ -257,7 +257,7 @@ impl Reach {
             end = end + each;
             let within = end.since(clock::now()).max(each / 2);
             let replies = self
-                .asker
+                .prober
                 .who_replies(link, *source, address, within, |_| true);
             if let Some(&Claim { mac, .. }) = replies.await.iter().flatten().next() {
                 return Some(Reply {
@@ -280,6 +280,6 @@ impl Reach {
         let best = |tables: &Tables| {
             source::own_or_borrowed(tables, link, address, |ip| vips.contains(ip))
         };
-        self.netlink.look(best).await.ok()?
+        self.netlink.read_fresh(best).await.ok()?
     }
 }

@@ -90,8 +90,8 @@ fn open_fence(
     };
     match opened {
         Ok(fence) => {
-            let trouble = fence.trouble();
-            (Some(Arc::new(fence)), trouble)
+            let problem = fence.problem();
+            (Some(Arc::new(fence)), problem)
         }
         Err(why) => {
             info!(

@@ -102,7 +102,7 @@ fn guard(
 /// no protocol ID, so it is recognised by its short lifetime. The lifetime is left unchanged, so
 /// that the VIP does not outlast the previous daemon's lease.
 pub(crate) async fn claim_leftover(netlink: &Netlink, vip: &Vip) {
-    let found = netlink.look(|tables| {
+    let found = netlink.read_fresh(|tables| {
         let link = tables.link(&vip.interface)?;
         let is_left = |copy: &Address| {
             tables.leased_at(link.index, copy).is_some()
@@ -122,7 +122,7 @@ pub(crate) async fn claim_leftover(netlink: &Netlink, vip: &Vip) {
 
 /// Returns whether another program's copy of the VIP is on the interface.
 pub(crate) async fn is_needed(netlink: &Netlink, vip: &Vip) -> bool {
-    let found = netlink.look(|tables| find(tables, vip, &[])).await;
+    let found = netlink.read_fresh(|tables| find(tables, vip, &[])).await;
     found.is_ok_and(|found| found != Ok(None))
 }
 
@@ -139,7 +139,7 @@ pub(crate) async fn take_over(
     lifetime: Duration,
 ) -> Result<bool, String> {
     let failed = |error| format!("cannot take over {vip}: {}", Chain(&error));
-    let found = netlink.look(|tables| find(tables, vip, named)).await;
+    let found = netlink.read_fresh(|tables| find(tables, vip, named)).await;
     let wanted =
         vip_netlink::Vip::new(vip.address, vip.prefix).zip(Lifetime::seconds(lifetime.as_secs()));
     let Some((link, (address, lifetime))) = found.map_err(failed)??.zip(wanted) else {

@@ -1,4 +1,4 @@
-//! Applier: makes a group's VIPs in the kernel match the election's desired state (`VipOrder`).
+//! Applier: makes a group's VIPs in the kernel match the election's desired state (`DesiredVipState`).
 //!
 //! `daemon` spawns one task per group, for all of its VIPs. When the driver drops the order
 //! channel, the task removes the VIPs and ends. It also ends if the kernel can no longer be read,
@@ -16,26 +16,26 @@ use futures_util::future::select_all;
 use tokio::sync::{Notify, watch};
 use vip_base::clock::Clock;
 use vip_base::lock::lock;
-use vip_core::election::target::{VipOrder, VipReport, VipTarget};
+use vip_core::election::target::{DesiredVipState, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_core::vip::announce::Announcing;
-use vip_core::vip::others::{OtherMachines, leads};
+use vip_core::vip::other_machines::{OtherMachines, leads};
 use vip_core::vip::reconcile::{Next, Observed, OwnAddress, Reconciler, Step};
 
 use crate::status::counters::AddressCounters;
 use crate::vip::add_permits::{AddPermit, AddPermits};
 use crate::vip::duplicates::DuplicateWatch;
-use crate::vip::journal::Journal;
+use crate::vip::change_log::Journal;
 
 /// The maximum number of consecutive reads and changes for one VIP. This bounds the work if the
 /// kernel never reaches the desired state.
 const STEPS_PER_PASS: usize = 32;
 
 /// The retry delay after a failed read of the kernel's state.
-const BLIND_PAUSE: Duration = Duration::from_millis(100);
+const READ_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// How many consecutive reads of the kernel's state may fail before the group restarts.
-const MAX_FAILED_LOOKS: u32 = 50;
+const MAX_FAILED_READS: u32 = 50;
 
 /// The maximum number of attempts to remove the VIPs at shutdown. The process exits before they are
 /// used up.
@@ -61,7 +61,7 @@ pub trait Kernel: Send {
 #[derive(Debug)]
 pub struct Link {
     /// The desired state of the VIPs, from the election's state machine.
-    pub orders: watch::Receiver<VipOrder>,
+    pub orders: watch::Receiver<DesiredVipState>,
     /// The actual state of the VIPs, as read from the kernel.
     pub reports: watch::Sender<Option<VipReport>>,
     /// The counters for the group's VIPs.
@@ -98,28 +98,28 @@ pub async fn run<K: Kernel, C: Clock>(
             kernel,
             reconciler: Reconciler::new(announcing),
             journal: Journal::of(group, address),
-            failed_looks: 0,
+            failed_reads: 0,
             version: 0,
         });
     let hands: Vec<_> = hands.collect();
     let mut task = Task {
         reports: vec![None; hands.len()],
         addresses: hands,
-        turn: AddPermit::new(turns),
+        permit: AddPermit::new(turns),
         others,
         duplicates,
     };
     while task
         .addresses
         .iter()
-        .all(|hand| hand.failed_looks < MAX_FAILED_LOOKS)
+        .all(|hand| hand.failed_reads < MAX_FAILED_READS)
     {
         link.orders.mark_unchanged();
         // Read the desired state afresh for each step, since a step may block for longer than a
         // lease.
-        let order = || *link.orders.borrow();
+        let desired = || *link.orders.borrow();
         // Boxed to keep the task's future small, because most of the time it only waits.
-        let wake_at = Box::pin(task.pass(&clock, &link, &order)).await;
+        let wake_at = Box::pin(task.pass(&clock, &link, &desired)).await;
         let sleep = async {
             match wake_at {
                 Some(at) => clock.sleep_until(at).await,
@@ -129,7 +129,7 @@ pub async fn run<K: Kernel, C: Clock>(
         tokio::select! {
             changed = link.orders.changed() => if changed.is_err() { break },
             () = changed(&mut task.addresses) => {}
-            () = task.turn.come() => {}
+            () = task.permit.come() => {}
             () = marks_changed.notified() => {}
             Some(replies) = async { task.duplicates.as_mut()?.replies().await } => {
                 task.duplicates.iter().for_each(|watch| watch.record(&replies, &task.reports));
@@ -139,27 +139,27 @@ pub async fn run<K: Kernel, C: Clock>(
     }
     let version = link.orders.borrow().version + 1;
     let target = VipTarget::Absent;
-    let order = || VipOrder { version, target };
+    let desired = || DesiredVipState { version, target };
     for _ in 0..LAST_PASSES {
-        let wake_at = Box::pin(task.pass(&clock, &link, &order)).await;
+        let wake_at = Box::pin(task.pass(&clock, &link, &desired)).await;
         let off = |report: &VipReport| report.version == version && !report.held;
         if link.reports.borrow().as_ref().is_some_and(off) {
             return;
         }
         clock
-            .sleep_until(wake_at.unwrap_or_else(|| clock.now() + BLIND_PAUSE))
+            .sleep_until(wake_at.unwrap_or_else(|| clock.now() + READ_RETRY_PAUSE))
             .await;
     }
 }
 
 /// A callback that returns the latest desired state of the VIPs.
-type Newest<'a> = &'a (dyn Fn() -> VipOrder + Sync);
+type Newest<'a> = &'a (dyn Fn() -> DesiredVipState + Sync);
 
 struct Task<K> {
     addresses: Vec<ManagedAddress<K>>,
     /// The last report for each VIP.
     reports: Vec<Option<VipReport>>,
-    turn: AddPermit,
+    permit: AddPermit,
     others: Arc<Mutex<OtherMachines>>,
     duplicates: Option<Box<DuplicateWatch>>,
 }
@@ -171,24 +171,24 @@ impl<K: Kernel> Task<K> {
         &mut self,
         clock: &C,
         link: &Link,
-        order: Newest<'_>,
+        desired: Newest<'_>,
     ) -> Option<Timestamp> {
         for hand in &mut self.addresses {
             hand.reconciler.begin();
         }
         if let Some(duplicates) = &mut self.duplicates {
-            duplicates.follow(leads(&order()));
+            duplicates.follow(leads(&desired()));
         }
         let before = self.is_blocked();
-        let mut wake_at = self.round(clock, link, order).await;
+        let mut wake_at = self.round(clock, link, desired).await;
         // Run a second round, since a blocked VIP can change the desired state of those processed
         // before it.
         if before || self.is_blocked() {
-            wake_at = self.round(clock, link, order).await;
+            wake_at = self.round(clock, link, desired).await;
         }
-        self.turn.end_pass();
-        lock(&self.others).note_reports(&self.reports);
-        let report = lock(&self.others).report(&order(), &self.reports);
+        self.permit.end_pass();
+        lock(&self.others).record_reports(&self.reports);
+        let report = lock(&self.others).report(&desired(), &self.reports);
         if let Some(report) = report {
             link.reports.send_if_modified(|last| {
                 let modified = last.as_ref() != Some(&report);
@@ -209,16 +209,16 @@ impl<K: Kernel> Task<K> {
         &mut self,
         clock: &C,
         link: &Link,
-        order: Newest<'_>,
+        desired: Newest<'_>,
     ) -> Option<Timestamp> {
         let mut wake_at: Option<Timestamp> = None;
         for number in 0..self.addresses.len() {
             let own = || {
-                let order = order();
-                lock(&self.others).order_for(number, &order, &self.reports)
+                let desired = desired();
+                lock(&self.others).desired_state_for(number, &desired, &self.reports)
             };
             let (report, at) = self.addresses[number]
-                .pass(clock, link, &own, &mut self.turn)
+                .pass(clock, link, &own, &mut self.permit)
                 .await;
             if report.is_some() {
                 self.reports[number] = report;
@@ -250,7 +250,7 @@ struct ManagedAddress<K> {
     reconciler: Reconciler,
     journal: Journal,
     /// The number of consecutive failed reads of the kernel's state.
-    failed_looks: u32,
+    failed_reads: u32,
     /// The version of the last desired state that was processed.
     version: u64,
 }
@@ -262,35 +262,35 @@ impl<K: Kernel> ManagedAddress<K> {
         &mut self,
         clock: &C,
         link: &Link,
-        order: Newest<'_>,
-        turn: &mut AddPermit,
+        desired: Newest<'_>,
+        permit: &mut AddPermit,
     ) -> (Option<VipReport>, Option<Timestamp>) {
         for _ in 0..STEPS_PER_PASS {
-            let order = &order();
+            let desired = &desired();
             // Read the kernel again for a new desired state, so that the report is not based on an
             // older read.
-            if std::mem::replace(&mut self.version, order.version) != order.version {
+            if std::mem::replace(&mut self.version, desired.version) != desired.version {
                 self.reconciler.begin();
             }
-            match self.reconciler.next(clock.now(), order) {
-                Next::Look => match self.kernel.observe().await {
+            match self.reconciler.next(clock.now(), desired) {
+                Next::Read => match self.kernel.observe().await {
                     Ok(seen) => {
-                        self.failed_looks = 0;
-                        self.journal.looked(&seen);
+                        self.failed_reads = 0;
+                        self.journal.log_read(&seen);
                         let own = self.kernel.own_address();
-                        self.reconciler.looked(clock.now(), seen, own);
+                        self.reconciler.record_observed(clock.now(), seen, own);
                     }
                     Err(error) => {
-                        self.failed_looks += 1;
-                        self.journal.blind(&error);
+                        self.failed_reads += 1;
+                        self.journal.log_read_failure(&error);
                         break;
                     }
                 },
                 // Wait for a permit to add the VIP. The step is then planned again, with the
                 // remaining lease time.
-                Next::Do(Step::Add { .. }) if !turn.take() => {
+                Next::Do(Step::Add { .. }) if !permit.take() => {
                     return (
-                        self.reconciler.report_while_waiting(clock.now(), order),
+                        self.reconciler.report_while_waiting(clock.now(), desired),
                         None,
                     );
                 }
@@ -300,15 +300,15 @@ impl<K: Kernel> ManagedAddress<K> {
                     *lock(&link.counters.step) = None;
                     count(&link.counters, step, &result);
                     self.journal.done(step, result.as_ref().err());
-                    self.reconciler.done(clock.now(), order, step, result);
+                    self.reconciler.done(clock.now(), desired, step, result);
                 }
-                Next::Rest { report, wake_at } => {
+                Next::Idle { report, wake_at } => {
                     self.journal.blocked(report.blocker.as_ref());
                     return (Some(report), wake_at);
                 }
             }
         }
-        (None, Some(clock.now() + BLIND_PAUSE))
+        (None, Some(clock.now() + READ_RETRY_PAUSE))
     }
 }
 
@@ -317,7 +317,7 @@ fn count(deeds: &AddressCounters, step: Step, result: &Result<(), String>) {
         (_, Err(_)) => &deeds.failures,
         (Step::Announce, Ok(())) => &deeds.announcements,
         (Step::Add { .. }, Ok(())) => return deeds.added.notify_one(),
-        (Step::Refresh { .. } | Step::Remove { .. } | Step::Ask, Ok(())) => return,
+        (Step::Refresh { .. } | Step::Remove { .. } | Step::Probe, Ok(())) => return,
     };
     counter.fetch_add(1, Ordering::Relaxed);
 }

@@ -109,7 +109,7 @@ impl UnmarkedAddress {
 
     /// Finds our copy of the VIP, on the interface `placed` or else on the configured one, and
     /// updates the record.
-    pub(super) fn look(&mut self, tables: &Tables, vip: &Vip, placed: Option<u32>) {
+    pub(super) fn find_own_copy(&mut self, tables: &Tables, vip: &Vip, placed: Option<u32>) {
         let named = tables.link(&vip.interface).map(|link| link.index);
         let copies = |index: Option<u32>| {
             index

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use vip_base::clock;
 use vip_base::lock::lock;
-use vip_core::election::target::{VipOrder, VipReport, VipTarget};
+use vip_core::election::target::{DesiredVipState, VipReport, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_core::vip::reconcile::Step;
 use vip_core::vip::watchdog::{Watchdog, mute_at};
@@ -26,7 +26,7 @@ const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct Watched {
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) fence: Option<Arc<AddressFence>>,
-    pub(crate) orders: watch::Sender<VipOrder>,
+    pub(crate) orders: watch::Sender<DesiredVipState>,
     pub(crate) reports: watch::Sender<Option<VipReport>>,
     pub(crate) counters: Arc<AddressCounters>,
 }
@@ -34,29 +34,29 @@ pub(crate) struct Watched {
 impl Watched {
     /// Applies each new desired state to the fence, and forwards it to the VIP task, until the
     /// driver exits.
-    pub(crate) async fn run(self, mut orders: watch::Receiver<VipOrder>) {
+    pub(crate) async fn run(self, mut orders: watch::Receiver<DesiredVipState>) {
         let mut watchdog = Watchdog::default();
         loop {
-            let order = *orders.borrow_and_update();
-            let is_done = mute_at(&order).is_some_and(|end| self.mute_at(end));
+            let desired = *orders.borrow_and_update();
+            let is_done = mute_at(&desired).is_some_and(|end| self.mute_at(end));
             // Do not wake the VIP task for a mere renewal, since that costs more than the renewal
             // itself. The task wakes on its own before the last lease that it saw expires.
             self.orders.send_if_modified(|last| {
-                let last = std::mem::replace(last, order);
-                last.version != order.version || last != order && !is_done
+                let last = std::mem::replace(last, desired);
+                last.version != desired.version || last != desired && !is_done
             });
             self.reports.send_if_modified(|last| {
                 let step = *lock(&self.counters.step);
                 // Reset the watchdog during a conflict probe, which may take as long as its
                 // configured timeout.
-                if step == Some(Step::Ask) {
+                if step == Some(Step::Probe) {
                     watchdog = Watchdog::default();
                 }
                 let is_adding = matches!(step, Some(Step::Add { .. }));
-                let overdue = watchdog.check(clock::now(), &order, last.as_ref(), is_adding);
+                let overdue = watchdog.check(clock::now(), &desired, last.as_ref(), is_adding);
                 overdue.is_some() && std::mem::replace(last, overdue) != *last
             });
-            let changed = match order.target {
+            let changed = match desired.target {
                 VipTarget::HeldUntil(_) => timeout(RENEWAL_PAUSE, orders.changed())
                     .await
                     .unwrap_or(Ok(())),
@@ -77,7 +77,7 @@ impl Watched {
         };
         let mut is_done = true;
         for address in &self.addresses {
-            is_done &= fence.order(*address, end);
+            is_done &= fence.set_deadline(*address, end);
         }
         is_done
     }

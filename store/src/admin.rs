@@ -16,7 +16,7 @@ use vip_core::election::call::Failure;
 use vip_core::election::lock::{LockRead, LockState};
 
 pub use self::edit::Edit;
-pub use self::group::{GroupEntries, GroupState, Note, Ownership, RegularKey, TriggerKey};
+pub use self::group::{GroupEntries, GroupState, Attribution, Ownership, RegularKey, TriggerKey};
 pub(crate) use self::hosts::service_id;
 pub use self::hosts::{Check, CheckState, Instance, LIVENESS_SERVICE, READ_SESSIONS, Session};
 use crate::entries::{
@@ -89,7 +89,7 @@ pub trait Admin {
     ) -> Result<GroupEntries, Failure>;
 
     /// Returns the hosts that are drained in all their groups, each with who drained it and when.
-    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Note>, Failure>;
+    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Attribution>, Failure>;
 
     /// Checks whether a trigger key belongs to another program, such as Patroni. `lock` is the
     /// state in which the key was last read.
@@ -166,7 +166,7 @@ pub trait Admin {
     /// Requests that a group's leader hand over to the host `to`, or to the best candidate if `to`
     /// is `None`. Returns the index of the request, or fails with `Changed` if a request already
     /// exists. The history records `by` as the requester.
-    async fn ask_for_switchover(
+    async fn request_switchover(
         &self,
         group: &str,
         to: Option<&str>,
@@ -174,7 +174,7 @@ pub trait Admin {
         timeout: Duration,
     ) -> Result<u64, Failure> {
         let asked = self
-            .ask_for_switchovers(&[(group, to)], by, timeout)
+            .request_switchovers(&[(group, to)], by, timeout)
             .await
             .pop();
         asked.unwrap_or_else(|| Err(unavailable(SWITCHOVER, "the store returned no result")))
@@ -182,13 +182,13 @@ pub trait Admin {
 
     /// Requests switchovers for several groups in batches. Each item of `orders` is a group and its
     /// switchover target. Returns one result for each item.
-    async fn ask_for_switchovers(
+    async fn request_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
         by: &str,
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
-        let note = Note::now(by).to_bytes();
+        let note = Attribution::now(by).to_bytes();
         let edits = Vec::from_iter(orders.iter().map(|(group, to)| Edit {
             annotation: Some((requester_key(group), note.clone())),
             ..Edit::put(group, request_key(group), to.unwrap_or_default()).if_at(0)
@@ -214,7 +214,7 @@ pub trait Admin {
         &self,
         group: &str,
         host: &str,
-        note: &Note,
+        note: &Attribution,
         stand_ins: &[&str],
         timeout: Duration,
     ) -> Result<(), Failure> {
@@ -228,7 +228,7 @@ pub trait Admin {
         &self,
         groups: &[&str],
         host: &str,
-        note: &Note,
+        note: &Attribution,
         timeout: Duration,
     ) -> Result<(), Failure> {
         let drain = |&group| Edit::put(group, drain_key(group, host), note.to_bytes());
@@ -242,7 +242,7 @@ pub trait Admin {
     async fn drain_everywhere(
         &self,
         host: &str,
-        note: &Note,
+        note: &Attribution,
         stand_ins: &[&str],
         timeout: Duration,
     ) -> Result<(), Failure> {
@@ -293,7 +293,7 @@ pub trait Admin {
     }
 
     /// Writes `content` to `key`, which is below the trigger key `group`. `None` deletes the key.
-    async fn set_mark(
+    async fn write_or_delete(
         &self,
         group: &str,
         key: &str,
@@ -317,7 +317,7 @@ pub trait Admin {
         // treated as newly configured.
         let content: &[u8] = if is_held { b"held" } else { b"" };
         let key = held_key(group, address);
-        self.set_mark(group, &key, Some(content), timeout).await
+        self.write_or_delete(group, &key, Some(content), timeout).await
     }
 
     /// Forces a failover in each group: deletes the voter list and the free lock's reference to it,

@@ -10,14 +10,14 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, Either};
 use vip_core::election::call::{Call, Failure};
 use vip_core::election::lock::{LockRead, LockState};
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 
 use crate::admin::{
-    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Note, Ownership, Session,
+    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Attribution, Ownership, Session,
     TriggerKey,
 };
 use crate::connection::{
-    BindingSettings, Connection, GuardedStore, HostDrains, ProvenLock, Published,
+    BindingSettings, Connection, GuardedStore, HostDrains, LockToConfirm, Published,
 };
 use crate::follow::{Key, Reader};
 use crate::servers::{Servers, StoreHealth};
@@ -92,16 +92,16 @@ impl<C: GuardedStore, E: GuardedStore> GuardedStore for Any<C, E> {
 }
 
 impl<C: Connection, E: Connection> Connection for Any<C, E> {
-    const LOCKS_PER_PROOF: usize = match C::LOCKS_PER_PROOF < E::LOCKS_PER_PROOF {
-        true => C::LOCKS_PER_PROOF,
-        false => E::LOCKS_PER_PROOF,
+    const LOCKS_PER_CONFIRMATION: usize = match C::LOCKS_PER_CONFIRMATION < E::LOCKS_PER_CONFIRMATION {
+        true => C::LOCKS_PER_CONFIRMATION,
+        false => E::LOCKS_PER_CONFIRMATION,
     };
 
     type Group = Any<C::Group, E::Group>;
     type Access = Any<C::Access, E::Access>;
 
     pass_on! {
-        prove_abandoned(locks: &[ProvenLock]) -> ();
+        prove_abandoned(locks: &[LockToConfirm]) -> ();
         watch_host_drains(index: u64, wait: Duration, timeout: Duration) -> Result<HostDrains, Failure>;
         store_leader(timeout: Duration) -> Result<Option<IpAddr>, Failure>;
     }
@@ -161,7 +161,7 @@ impl<C: Admin, E: Admin> Admin for Any<C, E> {
         read_groups(groups: &[&str], timeout: Duration) -> Result<Vec<GroupState>, Failure>;
         watch_lock(group: &str, index: u64, wait: Duration, timeout: Duration) -> Result<LockRead, Failure>;
         watch_entries(group: &str, index: u64, wait: Duration, timeout: Duration) -> Result<GroupEntries, Failure>;
-        read_host_drains(timeout: Duration) -> Result<BTreeMap<String, Note>, Failure>;
+        read_host_drains(timeout: Duration) -> Result<BTreeMap<String, Attribution>, Failure>;
         ownership(group: &str, lock: &LockState, timeout: Duration) -> Result<Ownership, Failure>;
         mark_foreign(locks: Vec<(&str, &mut LockState)>, timeout: Duration) -> Result<(), Failure>;
         list_sessions(timeout: Duration) -> Result<Vec<Session>, Failure>;

@@ -27,32 +27,32 @@ const FIRST_WAIT: Duration = Duration::from_millis(200);
 
 /// The minimum interval between two cluster identity queries to one endpoint, and the timeout of
 /// each query.
-pub(crate) const PACE: Duration = Duration::from_secs(1);
+pub(crate) const QUERY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tracks which store cluster each endpoint belongs to. Endpoints are identified by their index in
 /// the configuration.
 pub(crate) struct Clusters {
     votes: Mutex<Votes>,
     follows_majority: AtomicBool,
-    questions: Mutex<Vec<Question>>,
-    first_asked_at: OnceLock<Instant>,
-    question_ended: Notify,
+    queries: Mutex<Vec<IdentityQuery>>,
+    first_queried_at: OnceLock<Instant>,
+    query_ended: Notify,
 }
 
 #[derive(Clone, Default)]
-struct Question {
-    asked_at: Option<Instant>,
+struct IdentityQuery {
+    queried_at: Option<Instant>,
     has_ever_ended: bool,
 }
 
 impl Clusters {
     pub(crate) fn new(labels: impl ExactSizeIterator<Item = String>) -> Arc<Self> {
         Arc::new(Self {
-            questions: Mutex::new(vec![Question::default(); labels.len()]),
+            queries: Mutex::new(vec![IdentityQuery::default(); labels.len()]),
             votes: Mutex::new(Votes::new(labels)),
             follows_majority: AtomicBool::new(false),
-            first_asked_at: OnceLock::new(),
-            question_ended: Notify::new(),
+            first_queried_at: OnceLock::new(),
+            query_ended: Notify::new(),
         })
     }
 
@@ -69,21 +69,21 @@ impl Clusters {
         }
     }
 
-    /// Spawns a cluster identity query for each endpoint that has not been queried within `PACE`.
+    /// Spawns a cluster identity query for each endpoint that has not been queried within `QUERY_INTERVAL`.
     /// `question` creates the query, which must [record](Self::record) its result.
-    pub(crate) fn ask(self: &Arc<Self>, question: impl Fn(usize) -> BoxFuture<'static, ()>) {
-        for (number, last) in lock(&self.questions).iter_mut().enumerate() {
-            if last.asked_at.is_some_and(|at| at.elapsed() < PACE) {
+    pub(crate) fn spawn_queries(self: &Arc<Self>, question: impl Fn(usize) -> BoxFuture<'static, ()>) {
+        for (number, last) in lock(&self.queries).iter_mut().enumerate() {
+            if last.queried_at.is_some_and(|at| at.elapsed() < QUERY_INTERVAL) {
                 continue;
             }
-            last.asked_at = Some(Instant::now());
+            last.queried_at = Some(Instant::now());
             let (clusters, question) = (Arc::clone(self), question(number));
             tokio::spawn(async move {
                 // An endpoint that times out keeps the cluster it last reported. Ordinary requests
                 // to that endpoint report the failure.
-                let _ = timeout(PACE, question).await;
-                lock(&clusters.questions)[number].has_ever_ended = true;
-                clusters.question_ended.notify_waiters();
+                let _ = timeout(QUERY_INTERVAL, question).await;
+                lock(&clusters.queries)[number].has_ever_ended = true;
+                clusters.query_ended.notify_waiters();
             });
         }
     }
@@ -107,10 +107,10 @@ impl Clusters {
     /// Waits until the initial cluster identity queries show whether this endpoint may be used, but
     /// no longer than `FIRST_WAIT` after the first call.
     pub(crate) async fn first_answers(&self, number: usize) {
-        let until = *self.first_asked_at.get_or_init(Instant::now) + FIRST_WAIT;
+        let until = *self.first_queried_at.get_or_init(Instant::now) + FIRST_WAIT;
         while Instant::now() < until {
-            let ended = self.question_ended.notified();
-            let have_all_ended = lock(&self.questions)
+            let ended = self.query_ended.notified();
+            let have_all_ended = lock(&self.queries)
                 .iter()
                 .all(|question| question.has_ever_ended);
             if have_all_ended || lock(&self.votes).is_settled_for(number) {
@@ -161,7 +161,7 @@ mod tests {
         for (endpoints, wait) in [(3, Duration::ZERO), (2, FIRST_WAIT)] {
             let clusters = Clusters::new((0..endpoints).map(|number: u8| number.to_string()));
             let start = Instant::now();
-            clusters.ask(|number| match (number, Arc::clone(&clusters)) {
+            clusters.spawn_queries(|number| match (number, Arc::clone(&clusters)) {
                 (0, _) => std::future::pending().boxed(),
                 (_, all) => async move { all.record(number, &Cluster::Id(7)) }.boxed(),
             });

@@ -11,8 +11,8 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use vip_core::election::call::Failure;
 use vip_core::election::candidate::{AddressesId, Contact};
-use vip_core::election::lock::LockProof;
-use vip_core::election::note::PreviousSession;
+use vip_core::election::lock::ConfirmedLock;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::election::voters::MachineId;
 
 use crate::Store;
@@ -21,7 +21,7 @@ use crate::reason::NotLeadingReason;
 /// A daemon's connection to its store. Clones share the same connection.
 pub trait Connection: Clone + Send + Sync + 'static {
     /// The maximum number of locks in one call of [`prove_abandoned`](Self::prove_abandoned).
-    const LOCKS_PER_PROOF: usize;
+    const LOCKS_PER_CONFIRMATION: usize;
 
     /// The store client of one group. Dropping it removes the group from the connection.
     type Group: GuardedStore;
@@ -39,7 +39,7 @@ pub trait Connection: Clone + Send + Sync + 'static {
         previous: &PreviousSession,
     ) -> Self::Group;
 
-    /// Reads these locks before their groups start, and sets `proof` for each lock that is
+    /// Reads these locks before their groups start, and sets `confirmation` for each lock that is
     /// abandoned (free, but not cleanly released), so that its lock-delay starts early.
     ///
     /// A missing key is first created as an abandoned lock, unless it belongs to another program or
@@ -48,7 +48,7 @@ pub trait Connection: Clone + Send + Sync + 'static {
     ///
     /// The caller must ensure that no other process on this host can run these groups, since such a
     /// process could still extend the last leader's lease.
-    fn prove_abandoned(&self, locks: &[ProvenLock]) -> impl Future<Output = ()> + Send;
+    fn prove_abandoned(&self, locks: &[LockToConfirm]) -> impl Future<Output = ()> + Send;
 
     /// Returns the hosts that are drained in all their groups. Returns immediately if `index` is 0;
     /// otherwise blocks until the drains may have changed since `index`, or until `wait` has
@@ -180,12 +180,12 @@ impl Default for Published {
 
 /// A lock for `Connection::prove_abandoned` to read, with a slot for the result.
 #[derive(Clone, Debug)]
-pub struct ProvenLock {
+pub struct LockToConfirm {
     /// The trigger key.
     pub key: Arc<str>,
     /// The result of the read and its time. Set only if the lock is abandoned (free, but not
     /// cleanly released).
-    pub proof: Arc<OnceLock<LockProof>>,
+    pub confirmation: Arc<OnceLock<ConfirmedLock>>,
 }
 
 /// The hosts that an operator has drained for all of their groups.

@@ -20,7 +20,7 @@ mod endpoint;
 mod error;
 mod exchange;
 mod follow;
-pub mod head_start;
+pub mod preread;
 mod history;
 pub mod kv;
 pub mod lock;

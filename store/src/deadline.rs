@@ -13,17 +13,17 @@ const REPORTING_MARGIN: Duration = Duration::from_millis(10);
 pub(crate) struct Deadline {
     pub(crate) at: Instant,
     /// The original timeout, for error messages.
-    pub(crate) given: Duration,
+    pub(crate) original_timeout: Duration,
 }
 
 impl Deadline {
     /// Returns the deadline of a call that starts now.
     pub(crate) fn within(timeout: Duration) -> Self {
         // Cap the timeout at one day, which no call needs, so that the addition cannot overflow.
-        let given = timeout.min(Duration::from_secs(24 * 60 * 60));
+        let original_timeout = timeout.min(Duration::from_secs(24 * 60 * 60));
         Self {
-            at: Instant::now() + given - REPORTING_MARGIN.min(given / 20),
-            given,
+            at: Instant::now() + original_timeout - REPORTING_MARGIN.min(original_timeout / 20),
+            original_timeout,
         }
     }
 

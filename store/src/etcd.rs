@@ -15,7 +15,7 @@ mod error;
 mod events;
 mod follow;
 mod group;
-mod head_start;
+mod hedging;
 mod history;
 mod keys;
 mod leases;

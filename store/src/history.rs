@@ -48,7 +48,7 @@ impl Move {
     /// Returns whether the previous leader has failed, and so has not logged the move itself.
     pub fn is_failover(&self) -> bool {
         self.from.as_deref().is_some_and(|from| {
-            self.why().contains(&fell_silent(from)) || self.cause == Sign::Lost.cause(Some(from))
+            self.why().contains(&unreachable_cause(from)) || self.cause == PreviousEnd::Lost.cause(Some(from))
         })
     }
 }
@@ -60,7 +60,7 @@ pub enum Event {
         at: SystemTime,
         /// The previous leader that this host observed, and when this host first saw it lead.
         after: Option<(String, SystemTime)>,
-        sign: Sign,
+        previous_end: PreviousEnd,
     },
     /// The host has stopped leading, for this reason.
     Ended(String),
@@ -73,7 +73,7 @@ pub enum Event {
     Deposed {
         leader: String,
         /// When the last heartbeat from the deposed leader arrived.
-        silent_since: SystemTime,
+        unreachable_since: SystemTime,
     },
 }
 
@@ -89,7 +89,7 @@ pub(crate) struct Requesters {
 /// What a new leader observed about how the previous leadership ended. Later variants are more
 /// informative, and take precedence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Sign {
+pub enum PreviousEnd {
     #[default]
     None,
     /// The lock was held by the session of this host's previous daemon process.
@@ -97,18 +97,18 @@ pub enum Sign {
     Released,
     /// The lock became free without a clean release, as when its session expires.
     Lost,
-    Silent,
+    Unreachable,
     Forced,
 }
 
-impl Sign {
+impl PreviousEnd {
     fn cause(self, from: Option<&str>) -> Option<String> {
         Some(match (self, from) {
             (Self::Forced, _) => "forced by `vip-elector failover --force`".to_owned(),
             (Self::None | Self::Lost, None) => "first leader on record".to_owned(),
-            (Self::Silent, Some(from)) => fell_silent(from),
+            (Self::Unreachable, Some(from)) => unreachable_cause(from),
             (Self::Lost, Some(from)) => format!("{from} lost the lock without a handover"),
-            (Self::None | Self::Adopted | Self::Released | Self::Silent, _) => return None,
+            (Self::None | Self::Adopted | Self::Released | Self::Unreachable, _) => return None,
         })
     }
 }
@@ -223,11 +223,11 @@ impl History {
             .peekable();
         while let Some(event) = events.next() {
             match event {
-                Event::Began { at, after, sign } => {
+                Event::Began { at, after, previous_end } => {
                     let at = rfc3339(*at);
                     let successor = events.peek().and_then(|_| self.successor(host, &at));
                     let place = successor.unwrap_or(self.moves.len());
-                    self.begin(place, host, at, after.as_ref(), *sign);
+                    self.begin(place, host, at, after.as_ref(), *previous_end);
                 }
                 Event::Ended(why) => self.end(host, why),
                 Event::Drained => {
@@ -245,8 +245,8 @@ impl History {
                 }
                 Event::Deposed {
                     leader,
-                    silent_since,
-                } => self.depose(leader, &rfc3339(*silent_since)),
+                    unreachable_since,
+                } => self.depose(leader, &rfc3339(*unreachable_since)),
             }
         }
     }
@@ -265,10 +265,10 @@ impl History {
         host: &str,
         at: String,
         after: Option<&(String, SystemTime)>,
-        sign: Sign,
+        previous_end: PreviousEnd,
     ) {
         let last = self.moves[..place].last();
-        if sign == Sign::Adopted && last.is_none_or(|moved| moved.to == host) {
+        if previous_end == PreviousEnd::Adopted && last.is_none_or(|moved| moved.to == host) {
             return;
         }
         // The Go implementation records no moves, and a partitioned host has missed some. So take
@@ -278,7 +278,7 @@ impl History {
             .map(|(name, _)| name)
             .or(last.map(|moved| &moved.to))
             .map(|name| line(name));
-        let mut cause = sign.cause(from.as_deref());
+        let mut cause = previous_end.cause(from.as_deref());
         if let Some((leader, Some(why))) = self.ended.take_if(|_| place == self.moves.len())
             && Some(&leader) == from.as_ref()
         {
@@ -301,8 +301,8 @@ impl History {
     fn depose(&mut self, leader: &str, since: &str) {
         let mut later = self.moves.iter_mut().filter(|moved| *moved.at > *since);
         match later.find(|moved| moved.from.as_deref() == Some(leader)) {
-            Some(moved) => extend(&mut moved.cause, &fell_silent(leader)),
-            None => self.end(leader, &fell_silent(leader)),
+            Some(moved) => extend(&mut moved.cause, &unreachable_cause(leader)),
+            None => self.end(leader, &unreachable_cause(leader)),
         }
     }
 
@@ -333,7 +333,7 @@ impl History {
     }
 }
 
-fn fell_silent(leader: &str) -> String {
+fn unreachable_cause(leader: &str) -> String {
     format!("{leader} fell silent")
 }
 

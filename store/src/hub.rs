@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::call::{Call, Change, Failure, FailureKind};
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::sharing::{Batch, BatchKind, LocalGroupId, SessionClass, Sharing, Ticket};
 
 use crate::{Backend, Group, Outcome, Store};
@@ -242,7 +242,7 @@ impl<B: Backend> Store for GroupClient<B> {
             // Each group has three watches open at any time, so this future is kept small.
             Either::Left(self.hub.0.backend.watch(&self.group, call, timeout))
         } else {
-            Either::Right(self.ask(call, timeout).boxed())
+            Either::Right(self.submit(call, timeout).boxed())
         }
     }
 
@@ -253,12 +253,12 @@ impl<B: Backend> Store for GroupClient<B> {
 }
 
 impl<B: Backend> GroupClient<B> {
-    async fn ask(&self, call: Call, timeout: Duration) -> Outcome {
+    async fn submit(&self, call: Call, timeout: Duration) -> Outcome {
         let what = call.to_string();
         let (answer, answered) = oneshot::channel();
         let ticket = {
             let mut state = self.hub.state();
-            let ticket = state.sharing.ask(clock::now(), self.id, call, timeout);
+            let ticket = state.sharing.enqueue(clock::now(), self.id, call, timeout);
             state.waiting.insert(ticket, answer);
             Hub::<B>::deliver(&mut state);
             self.hub.send_soon(&mut state);

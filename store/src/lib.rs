@@ -8,7 +8,7 @@
 //! Operator commands use the trait [`admin::Admin`].
 //!
 //! The keys below a trigger key have the same format in every store; `entries.rs` parses and
-//! serializes them. `folder.rs` caches listings of a key prefix that contains many groups.
+//! serializes them. `prefix_cache.rs` caches listings of a key prefix that contains many groups.
 #![forbid(unsafe_code)]
 
 pub mod access;
@@ -23,7 +23,7 @@ mod deadline;
 pub mod entries;
 pub mod etcd;
 pub mod explanation;
-mod folder;
+mod prefix_cache;
 pub mod follow;
 pub mod history;
 pub mod hub;

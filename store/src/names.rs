@@ -50,15 +50,15 @@ struct Known {
     /// after the first successful lookup.
     addresses: Vec<SocketAddr>,
     /// Why the last look-up found no address; `None` if it found one.
-    trouble: Option<String>,
+    problem: Option<String>,
     begun_at: Option<Instant>,
-    under_way: bool,
+    in_flight: bool,
     /// When a request last got a response, or when `record_request` last rotated the addresses.
     answered_at: Option<Instant>,
 }
 
 impl Known {
-    fn turn_from(&mut self, first: SocketAddr) {
+    fn rotate_from(&mut self, first: SocketAddr) {
         if self.addresses.first() == Some(&first) {
             self.addresses.rotate_left(1);
         }
@@ -98,7 +98,7 @@ impl NamedHost {
                 [..] => until.min(Instant::now() + HEALTHY_LOOKUP_TIME),
             };
             let mut known = self.0.known.subscribe();
-            let settled = known.wait_for(|known| has_new(known) || !known.under_way);
+            let settled = known.wait_for(|known| has_new(known) || !known.in_flight);
             let _ = timeout_at(until, settled).await;
         }
         let known = self.0.known.borrow();
@@ -109,15 +109,15 @@ impl NamedHost {
     }
 
     /// Returns an error message if the last DNS lookup failed, or if a lookup is still in flight.
-    pub(crate) fn trouble(&self) -> Option<String> {
+    pub(crate) fn problem(&self) -> Option<String> {
         let known = self.0.known.borrow();
-        let trouble = match &known.trouble {
-            _ if known.under_way => "no name server has responded yet",
-            Some(trouble) => trouble,
+        let problem = match &known.problem {
+            _ if known.in_flight => "no name server has responded yet",
+            Some(problem) => problem,
             None => return None,
         };
         Some(format!(
-            "cannot resolve {}: {trouble}; check the name, and the name servers in \
+            "cannot resolve {}: {problem}; check the name, and the name servers in \
              /etc/resolv.conf",
             self.0.name
         ))
@@ -125,9 +125,9 @@ impl NamedHost {
 
     /// Moves the address `first` to the end of the list, if it is still at the front, so that later
     /// connections try another address first.
-    pub(crate) fn turn_from(&self, first: SocketAddr) {
+    pub(crate) fn rotate_from(&self, first: SocketAddr) {
         self.0.known.send_if_modified(|known| {
-            known.turn_from(first);
+            known.rotate_from(first);
             false
         });
     }
@@ -138,7 +138,7 @@ impl NamedHost {
         self.0.known.send_if_modified(|known| {
             let since = *known.answered_at.get_or_insert_with(Instant::now);
             if !answered && since.elapsed() > MAX_AGENT_SILENCE {
-                known.turn_from(first);
+                known.rotate_from(first);
             }
             if answered || since.elapsed() > MAX_AGENT_SILENCE {
                 known.answered_at = Some(Instant::now());
@@ -164,16 +164,16 @@ impl NamedHost {
             let was_just_now = known
                 .begun_at
                 .is_some_and(|at| at.elapsed() < LOOKUP_INTERVAL);
-            let begins = !known.under_way && !was_just_now;
+            let begins = !known.in_flight && !was_just_now;
             if begins {
-                (known.under_way, known.begun_at) = (true, Some(Instant::now()));
+                (known.in_flight, known.begun_at) = (true, Some(Instant::now()));
             }
             begins
         });
         if begins {
-            let under_way = UnderWay(self.clone());
+            let in_flight = InFlight(self.clone());
             tokio::spawn(async move {
-                let UnderWay(host) = &under_way;
+                let InFlight(host) = &in_flight;
                 let _turn = TURNS.acquire().await;
                 let found = lookup_host((&*host.0.name, 0)).await;
                 host.learn(found.map(Iterator::collect));
@@ -184,10 +184,10 @@ impl NamedHost {
     /// Records the result of a DNS lookup. Cached addresses keep their order, so that round-robin
     /// DNS does not make the client switch between agents.
     fn learn(&self, found: io::Result<Vec<SocketAddr>>) {
-        let trouble = match found {
+        let problem = match found {
             Ok(found) if !found.is_empty() => {
                 self.0.known.send_modify(|known| {
-                    known.trouble = None;
+                    known.problem = None;
                     known.addresses.retain(|one| found.contains(one));
                     for one in found {
                         if !known.addresses.contains(&one) {
@@ -203,21 +203,21 @@ impl NamedHost {
         let last = self.0.known.borrow().addresses.first().map(SocketAddr::ip);
         if let Some(address) = last {
             let name = &self.0.name;
-            warn!(name, %address, error = trouble, "cannot resolve the host name; using its last known address");
+            warn!(name, %address, error = problem, "cannot resolve the host name; using its last known address");
         }
         self.0
             .known
-            .send_modify(|known| known.trouble = Some(trouble));
+            .send_modify(|known| known.problem = Some(problem));
     }
 }
 
-/// A guard that clears the `under_way` flag when the DNS lookup ends, or when its runtime shuts
+/// A guard that clears the `in_flight` flag when the DNS lookup ends, or when its runtime shuts
 /// down.
-struct UnderWay(NamedHost);
+struct InFlight(NamedHost);
 
-impl Drop for UnderWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.0.known.send_modify(|known| known.under_way = false);
+        self.0.0.known.send_modify(|known| known.in_flight = false);
     }
 }
 
@@ -229,8 +229,8 @@ impl Resolve for NamedHost {
         Box::pin(async move {
             // The caller limits the time of the whole connection attempt.
             let known = host.addresses(&[], Instant::now() + FOR_EVER).await;
-            match host.trouble() {
-                Some(trouble) if known.is_empty() => Err(trouble.into()),
+            match host.problem() {
+                Some(problem) if known.is_empty() => Err(problem.into()),
                 Some(_) | None => Ok(Box::new(known.into_iter()) as Addrs),
             }
         })
@@ -265,7 +265,7 @@ mod tests {
         host.learn(Ok(Vec::new()));
         assert_eq!(host.0.known.borrow().addresses, addresses([5, 6, 7]));
         assert!(
-            host.trouble()
+            host.problem()
                 .unwrap()
                 .contains("the name has no IP address")
         );
@@ -306,7 +306,7 @@ mod tests {
             assert_eq!(first(&host), now_first);
             tokio::time::advance(MAX_AGENT_SILENCE * 2 / 3).await;
         }
-        host.turn_from(two);
+        host.rotate_from(two);
         assert_eq!(first(&host), one, "it is not the first");
     }
 }

@@ -6,7 +6,7 @@ mod guard;
 use vip_core::election::lock::{LockState, NotALock};
 use vip_core::election::session::SessionId;
 
-pub(crate) use self::guard::{Guarded, OwnerLooks};
+pub(crate) use self::guard::{Guarded, OwnerChecks};
 
 /// The program that a key seems to belong to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(crate) enum Owner {
 impl Owner {
     /// Returns two texts for the operator: which program the key seems to belong to, and what to do
     /// instead.
-    pub(crate) fn words(&self, key: &str) -> (String, &'static str) {
+    pub(crate) fn owner_and_advice(&self, key: &str) -> (String, &'static str) {
         match self {
             Self::Patroni => (
                 format!(
@@ -43,7 +43,7 @@ impl Owner {
     }
 
     fn message(&self, key: &str) -> String {
-        let (whose, instead) = self.words(key);
+        let (whose, instead) = self.owner_and_advice(key);
         format!("refusing to use the trigger key: {whose}; {instead}")
     }
 
@@ -51,7 +51,7 @@ impl Owner {
     /// it.
     fn not_a_lock(&self, key: &str, delete: String) -> NotALock {
         NotALock {
-            mark: match self {
+            difference: match self {
                 Self::Patroni => "Patroni's".to_owned(),
                 Self::Session(_) => "another program's".to_owned(),
             },

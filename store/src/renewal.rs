@@ -52,7 +52,7 @@ pub(crate) struct Renewable<T> {
     /// When the files were last read. The mutex is held during a read, so that a hanging disk
     /// blocks only one thread.
     read_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
-    last_trouble: Mutex<Option<String>>,
+    last_problem: Mutex<Option<String>>,
 }
 
 impl<T: Send + Sync + 'static> Renewable<T> {
@@ -67,7 +67,7 @@ impl<T: Send + Sync + 'static> Renewable<T> {
             current: Mutex::new(Arc::new(value)),
             next: reread.map(|read| Box::new(move |old: &T| next(old, read.0()?)) as _),
             read_at: Arc::default(),
-            last_trouble: Mutex::default(),
+            last_problem: Mutex::default(),
         })
     }
 
@@ -102,7 +102,7 @@ impl<T: Send + Sync + 'static> Renewable<T> {
         let (name, old) = (self.name, self.current());
         let next = self.next.as_ref().map_or(Ok(None), |next| next(&old));
         let trouble = next.as_ref().err().cloned();
-        let last = std::mem::replace(&mut *lock(&self.last_trouble), trouble);
+        let last = std::mem::replace(&mut *lock(&self.last_problem), trouble);
         match next {
             Ok(Some(value)) => {
                 *lock(&self.current) = Arc::new(value);

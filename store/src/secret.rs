@@ -25,7 +25,7 @@ pub enum TokenFileError {
     },
     /// The file contains more than the secret.
     #[error("contains {what}; write only the value into the file")]
-    NotAlone {
+    NotBare {
         /// The format that the file seems to have.
         what: &'static str,
     },
@@ -42,32 +42,32 @@ pub enum TokenFileError {
 /// # Errors
 /// When the content is not a usable token.
 pub fn parse(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
-    let token = alone(bytes, "the token")?;
+    let token = parse_bare(bytes, "the token")?;
     check(token.expose_secret())?;
     Ok(token)
 }
 
 /// Reads `user:password` from a file's content: one line, which may be surrounded by whitespace.
 pub fn parse_http_auth(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
-    let auth = alone(bytes, "user:password")?;
+    let auth = parse_bare(bytes, "user:password")?;
     check_http_auth(auth.expose_secret())?;
     Ok(auth)
 }
 
-fn alone(bytes: &[u8], wanted: &'static str) -> Result<SecretString, TokenFileError> {
+fn parse_bare(bytes: &[u8], wanted: &'static str) -> Result<SecretString, TokenFileError> {
     let text = decode(bytes).ok_or(TokenFileError::NotText)?;
     let text = Zeroizing::new(text.into_owned());
     let text = text.trim();
     if text.is_empty() {
         return Err(TokenFileError::Empty { wanted });
     }
-    is_alone(text)?;
+    check_bare(text)?;
     Ok(SecretString::from(text))
 }
 
 /// Checks that the text is the bare secret, rather than JSON, a quoted value or a `NAME=value`
 /// assignment.
-fn is_alone(text: &str) -> Result<(), TokenFileError> {
+fn check_bare(text: &str) -> Result<(), TokenFileError> {
     let stands_between = |(first, last)| text.starts_with(first) && text.ends_with(last);
     let what = if [('{', '}'), ('[', ']'), ('"', '"'), ('\'', '\'')]
         .into_iter()
@@ -79,7 +79,7 @@ fn is_alone(text: &str) -> Result<(), TokenFileError> {
     } else {
         return Ok(());
     };
-    Err(TokenFileError::NotAlone { what })
+    Err(TokenFileError::NotBare { what })
 }
 
 /// Returns whether a line assigns a value to a variable. A Base64 text may also contain `=`, but
@@ -99,11 +99,11 @@ fn assigns(line: &str) -> bool {
 
 /// Checks that a token can be sent in a header, and contains nothing else.
 pub fn check(token: &str) -> Result<(), TokenFileError> {
-    is_alone(token)?;
-    let words = ["Bearer ", "SecretID", "X-Consul-Token"];
-    if words.iter().any(|word| token.starts_with(word)) {
+    check_bare(token)?;
+    let prefixes = ["Bearer ", "SecretID", "X-Consul-Token"];
+    if prefixes.iter().any(|word| token.starts_with(word)) {
         let what = "a word in front of the token";
-        return Err(TokenFileError::NotAlone { what });
+        return Err(TokenFileError::NotBare { what });
     }
     let fits = |byte: u8| byte == b' ' || byte.is_ascii_graphic();
     match token.bytes().all(fits) {

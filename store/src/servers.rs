@@ -46,11 +46,11 @@ pub struct StoreHealth {
     /// The servers through which no test commit has completed within the time limit.
     pub slow: Vec<String>,
     /// The raft followers that have lost their connection to another server that is up.
-    pub deaf: Vec<String>,
+    pub disconnected: Vec<String>,
     /// Why commit latency could not be checked on all servers, in which case `slow` may be
     /// incomplete.
     pub disks_unchecked: Option<String>,
-    /// Why the links between servers could not all be checked, in which case `deaf` may be
+    /// Why the links between servers could not all be checked, in which case `disconnected` may be
     /// incomplete.
     pub links_unchecked: Option<String>,
     /// The indexes of the configured endpoints through which this client could not reach the raft
@@ -68,7 +68,7 @@ impl From<Servers> for StoreHealth {
             raft_leader: None,
             leaderless: Vec::new(),
             slow: Vec::new(),
-            deaf: Vec::new(),
+            disconnected: Vec::new(),
             disks_unchecked: None,
             links_unchecked: None,
             failed_endpoints: Vec::new(),

@@ -9,7 +9,7 @@ use vip_base::clock;
 use vip_core::election::call::{Answer, OpId};
 use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::health::Health;
-use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::lease::{Lease, LeaseParams};
 use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::machine::Event;
 use vip_core::election::session::SessionId;
@@ -18,7 +18,7 @@ use vip_core::election::target::VipReport;
 use vip_core::election::voters::{ListNumber, UNLISTED_WAIT, Voters, VotersRead};
 use vip_core::vip::announce::Announcing;
 use vip_elector::config::Vip;
-use vip_elector::status::board::GroupSnapshots;
+use vip_elector::status::registry::GroupSnapshots;
 use vip_elector::status::snapshot::{About, Snapshot};
 use vip_elector::status::takeover::Obstacles;
 use vip_store::history::Move;
@@ -43,7 +43,7 @@ impl Told {
             group: group.to_owned(),
             value: "web1".to_owned(),
             priority: 0,
-            terms: LeaseTerms::managed(lock_delay, ttl),
+            terms: LeaseParams::managed(lock_delay, ttl),
             vips: vec![Vip {
                 address,
                 prefix: 24,

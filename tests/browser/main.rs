@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use vip_core::election::health::Health;
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::board::{Board, GroupSnapshots};
+use vip_elector::status::registry::{StatusRegistry, GroupSnapshots};
 use vip_elector::status::serve::serve_tcp;
 use vip_store::reason::HostReason;
 use vip_store::servers::{Server, Servers};
@@ -24,7 +24,7 @@ use self::groups::{Told, published};
 
 /// A stand-in for the daemon: the real HTTP server, serving simulated group snapshots.
 struct Daemon {
-    board: Board,
+    board: StatusRegistry,
     address: SocketAddr,
     groups: watch::Sender<GroupSnapshots>,
     listen: watch::Sender<Option<SocketAddr>>,
@@ -38,8 +38,8 @@ impl Daemon {
         let (groups, shown) = watch::channel(published(groups));
         let metrics = watch::channel(MetricsDetail::Groups).1;
         let started_at = SystemTime::now() - Duration::from_secs(3 * 3600);
-        let board = Board::new(started_at, metrics, shown);
-        board.hear_of_servers(Ok(servers(true)));
+        let board = StatusRegistry::new(started_at, metrics, shown);
+        board.record_servers(Ok(servers(true)));
         let kept = board.clone();
         let said = HostReason {
             codes: Vec::new(),
@@ -48,7 +48,7 @@ impl Daemon {
             is_alive: true,
             why: Some("http://127.0.0.1/health returned HTTP 500".to_owned()),
         };
-        board.words().hear(Some([said].into_iter().collect()));
+        board.host_reasons().update(Some([said].into_iter().collect()));
         let (listen, listened) = watch::channel(Some(address));
         std::thread::spawn(move || {
             let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -138,14 +138,14 @@ fn page_shows_verdict_with_remedy() {
             .text("#problems li")
             .contains("ready: if any one machine fails, the VIP is served again within 5 s")
     );
-    daemon.board.hear_of_servers(Ok(servers(false)));
+    daemon.board.record_servers(Ok(servers(false)));
     browser.wait("document.title.startsWith('! Consul has 3 servers, and is down on store3')");
     let shown = browser.text("#problems li");
     assert!(
         shown.contains("at risk: ") && shown.contains("power on store3"),
         "{shown}"
     );
-    daemon.board.hear_of_servers(Err(EVIL.to_owned()));
+    daemon.board.record_servers(Err(EVIL.to_owned()));
     browser.wait("document.title.startsWith('? cannot check whether')");
     assert!(browser.text("#problems li").contains(EVIL));
     assert_quiet(&browser, &daemon);

@@ -6,10 +6,10 @@ use std::time::Duration;
 use libtest_mimic::Trial;
 use vip_core::election::call::{Answer, Call};
 use vip_core::election::lock::{LockState, VACANT};
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 use vip_store::Store;
-use vip_store::connection::{BindingSettings, ProvenLock, Published};
-use vip_store::consul::head_start;
+use vip_store::connection::{BindingSettings, LockToConfirm, Published};
+use vip_store::consul::preread;
 use vip_store::consul::txn::KeyLookup;
 use vip_store::consul::{Client, ConsulBackend, ConsulGroup};
 use vip_store::hub::{GroupClient, Hub};
@@ -74,13 +74,13 @@ async fn locks_are_confirmed_before_their_groups_start() {
     let held = there.group("vips/held");
     let session = session(&held).await;
     lead(&held, &session).await;
-    let numbers = 0..head_start::LOCKS - 1;
+    let numbers = 0..preread::LOCKS - 1;
     let names = numbers.map(|number| format!("vips/{number}"));
     let looks = || -> Vec<_> {
         let keys = names.clone().chain(["vips/held".to_owned()]);
-        keys.map(|key| ProvenLock {
+        keys.map(|key| LockToConfirm {
             key: key.into(),
-            proof: Arc::default(),
+            confirmation: Arc::default(),
         })
         .collect()
     };
@@ -88,15 +88,15 @@ async fn locks_are_confirmed_before_their_groups_start() {
     // Two processes race to create the missing trigger keys as vacant. Any state that either of
     // them confirms must match a later read.
     tokio::join!(
-        head_start::prove(&here.client, &ours),
-        head_start::prove(&there.client, &theirs)
+        preread::prove(&here.client, &ours),
+        preread::prove(&there.client, &theirs)
     );
     let again = looks();
-    head_start::prove(&here.client, &again).await;
+    preread::prove(&here.client, &again).await;
     let (last, free) = again.split_last().unwrap();
-    assert_eq!(last.proof.get(), None, "{last:?}");
+    assert_eq!(last.confirmation.get(), None, "{last:?}");
     for lock in free {
-        let proof = lock.proof.get().unwrap();
+        let proof = lock.confirmation.get().unwrap();
         let LockState::Abandoned { value, .. } = &proof.read.state else {
             panic!("{proof:?}")
         };
@@ -105,14 +105,14 @@ async fn locks_are_confirmed_before_their_groups_start() {
     }
     for lock in ours.iter().chain(&theirs) {
         let newest = again.iter().find(|one| one.key == lock.key).unwrap();
-        if let Some(proof) = lock.proof.get() {
-            assert_eq!(proof.read, newest.proof.get().unwrap().read);
+        if let Some(proof) = lock.confirmation.get() {
+            assert_eq!(proof.read, newest.confirmation.get().unwrap().read);
         }
     }
     let marked = ours
         .iter()
         .chain(&theirs)
-        .filter(|lock| lock.proof.get().is_some());
+        .filter(|lock| lock.confirmation.get().is_some());
     assert!(marked.count() >= free.len());
 }
 

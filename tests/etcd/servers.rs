@@ -97,14 +97,14 @@ fn disk(part: Part) {
 fn link() {
     let etcd = Watched::start(Part::Etcd34);
     let [one, other] = etcd.followers;
-    let sound = etcd.shows("its links", |health| health.deaf.is_empty());
+    let sound = etcd.shows("its links", |health| health.disconnected.is_empty());
     assert!(sound.links_unchecked.is_some());
     etcd.trio.block(one, other);
     etcd.shows("the deaf member", |health| {
-        health.deaf.contains(&format!("m{one}"))
+        health.disconnected.contains(&format!("m{one}"))
     });
     etcd.trio.unblock(other);
-    etcd.shows("its recovery", |health| health.deaf.is_empty());
+    etcd.shows("its recovery", |health| health.disconnected.is_empty());
 }
 
 fn last_member(part: Part) {

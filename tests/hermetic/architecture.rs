@@ -270,9 +270,9 @@ fn each_library_is_used_only_in_designated_modules() {
             "src/process/memory.rs",
             "src/vip/shared_kernel.rs",
             "src/vip/announcement_queue.rs",
-            "src/vip/ask",
-            "src/vip/answer_monitor.rs",
-            "src/vip/by_hand.rs",
+            "src/vip/probing",
+            "src/vip/reachability_monitor.rs",
+            "src/vip/manual.rs",
             "src/vip/kernel",
             "src/vip/fence",
             "src/vip/unmarked.rs",
@@ -287,7 +287,7 @@ fn each_library_is_used_only_in_designated_modules() {
             "src/config/network.rs",
             "src/vip/takeover.rs",
             "src/vip/conflict_monitor.rs",
-            "src/vip/conflict_questions.rs",
+            "src/vip/conflict_probes.rs",
             "src/daemon",
             "src/doctor/gather",
             "src/interfaces.rs",
@@ -343,7 +343,7 @@ fn only_in(home: &str, words: &[&str]) {
 #[test]
 fn network_probes_and_system_queries_stay_in_designated_modules() {
     only_in(
-        "src/vip/ask/",
+        "src/vip/probing/",
         &[".solicit(", "announcer.probe(", ".ping(", "DISCARD"],
     );
     only_in(

@@ -31,7 +31,7 @@ use std::path::{Path, PathBuf};
 
 use vip_elector::cli::{self, Cli};
 use vip_elector::config::{Config, Flags, Problems, Sources, load, load_usable};
-use vip_elector::status::takeover::outlook;
+use vip_elector::status::takeover::describe_failover;
 
 const FILE: &str = "/etc/vip-manager.yml";
 const MINIMAL: &str = "dcs-type: consul\ntrigger-key: service/db/leader\n";
@@ -192,7 +192,7 @@ fn check_config_reports_expected_failover_time() {
     let said_with = |flags: &[&str]| {
         let host = Host::minimal("ip: 192.168.0.10\nnetmask: 24\ninterface: bond0\n");
         let host = flags.iter().fold(host, |host, flag| host.argument(*flag));
-        outlook(&host.load().unwrap())
+        describe_failover(&host.load().unwrap())
     };
     assert_eq!(said_with(&[]), None);
     for (flag, end) in [

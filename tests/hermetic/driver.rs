@@ -9,14 +9,14 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
 use vip_base::clock::Clock;
 use vip_core::election::health::Health;
-use vip_core::election::lease::LeaseTerms;
+use vip_core::election::lease::LeaseParams;
 use vip_core::election::machine::{Options, Params};
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::status::Outcome;
-use vip_core::election::target::{VipOrder, VipReport, VipTarget};
-use vip_core::election::words::StoreWords;
+use vip_core::election::target::{DesiredVipState, VipReport, VipTarget};
+use vip_core::election::store_nouns::StoreNouns;
 use vip_elector::driver::{self, Environment, Link, SessionRecorder};
 use vip_elector::status::Role;
 use vip_elector::status::change::Cause;
@@ -36,7 +36,7 @@ const LIMIT: Duration = Duration::from_secs(3600);
 /// and sending reports.
 struct Host {
     driver: JoinHandle<Outcome>,
-    orders: watch::Receiver<VipOrder>,
+    orders: watch::Receiver<DesiredVipState>,
     reports: watch::Sender<Option<VipReport>>,
     stop: Option<oneshot::Sender<()>>,
     told: watch::Receiver<Snapshot>,
@@ -72,21 +72,21 @@ impl Host {
         turns: &Arc<Semaphore>,
         peers: Nobody,
     ) -> Self {
-        let (orders, orders_seen) = watch::channel(VipOrder::first(VipTarget::Absent));
+        let (orders, orders_seen) = watch::channel(DesiredVipState::first(VipTarget::Absent));
         let (reports, reports_seen) = watch::channel(None);
         let (stop, stopping) = oneshot::channel();
-        let terms = LeaseTerms::managed(D, T);
+        let terms = LeaseParams::managed(D, T);
         let (told, seen) = watch::channel(not_begun(name, terms));
         let params = Params {
-            terms,
+            lease_params: terms,
             value: name.into(),
             session_name: name.into(),
             group: GroupId(1),
             previous_session: PreviousSession::Nothing,
-            proven: None,
+            confirmed_lock: None,
             options,
             pacing: pacing.into(),
-            words: &StoreWords::CONSUL,
+            nouns: &StoreNouns::CONSUL,
         };
         let turns = Arc::clone(turns);
         let consul = Arc::clone(consul);
@@ -135,20 +135,20 @@ impl Host {
     }
 
     async fn until_held(&mut self) {
-        let held = |order: &VipOrder| matches!(order.target, VipTarget::HeldUntil(_));
+        let held = |order: &DesiredVipState| matches!(order.target, VipTarget::HeldUntil(_));
         let waited = tokio::time::timeout(LIMIT, self.orders.wait_for(held)).await;
         waited.expect("never led").unwrap();
         self.report(true);
     }
 
     async fn until_absent(&mut self) {
-        let absent = |order: &VipOrder| matches!(order.target, VipTarget::Absent);
+        let absent = |order: &DesiredVipState| matches!(order.target, VipTarget::Absent);
         let waited = tokio::time::timeout(LIMIT, self.orders.wait_for(absent)).await;
         waited.expect("led for ever").unwrap();
     }
 }
 
-fn not_begun(value: &str, terms: LeaseTerms) -> Snapshot {
+fn not_begun(value: &str, terms: LeaseParams) -> Snapshot {
     let clock = PausedClock::new();
     let about = About {
         group: "key".into(),

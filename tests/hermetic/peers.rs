@@ -17,7 +17,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::voters::VoterKind;
 use vip_elector::peers::socket::{Counts, Inbox, PeerSocket};
 use vip_elector::peers::wire::Key;
-use vip_elector::peers::{Heard, News, own};
+use vip_elector::peers::{Received, PeerUpdate, own};
 
 /// A time limit in real time; nothing here takes more than milliseconds.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -62,20 +62,20 @@ fn heartbeat(sequence: u64) -> Datagram {
         leader: SessionId::new("01234567-89ab-cdef-0123-456789abcdef"),
         sequence,
         message: Message::Heartbeat {
-            patience: Duration::from_millis(300),
-            question: 0,
+            heartbeat_timeout: Duration::from_millis(300),
+            vouch_request: 0,
         },
     }
 }
 
 async fn next(letterbox: &mut Inbox) -> Datagram {
-    heard(letterbox, None).await.said
+    heard(letterbox, None).await.datagram
 }
 
-async fn heard(inbox: &mut Inbox, leader: Option<SessionId>) -> Heard {
-    match inbox.news(leader).await {
-        News::Heard(heard) => heard,
-        other @ (News::Silence | News::Vouched(_) | News::Moved(_) | News::Reachability { .. }) => {
+async fn heard(inbox: &mut Inbox, leader: Option<SessionId>) -> Received {
+    match inbox.next_update(leader).await {
+        PeerUpdate::Received(heard) => heard,
+        other @ (PeerUpdate::Silence | PeerUpdate::Vouched(_) | PeerUpdate::Moved(_) | PeerUpdate::Reachability { .. }) => {
             panic!("{other:?}")
         }
     }
@@ -125,7 +125,7 @@ async fn heartbeats_are_delivered_in_both_directions() {
     other_box.send(&one, &heartbeat(2));
     assert_eq!(soon(next(&mut one_box)).await, heartbeat(2));
     for counts in [one_counts, other_counts] {
-        assert_eq!((counts.sent(), counts.heard()), (1, 1));
+        assert_eq!((counts.sent(), counts.received()), (1, 1));
         assert_eq!((counts.unsent(), counts.refused()), (0, 0));
     }
 }
@@ -166,7 +166,7 @@ async fn flood_of_forged_datagrams_does_not_displace_valid_ones() {
     assert_eq!(soon(next(&mut letterbox)).await, heartbeat(1));
     assert_eq!(soon(next(&mut letterbox)).await, heartbeat(2));
     assert_eq!(next(&mut letterbox).now_or_never(), None);
-    assert_eq!((counts.heard(), counts.refused()), (2, 10_000));
+    assert_eq!((counts.received(), counts.refused()), (2, 10_000));
 }
 
 #[tokio::test]
@@ -192,7 +192,7 @@ async fn full_inbox_keeps_newest_datagrams() {
     for number in 1..=100 {
         sender.send(&contact, &heartbeat(number));
         soon(async {
-            while counts.heard() < number {
+            while counts.received() < number {
                 tokio::task::yield_now().await;
             }
         })
@@ -202,7 +202,7 @@ async fn full_inbox_keeps_newest_datagrams() {
         assert_eq!(next(&mut letterbox).now_or_never(), Some(heartbeat(number)));
     }
     assert_eq!(next(&mut letterbox).now_or_never(), None);
-    assert_eq!((counts.heard(), counts.overrun()), (100, 36));
+    assert_eq!((counts.received(), counts.overrun()), (100, 36));
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use vip_core::election::call::{Answer, Failure, FailureKind, OpId};
 use vip_core::election::health::Health;
-use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::lease::{Lease, LeaseParams};
 use vip_core::election::machine::Event;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{Feature, Holder, Phase, Status};
@@ -22,7 +22,7 @@ use vip_core::vip::announce::Announcing;
 use vip_elector::config::HookKind;
 use vip_elector::config::MetricsDetail;
 use vip_elector::config::Vip;
-use vip_elector::status::board::View;
+use vip_elector::status::registry::View;
 use vip_elector::status::counters::Timed;
 use vip_elector::status::http::{self, Response};
 use vip_elector::status::snapshot::{About, EventSummary, Snapshot};
@@ -55,8 +55,8 @@ fn group(key: &str, managed: bool) -> Snapshot {
         value: "web1".into(),
         priority: 7,
         terms: match managed {
-            true => LeaseTerms::managed(lock_delay, ttl),
-            false => LeaseTerms::companion(lock_delay, ttl),
+            true => LeaseParams::managed(lock_delay, ttl),
+            false => LeaseParams::companion(lock_delay, ttl),
         },
         vips: match managed {
             true => vec![vip("192.0.2.1", 24), vip("2001:db8::1", 64)],
@@ -120,8 +120,8 @@ pub(crate) fn leader(key: &str) -> Snapshot {
         blocker: None,
     };
     let _ = group.record_loop_run(NOW, Some(&Event::Vip(report)));
-    group.record_duration(Timed::Proof, Duration::from_millis(3));
-    group.record_duration(Timed::Proof, Duration::from_micros(62_500));
+    group.record_duration(Timed::Confirmation, Duration::from_millis(3));
+    group.record_duration(Timed::Confirmation, Duration::from_micros(62_500));
     group.record_duration(Timed::Renewal, Duration::from_secs(5));
     group
         .about

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
-use vip_core::election::lease::LeaseTerms;
+use vip_core::election::lease::LeaseParams;
 use vip_core::election::time::Timestamp;
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::board::{Board, GroupSnapshots};
+use vip_elector::status::registry::{StatusRegistry, GroupSnapshots};
 use vip_elector::status::snapshot::{About, Snapshot};
 use vip_elector::status::takeover::Obstacles;
 use vip_elector::systemd::{Notification, Systemd};
@@ -75,7 +75,7 @@ fn each_notification_is_sent_as_one_datagram() {
             "RELOADING=1\nMONOTONIC_USEC=1500000",
         ),
     ] {
-        systemd.tell(&word);
+        systemd.send_notification(&word);
         assert_eq!(manager.hears().as_deref(), Some(message));
     }
     assert_eq!(manager.hears(), None);
@@ -97,7 +97,7 @@ fn abstract_notify_socket_is_supported() {
     let socket = UnixDatagram::bind_addr(&address).unwrap();
     let systemd =
         Systemd::find(|known| (known == "NOTIFY_SOCKET").then(|| format!("@{name}").into()));
-    systemd.tell(&Notification::Ready);
+    systemd.send_notification(&Notification::Ready);
     assert_eq!(hear(&socket).as_deref(), Some("READY=1"));
 }
 
@@ -106,11 +106,11 @@ fn notifications_are_ignored_without_valid_notify_socket() {
     for address in ["", "relative", "/nowhere/at/all", "@"] {
         let systemd = Systemd::find(|name| (name == "NOTIFY_SOCKET").then(|| address.into()));
         assert!(!systemd.is_there(), "{address}");
-        systemd.tell(&Notification::Ready);
+        systemd.send_notification(&Notification::Ready);
     }
     let nothing = Systemd::find(|_| None);
     assert!(!nothing.is_there());
-    nothing.tell(&Notification::Stopping);
+    nothing.send_notification(&Notification::Stopping);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn full_notify_socket_does_not_block_sender() {
     // Send more messages than any queue holds.
     let start = std::time::Instant::now();
     for _ in 0..600 {
-        systemd.tell(&Notification::Alive);
+        systemd.send_notification(&Notification::Alive);
         if start.elapsed() > Duration::from_secs(1) {
             break;
         }
@@ -134,7 +134,7 @@ fn group(name: &str) -> (watch::Sender<Snapshot>, watch::Receiver<Snapshot>) {
         group: name.to_owned(),
         value: "host1".to_owned(),
         priority: 0,
-        terms: LeaseTerms::companion(Duration::from_secs(1), Duration::from_secs(10)),
+        terms: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),
         vips: Vec::new(),
         address_counters: Arc::default(),
         hooks: Arc::default(),
@@ -147,13 +147,13 @@ fn group(name: &str) -> (watch::Sender<Snapshot>, watch::Receiver<Snapshot>) {
     ))
 }
 
-fn board(present: Vec<watch::Receiver<Snapshot>>) -> (watch::Sender<GroupSnapshots>, Board) {
+fn board(present: Vec<watch::Receiver<Snapshot>>) -> (watch::Sender<GroupSnapshots>, StatusRegistry) {
     let (seats, seated) = watch::channel(GroupSnapshots {
         present,
         gone: Arc::default(),
     });
     let metrics = watch::channel(MetricsDetail::Groups).1;
-    (seats, Board::new(SystemTime::UNIX_EPOCH, metrics, seated))
+    (seats, StatusRegistry::new(SystemTime::UNIX_EPOCH, metrics, seated))
 }
 
 fn turn(group: &watch::Sender<Snapshot>) {
@@ -174,7 +174,7 @@ async fn watchdog_is_fed_only_while_every_group_loop_runs() {
     let manager = Manager::new().watching(std::process::id());
     let (one, one_seen) = group("one");
     let (other, other_seen) = group("other");
-    let feeding = tokio::spawn(manager.find().feed(board(vec![one_seen, other_seen]).1));
+    let feeding = tokio::spawn(manager.find().run_watchdog(board(vec![one_seen, other_seen]).1));
     tokio::task::yield_now().await;
     for (turning, fed) in [
         (vec![&one, &other], true),
@@ -211,7 +211,7 @@ async fn watchdog_is_fed_only_while_every_group_loop_runs() {
 async fn watchdog_of_another_process_is_not_fed() {
     let manager = Manager::new().watching(1);
     let (_one, seen) = group("one");
-    manager.find().feed(board(vec![seen]).1).await;
+    manager.find().run_watchdog(board(vec![seen]).1).await;
     assert_eq!(manager.hears(), None);
 }
 

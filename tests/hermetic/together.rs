@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use vip_base::clock::Clock;
-use vip_core::election::lease::{Lease, LeaseTerms};
-use vip_core::election::target::{Blocker, VipOrder, VipReport, VipTarget};
+use vip_core::election::lease::{Lease, LeaseParams};
+use vip_core::election::target::{Blocker, DesiredVipState, VipReport, VipTarget};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, OwnAddress, Step, VipState};
 use vip_elector::vip::add_permits::AddPermits;
@@ -88,7 +88,7 @@ impl Kernel for FickleKernel {
             }
             Step::Refresh { .. } => state.held = true,
             Step::Remove { .. } => state.held = false,
-            Step::Announce | Step::Ask => {}
+            Step::Announce | Step::Probe => {}
         }
         Ok(())
     }
@@ -101,7 +101,7 @@ impl Kernel for FickleKernel {
 /// A group with three VIPs, and the task that manages them.
 struct Group {
     kernels: [FickleKernel; 3],
-    orders: watch::Sender<VipOrder>,
+    orders: watch::Sender<DesiredVipState>,
     reports: watch::Receiver<Option<VipReport>>,
     task: JoinHandle<()>,
 }
@@ -109,7 +109,7 @@ struct Group {
 impl Group {
     fn start() -> Self {
         let kernels: [FickleKernel; 3] = Default::default();
-        let (orders, orders_seen) = watch::channel(VipOrder::first(VipTarget::Absent));
+        let (orders, orders_seen) = watch::channel(DesiredVipState::first(VipTarget::Absent));
         let (reports, reports_seen) = watch::channel(None);
         let ends = task::Link {
             orders: orders_seen,
@@ -144,7 +144,7 @@ impl Group {
     /// Tells the task to hold the VIPs, with a lease that outlasts the test.
     fn hold(&self) {
         let ten = Duration::from_secs(10);
-        let terms = LeaseTerms::managed(ten, ten).without_kernel_lease();
+        let terms = LeaseParams::managed(ten, ten).without_kernel_lease();
         let lease = Lease::new(terms, PausedClock::new().now() + Duration::from_secs(3600));
         self.order(VipTarget::HeldUntil(lease));
     }

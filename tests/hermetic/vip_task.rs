@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use vip_core::election::target::{VipOrder, VipReport, VipTarget};
+use vip_core::election::target::{DesiredVipState, VipReport, VipTarget};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Observed, OwnAddress, Step};
 use vip_elector::status::counters::AddressCounters;
@@ -25,7 +25,7 @@ const LIMIT: Duration = Duration::from_secs(3600);
 /// and reading reports.
 struct Hand {
     kernel: MemoryKernel,
-    orders: watch::Sender<VipOrder>,
+    orders: watch::Sender<DesiredVipState>,
     reports: watch::Receiver<Option<VipReport>>,
     deeds: Arc<AddressCounters>,
     task: JoinHandle<()>,
@@ -38,7 +38,7 @@ impl Hand {
 
     fn among(turns: AddPermits, first: VipTarget) -> Self {
         let kernel = MemoryKernel::default();
-        let (orders, orders_seen) = watch::channel(VipOrder::first(first));
+        let (orders, orders_seen) = watch::channel(DesiredVipState::first(first));
         let (reports, reports_seen) = watch::channel(None);
         let deeds = Arc::new(AddressCounters::default());
         let ends = task::Link {
@@ -69,7 +69,7 @@ impl Hand {
     }
 
     fn order(&self, version: u64, target: VipTarget) {
-        self.orders.send_replace(VipOrder { version, target });
+        self.orders.send_replace(DesiredVipState { version, target });
     }
 
     async fn is(&mut self, held: bool) {
@@ -185,7 +185,7 @@ impl Kernel for StalledKernel {
 async fn stalled_vip_adds_do_not_block_other_groups() {
     let turns = AddPermits::default();
     let held = VipTarget::HeldUntil(memory::lease_from_now(D, T));
-    let (_orders, orders) = watch::channel(VipOrder::first(held));
+    let (_orders, orders) = watch::channel(DesiredVipState::first(held));
     let address = "192.0.2.2".parse().unwrap();
     for _ in 0..AT_ONCE {
         let ends = task::Link {

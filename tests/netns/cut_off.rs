@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, Host, Network, Program, Setup, Store, Trouble};
+use vip_lab::cluster::{Cluster, Host, Network, Program, Setup, Store, ProxyFault};
 use vip_lab::time::until;
 
 use crate::takeover::{until_all_stand, until_voter};
@@ -241,7 +241,7 @@ fn always_late(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
     until_all_stand(cluster, leader)?;
     let since = Instant::now();
     for host in cluster.hosts() {
-        let late = Trouble::LateAnswers(Duration::from_millis(400));
+        let late = ProxyFault::LateAnswers(Duration::from_millis(400));
         host.proxy().set(late);
     }
     std::thread::sleep(2 * WHILE);

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Network, Program, Setup, Store, Trouble};
+use vip_lab::cluster::{Cluster, Network, Program, Setup, Store, ProxyFault};
 use vip_lab::netns::Losses;
 use vip_lab::time::until;
 
@@ -96,7 +96,7 @@ fn mute(cluster: &mut Cluster, leader: &str) -> Outcome {
 }
 
 fn dead_without_store(cluster: &mut Cluster, leader: &str) -> Outcome {
-    cluster.trouble(leader, Trouble::Silence)?;
+    cluster.set_proxy_fault(leader, ProxyFault::Silence)?;
     cluster.cut_off(leader, Network::Clients)?;
     cluster.wait_for_successor(Instant::now(), leader, LIMIT)?;
     Ok(())
@@ -110,7 +110,7 @@ fn mute_standby(cluster: &mut Cluster, leader: &str) -> Outcome {
         .ok_or("no standby")?
         .name()
         .to_owned();
-    cluster.trouble(leader, Trouble::Silence)?;
+    cluster.set_proxy_fault(leader, ProxyFault::Silence)?;
     cluster.degrade_in(&standby, Network::Clients, Losses::MUTE)?;
     // A leader whose own switch port was dead would have lost the VIP after 10 s.
     std::thread::sleep(Duration::from_secs(15));

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, Program, Setup, Trouble};
+use vip_lab::cluster::{Cluster, Program, Setup, ProxyFault};
 use vip_lab::time::until;
 
 use crate::doctor::run_doctor;
@@ -136,7 +136,7 @@ fn rebooted(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
 }
 
 fn process_answers(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
-    cluster.trouble(leader, Trouble::Silence)?;
+    cluster.set_proxy_fault(leader, ProxyFault::Silence)?;
     replace(cluster, &[other])?;
     cluster.wait_for_removal(leader, LIMIT)?;
     refused(

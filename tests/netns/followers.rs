@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
-use vip_lab::cluster::{Cluster, Program, Setup, Store, Trouble};
+use vip_lab::cluster::{Cluster, Program, Setup, Store, ProxyFault};
 use vip_lab::time::until;
 
 use self::site::Site;
@@ -228,7 +228,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 fn slow_return(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
-    cluster.trouble("web1", Trouble::LateAnswers(Duration::from_secs(2)))?;
+    cluster.set_proxy_fault("web1", ProxyFault::LateAnswers(Duration::from_secs(2)))?;
     cluster.freeze_daemon("web1")?;
     sleep(LEASE);
     cluster.wait_for_removal("web1", LIMIT)?;

@@ -9,7 +9,7 @@ use libtest_mimic::{Failed, Trial};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, socket,
 };
-use vip_lab::cluster::{Cluster, Host, Setup, Store, Trouble};
+use vip_lab::cluster::{Cluster, Host, Setup, Store, ProxyFault};
 use vip_lab::observer::measure;
 
 use crate::site_daemon;
@@ -49,7 +49,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 fn counted(cluster: &mut Cluster, leader: &str, most: u128) -> Result<(), Box<dyn Error>> {
     until_all_stand(cluster, leader)?;
     for host in cluster.hosts() {
-        host.proxy().set(Trouble::LateAnswers(ANSWER));
+        host.proxy().set(ProxyFault::LateAnswers(ANSWER));
     }
     // Do one unmeasured switchover first, because the delay does not apply to watches that were
     // already open.

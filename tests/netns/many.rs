@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
 use vip_lab::chaos::{self, Fault, Kind, Target, Verdicts};
-use vip_lab::cluster::{Cluster, Group, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Store, Trouble};
+use vip_lab::cluster::{Cluster, Group, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Store, ProxyFault};
 use vip_lab::exodus::{self, Ending};
 use vip_lab::observer::AddressEvent;
 use vip_lab::runner::ALONE;
@@ -78,7 +78,7 @@ fn notice() -> Result<(), Box<dyn Error>> {
             std::thread::sleep(Duration::from_secs(1));
             let start = Instant::now();
             assert!(cluster.stop_daemon(&voter)?.success());
-            cluster.trouble(leader, Trouble::LateAnswers(Duration::from_millis(500)))?;
+            cluster.set_proxy_fault(leader, ProxyFault::LateAnswers(Duration::from_millis(500)))?;
             std::thread::sleep(Duration::from_millis(800));
             let address = cluster.group().address();
             let moved = |event: &&AddressEvent| event.at >= start && event.address == address;

@@ -350,7 +350,7 @@ fn log_stands_still(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>
     until_up(host, true)?;
     let start = Instant::now();
     // Stall the disk for longer than any lease.
-    disk.stand_still(Duration::from_secs(5));
+    disk.stall(Duration::from_secs(5));
     process.signal(Signal::SIGHUP)?;
     log.wait_for("the configuration was reloaded", 0, LIMIT)?;
     let end = Instant::now();

@@ -434,7 +434,7 @@ fn lock_namespace(host: &Host, start: i64, length: i64) -> Result<fs::File, Box<
 /// must ignore the lock.
 fn stray_lock(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     /// The file offset at which the lock range for the VIP 10.77.0.200 starts (see
-    /// `src/daemon/host/names.rs`).
+    /// `src/daemon/instance_lock/names.rs`).
     const VIP_RANGE: i64 = 3_748_625_672_757_116_928;
     let _lock = lock_namespace(host, VIP_RANGE, 1)?;
     let daemon = lead(host, &SHORT)?;

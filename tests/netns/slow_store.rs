@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Setup, Store, Trouble};
+use vip_lab::cluster::{Cluster, Setup, Store, ProxyFault};
 
 use crate::site_daemon;
 use crate::takeover::until_all_stand;
@@ -56,7 +56,7 @@ pub(crate) fn is_spared(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
         )
     };
     let (at_rest, start) = (count(), Instant::now());
-    proxies().for_each(|proxy| proxy.set(Trouble::LateAnswers(Duration::from_secs(2))));
+    proxies().for_each(|proxy| proxy.set(ProxyFault::LateAnswers(Duration::from_secs(2))));
     let slow = count();
     let sum = |counts: &[u64]| counts.iter().sum::<u64>();
     assert!(

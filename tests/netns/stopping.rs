@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, SETTLE_LIMIT, Setup, Trouble};
+use vip_lab::cluster::{Cluster, SETTLE_LIMIT, Setup, ProxyFault};
 
 use crate::failover::{LIMIT, Outcome, run};
 use crate::site_daemon;
@@ -43,7 +43,7 @@ fn together(cluster: &mut Cluster, _: &str) -> Outcome {
     };
     let (before, began) = (handed(cluster)?, Instant::now());
     for host in pair {
-        cluster.trouble(host, Trouble::LateAnswers(Duration::from_millis(150)))?;
+        cluster.set_proxy_fault(host, ProxyFault::LateAnswers(Duration::from_millis(150)))?;
     }
     pair.iter()
         .try_for_each(|host| cluster.begin_to_stop_daemon(host))?;

@@ -24,7 +24,7 @@ impl Backoff {
     /// Returns the timeout for the next attempt, given the timeout `first` of the first attempt.
     /// The timeout doubles with each failure, up to eight times `first`, so that a consistently
     /// slow request eventually succeeds.
-    pub(crate) fn patience(&self, first: Duration) -> Duration {
+    pub(crate) fn attempt_timeout(&self, first: Duration) -> Duration {
         first * (1 << self.failures.min(3))
     }
 

@@ -55,7 +55,7 @@ pub enum Verdict {
 /// Tracks the state of one Consul health check. While the agent does not respond, the last verdict
 /// applies until it becomes stale.
 #[derive(Clone, Debug)]
-pub struct CheckJudge {
+pub struct CheckTracker {
     /// The verdict after the agent's latest response.
     last: Verdict,
     /// When the check last passed. If the agent has never listed the check, when the agent last
@@ -70,10 +70,10 @@ pub struct CheckJudge {
 enum Agent {
     Running,
     Interrupted,
-    BackSince(Timestamp),
+    ReachableSince(Timestamp),
 }
 
-impl CheckJudge {
+impl CheckTracker {
     /// Returns a tracker that has received no response from the agent yet.
     pub fn new(now: Timestamp) -> Self {
         Self {
@@ -86,9 +86,9 @@ impl CheckJudge {
     /// Records the state of the check from a response of the agent.
     pub fn saw(&mut self, now: Timestamp, seen: Seen) {
         if matches!(self.agent, Agent::Interrupted) {
-            self.agent = Agent::BackSince(now);
+            self.agent = Agent::ReachableSince(now);
         }
-        let is_starting = matches!(self.agent, Agent::BackSince(back) if now - back < GRACE);
+        let is_starting = matches!(self.agent, Agent::ReachableSince(back) if now - back < GRACE);
         self.last = match seen {
             Seen::Passing => {
                 self.fresh_at = now;
@@ -147,7 +147,7 @@ mod tests {
     /// response.
     fn verdicts(events: &str) -> String {
         let mut now = Timestamp::ZERO;
-        let mut judge = CheckJudge::new(now);
+        let mut judge = CheckTracker::new(now);
         let critical = |output: &str| Seen::Critical {
             output: output.to_owned(),
         };

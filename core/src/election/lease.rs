@@ -11,7 +11,7 @@
 //! only if the key has not changed since that read.
 //!
 //! The argument does not rely on Consul's own lock-delay, which may be shorter
-//! ([`LeaseTerms::session_lock_delay`]).
+//! ([`LeaseParams::session_lock_delay`]).
 //!
 //! The old leader's VIP is gone by `c + D`, for two independent reasons:
 //!
@@ -77,22 +77,22 @@ pub const MISSED_HEARTBEATS: u32 = 6;
 
 /// The minimum heartbeat timeout, after which a leader may be considered dead. It tolerates a brief
 /// pause of the process, and a killed daemon that its supervisor restarts within 0.2 s.
-const LEAST_PATIENCE: Duration = Duration::from_millis(600);
+const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// The minimum heartbeat timeout for lock-delays below `STRICT_LOCK_DELAY`. A failover is then so
 /// fast that a longer timeout would cost more downtime than it avoids.
-const LEAST_PATIENCE_IF_SHORT: Duration = Duration::from_millis(400);
+const MIN_HEARTBEAT_TIMEOUT_IF_SHORT: Duration = Duration::from_millis(400);
 
 /// How often the liveness check is refreshed if the kernel alone would end the VIP too late.
 ///
 /// A refresh becomes due after three quarters of this interval, and is sent when the next
 /// confirmation arrives, at most a third of a second later. That time plus [`KERNEL_LATENESS`] is
-/// less than the two seconds that [`LeaseTerms::least_liveness_ttl`] allows.
-const STRICT_FEED_INTERVAL: Duration = Duration::from_millis(400);
+/// less than the two seconds that [`LeaseParams::least_liveness_ttl`] allows.
+const STRICT_REFRESH_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The settings of a group from which its leases are computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaseTerms {
+pub struct LeaseParams {
     lock_delay: Duration,
     ttl: Duration,
     manage_vip: bool,
@@ -123,7 +123,7 @@ pub fn muted_lifetime(left: Duration) -> u64 {
     (left + Duration::from_millis(1200)).as_secs()
 }
 
-impl LeaseTerms {
+impl LeaseParams {
     /// Returns the lease parameters for a group whose VIP this daemon manages.
     pub const fn managed(lock_delay: Duration, ttl: Duration) -> Self {
         Self {
@@ -305,17 +305,17 @@ impl LeaseTerms {
     }
 
     /// Returns the interval at which to refresh a liveness check whose TTL is `ttl`.
-    pub(super) fn feed_interval(&self, ttl: Duration) -> Duration {
+    pub(super) fn refresh_interval(&self, ttl: Duration) -> Duration {
         let third = ttl / 3;
         let spare = ttl.saturating_sub(self.direct().lock_delay) / 2;
-        if self.may_be_direct() && spare >= STRICT_FEED_INTERVAL {
+        if self.may_be_direct() && spare >= STRICT_REFRESH_INTERVAL {
             // A dead leader's session must last until the fast takeover, or the standby's wait
             // restarts.
             third.min(spare)
         } else if self.kernel_suffices() || !self.manage_vip {
             third
         } else {
-            third.min(STRICT_FEED_INTERVAL)
+            third.min(STRICT_REFRESH_INTERVAL)
         }
     }
 
@@ -325,10 +325,10 @@ impl LeaseTerms {
     /// The timeout is long enough that the kernel has removed or muted the leader's VIP by the end
     /// of the following lock-delay. This relies on the leader sending a heartbeat before each
     /// refresh of the VIP.
-    pub(super) fn patience(&self, interval: Duration) -> Duration {
+    pub(super) fn heartbeat_timeout(&self, interval: Duration) -> Duration {
         let least = match self.lock_delay < STRICT_LOCK_DELAY {
-            true => LEAST_PATIENCE_IF_SHORT,
-            false => LEAST_PATIENCE,
+            true => MIN_HEARTBEAT_TIMEOUT_IF_SHORT,
+            false => MIN_HEARTBEAT_TIMEOUT,
         };
         let few = (interval * MISSED_HEARTBEATS).max(least);
         if !self.keeps(Rule::PatienceOutlastsKernel) || self.is_fenced() {
@@ -437,7 +437,7 @@ impl LeaseTerms {
 /// The time for which a leader may hold the VIP without another response from the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
-    terms: LeaseTerms,
+    params: LeaseParams,
     confirmed_at: Timestamp,
 }
 
@@ -445,20 +445,20 @@ impl Lease {
     /// Starts a lease from a confirmation that was requested no earlier than `sent_at`, and
     /// received at `answered_at`.
     pub(super) fn from_confirm(
-        terms: LeaseTerms,
+        params: LeaseParams,
         sent_at: Timestamp,
         answered_at: Timestamp,
     ) -> Self {
         // The lease counts from the request, because the response may have been delayed for any
         // length of time.
-        let from_request = terms.keeps(Rule::LeaseCountsFromRequest);
-        Self::new(terms, if from_request { sent_at } else { answered_at })
+        let from_request = params.keeps(Rule::LeaseCountsFromRequest);
+        Self::new(params, if from_request { sent_at } else { answered_at })
     }
 
     /// Starts a lease from a confirmation that was requested no earlier than `confirmed_at`.
-    pub const fn new(terms: LeaseTerms, confirmed_at: Timestamp) -> Self {
+    pub const fn new(params: LeaseParams, confirmed_at: Timestamp) -> Self {
         Self {
-            terms,
+            params,
             confirmed_at,
         }
     }
@@ -469,19 +469,19 @@ impl Lease {
     /// `proven_at` is the time of the leader's last confirmation from the store. The lease is
     /// capped at the vouching limit after that time, so that it ends before a host that is not a
     /// voter may take the lock.
-    pub(super) fn vouched(terms: LeaseTerms, asked_at: Timestamp, proven_at: Timestamp) -> Self {
-        if !terms.keeps(Rule::LeaseWithinUnlistedWait) {
-            return Self::new(terms, asked_at);
+    pub(super) fn vouched(params: LeaseParams, asked_at: Timestamp, proven_at: Timestamp) -> Self {
+        if !params.keeps(Rule::LeaseWithinUnlistedWait) {
+            return Self::new(params, asked_at);
         }
-        let limit = terms.unlisted_wait;
+        let limit = params.unlisted_wait;
         let margin = Duration::from_millis(50) + limit / 100;
-        let latest = proven_at + limit.saturating_sub(margin + terms.usable_span());
-        Self::new(terms, asked_at.min(latest))
+        let latest = proven_at + limit.saturating_sub(margin + params.usable_span());
+        Self::new(params, asked_at.min(latest))
     }
 
     /// Returns the parameters from which this lease was computed.
-    pub const fn terms(&self) -> &LeaseTerms {
-        &self.terms
+    pub const fn params(&self) -> &LeaseParams {
+        &self.params
     }
 
     /// Returns the instant from which the lease counts: when the request that granted it was sent.
@@ -491,7 +491,7 @@ impl Lease {
 
     /// Returns the end of the lease, by which the VIP must be removed or muted.
     pub fn end(&self) -> Timestamp {
-        self.confirmed_at + self.terms.usable_span()
+        self.confirmed_at + self.params.usable_span()
     }
 
     /// Returns whether the lease is still valid at `now`.
@@ -510,12 +510,12 @@ impl Lease {
         if !self.is_live(now) {
             return None;
         }
-        if self.terms.is_fenced() {
-            let within = self.terms.keeps(Rule::KernelLifetimeWithinLease);
+        if self.params.is_fenced() {
+            let within = self.params.keeps(Rule::KernelLifetimeWithinLease);
             let late = Duration::from_secs(if within { 0 } else { 1 });
             return Some(KernelLifetime::MutedAt(self.end() + late));
         }
-        self.terms.kernel_lifetime(self.left(now))
+        self.params.kernel_lifetime(self.left(now))
     }
 
     /// Returns the lifetime with which the VIP may be added at `now`, or `None` if it must not be
@@ -526,7 +526,7 @@ impl Lease {
         now: Timestamp,
         fence_works: bool,
     ) -> Option<KernelLifetime> {
-        let is_muted = fence_works && self.terms.may_end_fenced() && self.is_live(now);
+        let is_muted = fence_works && self.params.may_end_fenced() && self.is_live(now);
         let muted = is_muted.then(|| KernelLifetime::MutedAt(self.end()));
         self.kernel_lifetime(now).or(muted)
     }
@@ -535,10 +535,10 @@ impl Lease {
     /// left for a lifetime of one second. With a short lock-delay, this is the end of the lease.
     pub(crate) fn last_refresh(&self) -> Timestamp {
         let reserve = KERNEL_LATENESS + Duration::from_secs(1) + TIMER_LATENESS;
-        if self.terms.lock_delay < STRICT_LOCK_DELAY {
+        if self.params.lock_delay < STRICT_LOCK_DELAY {
             self.end()
         } else {
-            self.confirmed_at + self.terms.usable_span().saturating_sub(reserve)
+            self.confirmed_at + self.params.usable_span().saturating_sub(reserve)
         }
     }
 }

@@ -13,7 +13,7 @@ pub struct LockRead {
     /// The index that the next watch continues from. Never 0.
     pub index: u64,
     /// The index at which the key was created, or 0 if there is no key. A store that reuses indexes
-    /// after a restore, such as etcd, always reports [`COUNTS_AGAIN`].
+    /// after a restore, such as etcd, always reports [`REUSES_INDEXES`].
     pub created: u64,
     /// The state of the lock.
     pub state: LockState,
@@ -21,12 +21,12 @@ pub struct LockRead {
 
 /// The creation index that a store reports for every key if the store reuses indexes after being
 /// restored from a snapshot, as etcd does.
-pub const COUNTS_AGAIN: u64 = 0;
+pub const REUSES_INDEXES: u64 = 0;
 
 /// A consistent read of the lock that was made during startup, before the group's state machine
 /// ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LockProof {
+pub struct ConfirmedLock {
     /// The result of the read.
     pub read: LockRead,
     /// When the response arrived.
@@ -100,7 +100,7 @@ pub const LEAVING: &str = " (leaving)";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NotALock {
     /// A word or two on how the key differs from a lock.
-    pub mark: String,
+    pub difference: String,
     /// The shell command that deletes the key.
     pub delete: String,
     /// The error message to print at startup, with the problem and its remedy.

@@ -60,17 +60,17 @@ use self::roles::session::Session;
 use self::roles::standby::Standby;
 pub use self::store_state::removed;
 use self::times::RECOVERY;
-pub use self::times::WATCH_DELAY_AFTER_NEWS;
+pub use self::times::WATCH_DELAY_AFTER_CHANGE;
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::lease::Lease;
-use crate::election::note::PreviousSession;
+use crate::election::session_record::PreviousSession;
 use crate::election::peer::{Datagram, Message, VoterAnswer};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 use crate::election::status::{Feature, Outcome, StoreOperation};
-use crate::election::target::{VipOrder, VipTarget};
+use crate::election::target::{DesiredVipState, VipTarget};
 use crate::election::time::Timestamp;
-use crate::election::voters::LOYALTY;
+use crate::election::voters::VOUCH_GRACE;
 
 /// The timeout of most store requests. Lock confirmations, session renewals, watches and a few
 /// other requests have their own timeouts.
@@ -142,9 +142,9 @@ impl Machine {
     pub fn step(&mut self, now: Timestamp, event: Event) -> Vec<Action> {
         self.core.notes.begin_step();
         self.core.vip.set_left_behind(false);
-        let has_permit = matches!(event, Event::Turn);
+        let has_permit = matches!(event, Event::Permit);
         match event {
-            Event::DeadlineReached | Event::Turn => {}
+            Event::DeadlineReached | Event::Permit => {}
             Event::Completed { op, result } => self.completed(now, op, result),
             Event::Vip(report) => self.core.vip.record_report(report),
             Event::Remembered { op, kept } => {
@@ -152,42 +152,42 @@ impl Machine {
                     resigning.remembered(&self.core, now, op, kept);
                 }
             }
-            Event::Heard { at, from, said } => {
+            Event::Received { at, from, received: datagram } => {
                 // The datagram may have arrived after `now` was read. A promise not to take the
                 // lock must not be dated earlier than the heartbeat that requested it.
-                self.vouch(now.max(at), from, &said);
+                self.vouch(now.max(at), from, &datagram);
                 let own = self.session();
                 if let State::Resigning(resigning) = &mut self.state {
-                    resigning.heard(&self.core, now, &said);
+                    resigning.handle_datagram(&self.core, now, &datagram);
                 }
-                if self.core.accept_notice(own.as_ref(), &said) {
-                    self.member.look_again(now);
+                if self.core.accept_handover_notification(own.as_ref(), &datagram) {
+                    self.member.read_again(now);
                 } else {
                     self.core
-                        .heard(now, (at.min(now), from), own.as_ref(), said);
+                        .handle_datagram(now, (at.min(now), from), own.as_ref(), datagram);
                 }
             }
             Event::Vouched(answers) => self.vouched(now, &answers),
             Event::Neighbours(neighbours) => {
                 self.core.record_neighbours(now, neighbours, self.leads())
             }
-            Event::Probed(Some(rival)) if self.heeds_claims() => self.core.meet_rival(now, rival),
+            Event::Probed(Some(rival)) if self.heeds_claims() => self.core.record_conflicting_host(now, rival),
             Event::NewAddressesProbed(replies) => {
                 let times = self.core.failover_times();
                 self.core.new_addresses.probed(now, times, &replies);
             }
             Event::Probed(found) => self.core.probed(now, found),
-            Event::HolderAnswer { asked_at, found } => {
+            Event::HolderAnswer { requested_at: asked_at, found } => {
                 self.core.old_holder.answered(asked_at, found);
                 if let Some(rival) = found {
-                    self.core.meet_rival(now, rival);
+                    self.core.record_conflicting_host(now, rival);
                 }
             }
-            Event::Looked { stays_for, is_seen } => {
+            Event::AddressChecked { stays_for, is_seen } => {
                 if let State::Resigning(resigning) = &mut self.state {
-                    resigning.looked(&mut self.core, now, stays_for, is_seen);
+                    resigning.address_checked(&mut self.core, now, stays_for, is_seen);
                 } else if let Position::Leading(leading) = &mut self.member.position {
-                    leading.looked(&mut self.core, now, stays_for, is_seen);
+                    leading.address_checked(&mut self.core, now, stays_for, is_seen);
                 }
             }
             Event::Reachability {
@@ -197,7 +197,7 @@ impl Machine {
                 is_missed,
             } => {
                 let core = &mut self.core;
-                let is_leader_heard = core.listener.is_leader_heard();
+                let is_leader_heard = core.listener.receives_heartbeats();
                 core.connectivity.set_isolated(is_isolated, is_leader_heard);
                 core.reachability
                     .record_finding(now, leader, found, is_missed);
@@ -253,7 +253,7 @@ impl Machine {
 
     /// Like `deadline`, but without the deadline for missed heartbeats. The caller must monitor the
     /// leader's heartbeats itself, and report [`Observation::Listened`] before the next step.
-    pub fn deadline_while_heard(&self) -> Option<(Timestamp, DeadlineReason)> {
+    pub fn deadline_without_heartbeats(&self) -> Option<(Timestamp, DeadlineReason)> {
         let mut deadlines = self.deadlines();
         deadlines.retain(|(_, reason)| *reason != DeadlineReason::Silence);
         deadlines.into_iter().min()
@@ -265,20 +265,20 @@ impl Machine {
     pub fn only_vouches(&self) -> bool {
         self.is_voter()
             && self.sees_leader()
-            && self.core.hears_leader()
+            && self.core.receives_leader_heartbeats()
             && !self.core.vouching.is_suspended()
     }
 
     /// Returns whether this host is a voter of a leader that has a short lease, so that the lease
     /// depends on this host's replies to heartbeats.
-    pub fn backs_quick_leader(&self) -> bool {
+    pub fn vouches_for_short_lease(&self) -> bool {
         let Some(voters) = self.core.last_list_with_us() else {
             return false;
         };
         // Prefer the last heartbeat, which is newer than the voter list. A host that is not a
         // candidate stores no heartbeat, and falls back on the list.
-        let is_quick = self.core.listener.hears_quick_leader(&self.core.params);
-        let is_quick = is_quick.unwrap_or(voters.lock_delay < self.core.params.terms.lock_delay());
+        let is_quick = self.core.listener.leader_has_short_lease(&self.core.params);
+        let is_quick = is_quick.unwrap_or(voters.lock_delay < self.core.params.lease_params.lock_delay());
         let stands_by =
             self.takes_part() && (self.core.listener.listens_to().is_some() || self.sees_leader());
         self.is_voter() && stands_by && is_quick
@@ -286,7 +286,7 @@ impl Machine {
 
     fn deadlines(&self) -> Vec<(Timestamp, DeadlineReason)> {
         let mut deadlines = Vec::new();
-        if let Some(carried) = &self.core.carried {
+        if let Some(carried) = &self.core.sessionless {
             deadlines.push((carried.tenure.lease().end(), DeadlineReason::LeaseEnd));
             deadlines.extend(self.core.beat_deadline());
         }
@@ -307,21 +307,21 @@ impl Machine {
 
     /// Returns the desired state of the VIP, for the VIP task to apply. Returns `None` if this
     /// daemon does not manage the VIP.
-    pub fn vip_order(&self) -> Option<VipOrder> {
-        self.core.vip.order()
+    pub fn desired_vip_state(&self) -> Option<DesiredVipState> {
+        self.core.vip.desired()
     }
 
-    /// Returns whether this group is waiting for a permit ([`Event::Turn`]) to give up its lock or
+    /// Returns whether this group is waiting for a permit ([`Event::Permit`]) to give up its lock or
     /// its candidacy. The group keeps both until the permit arrives.
-    pub const fn wants_turn(&self) -> bool {
+    pub const fn wants_permit(&self) -> bool {
         self.core.departure.wants_permit()
     }
 
     /// Returns whether this group is still using its permit, because its handover or withdrawal is
     /// in progress.
-    pub fn uses_turn(&self) -> bool {
+    pub fn uses_permit(&self) -> bool {
         let leading = self.member.leading();
-        matches!(&self.state, State::Resigning(resigning) if resigning.uses_turn())
+        matches!(&self.state, State::Resigning(resigning) if resigning.uses_permit())
             || leading.is_some_and(|leading| leading.moves.is_pending())
     }
 
@@ -342,11 +342,11 @@ impl Machine {
         if core.liveness.completed(op, &result) {
             return core.problems.record(StoreOperation::Living, &result);
         }
-        if let Some(proof) = core.backing.completed(now, op, &result) {
+        if let Some(proof) = core.voter_support.completed(now, op, &result) {
             core.problems.record(StoreOperation::Locking, &result);
             core.problems.disable_if_refused(Feature::Voters, &result);
             if let (Some(sent), Some(tenure)) = (proof, self.member.tenure()) {
-                tenure.prove(core.tenure_terms(), sent.issued_at, now);
+                tenure.prove(core.tenure_params(), sent.issued_at, now);
             }
             return;
         }
@@ -356,7 +356,7 @@ impl Machine {
                 .disable_if_refused(Feature::PeerWatch, &result);
             if deposed.is_some() {
                 core.notes.deposed = deposed;
-                self.member.look_again(now);
+                self.member.read_again(now);
             }
             return;
         }
@@ -410,9 +410,9 @@ impl Machine {
         for answer in answers {
             // The ID of a vouch request is its send time, so a reply with an ID in the future is
             // forged.
-            let asked_at = Timestamp::from_sequence(answer.question);
+            let asked_at = Timestamp::from_sequence(answer.vouch_request);
             if asked_at <= now {
-                let backing = &mut self.core.backing;
+                let backing = &mut self.core.voter_support;
                 backing.vouched(asked_at, &answer.by, answer.voter);
                 is_answered = true;
             }
@@ -423,7 +423,7 @@ impl Machine {
         if !self.leads() {
             self.core.decline_vouching(now);
         } else {
-            self.core.prolong_by_voters(now, self.member.tenure());
+            self.core.extend_by_voters(now, self.member.tenure());
         }
     }
 
@@ -437,7 +437,7 @@ impl Machine {
         self.core.reachability.forget_old_answers(now);
         let longest_wait = self.core.longest_wait();
         self.core.old_holder.forget_old_silence(now, longest_wait);
-        self.core.check_carried(now);
+        self.core.check_sessionless_tenure(now);
         self.order();
         while let Some(role) = self.next_state(now) {
             self.enter(now, role);
@@ -448,7 +448,7 @@ impl Machine {
             self.member.send(&mut self.core, now, None);
         }
         let core = &mut self.core;
-        let asked_at = core.backing.asked_at();
+        let asked_at = core.voter_support.requested_at();
         match &mut self.state {
             State::Clearing | State::Stopped(_) => {}
             State::Adopting(adopting) => adopting.send(core, now),
@@ -457,13 +457,13 @@ impl Machine {
             State::InSession(session) => self.member.send(core, now, Some(session)),
             State::Resigning(resigning) => resigning.send(core, now),
         }
-        if let Some(carried) = &core.carried {
+        if let Some(carried) = &core.sessionless {
             let session = carried.session.clone();
             core.beat(now, &session);
         }
-        if core.backing.asked_at() != asked_at && core.backing.lists_nobody_else(&core.params.terms)
+        if core.voter_support.requested_at() != asked_at && core.voter_support.lists_no_other_host(&core.params.lease_params)
         {
-            core.prolong_by_voters(now, self.member.tenure());
+            core.extend_by_voters(now, self.member.tenure());
         }
         if self.new_address_deadline().is_some_and(|(at, _)| at <= now) {
             let probe = self.core.new_addresses.begin_probe(now);
@@ -487,23 +487,23 @@ impl Machine {
 
     /// Returns this host's lease if it leads, even if its session has ended.
     fn lease(&self) -> Option<Lease> {
-        let carried = self.core.carried.as_ref().map(|carried| &carried.tenure);
+        let carried = self.core.sessionless.as_ref().map(|carried| &carried.tenure);
         let leading = self.state.live_session().and(self.member.leading());
         let tenure = carried.or(leading.map(|leading| &leading.tenure))?;
         Some(tenure.lease())
     }
 
     const fn leads(&self) -> bool {
-        self.member.leading().is_some() || self.core.carried.is_some()
+        self.member.leading().is_some() || self.core.sessionless.is_some()
     }
 
     const fn is_voter(&self) -> bool {
-        self.core.params.options.machine.is_some() && self.core.carried.is_none()
+        self.core.params.options.machine.is_some() && self.core.sessionless.is_none()
     }
 
     /// Handles a leader's datagram as a voter. Replies to a vouch request with the promise not to
     /// take the lock, unless this host has to stop supporting that leader.
-    fn vouch(&mut self, now: Timestamp, to: SocketAddr, said: &Datagram) {
+    fn vouch(&mut self, now: Timestamp, to: SocketAddr, datagram: &Datagram) {
         // A leader that is shutting down does not vouch for its successor. The successor would put
         // this host on its voter list, and then wait for seconds for replies that never come.
         let has_led = matches!(&self.state, State::Resigning(resigning) if resigning.has_led());
@@ -516,24 +516,24 @@ impl Machine {
             return;
         };
         let group = core.params.group;
-        if said.message == (Message::GivingWay { group }) {
-            standby.review_leader(core, now, &said.leader, RECOVERY);
+        if datagram.message == (Message::SteppingDown { group }) {
+            standby.review_leader(core, now, &datagram.leader, RECOVERY);
             let session = self.state.live_session();
             if session.is_some_and(|session| session.reaches_store_for(core, now, RECOVERY)) {
-                standby.suspend_holder(core, now, &said.leader);
+                standby.suspend_holder(core, now, &datagram.leader);
             }
         } else if let Message::Heartbeat {
-            question: question @ 1..,
+            vouch_request: question @ 1..,
             ..
-        } = said.message
+        } = datagram.message
         {
             if let Some(session) = self.state.live_session() {
-                standby.review_port(core, now, &session.id, &said.leader);
+                standby.review_port(core, now, &session.id, &datagram.leader);
             }
-            standby.review_leader(core, now, &said.leader, LOYALTY);
-            if core.vouching.is_for(&said.leader) {
+            standby.review_leader(core, now, &datagram.leader, VOUCH_GRACE);
+            if core.vouching.is_for(&datagram.leader) {
                 core.vouching.promise(now);
-                core.outbox.push(Action::Vouch { to, question });
+                core.outbox.push(Action::Vouch { to, vouch_request: question });
             }
         }
     }
@@ -550,7 +550,7 @@ impl Machine {
                     false => Outcome::Stopped,
                 }))
             }
-            State::Clearing if core.params.proven.is_some() => {
+            State::Clearing if core.params.confirmed_lock.is_some() => {
                 Some(State::Joining(Joining::new(core, now)))
             }
             State::Clearing => Some(State::Preflight(Preflight::new(now))),

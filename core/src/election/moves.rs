@@ -17,10 +17,10 @@ use core::time::Duration;
 pub use self::reclaim::Reclaim;
 pub use self::spread::Balancer;
 use super::call::FailureKind;
-use super::status::{Ending, Phase, Status};
+use super::status::{StepDownReason, Phase, Status};
 
 /// The interval between two switchover requests for one group, and between two balancing plans.
-const PACE: Duration = Duration::from_secs(10);
+const MOVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// This host's view of one group, from which automatic switchovers are decided.
 #[derive(Clone, Debug, Default)]
@@ -60,7 +60,7 @@ impl Standing {
     pub fn of(group: &str, own: &str, status: &Status) -> Self {
         let leads = matches!(status.phase, Phase::Leading(_));
         let holder = status.holder.as_ref().map(|holder| &holder.value);
-        let trouble = status.trouble.as_ref();
+        let trouble = status.problem.as_ref();
         Self {
             group: group.to_owned(),
             own: own.to_owned(),
@@ -75,7 +75,7 @@ impl Standing {
                 // Without the store, the leader may be gone. A switchover request that outlived it
                 // would make this host a prepared first leader, which skips a safety wait.
                 || trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
-                || matches!(status.ending, Some(Ending::Unanswered(_))),
+                || matches!(status.step_down_reason, Some(StepDownReason::Unanswered(_))),
             ..Self::default()
         }
     }

@@ -11,7 +11,7 @@ use core::time::Duration;
 pub struct Pacing {
     /// For how many confirmation intervals a confirmation request may be in flight before another
     /// is sent. A request may be queued behind those of other groups.
-    pub confirm_patience: u32,
+    pub confirm_timeout_intervals: u32,
     /// Whether all groups request their confirmations at the same instants, so that the requests
     /// can be batched.
     pub aligns_confirms: bool,
@@ -53,7 +53,7 @@ pub struct Pacing {
     pub leaving_needs_permit: bool,
     /// Whether a leader that has handed over waits for the successor to acknowledge that it has the
     /// VIP.
-    pub waits_for_receipt: bool,
+    pub waits_for_acknowledgement: bool,
     /// Whether a stopping host deletes its own member entry. If not, the leader deletes the entry,
     /// which lets the host stop sooner.
     pub deletes_member_entry: bool,
@@ -86,7 +86,7 @@ pub struct Pacing {
     pub loop_interval: Duration,
     /// How long publishing the status may be deferred if the only new events are datagrams from
     /// other hosts, which rarely change the status.
-    pub heard_status_delay: Duration,
+    pub datagram_status_delay: Duration,
     /// How long publishing the status may be deferred if the only new events are replies from
     /// voters. These extend the lease, so the delay is zero where leases may be short.
     pub vouched_status_delay: Duration,
@@ -101,7 +101,7 @@ pub struct Pacing {
 impl Pacing {
     /// The pacing for a process with a single group.
     pub const SINGLE: Self = Self {
-        confirm_patience: 1,
+        confirm_timeout_intervals: 1,
         aligns_confirms: false,
         aligns_renewals: false,
         confirm_slots: 1,
@@ -115,7 +115,7 @@ impl Pacing {
         equal_candidate_pause: None,
         handover_needs_permit: false,
         leaving_needs_permit: false,
-        waits_for_receipt: false,
+        waits_for_acknowledgement: false,
         deletes_member_entry: true,
         stop_notice: None,
         shares_heartbeats: false,
@@ -125,7 +125,7 @@ impl Pacing {
         least_voter_silence: Duration::ZERO,
         allows_short_lease: true,
         loop_interval: Duration::from_secs(1),
-        heard_status_delay: Duration::from_millis(250),
+        datagram_status_delay: Duration::from_millis(250),
         vouched_status_delay: Duration::ZERO,
         has_worker_threads: false,
         staggers_start: false,
@@ -133,7 +133,7 @@ impl Pacing {
 
     /// The pacing for a process with several groups, which share store requests and heartbeats.
     pub const SEVERAL: Self = Self {
-        confirm_patience: 2,
+        confirm_timeout_intervals: 2,
         aligns_confirms: true,
         handover_timeout: Duration::from_secs(3),
         withdraw_timeout: Duration::from_secs(1),
@@ -153,7 +153,7 @@ impl Pacing {
         watches_through_leader: false,
         equal_candidate_pause: Some(Duration::from_millis(200)),
         leaving_needs_permit: true,
-        waits_for_receipt: true,
+        waits_for_acknowledgement: true,
         deletes_member_entry: false,
         own_beat_interval: Some(Duration::from_millis(800)),
         voter_time_factor: 4,

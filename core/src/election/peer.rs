@@ -24,7 +24,7 @@ pub enum Neighbours {
     /// The leader's host replied, so the host is up, even if its daemon is not.
     LeaderHost,
     /// None of the machines that replied recently replies now.
-    Nobody,
+    NoReplies,
     /// The leader's host is the only known machine on the network, and it does not reply.
     Alone,
 }
@@ -78,35 +78,35 @@ pub enum Message {
     Heartbeat {
         /// The heartbeat timeout: how long the receiver must miss the sender's heartbeats before it
         /// may end the sender's session.
-        patience: Duration,
+        heartbeat_timeout: Duration,
         /// The id of the vouch request, which a voter echoes in its reply. 0 if the sender requests
         /// no reply.
-        question: u64,
+        vouch_request: u64,
     },
     /// The sender no longer receives the leader's heartbeats, and asks whether the receiver does.
-    Question,
-    /// The reply to `Question`: the sender has received a heartbeat from the leader.
-    Heard {
-        /// The sequence number of the `Question` datagram that this replies to.
-        question: u64,
+    LeaderQuery,
+    /// The reply to `LeaderQuery`: the sender has received a heartbeat from the leader.
+    LeaderHeard {
+        /// The sequence number of the `LeaderQuery` datagram that this replies to.
+        vouch_request: u64,
         /// The time since the sender last received a heartbeat from the leader.
         ago: Duration,
     },
     /// The group's lock was handed over to the session in `Datagram::leader`. The old leader sends
     /// this to notify its successor, and the successor sends it back as an acknowledgement.
-    Given {
+    HandedOver {
         /// The group whose lock was handed over.
         group: GroupId,
     },
     /// The leader cannot hand the lock over, but should be replaced by a healthy host. Sent by the
     /// leader itself, or by a standby that finds the leader's network port dead.
-    GivingWay {
+    SteppingDown {
         /// The group whose leader should be replaced.
         group: GroupId,
     },
     /// A standby's report on whether the leader's VIP answers its probes. If the leader itself
     /// sends this, it means that the leader cannot reach the store, which the election ignores.
-    Asked {
+    ProbeReport {
         /// The group whose VIP was probed.
         group: GroupId,
         /// For how long the VIP has answered no probe. Zero if the VIP answers.
@@ -120,7 +120,7 @@ pub struct VoterAnswer {
     /// The secret of the replying host, which identifies that host.
     pub by: Secret,
     /// The id of the vouch request, echoed from the heartbeat.
-    pub question: u64,
+    pub vouch_request: u64,
     /// How reliably the leader can expect this voter to reply.
     pub voter: VoterKind,
 }

@@ -2,7 +2,7 @@
 //!
 //! The daemon always follows all rules; no flag, variable or file can disable one. The names let
 //! the simulation break one rule at a time
-//! ([`LeaseTerms::breaking`](super::lease::LeaseTerms::breaking)), to show that its checks detect
+//! ([`LeaseParams::breaking`](super::lease::LeaseParams::breaking)), to show that its checks detect
 //! the resulting fault.
 
 /// A rule of the election. Breaking one may cause a split brain, depose a healthy leader, or leave

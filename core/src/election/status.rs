@@ -18,7 +18,7 @@ use crate::election::lock::NotALock;
 use crate::election::session::SessionId;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
-use crate::election::words::{Sentence, StoreWords};
+use crate::election::store_nouns::{Sentence, StoreNouns};
 
 /// The election status of one group. The driver compares the status before and after each step, and
 /// logs the difference. The default value describes a state machine that has not started.
@@ -35,7 +35,7 @@ pub struct Status {
     /// host and others vouch for it.
     pub vouches_for: Option<String>,
     /// Why this host last stopped leading.
-    pub ending: Option<Ending>,
+    pub step_down_reason: Option<StepDownReason>,
     /// The problem with the VIP or its interface that keeps this host from trying to lead, if any.
     pub blocker: Option<Blocker>,
     /// Whether `blocker` has already cleared, and this host is only waiting out the resulting
@@ -47,7 +47,7 @@ pub struct Status {
     /// Why the lock of a failed leader cannot be acquired yet.
     pub lock_delay: Option<LockDelay>,
     /// The most severe current problem with requests to the store, if any.
-    pub trouble: Option<StoreProblem>,
+    pub problem: Option<StoreProblem>,
     /// A description of the trigger key, if the key exists but is not a lock.
     pub not_a_lock: Option<Arc<NotALock>>,
     /// How many times another client overwrote the trigger key while this host held the lock.
@@ -73,7 +73,7 @@ pub struct Status {
     /// Why a switchover request was refused, if that happened in the last step.
     pub refused_request: Option<String>,
     /// The planned move that was refused in the last step, because vip-manager left the VIP here.
-    pub refused_move: Option<Ending>,
+    pub refused_move: Option<StepDownReason>,
     /// The unresponsive leader whose session this host ended, or whose lock it took, in the last
     /// step, and for how long its heartbeats had been missing.
     pub deposed: Option<(Holder, Duration)>,
@@ -82,12 +82,12 @@ pub struct Status {
     pub cut_off: bool,
     /// Which voters would extend this host's lease if the store became unreachable. `None` unless
     /// this host leads.
-    pub backing: Option<VoterSupport>,
+    pub voter_support: Option<VoterSupport>,
     /// On a leader, the candidates that have not replied to heartbeats for seconds. On a standby,
     /// the leader if its heartbeats do not arrive.
-    pub silent_hosts: Vec<String>,
+    pub unreachable_hosts: Vec<String>,
     /// Why the fast takeover is unavailable although this leader has voters, if that is the case.
-    pub caution: Option<LongLeaseReason>,
+    pub long_lease_reason: Option<LongLeaseReason>,
     /// Whether the leader's VIP answers this standby's probes, or `None` if that is unknown.
     pub address_answers: Option<bool>,
     /// How many standbys get no answer from this leader's VIP. `None` if no standby reports that.
@@ -138,7 +138,7 @@ pub struct Unanswered {
     /// The number of standbys whose probes go unanswered. At least 1.
     pub silent: usize,
     /// The number of standbys that probe the VIP and report the result.
-    pub asking: usize,
+    pub probing: usize,
 }
 
 /// Whether voters would extend a leader's lease if the store became unreachable.
@@ -154,7 +154,7 @@ pub enum VoterSupport {
     },
     /// The leader has no voters, for the given reason. Without the store, it loses the VIP within
     /// one lock-delay.
-    Nobody(NoVotersReason),
+    NoVoters(NoVotersReason),
 }
 
 /// Why a leader that has voters uses the long lease, and so does not permit a fast takeover.
@@ -181,20 +181,20 @@ pub enum NoVotersReason {
     /// heartbeats.
     CannotVouch(String),
     /// No other host replies to the leader's heartbeats.
-    NobodyAnswers,
+    NoHostReplies,
     /// The voter list is still being written.
     NotYet,
 }
 
 impl fmt::Display for NoVotersReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.write(f, &StoreWords::CONSUL)
+        self.write(f, &StoreNouns::CONSUL)
     }
 }
 
 impl Sentence for NoVotersReason {
-    fn write(&self, f: &mut dyn fmt::Write, words: &StoreWords) -> fmt::Result {
-        let account = words.account;
+    fn write(&self, f: &mut dyn fmt::Write, nouns: &StoreNouns) -> fmt::Result {
+        let account = nouns.account;
         match self {
             Self::Off => f.write_str(
                 "vouching is disabled on this host (by --vouch or --peer-watch, a missing machine \
@@ -212,7 +212,7 @@ impl Sentence for NoVotersReason {
                 "{host} cannot vouch for the leader: it has --vouch=off, or receives no \
                  heartbeats"
             ),
-            Self::NobodyAnswers => f.write_str("no other host answers"),
+            Self::NoHostReplies => f.write_str("no other host answers"),
             Self::NotYet => f.write_str("this host has just become the leader"),
         }
     }
@@ -275,7 +275,7 @@ pub enum LockDelay {
 
 /// Why a leader no longer leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ending {
+pub enum StepDownReason {
     /// The lease expired before a new confirmation arrived.
     LeaseExpired,
     /// The store ended the session.
@@ -304,7 +304,7 @@ pub enum Ending {
     Stopping,
 }
 
-impl Ending {
+impl StepDownReason {
     /// Returns whether the leader stepped down on purpose, because an operator requested or
     /// configured it.
     pub const fn is_intended(&self) -> bool {
@@ -322,21 +322,21 @@ impl Ending {
     }
 }
 
-impl fmt::Display for Ending {
+impl fmt::Display for StepDownReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.write(f, &StoreWords::CONSUL)
+        self.write(f, &StoreNouns::CONSUL)
     }
 }
 
-impl Sentence for Ending {
-    fn write(&self, f: &mut dyn fmt::Write, words: &StoreWords) -> fmt::Result {
-        let store = words.store;
+impl Sentence for StepDownReason {
+    fn write(&self, f: &mut dyn fmt::Write, nouns: &StoreNouns) -> fmt::Result {
+        let store = nouns.store;
         match self {
             Self::LeaseExpired => write!(
                 f,
                 "the leader's lease expired without a response from {store}"
             ),
-            Self::SessionGone => write!(f, "{store} ended the session: {}", words.session_ends),
+            Self::SessionGone => write!(f, "{store} ended the session: {}", nouns.session_ends),
             Self::KeyDeleted => write!(
                 f,
                 "the trigger key was deleted, either manually or when {store} ended the session"
@@ -348,7 +348,7 @@ impl Sentence for Ending {
             Self::TakenBy(holder) => write!(f, "{} holds the lock", holder.value),
             Self::Blocked(blocker) => {
                 f.write_str("this host cannot hold the VIP: ")?;
-                blocker.write(f, words)
+                blocker.write(f, nouns)
             }
             Self::Unhealthy(reason) => write!(f, "this host is not healthy: {reason}"),
             Self::Drained => f.write_str("drained"),
@@ -367,7 +367,7 @@ impl Sentence for Ending {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreProblem {
     /// The operation that failed.
-    pub doing: StoreOperation,
+    pub operation: StoreOperation,
     /// The kind of failure.
     pub kind: FailureKind,
     /// The message of the failure, for the operator.
@@ -378,9 +378,9 @@ pub struct StoreProblem {
 
 impl StoreProblem {
     /// Converts the failure of an operation into a problem for the status.
-    pub fn new(doing: StoreOperation, failure: Failure) -> Self {
+    pub fn new(operation: StoreOperation, failure: Failure) -> Self {
         Self {
-            doing,
+            operation,
             kind: failure.kind,
             message: failure.message,
             causes: failure.causes,
@@ -449,7 +449,7 @@ pub enum Feature {
 
 impl Feature {
     /// Returns the operation under which failed requests of this feature are reported.
-    pub(crate) const fn doing(self) -> StoreOperation {
+    pub(crate) const fn operation(self) -> StoreOperation {
         match self {
             Self::Candidates => StoreOperation::Standing,
             Self::Liveness => StoreOperation::Living,

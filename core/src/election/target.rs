@@ -8,7 +8,7 @@ use alloc::string::String;
 use core::fmt;
 
 use crate::election::lease::Lease;
-use crate::election::words::{Sentence, StoreWords};
+use crate::election::store_nouns::{Sentence, StoreNouns};
 
 /// The desired state of the VIP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum VipTarget {
 
 /// The desired state of the VIP, with a version number that reports refer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct VipOrder {
+pub struct DesiredVipState {
     /// Increases whenever `target` changes to another variant or the lease parameters change, but
     /// not when a lease is merely extended.
     pub version: u64,
@@ -33,7 +33,7 @@ pub struct VipOrder {
     pub target: VipTarget,
 }
 
-impl VipOrder {
+impl DesiredVipState {
     /// Returns the initial desired state, with version 0.
     pub const fn first(target: VipTarget) -> Self {
         Self { version: 0, target }
@@ -43,7 +43,7 @@ impl VipOrder {
 /// The actual state of the VIP, as the kernel reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VipReport {
-    /// The version of the desired state (`VipOrder`) that this report responds to.
+    /// The version of the desired state (`DesiredVipState`) that this report responds to.
     pub version: u64,
     /// Whether this daemon's VIP is on the interface. `false` is never assumed: it means that the
     /// kernel has reported the VIP as absent.
@@ -76,13 +76,13 @@ pub enum Blocker {
 
 impl fmt::Display for Blocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.write(f, &StoreWords::CONSUL)
+        self.write(f, &StoreNouns::CONSUL)
     }
 }
 
 impl Sentence for Blocker {
-    fn write(&self, f: &mut dyn fmt::Write, words: &StoreWords) -> fmt::Result {
-        let store = words.store;
+    fn write(&self, f: &mut dyn fmt::Write, nouns: &StoreNouns) -> fmt::Result {
+        let store = nouns.store;
         match self {
             Self::InterfaceMissing => f.write_str("the interface does not exist"),
             Self::InterfaceDown => f.write_str("the interface is down or has no carrier"),

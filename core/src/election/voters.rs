@@ -33,7 +33,7 @@
 //!   during its tenure. The leader relies on no voters until the store has confirmed its own list.
 //! - A leader without voters removes the guard, so that a returning host waits only for D. The
 //!   exception is a leader that is warned that the store is about to lose its quorum: it writes a
-//!   list that names only itself (`machine/voters/support/alone.rs`).
+//!   list that names only itself (`machine/voters/support/leader_only.rs`).
 //! - The last leader's host waits for D like a voter. That is safe whichever process on that host
 //!   led.
 //! - Confirmations and lists are not saved to disk, so a leader that restarts while the store is
@@ -61,7 +61,7 @@ pub const UNLISTED_WAIT: Duration = Duration::from_secs(600);
 /// How long a voter keeps vouching for a leader that has lost the lock but considers itself
 /// healthy, although another host could lead. A restarted Consul agent may take two minutes to
 /// report the leader's check as passing, and the leader gets no session until then.
-pub(crate) const LOYALTY: Duration = Duration::from_secs(150);
+pub(crate) const VOUCH_GRACE: Duration = Duration::from_secs(150);
 
 /// Distinguishes a host from a replacement machine with the same trigger value. A clone may have
 /// the same machine id.
@@ -107,7 +107,7 @@ impl PartialEq for Host {
 pub enum VoterKind {
     /// The voter's host also runs the store's raft leader, so the voter and the store would fail
     /// together.
-    BesideStoreLeader,
+    RunsStoreLeader,
     /// The voter replies to only some heartbeats, because its process has many groups or is about
     /// to stop.
     Seldom,

@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::terms::LOCK_DELAY;
+use super::params::LOCK_DELAY;
 
 /// A numeric id that stands for the name of a Patroni member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -11,16 +11,16 @@ mod wait;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-pub use self::interface::{Action, Asker, Event, Position};
+pub use self::interface::{Action, Requester, Event, Position};
 use self::peers::{Own, Peers};
 use self::requests::Requests;
 use self::wait::{Read, Wait};
 use super::heartbeat::PeerId;
 use super::patroni::{Answer, Seen};
 use super::rules::Rule;
-use super::terms::{Abilities, LOCK_DELAY, SHORT_LOCK_DELAY, Source, Terms};
+use super::params::{Abilities, LOCK_DELAY, SHORT_LOCK_DELAY, Source, FollowerParams};
 use crate::election::lease::Lease;
-use crate::election::target::{VipOrder, VipTarget};
+use crate::election::target::{DesiredVipState, VipTarget};
 use crate::election::time::Timestamp;
 
 /// How long a process keeps running if it is stopped during a change of leader, so that it can hand
@@ -53,13 +53,13 @@ struct Tenure {
     is_up: bool,
     /// The follower that has requested the lease since a read last showed this host as the leader,
     /// if any.
-    asker: Option<Asker>,
+    requester: Option<Requester>,
 }
 
 /// The state machine that decides when this follower holds the VIP.
 #[derive(Debug)]
 pub struct Machine {
-    terms: Terms,
+    params: FollowerParams,
     state: State,
     abilities: Abilities,
     requests: Requests,
@@ -74,9 +74,9 @@ pub struct Machine {
     /// Whether this host's lease has expired, as opposed to being given up, since the read in
     /// `seen`.
     has_run_out: bool,
-    order: VipOrder,
+    desired: DesiredVipState,
     /// Whether the kernel has reported the VIP as absent, in response to the current version of
-    /// `order`.
+    /// `desired`.
     is_off: bool,
     /// Whether another program or an operator has added a copy of the VIP on this host.
     is_bypassed: bool,
@@ -89,11 +89,11 @@ pub struct Machine {
     /// The instant from which an inherited lease would count. Set while this process waits for the
     /// kernel to report whether the VIP is still there.
     inherits_from: Option<Timestamp>,
-    /// The follower that is waiting for the lease which this host is giving up. `given_to` is the
+    /// The follower that is waiting for the lease which this host is giving up. `handed_to` is the
     /// follower that received this host's previous lease.
-    asker: Option<Asker>,
-    given_to: Option<Asker>,
-    last_question: u128,
+    requester: Option<Requester>,
+    handed_to: Option<Requester>,
+    last_request_id: u128,
     has_started: bool,
     has_fence: bool,
     alert_until: Timestamp,
@@ -107,26 +107,26 @@ pub struct Machine {
 impl Machine {
     /// Returns a follower in its initial state. `random` seeds its heartbeat stamps and request
     /// ids, and must be impossible to guess.
-    pub fn new(terms: Terms, abilities: Abilities, random: u128) -> Self {
+    pub fn new(params: FollowerParams, abilities: Abilities, random: u128) -> Self {
         Self {
-            terms,
+            params,
             state: State::Standby,
             requests: Requests::default(),
             abilities,
-            peers: Peers::new(terms, random),
+            peers: Peers::new(params, random),
             own_patroni: (Timestamp::ZERO, None),
             failsafe_at: None,
             seen: None,
             has_run_out: false,
-            order: VipOrder::first(VipTarget::Kept),
+            desired: DesiredVipState::first(VipTarget::Kept),
             is_off: false,
             is_bypassed: false,
             silent_pings: SILENT_PINGS,
             inherits: true,
             inherits_from: None,
-            asker: None,
-            given_to: None,
-            last_question: random,
+            requester: None,
+            handed_to: None,
+            last_request_id: random,
             has_started: false,
             has_fence: false,
             alert_until: Timestamp::ZERO,
@@ -144,17 +144,17 @@ impl Machine {
 
     /// Returns whether the given member may still have a lease, and so must be remembered for the
     /// next process.
-    pub fn counts(&self, id: PeerId) -> bool {
+    pub fn may_have_lease(&self, id: PeerId) -> bool {
         self.peers
             .all
             .get(&id)
-            .is_some_and(|peer| self.peers.counts(peer))
+            .is_some_and(|peer| self.peers.may_have_lease(peer))
     }
 
     /// Returns whether the [`Action::Read`] issued at `sent` may be a stale read, which confirms
     /// nothing but costs etcd no write.
-    pub fn is_look(&self, sent: Timestamp) -> bool {
-        self.requests.looks.contains(&sent)
+    pub fn is_stale_read(&self, sent: Timestamp) -> bool {
+        self.requests.stale_reads.contains(&sent)
     }
 
     /// Handles an event, and returns the actions to perform. The lease is checked for expiry first,
@@ -164,25 +164,25 @@ impl Machine {
             self.peers.start(now);
         }
         let has_ended = self.lease().is_some_and(|lease| !lease.is_live(now));
-        if has_ended && self.terms.keeps(Rule::OnlyLiveLeaseIsProlonged) {
+        if has_ended && self.params.keeps(Rule::OnlyLiveLeaseIsProlonged) {
             self.has_run_out = matches!(self.state, State::Holding(_));
             self.state = State::Standby;
         }
         let was_up = self.is_up();
         self.handle(now, event);
-        if !self.asks_network() {
+        if !self.probes_network() {
             self.end_wait(now);
         }
         if let State::Holding(tenure) = &self.state {
             self.abilities.was_holder = tenure.is_up;
         }
-        // This must precede `update_order`, so that a handover waits for the kernel's report on
+        // This must precede `update_desired_state`, so that a handover waits for the kernel's report on
         // this very removal of the VIP.
-        self.give_way(now);
+        self.step_down(now);
         if was_up && !self.is_up() {
             self.actions.push(Action::Notify);
         }
-        self.update_order();
+        self.update_desired_state();
         self.hand_over();
         self.peers.update(now, self.own(now));
         self.send_what_is_due(now);
@@ -190,8 +190,8 @@ impl Machine {
     }
 
     /// Returns the desired state of the VIP.
-    pub const fn vip_order(&self) -> VipOrder {
-        self.order
+    pub const fn desired_vip_state(&self) -> DesiredVipState {
+        self.desired
     }
 
     pub fn position(&self, now: Timestamp) -> Position {
@@ -203,14 +203,14 @@ impl Machine {
             State::Waiting(wait) => Position::Waiting(self.end_of(wait)),
             State::Holding(Tenure { lease, .. }) if self.is_up() => Position::Holding {
                 lease: *lease,
-                on_word: self.is_on_word(),
+                relies_on_promises: self.relies_on_promises(),
             },
             State::Standby | State::Holding(_) | State::Leaving(_) => Position::Standby,
         }
     }
 
-    pub const fn terms(&self) -> &Terms {
-        &self.terms
+    pub const fn params(&self) -> &FollowerParams {
+        &self.params
     }
 
     /// Returns the result of the newest read of who leads.
@@ -233,7 +233,7 @@ impl Machine {
                 // Slow reads lower the read rate, but a lease holder measures only successful
                 // consistent reads. It thus keeps polling an unavailable store at the usual rate,
                 // and gets a confirmation soon after the store has elected a raft leader.
-                let is_measure = self.lease().is_none() || seen.is_some() && !self.is_look(sent);
+                let is_measure = self.lease().is_none() || seen.is_some() && !self.is_stale_read(sent);
                 let took = is_measure.then(|| now.since(sent));
                 let read = self.requests.read_ended(sent, took);
                 let is_newest = self.seen.as_ref().is_none_or(|(last, _)| *last <= sent);
@@ -252,22 +252,22 @@ impl Machine {
                 self.requests.patroni.is_open = false;
                 self.own_patroni = (sent, answer);
                 self.hear_own_patroni(now, sent, answer);
-                self.prolong_by_word(now);
+                self.extend_by_promises(now);
             }
             Event::Member { id, sent, answer } => {
                 if let Some(peer) = self.peers.all.get_mut(&id) {
-                    peer.hear_patroni(&self.terms, now, sent, answer);
+                    peer.hear_patroni(&self.params, now, sent, answer);
                 }
                 // Another member's Patroni reports that it leads, so end a lease that rests only on
                 // 503s or promises. That member's follower may not know this host, and then waits
                 // only one lock-delay after its own Patroni's 200.
-                if answer.is_some_and(|answer| answer.says_yes())
-                    && self.is_on_word()
-                    && self.terms.keeps(Rule::RivalEndsWord)
+                if answer.is_some_and(|answer| answer.confirms_leader())
+                    && self.relies_on_promises()
+                    && self.params.keeps(Rule::RivalEndsWord)
                 {
                     self.state = State::Standby;
                 }
-                self.prolong_by_word(now);
+                self.extend_by_promises(now);
             }
             Event::Network { sent, is_taken } => {
                 self.requests.network.is_open = false;
@@ -280,7 +280,7 @@ impl Machine {
                 }
             }
             Event::Roster(roster) => self.peers.list(now, &roster),
-            Event::Heard(id, beat) => {
+            Event::Received(id, beat) => {
                 let reply = self.peers.hear(now, id, &beat);
                 self.actions
                     .extend(reply.map(|reply| Action::Send(id, reply)));
@@ -294,28 +294,28 @@ impl Machine {
                 }
                 self.leave();
             }
-            Event::Hint | Event::Notice => {
-                self.alert_until = now + self.terms.lock_delay;
+            Event::Hint | Event::ReleaseNotification => {
+                self.alert_until = now + self.params.lock_delay;
                 self.requests.hurry();
             }
-            Event::Asked(asker) => self.be_asked(asker),
-            Event::Given(question) => self.be_given(now, question),
+            Event::HandoverRequested(requester) => self.handle_handover_request(requester),
+            Event::HandedOver(question) => self.handle_handover(now, question),
             Event::Vip {
                 version,
                 held,
                 is_bypassed,
-            } if version == self.order.version => {
+            } if version == self.desired.version => {
                 self.is_bypassed = is_bypassed;
                 self.is_off = !held;
                 self.inherit(now, held);
             }
             Event::Vip { is_bypassed, .. } => self.is_bypassed = is_bypassed,
             Event::Paused(is_paused) => self.is_paused = is_paused,
-            Event::LockDelay(_) if !self.terms.keeps(Rule::WaitIsLongestLockDelay) => {}
-            Event::LockDelay(others) => self.peers.lock_delay = others.max(self.terms.lock_delay),
+            Event::LockDelay(_) if !self.params.keeps(Rule::WaitIsLongestLockDelay) => {}
+            Event::LockDelay(others) => self.peers.lock_delay = others.max(self.params.lock_delay),
             Event::Fit(is_fit) => self.is_fit = is_fit,
             Event::Stop => {
-                self.stops_at = Some(if self.terms.is_managed {
+                self.stops_at = Some(if self.params.is_managed {
                     now + LINGER
                 } else {
                     now
@@ -332,13 +332,13 @@ impl Machine {
     }
 
     fn record_read(&mut self, now: Timestamp, read: Read, seen: Seen) {
-        if !read.is_proof {
+        if !read.is_confirmation {
             if self.seen() != Some(&seen) {
                 self.requests.hurry();
             }
             // A stale read never starts, extends or inherits a lease. It may only end a lease, or
             // be part of a wait.
-            let may_wait = self.terms.is_managed && self.lease().is_none() && !self.inherits;
+            let may_wait = self.params.is_managed && self.lease().is_none() && !self.inherits;
             match seen {
                 Seen::Other(_) => {}
                 Seen::Own { .. } if may_wait => {}
@@ -366,22 +366,22 @@ impl Machine {
                 self.leave();
             }
             (Seen::Own { .. }, State::Holding(tenure)) => {
-                (tenure.is_up, tenure.asker) = (true, None);
-                self.prolong(now, sent);
+                (tenure.is_up, tenure.requester) = (true, None);
+                self.extend_lease(now, sent);
             }
             (Seen::Own { index }, _) => self.wait_with(now, read, Some(*index)),
             // While there is no leader key, no other host can complete a wait unless this host
             // reports that it is idle. So the lease can be extended.
-            (Seen::Vacant, State::Holding(_)) => self.prolong(now, sent),
+            (Seen::Vacant, State::Holding(_)) => self.extend_lease(now, sent),
             (Seen::Vacant, _)
-                if self.terms.is_managed && (self.inherits || self.abilities.was_holder) =>
+                if self.params.is_managed && (self.inherits || self.abilities.was_holder) =>
             {
                 self.wait_with(now, read, None);
             }
             (Seen::Unlocked { is_primary }, State::Holding(tenure)) => {
                 tenure.is_up = *is_primary;
-                if !self.terms.keeps(Rule::UnlockedProlongsNothing) {
-                    self.prolong(now, sent);
+                if !self.params.keeps(Rule::UnlockedProlongsNothing) {
+                    self.extend_lease(now, sent);
                 }
             }
             (Seen::Vacant | Seen::Unlocked { .. }, State::Waiting(_)) => {
@@ -395,26 +395,26 @@ impl Machine {
     /// or shows no leader key (`index` is `None`).
     fn wait_with(&mut self, now: Timestamp, read: Read, index: Option<u64>) {
         let sent = read.sent;
-        if !self.terms.is_managed
-            || self.inherits && index.is_some() && !self.terms.keeps(Rule::InheritanceAfterProof)
+        if !self.params.is_managed
+            || self.inherits && index.is_some() && !self.params.keeps(Rule::InheritanceAfterProof)
         {
             return self.hold(now, sent);
         }
-        self.prolong(now, sent);
+        self.extend_lease(now, sent);
         if let State::Waiting(wait) = &mut self.state
-            && wait.goes_on_with(&self.terms, now, read, index)
+            && wait.goes_on_with(&self.params, now, read, index)
         {
             return;
         }
-        self.last_question = self.last_question.wrapping_add(1);
-        let mut wait = Wait::new(&self.terms, now, read, index, self.last_question);
+        self.last_request_id = self.last_request_id.wrapping_add(1);
+        let mut wait = Wait::new(&self.params, now, read, index, self.last_request_id);
         let is_same = |index| {
             self.seen() == Some(&Seen::Own { index })
-                || !self.terms.keeps(Rule::ResumeNeedsSameIndex)
+                || !self.params.keeps(Rule::ResumeNeedsSameIndex)
         };
         wait.resumes = self.has_run_out
-            && read.is_proof
-            && self.terms.source == Source::Key
+            && read.is_confirmation
+            && self.params.source == Source::Key
             && index.is_some_and(is_same);
         self.state = State::Waiting(wait);
     }
@@ -450,7 +450,7 @@ impl Machine {
         }
         let answers = |until| wait.began <= until;
         self.peers.end(wait.span()?.from, wait.has_key(), |peer| {
-            peer.said.idle.is_some_and(|idle| answers(idle.to))
+            peer.reported.idle.is_some_and(|idle| answers(idle.to))
         })
     }
 
@@ -469,11 +469,11 @@ impl Machine {
         }
     }
 
-    fn prolong_by_word(&mut self, now: Timestamp) {
+    fn extend_by_promises(&mut self, now: Timestamp) {
         let (sent, answer) = self.own_patroni;
-        let is_failsafe = self.terms.source == Source::Key && self.failsafe_at == Some(sent);
-        if let Some(from) = self.peers.word(sent, answer, is_failsafe) {
-            self.prolong(now, from);
+        let is_failsafe = self.params.source == Source::Key && self.failsafe_at == Some(sent);
+        if let Some(from) = self.peers.promised_at(sent, answer, is_failsafe) {
+            self.extend_lease(now, from);
         }
     }
 
@@ -488,25 +488,25 @@ impl Machine {
         }
     }
 
-    fn be_asked(&mut self, asker: Asker) {
+    fn handle_handover_request(&mut self, requester: Requester) {
         match &mut self.state {
             // This follower already got the lease, but the reply may have been lost, so repeat it.
-            _ if self.given_to == Some(asker) => self.actions.push(Action::Give(asker)),
+            _ if self.handed_to == Some(requester) => self.actions.push(Action::Give(requester)),
             State::Holding(tenure) => {
-                tenure.asker = Some(asker);
+                tenure.requester = Some(requester);
                 self.requests.hurry();
             }
-            State::Leaving(_) => self.asker = Some(asker),
+            State::Leaving(_) => self.requester = Some(requester),
             State::Standby | State::Waiting(_) => {}
         }
     }
 
-    fn be_given(&mut self, now: Timestamp, question: u128) {
+    fn handle_handover(&mut self, now: Timestamp, question: u128) {
         if let State::Waiting(wait) = &self.state
-            && let Some(proven) = wait.proven.filter(|_| wait.has_key())
-            && (wait.question == question || !self.terms.keeps(Rule::AnswerRepeatsQuestion))
+            && let Some(proven) = wait.confirmed.filter(|_| wait.has_key())
+            && (wait.request_id == question || !self.params.keeps(Rule::AnswerRepeatsQuestion))
         {
-            let is_earlier = self.terms.keeps(Rule::HandoverCountsFromEarlierProof);
+            let is_earlier = self.params.keeps(Rule::HandoverCountsFromEarlierProof);
             self.hold(now, if is_earlier { proven } else { now });
         }
     }
@@ -515,17 +515,17 @@ impl Machine {
     fn hold(&mut self, now: Timestamp, sent: Timestamp) {
         let lease = self.lease_from(now, sent);
         if lease.is_live(now) {
-            let (is_up, asker) = (true, None);
+            let (is_up, requester) = (true, None);
             self.state = State::Holding(Tenure {
                 lease,
                 is_up,
-                asker,
+                requester,
             });
             self.inherits = false;
         }
     }
 
-    fn prolong(&mut self, now: Timestamp, sent: Timestamp) {
+    fn extend_lease(&mut self, now: Timestamp, sent: Timestamp) {
         let lease = self.lease_from(now, sent);
         if let State::Holding(tenure) = &mut self.state {
             // A newer lease always replaces the current one, even if it is short and the current
@@ -537,19 +537,19 @@ impl Machine {
         } else if self.inherits && self.inherits_from.is_none() {
             self.inherits_from = Some(sent);
             // A new version of the desired state makes the VIP task read the kernel's state again.
-            self.order.version += 1;
+            self.desired.version += 1;
         }
     }
 
     fn lease_from(&self, now: Timestamp, sent: Timestamp) -> Lease {
-        let from = if self.terms.keeps(Rule::LeaseCountsFromRequest) {
+        let from = if self.params.keeps(Rule::LeaseCountsFromRequest) {
             sent
         } else {
             now
         };
         match self.abilities.may_be_short && self.peers.need_short_lease(from) {
-            true => Lease::new(Terms::of_short_lease(), from),
-            false => Lease::new(self.terms.of_long_lease(self.has_fence), from),
+            true => Lease::new(FollowerParams::of_short_lease(), from),
+            false => Lease::new(self.params.of_long_lease(self.has_fence), from),
         }
     }
 
@@ -557,7 +557,7 @@ impl Machine {
         (self.inherits, self.has_run_out) = (false, false);
         match &self.state {
             State::Holding(tenure) => {
-                self.asker = tenure.asker;
+                self.requester = tenure.requester;
                 self.state = State::Leaving(tenure.lease);
             }
             State::Waiting(_) => self.state = State::Standby,
@@ -565,14 +565,14 @@ impl Machine {
         }
     }
 
-    fn give_way(&mut self, now: Timestamp) {
+    fn step_down(&mut self, now: Timestamp) {
         // Give up the lease on request if this host's Patroni, the only source of reads, does not
         // respond. The requester learns that it leads before this Patroni does, and a stopped
         // Patroni never reports it. An unreachable store is no such reason: an outdated request
         // would then take the VIP down until the store is back.
-        let is_patroni_silent = self.terms.source == Source::Patroni && self.late_at() <= now;
+        let is_patroni_silent = self.params.source == Source::Patroni && self.late_at() <= now;
         if let State::Holding(tenure) = &self.state
-            && tenure.asker.is_some()
+            && tenure.requester.is_some()
             && (!tenure.is_up || is_patroni_silent)
         {
             self.leave();
@@ -580,24 +580,24 @@ impl Machine {
     }
 
     fn hand_over(&mut self) {
-        let is_off = self.is_off || !self.terms.keeps(Rule::HandoverAfterAddressOff);
+        let is_off = self.is_off || !self.params.keeps(Rule::HandoverAfterAddressOff);
         if matches!(self.state, State::Leaving(_))
             && is_off
-            && let Some(asker) = self.asker.take()
+            && let Some(requester) = self.requester.take()
         {
-            if self.terms.keeps(Rule::HandoverToOneQuestion) {
+            if self.params.keeps(Rule::HandoverToOneQuestion) {
                 self.state = State::Standby;
             }
             self.abilities.was_holder = false;
             // Hand nothing over if this host has a foreign copy of the VIP. The requester would
             // miss the copy, because it pings the VIP only at the end of a wait, and not after a
             // handover.
-            self.given_to = Some(asker).filter(|_| !self.is_bypassed);
-            self.actions.extend(self.given_to.map(Action::Give));
+            self.handed_to = Some(requester).filter(|_| !self.is_bypassed);
+            self.actions.extend(self.handed_to.map(Action::Give));
         }
     }
 
-    fn update_order(&mut self) {
+    fn update_desired_state(&mut self) {
         let target = match &self.state {
             State::Holding(tenure) if self.is_up() => VipTarget::HeldUntil(tenure.lease),
             _ if self.inherits => VipTarget::Kept,
@@ -605,30 +605,30 @@ impl Machine {
                 VipTarget::Absent
             }
         };
-        if core::mem::discriminant(&target) != core::mem::discriminant(&self.order.target) {
-            self.order.version += 1;
+        if core::mem::discriminant(&target) != core::mem::discriminant(&self.desired.target) {
+            self.desired.version += 1;
             self.is_off = false;
         }
-        self.order.target = target;
-        if let Some(long) = self.lease().filter(|lease| !lease.terms().is_fenced()) {
+        self.desired.target = target;
+        if let Some(long) = self.lease().filter(|lease| !lease.params().is_fenced()) {
             self.peers.long_until = self
                 .peers
                 .long_until
-                .max(long.confirmed_at() + self.terms.lock_delay);
+                .max(long.confirmed_at() + self.params.lock_delay);
         }
     }
 
     fn own(&self, now: Timestamp) -> Own {
         let (asked_at, answer) = self.own_patroni;
         let (said_at, leads) = match &self.seen {
-            Some((sent, seen)) if *sent + self.terms.often() >= asked_at => {
+            Some((sent, seen)) if *sent + self.params.often() >= asked_at => {
                 (*sent, matches!(seen, Seen::Own { .. }))
             }
-            Some(_) | None => (asked_at, answer.is_some_and(|answer| answer.says_yes())),
+            Some(_) | None => (asked_at, answer.is_some_and(|answer| answer.confirms_leader())),
         };
-        let is_off = self.is_off || !self.terms.keeps(Rule::IdleAfterAddressOff);
+        let is_off = self.is_off || !self.params.keeps(Rule::IdleAfterAddressOff);
         Own {
-            leads: leads && now < said_at + self.terms.lock_delay && self.stops_at.is_none(),
+            leads: leads && now < said_at + self.params.lock_delay && self.stops_at.is_none(),
             has_lease: self.lease().is_some(),
             is_idle: matches!(self.state, State::Standby) && !self.inherits && is_off,
             has_fence: self.has_fence && self.abilities.may_be_short && self.stops_at.is_none(),
@@ -637,13 +637,13 @@ impl Machine {
 
     /// Returns whether the lease counts from an instant after the newest read, which means that it
     /// rests on the other members' 503s or promises.
-    fn is_on_word(&self) -> bool {
+    fn relies_on_promises(&self) -> bool {
         let read_at = self.seen.as_ref().map(|(sent, _)| *sent);
         read_at < self.lease().map(Lease::confirmed_at)
     }
 
-    fn asks_network(&self) -> bool {
-        self.abilities.asks_network && self.terms.keeps(Rule::NetworkIsAsked)
+    fn probes_network(&self) -> bool {
+        self.abilities.probes_network && self.params.keeps(Rule::NetworkIsAsked)
     }
 
     const fn is_up(&self) -> bool {

@@ -32,18 +32,18 @@ pub struct Answer {
 }
 
 impl Answer {
-    pub const fn says_yes(&self) -> bool {
+    pub const fn confirms_leader(&self) -> bool {
         self.status == 200
     }
 
-    pub(crate) const fn says_no(&self) -> bool {
+    pub(crate) const fn denies_leader(&self) -> bool {
         self.status == 503
     }
 
     /// Returns whether the member is an unpaused primary that knows of no leader, and so must
     /// either retake the leader key or step down.
     pub(super) const fn is_primary_without_key(&self) -> bool {
-        self.says_no() && self.is_primary && self.is_unlocked && !self.is_paused
+        self.denies_leader() && self.is_primary && self.is_unlocked && !self.is_paused
     }
 
     /// Interprets the response of this host's Patroni to a leader endpoint. Returns `None` if the

@@ -32,14 +32,14 @@ fn says(status: u16, is_primary: bool) -> Option<Answer> {
     })
 }
 
-fn asker(question: u128) -> Asker {
+fn asker(question: u128) -> Requester {
     let address = "192.0.2.2:8547".parse().unwrap();
-    Asker { address, question }
+    Requester { address, request_id: question }
 }
 
 impl Bench {
     fn new(source: Source) -> Self {
-        let terms = Terms {
+        let terms = FollowerParams {
             source,
             lock_delay: LOCK_DELAY,
             interval: Duration::MAX,
@@ -63,7 +63,7 @@ impl Bench {
 
     fn step(&mut self, event: Event) {
         self.actions.extend(self.machine.step(self.now, event));
-        let (version, held) = (self.machine.vip_order().version, self.holds());
+        let (version, held) = (self.machine.desired_vip_state().version, self.holds());
         self.actions.extend(self.machine.step(
             self.now,
             Event::Vip {
@@ -90,13 +90,13 @@ impl Bench {
     }
 
     fn holds(&self) -> bool {
-        matches!(self.machine.vip_order().target, VipTarget::HeldUntil(_))
+        matches!(self.machine.desired_vip_state().target, VipTarget::HeldUntil(_))
     }
 
     fn given(&self) -> Vec<u128> {
         let given = |action: &Action| {
             if let Action::Give(to) = action {
-                Some(to.question)
+                Some(to.request_id)
             } else {
                 None
             }
@@ -115,10 +115,10 @@ fn new_leader_waits_for_lock_delay_unless_lease_is_handed_over() {
 
     let mut bench = Bench::new(Source::Key);
     bench.run(250, Some(OWN), says(503, false));
-    assert!(bench.actions.contains(&Action::Ask(1)));
-    bench.step(Event::Given(2));
+    assert!(bench.actions.contains(&Action::RequestHandover(1)));
+    bench.step(Event::HandedOver(2));
     assert!(!bench.holds());
-    bench.step(Event::Given(1));
+    bench.step(Event::HandedOver(1));
     assert!(bench.holds());
 }
 
@@ -128,15 +128,15 @@ fn new_leader_waits_for_lock_delay_unless_lease_is_handed_over() {
 fn handed_over_lease_is_counted_from_last_store_read_before_the_request() {
     for broken in [None, Some(Rule::HandoverCountsFromEarlierProof)] {
         let mut bench = Bench::new(Source::Key);
-        let terms = Terms {
+        let terms = FollowerParams {
             broken,
-            ..*bench.machine.terms()
+            ..*bench.machine.params()
         };
         bench.machine = Machine::new(terms, Abilities::default(), 0);
         bench.run(250, Some(OWN), says(503, false));
         let asked_by = bench.now;
         bench.now = bench.now + Duration::from_millis(500);
-        bench.step(Event::Given(1));
+        bench.step(Event::HandedOver(1));
         let counts_from = bench.machine.lease().unwrap().confirmed_at();
         assert_eq!(counts_from <= asked_by, broken.is_none());
     }
@@ -209,12 +209,12 @@ fn stopped_patroni_loses_vip_when_key_expires_unless_paused() {
 #[test]
 fn old_leader_hands_lease_to_one_requester_only_after_being_replaced() {
     let mut bench = Bench::holder(Source::Key);
-    bench.step(Event::Asked(asker(1)));
+    bench.step(Event::HandoverRequested(asker(1)));
     bench.run(250, Some(OWN), says(200, true));
     bench.run(250, Some(Seen::Other(None)), says(503, false));
     assert_eq!(bench.given(), []);
     for question in [2, 3, 2] {
-        bench.step(Event::Asked(asker(question)));
+        bench.step(Event::HandoverRequested(asker(question)));
     }
     assert_eq!(bench.given(), [2, 2]);
 }
@@ -225,7 +225,7 @@ fn lease_is_not_handed_over_while_another_program_has_added_the_vip() {
     bench.is_bypassed = true;
     bench.run(250, Some(Seen::Other(None)), says(503, false));
     for question in [2, 2] {
-        bench.step(Event::Asked(asker(question)));
+        bench.step(Event::HandoverRequested(asker(question)));
     }
     assert!(!bench.holds());
     assert_eq!(bench.given(), []);
@@ -235,14 +235,14 @@ fn lease_is_not_handed_over_while_another_program_has_added_the_vip() {
 fn vip_holder_hands_over_on_request_when_its_patroni_is_unreachable() {
     for (source, gives) in [(Source::Patroni, true), (Source::Key, false)] {
         let mut bench = Bench::holder(source);
-        bench.step(Event::Asked(asker(1)));
+        bench.step(Event::HandoverRequested(asker(1)));
         bench.run(500, None, None);
         assert!(bench.holds());
         // A later confirmation shows that the handover request was outdated.
         bench.run(250, Some(OWN), None);
         bench.run(1000, None, None);
         assert!(bench.holds());
-        bench.step(Event::Asked(asker(2)));
+        bench.step(Event::HandoverRequested(asker(2)));
         assert_eq!(bench.holds(), !gives);
         assert_eq!(bench.given(), Vec::from_iter(gives.then_some(2)));
     }
@@ -273,7 +273,7 @@ fn host_stopped_during_patroni_leader_change_stays_to_hand_over_its_lease() {
         (bench.holds(), bench.machine.position(bench.now)),
         (false, Position::Standby)
     );
-    bench.step(Event::Asked(asker(1)));
+    bench.step(Event::HandoverRequested(asker(1)));
     assert_eq!(
         (bench.given(), bench.machine.position(bench.now)),
         (vec![1], Position::Stopped)
@@ -313,7 +313,7 @@ fn hanging_patroni_gets_at_most_two_concurrent_reads() {
     let mut bench = Bench::new(Source::Patroni);
     for _ in 0..100 {
         bench.now = bench.now + Duration::from_millis(100);
-        bench.step(Event::Notice);
+        bench.step(Event::ReleaseNotification);
     }
     assert_eq!(bench.actions, [Action::Read, Action::Read]);
 }

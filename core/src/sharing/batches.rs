@@ -23,7 +23,7 @@ pub(super) const OVERDUE: usize = 8;
 
 /// A request in flight, with the calls that are waiting for its response.
 #[derive(Debug)]
-pub(super) enum UnderWay {
+pub(super) enum InFlight {
     Read(PendingRead),
     Change(Vec<Ticket>),
     One,
@@ -42,12 +42,12 @@ impl Sharing {
     /// Returns the next request to send, if any. Queue all calls of the same instant before calling
     /// this, so that they are combined.
     pub fn next_batch(&mut self) -> Option<Batch> {
-        let under_way = |kind: fn(&UnderWay) -> bool| {
-            self.under_way.values().filter(|calls| kind(calls)).count()
+        let under_way = |kind: fn(&InFlight) -> bool| {
+            self.in_flight.values().filter(|calls| kind(calls)).count()
         };
-        let reads = under_way(|kind| matches!(kind, UnderWay::Read(_)));
-        let overdue = under_way(|kind| matches!(kind, UnderWay::Read(reading) if reading.overdue));
-        let changes = under_way(|kind| matches!(kind, UnderWay::Change(_)));
+        let reads = under_way(|kind| matches!(kind, InFlight::Read(_)));
+        let overdue = under_way(|kind| matches!(kind, InFlight::Read(reading) if reading.overdue));
+        let changes = under_way(|kind| matches!(kind, InFlight::Change(_)));
         if reads - overdue.min(OVERDUE) < READS
             && let Some(batch) = self.next_reads()
         {
@@ -58,13 +58,13 @@ impl Sharing {
         {
             return Some(batch);
         }
-        if self.shared_calls.under_way(OVERDUE) < OTHERS {
+        if self.shared_calls.in_flight(OVERDUE) < OTHERS {
             let id = BatchId(self.number());
             let calls = &self.calls;
             let (group, call, timeout) = self
                 .shared_calls
                 .next(id, self.now, |ticket| calls.has(ticket))?;
-            self.under_way.insert(id, UnderWay::One);
+            self.in_flight.insert(id, InFlight::One);
             let kind = BatchKind::One(group, call);
             return Some(Batch { id, timeout, kind });
         }
@@ -75,8 +75,8 @@ impl Sharing {
     /// the same order.
     pub fn done(&mut self, now: Timestamp, id: BatchId, results: Vec<Result<Answer, Failure>>) {
         self.now = now;
-        match self.under_way.remove(&id) {
-            Some(UnderWay::Read(PendingRead {
+        match self.in_flight.remove(&id) {
+            Some(InFlight::Read(PendingRead {
                 groups, tickets, ..
             })) => {
                 let results: BTreeMap<LocalGroupId, _> = groups.into_iter().zip(results).collect();
@@ -87,12 +87,12 @@ impl Sharing {
                     }
                 }
             }
-            Some(UnderWay::Change(tickets)) => {
+            Some(InFlight::Change(tickets)) => {
                 for (ticket, result) in tickets.into_iter().zip(results) {
                     self.completed(now, ticket, result);
                 }
             }
-            Some(UnderWay::One) => {
+            Some(InFlight::One) => {
                 let (Some(result), Some(shared)) =
                     (results.into_iter().next(), self.shared_calls.done(id))
                 else {
@@ -109,8 +109,8 @@ impl Sharing {
 
     pub(super) fn queue_read(&mut self, ticket: Ticket, group: LocalGroupId) {
         let joins = !self.keeps(Rule::ReadAnswersEarlierCalls);
-        for kind in self.under_way.values_mut() {
-            if let UnderWay::Read(reading) = kind {
+        for kind in self.in_flight.values_mut() {
+            if let InFlight::Read(reading) = kind {
                 if joins && reading.groups.contains(&group) {
                     return reading.tickets.push(ticket);
                 }
@@ -154,7 +154,7 @@ impl Sharing {
             tickets,
             overdue: false,
         };
-        Some(self.send(UnderWay::Read(reading), timeout, what))
+        Some(self.send(InFlight::Read(reading), timeout, what))
     }
 
     fn next_changes(&mut self) -> Option<Batch> {
@@ -179,12 +179,12 @@ impl Sharing {
             tickets.extend(self.changes.pop_front());
         }
         let what = BatchKind::Change(changes);
-        (!tickets.is_empty()).then(|| self.send(UnderWay::Change(tickets), timeout, what))
+        (!tickets.is_empty()).then(|| self.send(InFlight::Change(tickets), timeout, what))
     }
 
-    fn send(&mut self, calls: UnderWay, timeout: Duration, kind: BatchKind) -> Batch {
+    fn send(&mut self, calls: InFlight, timeout: Duration, kind: BatchKind) -> Batch {
         let id = BatchId(self.number());
-        self.under_way.insert(id, calls);
+        self.in_flight.insert(id, calls);
         Batch { id, timeout, kind }
     }
 }

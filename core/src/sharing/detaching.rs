@@ -32,7 +32,7 @@ pub(super) const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
 pub(super) struct PendingDetaches {
-    under_way: BTreeMap<Ticket, Detach>,
+    in_flight: BTreeMap<Ticket, Detach>,
     /// The detaches that have failed, each with the time of its next attempt. Their groups may have
     /// ended meanwhile.
     postponed: Vec<(Timestamp, Detach)>,
@@ -59,11 +59,11 @@ pub(super) struct Detach {
 impl PendingDetaches {
     fn add(&mut self, ticket: Ticket, detach: Detach) {
         *self.of_groups.entry(detach.group).or_default() += 1;
-        self.under_way.insert(ticket, detach);
+        self.in_flight.insert(ticket, detach);
     }
 
     pub(super) fn take(&mut self, ticket: Ticket) -> Option<Detach> {
-        let detach = self.under_way.remove(&ticket)?;
+        let detach = self.in_flight.remove(&ticket)?;
         self.uncount(detach.group, 1);
         Some(detach)
     }
@@ -91,7 +91,7 @@ impl PendingDetaches {
     }
 
     pub(super) fn has(&self, ticket: Ticket) -> bool {
-        self.under_way.contains_key(&ticket)
+        self.in_flight.contains_key(&ticket)
     }
 
     pub(super) fn is_detaching(&self, group: LocalGroupId) -> bool {
@@ -100,15 +100,15 @@ impl PendingDetaches {
 
     #[cfg(test)]
     pub(super) fn size(&self) -> usize {
-        self.under_way.len() + self.postponed.len()
+        self.in_flight.len() + self.postponed.len()
     }
 
     /// Returns the detach in progress for this group and session, if there is one.
-    fn under_way(&mut self, group: LocalGroupId, session: &SessionId) -> Option<&mut Detach> {
+    fn in_flight(&mut self, group: LocalGroupId, session: &SessionId) -> Option<&mut Detach> {
         if !self.is_detaching(group) {
             return None;
         }
-        let mut all = self.under_way.values_mut();
+        let mut all = self.in_flight.values_mut();
         all.find(|detach| detach.group == group && detach.session == *session)
     }
 
@@ -131,7 +131,7 @@ impl Sharing {
         asked: Option<Ticket>,
         timeout: Duration,
     ) {
-        if let Some(detach) = self.detaches.under_way(group, &session) {
+        if let Some(detach) = self.detaches.in_flight(group, &session) {
             detach.waiting_call = asked.or(detach.waiting_call);
             return;
         }
@@ -218,7 +218,7 @@ impl Sharing {
                     let class = self.classes.get(&group).copied();
                     let call = Call::DestroySession(session);
                     self.shared_calls
-                        .ask(asked, group, class, call, detach.timeout);
+                        .enqueue(asked, group, class, call, detach.timeout);
                 } else {
                     self.answer(asked, Ok(Answer::Done));
                 }

@@ -28,7 +28,7 @@ pub(super) struct Service {
     /// The value of `leads` that is registered with the Consul agent. `None` if the agent may not
     /// know the service, or while a new registration is in flight.
     registered_leads: Option<bool>,
-    fed_at: Option<Timestamp>,
+    refreshed_at: Option<Timestamp>,
 }
 
 impl Service {
@@ -40,7 +40,7 @@ impl Service {
             true => self.leaders.insert(group),
             false => self.leaders.remove(&group),
         };
-        self.news()
+        self.pending_update()
     }
 
     /// If the Consul agent's registration would not change, records whether this host leads the
@@ -51,7 +51,7 @@ impl Service {
         is_known && self.set_leads(group, leads).is_none()
     }
 
-    fn news(&mut self) -> Option<Call> {
+    fn pending_update(&mut self) -> Option<Call> {
         let leads = !self.leaders.is_empty();
         self.registered_leads.take_if(|known| *known != leads);
         let call = Call::RegisterLivenessCheck { leads };
@@ -75,12 +75,12 @@ impl Service {
             FRESH
         };
         let fresh = |at: Timestamp| now.since(at) < timeout / part;
-        self.registered_leads.is_some() && self.fed_at.is_some_and(fresh)
+        self.registered_leads.is_some() && self.refreshed_at.is_some_and(fresh)
     }
 
     pub(super) fn record_pass(&mut self, now: Timestamp, result: &Result<Answer, Failure>) {
         match result {
-            Ok(_) => self.fed_at = Some(now),
+            Ok(_) => self.refreshed_at = Some(now),
             // The Consul agent has lost the check, as happens when it restarts.
             Err(failure) if failure.kind == FailureKind::CheckMissing => self.forget(),
             Err(_) => {}
@@ -95,7 +95,7 @@ impl Service {
             self.registered_leads = None;
             return Some(Call::DeregisterLivenessCheck);
         }
-        self.news()
+        self.pending_update()
     }
 
     pub(super) fn depart(&mut self, group: LocalGroupId) {

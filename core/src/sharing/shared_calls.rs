@@ -16,7 +16,7 @@ use crate::election::time::Timestamp;
 #[derive(Debug, Default)]
 pub(super) struct SharedCalls {
     waiting: VecDeque<SharedCall>,
-    under_way: BTreeMap<BatchId, SharedCall>,
+    in_flight: BTreeMap<BatchId, SharedCall>,
 }
 
 /// A deduplicated call, and the groups that wait for its response.
@@ -85,7 +85,7 @@ impl SharedCall {
 impl SharedCalls {
     /// Joins the group's call to an equivalent call that is queued or in flight, or queues it if
     /// there is none.
-    pub(super) fn ask(
+    pub(super) fn enqueue(
         &mut self,
         ticket: Ticket,
         group: LocalGroupId,
@@ -93,12 +93,12 @@ impl SharedCalls {
         call: Call,
         timeout: Duration,
     ) {
-        for one in self.under_way.values_mut() {
+        for one in self.in_flight.values_mut() {
             let again = one.is_repeated() && one.groups.contains(&group);
             one.overdue |= again && one.serves(&call, group, class);
         }
-        let under_way = self.under_way.values_mut().filter(|one| !one.overdue);
-        let mut all = self.waiting.iter_mut().chain(under_way);
+        let in_flight = self.in_flight.values_mut().filter(|one| !one.overdue);
+        let mut all = self.waiting.iter_mut().chain(in_flight);
         match all.find(|one| one.serves(&call, group, class)) {
             Some(one) => {
                 one.tickets.push(ticket);
@@ -118,9 +118,9 @@ impl SharedCalls {
     }
 
     /// Returns how many calls are in flight, not counting up to `spared` overdue ones.
-    pub(super) fn under_way(&self, spared: usize) -> usize {
-        let overdue = self.under_way.values().filter(|one| one.overdue).count();
-        self.under_way.len() - overdue.min(spared)
+    pub(super) fn in_flight(&self, spared: usize) -> usize {
+        let overdue = self.in_flight.values().filter(|one| one.overdue).count();
+        self.in_flight.len() - overdue.min(spared)
     }
 
     /// Returns the next call to send, and marks it as in flight. Queued calls that all their groups
@@ -133,21 +133,21 @@ impl SharedCalls {
     ) -> Option<(LocalGroupId, Call, Duration)> {
         self.waiting
             .retain(|one| one.tickets.iter().any(|ticket| is_wanted(*ticket)));
-        let free = |one: &SharedCall| !self.under_way.values().any(|other| one.waits_for(other));
+        let free = |one: &SharedCall| !self.in_flight.values().any(|other| one.waits_for(other));
         let next = self.waiting.iter().position(free)?;
         let mut one = self.waiting.remove(next)?;
         one.sent_at = now;
         let next = (*one.groups.first()?, one.call.clone(), one.timeout);
-        self.under_way.insert(id, one);
+        self.in_flight.insert(id, one);
         Some(next)
     }
 
     #[cfg(test)]
     pub(super) fn size(&self) -> usize {
-        self.waiting.len() + self.under_way.len()
+        self.waiting.len() + self.in_flight.len()
     }
 
     pub(super) fn done(&mut self, id: BatchId) -> Option<SharedCall> {
-        self.under_way.remove(&id)
+        self.in_flight.remove(&id)
     }
 }

@@ -79,7 +79,7 @@ impl Bench {
     }
 
     pub(super) fn ask(&mut self, group: LocalGroupId, call: Call) -> Ticket {
-        self.sharing.ask(self.now, group, call, 2 * SECOND)
+        self.sharing.enqueue(self.now, group, call, 2 * SECOND)
     }
 
     /// Returns all requests that are due now.

@@ -33,7 +33,7 @@ struct Withdrawal {
     /// The last ticket that was issued before the store confirmed the deletion. Only reads with a
     /// later ticket are evidence.
     after: Ticket,
-    is_proven: bool,
+    is_confirmed: bool,
 }
 
 impl Withdrawals {
@@ -53,7 +53,7 @@ impl Withdrawals {
         let withdrawal = Withdrawal {
             session,
             after,
-            is_proven: false,
+            is_confirmed: false,
         };
         self.withdrawn.insert(group, withdrawal);
     }
@@ -62,7 +62,7 @@ impl Withdrawals {
     pub(super) fn read(&mut self, group: LocalGroupId, ticket: Ticket, state: &LockState) {
         let may_acquire = self.may_acquire(group, state);
         if let Some(one) = self.withdrawn.get_mut(&group) {
-            one.is_proven =
+            one.is_confirmed =
                 ticket > one.after && state.holder() != Some(&one.session) && !may_acquire;
         }
     }
@@ -73,9 +73,9 @@ impl Withdrawals {
         state.index() <= self.acquired_at.get(&group).copied()
     }
 
-    pub(super) fn is_proven(&self, group: LocalGroupId, session: &SessionId) -> bool {
+    pub(super) fn is_confirmed(&self, group: LocalGroupId, session: &SessionId) -> bool {
         let one = self.withdrawn.get(&group);
-        one.is_some_and(|one| one.is_proven && one.session == *session)
+        one.is_some_and(|one| one.is_confirmed && one.session == *session)
     }
 
     #[cfg(test)]

@@ -15,7 +15,7 @@
 //! - `version` is the lowest version of all reports, so a desired state is acknowledged only when
 //!   it has been applied to every VIP.
 //!
-//! While one VIP is blocked, [`order_for`] has the others removed, even before the election knows
+//! While one VIP is blocked, [`desired_state_for`] has the others removed, even before the election knows
 //! of the blocker. Each VIP's [`Reconciler`] thus receives either the election's desired state or
 //! `Absent`, so no VIP stays up for longer than the election allows. Nor does a VIP stay down
 //! because of an outdated report for another VIP: each report is kept until the next one, and each
@@ -23,7 +23,7 @@
 //!
 //! [`Reconciler`]: crate::vip::reconcile::Reconciler
 
-use crate::election::target::{VipOrder, VipReport, VipTarget};
+use crate::election::target::{DesiredVipState, VipReport, VipTarget};
 
 /// Combines the last report of each VIP into one report for the group. Returns `None` until every
 /// VIP has a report.
@@ -43,10 +43,10 @@ pub(crate) fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
 
 /// Returns the desired state for one VIP, given the last reports of the group's other VIPs. This is
 /// the election's desired state, except that the VIP is not held while another VIP is blocked.
-pub(crate) fn order_for<'a>(
-    order: &VipOrder,
+pub(crate) fn desired_state_for<'a>(
+    order: &DesiredVipState,
     mut others: impl Iterator<Item = &'a Option<VipReport>>,
-) -> VipOrder {
+) -> DesiredVipState {
     let blocked = |report: &'a Option<VipReport>| {
         let report = report.as_ref();
         report.is_some_and(|report| report.blocker.is_some())
@@ -55,7 +55,7 @@ pub(crate) fn order_for<'a>(
         VipTarget::HeldUntil(_) if others.any(blocked) => VipTarget::Absent,
         VipTarget::HeldUntil(_) | VipTarget::Kept | VipTarget::Absent => order.target,
     };
-    VipOrder {
+    DesiredVipState {
         version: order.version,
         target,
     }
@@ -66,7 +66,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::election::lease::{Lease, LeaseTerms};
+    use crate::election::lease::{Lease, LeaseParams};
     use crate::election::target::Blocker;
     use crate::election::time::Timestamp;
 
@@ -121,7 +121,7 @@ mod tests {
 
     #[test]
     fn all_vips_of_a_group_are_removed_when_one_cannot_be_held() {
-        let terms = LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10));
+        let terms = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
         let held = VipTarget::HeldUntil(Lease::new(terms, Timestamp::ZERO));
         for (target, others, expected) in [
             (held, "", held),
@@ -133,8 +133,8 @@ mod tests {
             (VipTarget::Kept, "1!", VipTarget::Kept),
         ] {
             let others: Vec<_> = others.split_whitespace().map(said).collect();
-            let order = VipOrder { version: 7, target };
-            let order = order_for(&order, others.iter());
+            let order = DesiredVipState { version: 7, target };
+            let order = desired_state_for(&order, others.iter());
             assert_eq!(order.version, 7);
             assert_eq!(order.target, expected, "{others:?}");
         }

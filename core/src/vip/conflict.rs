@@ -36,7 +36,7 @@ pub enum Verdict {
     /// Do nothing.
     Ignore,
     /// Log and count the conflict.
-    Tell,
+    Report,
     /// Log and count the conflict, and announce the VIP once.
     Defend,
 }
@@ -47,11 +47,11 @@ pub struct AddressDefence {
     since: Timestamp,
     defended: Option<Timestamp>,
     /// When a conflicting host was last heard. `None` if there is no ongoing conflict.
-    heard: Option<Timestamp>,
+    last_seen: Option<Timestamp>,
     /// Whether a claim has arrived since this host last defended the VIP with an announcement.
     owes_defence: bool,
     /// When a conflicting host's reply to a probe was last logged.
-    told_answer: Option<Timestamp>,
+    reply_logged_at: Option<Timestamp>,
     /// How many probes have gone unanswered since the conflicting host's last reply. `None` if it
     /// has not replied to any probe in this conflict.
     missed: Option<u32>,
@@ -69,36 +69,36 @@ impl AddressDefence {
     /// Records a frame in which another machine claims the VIP, and returns how to react.
     /// `is_answer` is true if the frame is only a reply to this host's probe.
     pub fn hear(&mut self, now: Timestamp, is_answer: bool) -> Verdict {
-        self.heard = Some(now);
+        self.last_seen = Some(now);
         self.missed = (is_answer || self.missed.is_some()).then_some(0);
         // Only this host sees a reply to its probe, so the neighbours' caches need no correction.
         self.owes_defence |= !is_answer;
-        if now.since(self.since) < GRACE || is_answer && !take_turn(&mut self.told_answer, now) {
+        if now.since(self.since) < GRACE || is_answer && !try_rate_limit(&mut self.reply_logged_at, now) {
             Verdict::Ignore
         } else if !is_answer && self.defend(now) {
             Verdict::Defend
         } else {
-            Verdict::Tell
+            Verdict::Report
         }
     }
 
     /// Returns whether a conflict is ongoing, so that clients may be sending to another machine.
     pub const fn is_contested(&self) -> bool {
-        self.heard.is_some()
+        self.last_seen.is_some()
     }
 
     /// Records that the probe sent at `asked_at` has had time to be answered. Returns whether to
     /// announce the VIP now.
     pub fn follow_up(&mut self, now: Timestamp, asked_at: Timestamp) -> bool {
-        let Some(heard) = self.heard else {
+        let Some(last_seen) = self.last_seen else {
             return false;
         };
-        if heard < asked_at {
+        if last_seen < asked_at {
             self.missed = self.missed.map(|missed| missed.saturating_add(1));
         }
-        let announces = (self.owes_defence || heard < asked_at) && self.defend(now);
-        if announces && now.since(heard) >= AFTERMATH {
-            (self.heard, self.missed) = (None, None);
+        let announces = (self.owes_defence || last_seen < asked_at) && self.defend(now);
+        if announces && now.since(last_seen) >= AFTERMATH {
+            (self.last_seen, self.missed) = (None, None);
         }
         announces
     }
@@ -108,15 +108,15 @@ impl AddressDefence {
     /// Silence from a host that has never replied proves nothing, because a switch may drop the
     /// probes. If the host replies again, the conflict is reported at once, because its rate limit
     /// has expired by then.
-    pub fn has_rival_gone(&self, now: Timestamp) -> bool {
+    pub fn has_conflict_ended(&self, now: Timestamp) -> bool {
         self.missed >= Some(MISSED)
             && self
-                .heard
+                .last_seen
                 .is_some_and(|at| now.since(at) >= DEFEND_INTERVAL)
     }
 
     fn defend(&mut self, now: Timestamp) -> bool {
-        let may = take_turn(&mut self.defended, now);
+        let may = try_rate_limit(&mut self.defended, now);
         self.owes_defence &= !may;
         may
     }
@@ -124,7 +124,7 @@ impl AddressDefence {
 
 /// Rate limiter: if `last` is unset or at least [`DEFEND_INTERVAL`] ago, sets it to `now` and
 /// returns true.
-fn take_turn(last: &mut Option<Timestamp>, now: Timestamp) -> bool {
+fn try_rate_limit(last: &mut Option<Timestamp>, now: Timestamp) -> bool {
     let is_due = last.is_none_or(|last| now.since(last) >= DEFEND_INTERVAL);
     if is_due {
         *last = Some(now);
@@ -145,10 +145,10 @@ mod tests {
             (0, Verdict::Ignore),
             (999, Verdict::Ignore),
             (1000, Verdict::Defend),
-            (1001, Verdict::Tell),
-            (10_999, Verdict::Tell),
+            (1001, Verdict::Report),
+            (10_999, Verdict::Report),
             (11_000, Verdict::Defend),
-            (20_999, Verdict::Tell),
+            (20_999, Verdict::Report),
             (60_000, Verdict::Defend),
         ] {
             let now = start + Duration::from_millis(at);
@@ -162,7 +162,7 @@ mod tests {
         let mut guard = AddressDefence::new(start);
         assert_eq!(guard.hear(start, true), Verdict::Ignore);
         let later = start + Duration::from_secs(5);
-        assert_eq!(guard.hear(later, true), Verdict::Tell);
+        assert_eq!(guard.hear(later, true), Verdict::Report);
         assert_eq!(guard.hear(later, false), Verdict::Defend);
     }
 
@@ -177,7 +177,7 @@ mod tests {
                 guard.hear(at(ms + 1), true);
             }
             guard.follow_up(at(ms + 600), at(*ms));
-            guard.has_rival_gone(at(ms + 600))
+            guard.has_conflict_ended(at(ms + 600))
         })
     }
 

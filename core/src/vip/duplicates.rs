@@ -25,7 +25,7 @@ pub enum Reply {
     /// VIP but drops pings.
     Claim,
     /// The machine with this MAC address has the VIP, and is not a known host of the group.
-    Stranger([u8; 6]),
+    UnknownHost([u8; 6]),
     /// The machine with this MAC address has the VIP, and is a known host of the group.
     Host([u8; 6]),
 }
@@ -40,7 +40,7 @@ pub fn holders(
         .iter()
         .filter_map(move |&(address, reply)| match reply {
             Reply::Host(mac) => Some(Occupant { address, mac }),
-            Reply::Stranger(mac) => counts_strangers.then_some(Occupant { address, mac }),
+            Reply::UnknownHost(mac) => counts_strangers.then_some(Occupant { address, mac }),
             Reply::Silence | Reply::Claim => None,
         })
 }
@@ -71,7 +71,7 @@ impl Duplicates {
     ) -> Option<Occupant> {
         let all_answer = replies.iter().all(|(_, reply)| *reply != Reply::Silence);
         let found = holders(replies, counts_strangers && all_answer).next();
-        if self.has_asked() {
+        if self.has_probed() {
             // This host already leads. A probe that finishes so late must not unblock withheld
             // VIPs.
             self.remember(replies);
@@ -111,7 +111,7 @@ impl Duplicates {
 
     /// On a standby, replaces the known duplicates with those that the leader reports.
     pub(crate) fn follow_leader(&mut self, reported: &[(IpAddr, [u8; 6])]) {
-        if !self.has_asked() {
+        if !self.has_probed() {
             let taken = reported
                 .iter()
                 .map(|&(address, mac)| (address, (Occupant { address, mac }, 0)));
@@ -136,7 +136,7 @@ impl Duplicates {
     }
 
     /// Returns whether the first probe of this tenure has finished.
-    pub(crate) const fn has_asked(&self) -> bool {
+    pub(crate) const fn has_probed(&self) -> bool {
         self.withheld.is_some()
     }
 
@@ -170,7 +170,7 @@ mod tests {
     fn replies(text: &str) -> Vec<(IpAddr, Reply)> {
         let reply = |letter| match letter {
             'h' => Some(Reply::Host([1; 6])),
-            's' => Some(Reply::Stranger([2; 6])),
+            's' => Some(Reply::UnknownHost([2; 6])),
             'c' => Some(Reply::Claim),
             '-' => Some(Reply::Silence),
             _ => None,
@@ -235,7 +235,7 @@ mod tests {
         let duplicates = &mut Duplicates::default();
         assert_eq!(lead(duplicates, "-s ?- ?- ?s ?- ?- ?- ?-"), "+..");
         duplicates.end_tenure();
-        assert!(!duplicates.has_asked());
+        assert!(!duplicates.has_probed());
         assert_eq!(lead(duplicates, "-- ?- ?- ?-"), "+..");
         assert_eq!(lead(duplicates, "?-"), "+++");
     }

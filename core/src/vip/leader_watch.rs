@@ -8,8 +8,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
-use super::answer::{AnswerCount, Outcome};
-use super::survey::MOST_ADDRESSES;
+use super::reachability::{AnswerCount, Outcome};
+use super::holder_probe::MOST_ADDRESSES;
 use crate::election::peer::{Neighbours, Reachability};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
@@ -20,7 +20,7 @@ use crate::election::time::Timestamp;
 pub enum Answerer {
     /// No machine has answered.
     #[default]
-    Nobody,
+    NoMachine,
     /// A machine that is not known as a host of the group, such as a gateway with proxy ARP.
     Anybody,
     /// A host of the group, or the service that listens on the VIP.
@@ -40,7 +40,7 @@ pub struct LeaderReport {
 
 /// One probe of a VIP, and its result.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct ProbeRecord {
     /// The session of the host that led when the probe was sent.
     pub leader: SessionId,
     /// The index of the VIP within its group.
@@ -48,7 +48,7 @@ pub struct Asked {
     /// When the probe was sent.
     pub at: Timestamp,
     /// Until when a reply to this probe is considered recent.
-    pub counts_until: Timestamp,
+    pub recent_until: Timestamp,
     /// The MAC addresses of the machines that replied by ARP or NDP. `None` if the probe could not
     /// be sent.
     pub machines: Option<Vec<[u8; 6]>>,
@@ -128,7 +128,7 @@ impl LeaderWatch {
         if report.macs != self.reported.macs {
             self.records
                 .iter_mut()
-                .for_each(|probe| probe.best = Answerer::Nobody);
+                .for_each(|probe| probe.best = Answerer::NoMachine);
         }
         self.reported = report;
     }
@@ -153,14 +153,14 @@ impl LeaderWatch {
 
     /// Returns whether [`record`](Self::record) needs to know, for this probe, if other machines
     /// answer on the network of the first VIP that the leader serves.
-    pub fn needs_neighbours(&self, asked: &Asked) -> bool {
+    pub fn needs_neighbours(&self, asked: &ProbeRecord) -> bool {
         self.leader() == Some(&asked.leader)
             && (self.may_be_cut_off(asked) || self.is_surprise(asked))
     }
 
     /// Records the result of a probe. Returns whether the election must be notified of the
     /// [`finding`](Self::finding).
-    pub fn record(&mut self, asked: &Asked, neighbours: Option<Neighbours>) -> bool {
+    pub fn record(&mut self, asked: &ProbeRecord, neighbours: Option<Neighbours>) -> bool {
         // Ignore the probe if the leader has changed since it was sent.
         if self.leader() != Some(&asked.leader) {
             return false;
@@ -189,7 +189,7 @@ impl LeaderWatch {
             .count(asked.at, answer.err().unwrap_or(Outcome::Answered));
         record.last = answer
             .ok()
-            .map(|by| (by, asked.counts_until))
+            .map(|by| (by, asked.recent_until))
             .or(record.last);
         record.best = record.best.max(
             found
@@ -222,7 +222,7 @@ impl LeaderWatch {
 
     /// Returns whether this probe contradicts the current verdict, so that the next probe should be
     /// sent soon.
-    pub fn asks_again(&self, asked: &Asked) -> bool {
+    pub fn needs_another_probe(&self, asked: &ProbeRecord) -> bool {
         self.leader() == Some(&asked.leader) && self.records[asked.number].count.is_changing()
     }
 
@@ -248,7 +248,7 @@ impl LeaderWatch {
     pub fn answerer(&self, now: Timestamp) -> Answerer {
         let of = |record: &Record| match (record.count.verdict(), record.last) {
             (Some(Reachability::Answers), Some((by, until))) if now < until => by,
-            (_, _) => Answerer::Nobody,
+            (_, _) => Answerer::NoMachine,
         };
         let records = self
             .served()
@@ -258,7 +258,7 @@ impl LeaderWatch {
 
     /// Returns which kind of machine replied to the probe by ARP or NDP, or the probe's outcome if
     /// none did.
-    fn found(&self, asked: &Asked) -> Result<Answerer, Outcome> {
+    fn found(&self, asked: &ProbeRecord) -> Result<Answerer, Outcome> {
         let is_served = self.served().any(|number| number == asked.number);
         match asked.machines.as_deref().filter(|_| is_served) {
             None => Err(Outcome::Unknown),
@@ -270,7 +270,7 @@ impl LeaderWatch {
         }
     }
 
-    fn answer(&self, asked: &Asked) -> Result<Answerer, Outcome> {
+    fn answer(&self, asked: &ProbeRecord) -> Result<Answerer, Outcome> {
         match (self.found(asked)?, asked.service) {
             (by, None) if by >= self.records[asked.number].best => Ok(by),
             (_, None) => Err(Outcome::Missed),
@@ -279,14 +279,14 @@ impl LeaderWatch {
         }
     }
 
-    fn may_be_cut_off(&self, asked: &Asked) -> bool {
+    fn may_be_cut_off(&self, asked: &ProbeRecord) -> bool {
         let record = &self.records[asked.number];
         self.found(asked) == Err(Outcome::Missed) && (record.is_alone || record.count.is_in_doubt())
     }
 
     /// Returns whether this is a missed probe of the first VIP that the leader serves, while that
     /// VIP is still considered reachable.
-    fn is_surprise(&self, asked: &Asked) -> bool {
+    fn is_surprise(&self, asked: &ProbeRecord) -> bool {
         self.served().next() == Some(asked.number)
             && self.answer(asked) == Err(Outcome::Missed)
             && self.records[asked.number].count.verdict() == Some(Reachability::Answers)
@@ -297,7 +297,7 @@ impl LeaderWatch {
     /// only if the leader reaches a neighbour.
     fn shows_dead_port(&self, neighbours: Option<Neighbours>) -> bool {
         match neighbours {
-            Some(Neighbours::Nobody) => self.reported.reaches_neighbour != Some(false),
+            Some(Neighbours::NoReplies) => self.reported.reaches_neighbour != Some(false),
             Some(Neighbours::Alone) => self.reported.reaches_neighbour == Some(true),
             Some(Neighbours::Others(_) | Neighbours::LeaderHost) | None => false,
         }
@@ -335,11 +335,11 @@ mod tests {
     fn play(watch: &mut LeaderWatch, answers: &str, neighbours: Neighbours) -> String {
         let conclude = |(second, answer)| {
             let machines = [('l', LEADER), ('p', [2; 6])].into_iter();
-            let asked = Asked {
+            let asked = ProbeRecord {
                 leader: SessionId::new("leader"),
                 number: 0,
                 at: at(second),
-                counts_until: at(second + 6),
+                recent_until: at(second + 6),
                 machines: Some(
                     machines
                         .filter(|entry| entry.0 == answer)
@@ -366,8 +366,8 @@ mod tests {
     fn standby_uses_neighbour_replies_to_tell_whether_its_own_or_leaders_link_is_dead() {
         for (neighbours, leader_reaches_one, expected) in [
             (Neighbours::Others(at(0)), None, "ammmmsdsa"),
-            (Neighbours::Nobody, None, "aaaaaiiaa"),
-            (Neighbours::Nobody, Some(false), "aaaaa??aa"),
+            (Neighbours::NoReplies, None, "aaaaaiiaa"),
+            (Neighbours::NoReplies, Some(false), "aaaaa??aa"),
             (Neighbours::Alone, None, "aaaaa??aa"),
             (Neighbours::Alone, Some(true), "aaaaaiiaa"),
         ] {
@@ -396,6 +396,6 @@ mod tests {
         let watch = &mut watch(None);
         play(watch, "l-", Neighbours::Alone);
         let answerers = [5, 6].map(|second| watch.answerer(at(second)));
-        assert_eq!(answerers, [Answerer::Host, Answerer::Nobody]);
+        assert_eq!(answerers, [Answerer::Host, Answerer::NoMachine]);
     }
 }

@@ -22,7 +22,7 @@
 //! no lease or too little of it is left for a lifetime of one second, the VIP is removed.
 
 mod observed;
-mod put_back;
+mod restore;
 #[cfg(test)]
 mod tests;
 
@@ -32,14 +32,14 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 pub use self::observed::{Observed, ObservedLink, ObservedVip, VipState};
-pub use self::put_back::OwnAddress;
-use self::put_back::{EMPTIED, PutBack, Wait};
+pub use self::restore::OwnAddress;
+use self::restore::{EMPTIED, RestoreWait, Wait};
 use crate::election::lease::{KernelLifetime, Lease};
-use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
+use crate::election::target::{Blocker, DesiredVipState, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 use crate::vip::announce::Announcing;
 use crate::vip::announce::Schedule;
-use crate::vip::pace::RateLimit;
+use crate::vip::rate_limit::RateLimit;
 
 /// How long before its end the VIP's lifetime is refreshed, if no new confirmation has caused an
 /// earlier refresh. The kernel may expire the VIP 20 ms early, and this task may run late.
@@ -61,10 +61,10 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
 /// How often to poll for changes that the kernel sends no notification for, such as IPv6 being
 /// enabled again on the interface.
-const BLIND_LOOKS: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// For how long an unanswered probe remains valid as evidence that no other machine has the VIP.
-const ASKED_LASTS: Duration = Duration::from_secs(1);
+const PROBE_VALIDITY: Duration = Duration::from_secs(1);
 
 /// The blocker's message after IPv6 duplicate address detection has found another machine with the
 /// VIP.
@@ -73,11 +73,11 @@ const DUPLICATE: &str = "another machine has the VIP (found by IPv6 duplicate ad
 
 /// The rate limit for adding the VIP again after another program has removed or displaced it. That
 /// program may keep doing so forever.
-const PUT_BACK_PACE: RateLimit = RateLimit::new(5, Duration::from_millis(500));
+const RESTORE_RATE: RateLimit = RateLimit::new(5, Duration::from_millis(500));
 
 /// The rate limit for limiting the VIP's lifetime again after another program has lengthened it.
 /// Until that is done, the kernel would not remove the VIP in time.
-const RESTORE_LIFETIME_PACE: RateLimit = RateLimit::new(20, Duration::from_millis(50));
+const RESTORE_LIFETIME_RATE: RateLimit = RateLimit::new(20, Duration::from_millis(50));
 
 /// One operation that the VIP task performs on the kernel or the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,18 +104,18 @@ pub enum Step {
     /// Announce the VIP by gratuitous ARP or an unsolicited neighbour advertisement.
     Announce,
     /// Probe whether another machine has the VIP. The step fails if one does.
-    Ask,
+    Probe,
 }
 
 /// What the VIP task must do next.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Read the kernel's state, and pass the result to [`Reconciler::looked`].
-    Look,
+    /// Read the kernel's state, and pass the result to [`Reconciler::record_observed`].
+    Read,
     /// Take this step, and pass the result to [`Reconciler::done`].
     Do(Step),
     /// Nothing is left to do: send the report, and wait for a change.
-    Rest {
+    Idle {
         /// The VIP's current state, for the election.
         report: VipReport,
         /// When to run the reconciler again even if nothing has changed.
@@ -140,14 +140,14 @@ pub struct Reconciler {
     /// of either starts a new burst.
     announced_path: Option<([u8; 6], u32)>,
     /// When the last probe of the VIP finished without a reply.
-    asked: Option<Timestamp>,
+    probed_at: Option<Timestamp>,
     duplicates: Option<u32>,
     is_duplicate: bool,
     not_before: Timestamp,
     failed_adds: u32,
     refused: Option<(String, Timestamp)>,
-    put_back: PutBack,
-    put_back_pace: RateLimit,
+    restore: RestoreWait,
+    restore_rate: RateLimit,
     lent_again: RateLimit,
 }
 
@@ -168,7 +168,7 @@ impl GivenLifetime {
     /// changed, for example to a shorter lock-delay, and the VIP must be refreshed at once.
     fn fits(&self, lease: &Lease) -> bool {
         let is_late = || self.ends.is_none_or(|ends| ends > lease.end());
-        self.is_fenced == lease.terms().is_fenced() && !(self.is_fenced && is_late())
+        self.is_fenced == lease.params().is_fenced() && !(self.is_fenced && is_late())
     }
 }
 
@@ -182,15 +182,15 @@ impl Reconciler {
             given_lifetime: None,
             announce: None,
             announced_path: None,
-            asked: None,
+            probed_at: None,
             duplicates: None,
             is_duplicate: false,
             not_before: Timestamp::ZERO,
             failed_adds: 0,
             refused: None,
-            put_back: PutBack::default(),
-            put_back_pace: PUT_BACK_PACE,
-            lent_again: RESTORE_LIFETIME_PACE,
+            restore: RestoreWait::default(),
+            restore_rate: RESTORE_RATE,
+            lent_again: RESTORE_LIFETIME_RATE,
         }
     }
 
@@ -201,26 +201,26 @@ impl Reconciler {
     }
 
     /// Returns what to do now.
-    pub fn next(&mut self, now: Timestamp, order: &VipOrder) -> Next {
+    pub fn next(&mut self, now: Timestamp, order: &DesiredVipState) -> Next {
         let Some(seen) = self.seen.clone() else {
-            return Next::Look;
+            return Next::Read;
         };
         let lasts = self.cannot_have_expired(now);
         let is_first_add = self.refused.is_none() && self.given_lifetime.is_none();
         match (self.fresh, self.plan(now, order, &seen)) {
             (true, Some(step)) => Next::Do(step),
-            (true, None) => Next::Rest {
+            (true, None) => Next::Idle {
                 report: self.report(now, order, &seen),
                 wake_at: self.wake_at(now, order, &seen),
             },
-            (false, Some(step @ (Step::Add { .. } | Step::Ask))) if is_first_add => Next::Do(step),
+            (false, Some(step @ (Step::Add { .. } | Step::Probe))) if is_first_add => Next::Do(step),
             (false, Some(step @ Step::Remove { .. })) if lasts => Next::Do(step),
-            (false, _) => Next::Look,
+            (false, _) => Next::Read,
         }
     }
 
     /// Returns the report to send while the VIP is not up because its [`Step::Add`] has to wait.
-    pub fn report_while_waiting(&self, now: Timestamp, order: &VipOrder) -> Option<VipReport> {
+    pub fn report_while_waiting(&self, now: Timestamp, order: &DesiredVipState) -> Option<VipReport> {
         Some(self.report(now, order, self.seen.as_ref()?))
     }
 
@@ -234,9 +234,9 @@ impl Reconciler {
     }
 
     /// Records the kernel state read at `now`, together with the state of the host's own address.
-    pub fn looked(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
+    pub fn record_observed(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
         let is_lent = self.given_lifetime.is_some();
-        if self.put_back.record(now, own, is_lent, seen.is_held()) {
+        if self.restore.record(now, own, is_lent, seen.is_held()) {
             // Delay the re-add: NetworkManager removes the VIP first, and the host's own address
             // some milliseconds later.
             self.not_before = now + RETRY_PAUSE;
@@ -251,7 +251,7 @@ impl Reconciler {
     }
 
     /// Returns the next step, if there is one.
-    fn plan(&mut self, now: Timestamp, order: &VipOrder, seen: &Observed) -> Option<Step> {
+    fn plan(&mut self, now: Timestamp, order: &DesiredVipState, seen: &Observed) -> Option<Step> {
         let ours = seen.vips.iter().find(|vip| vip.ours);
         if order.target == VipTarget::Kept {
             // Remove the VIP only if another program has lengthened its lifetime. The kernel would
@@ -275,15 +275,15 @@ impl Reconciler {
                 .map(|vip| Step::Remove { prefix: vip.prefix });
         };
         let Some(vip) = ours else {
-            if !seen.vips.is_empty() || self.put_back.wait(now).is_some() {
+            if !seen.vips.is_empty() || self.restore.wait(now).is_some() {
                 return None;
             }
             let lifetime = lease.lifetime_to_add(now, !seen.lacks_fence);
             let lifetime = lifetime.filter(|_| self.may_act(now))?;
-            if seen.asks && self.given_lifetime.is_none() && !self.has_asked(now) {
-                return Some(Step::Ask);
+            if seen.probes_first && self.given_lifetime.is_none() && !self.has_probed(now) {
+                return Some(Step::Probe);
             }
-            if self.given_lifetime.is_some() && self.put_back_pace.next(now) > now {
+            if self.given_lifetime.is_some() && self.restore_rate.next(now) > now {
                 return None;
             }
             return Some(Step::Add {
@@ -319,7 +319,7 @@ impl Reconciler {
             // The next step adds the VIP again, which places it after the interface's other
             // addresses.
             VipState::Misplaced
-                if self.may_replace(now, lease, seen) && self.put_back_pace.next(now) <= now =>
+                if self.may_replace(now, lease, seen) && self.restore_rate.next(now) <= now =>
             {
                 Some(Step::Remove { prefix })
             }
@@ -333,7 +333,7 @@ impl Reconciler {
     pub fn done(
         &mut self,
         now: Timestamp,
-        order: &VipOrder,
+        order: &DesiredVipState,
         step: Step,
         result: Result<(), String>,
     ) {
@@ -349,7 +349,7 @@ impl Reconciler {
             }
             (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }, Ok(())) => {
                 if let VipTarget::HeldUntil(lease) = &order.target {
-                    self.put_back.lock_delay = lease.terms().direct().lock_delay();
+                    self.restore.lock_delay = lease.params().direct().lock_delay();
                     let ends = ends(now, lifetime);
                     self.given_lifetime = Some(GivenLifetime {
                         confirmed_at: lease.confirmed_at(),
@@ -359,16 +359,16 @@ impl Reconciler {
                     });
                 }
                 if matches!(step, Step::Add { .. }) {
-                    self.put_back.is_up = true;
+                    self.restore.is_up = true;
                     self.announce = Some(Schedule::start(self.announcing, now));
                 }
                 self.failed_adds = 0;
                 self.refused = None;
-                self.asked = None;
+                self.probed_at = None;
             }
-            (Step::Ask, Ok(())) => self.asked = Some(now),
-            (Step::Ask, Err(message)) => self.refused = Some((message, now + REFUSED_PAUSE)),
-            (Step::Remove { .. }, Ok(())) => (self.not_before, self.put_back.is_up) = (now, false),
+            (Step::Probe, Ok(())) => self.probed_at = Some(now),
+            (Step::Probe, Err(message)) => self.refused = Some((message, now + REFUSED_PAUSE)),
+            (Step::Remove { .. }, Ok(())) => (self.not_before, self.restore.is_up) = (now, false),
             (Step::Add { .. }, Err(message)) => {
                 self.failed_adds += 1;
                 self.not_before = now + RETRY_PAUSE;
@@ -390,17 +390,17 @@ impl Reconciler {
             vips.any(|vip| vip.ours && vip.state == state)
         };
         match step {
-            Step::Add { .. } if self.given_lifetime.is_some() => self.put_back_pace.sent(now),
+            Step::Add { .. } if self.given_lifetime.is_some() => self.restore_rate.sent(now),
             Step::Refresh { .. } if was(VipState::Changed) => self.lent_again.sent(now),
             Step::Add { .. }
             | Step::Remove { .. }
             | Step::Refresh { .. }
             | Step::Announce
-            | Step::Ask => {}
+            | Step::Probe => {}
         }
     }
 
-    fn report(&self, now: Timestamp, order: &VipOrder, seen: &Observed) -> VipReport {
+    fn report(&self, now: Timestamp, order: &DesiredVipState, seen: &Observed) -> VipReport {
         VipReport {
             version: order.version,
             held: seen.is_held(),
@@ -415,18 +415,18 @@ impl Reconciler {
         }
     }
 
-    fn wake_at(&self, now: Timestamp, order: &VipOrder, seen: &Observed) -> Option<Timestamp> {
+    fn wake_at(&self, now: Timestamp, order: &DesiredVipState, seen: &Observed) -> Option<Timestamp> {
         let mut at: Vec<Timestamp> = Vec::new();
         at.extend(self.refused.as_ref().map(|(_, until)| *until));
-        at.extend(seen.lacks_ipv6.then(|| now + BLIND_LOOKS));
-        at.extend(self.put_back.look_at(now));
+        at.extend(seen.lacks_ipv6.then(|| now + POLL_INTERVAL));
+        at.extend(self.restore.read_at(now));
         if self.not_before > now {
             at.push(self.not_before);
         }
         if let VipTarget::HeldUntil(lease) = &order.target {
             at.push(lease.end());
             at.extend(self.fence_at(lease, seen));
-            at.extend([&self.put_back_pace, &self.lent_again].map(|pace| pace.next(now)));
+            at.extend([&self.restore_rate, &self.lent_again].map(|pace| pace.next(now)));
             at.extend(self.announce.as_ref().and_then(Schedule::next));
             if seen.is_held() && lease.kernel_lifetime(self.refresh_at(lease)).is_some() {
                 at.push(self.refresh_at(lease));
@@ -467,7 +467,7 @@ impl Reconciler {
     /// VIP's lifetime would end ahead of the lease. Returns `None` if the lifetime reaches the end
     /// of the lease, or if there is no working fence.
     fn fence_at(&self, lease: &Lease, seen: &Observed) -> Option<Timestamp> {
-        let works = lease.terms().may_end_fenced() && !seen.lacks_fence;
+        let works = lease.params().may_end_fenced() && !seen.lacks_fence;
         let ends = self.given_lifetime?.ends?;
         (works && ends < lease.end()).then(|| ends.before(REFRESH_AHEAD))
     }
@@ -510,15 +510,15 @@ impl Reconciler {
         if let Some(blocker) = seen.blocker(self.given_lifetime.is_some()) {
             return Some(blocker);
         }
-        if self.put_back.wait(now) == Some(Wait::Blocked) {
+        if self.restore.wait(now) == Some(Wait::Blocked) {
             return Some(Blocker::Refused(EMPTIED.to_owned()));
         }
         let (message, until) = self.refused.as_ref()?;
         (now < *until).then(|| Blocker::Refused(message.clone()))
     }
 
-    fn has_asked(&self, now: Timestamp) -> bool {
-        self.asked.is_some_and(|at| now.since(at) < ASKED_LASTS)
+    fn has_probed(&self, now: Timestamp) -> bool {
+        self.probed_at.is_some_and(|at| now.since(at) < PROBE_VALIDITY)
     }
 
     /// Returns whether the VIP could be added again immediately if it were removed now.

@@ -15,7 +15,7 @@
 
 use alloc::borrow::ToOwned;
 
-use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
+use crate::election::target::{Blocker, DesiredVipState, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 
 const NOT_ADDED: &str = "the kernel did not add the VIP within one lock-delay, because its network configuration \
@@ -23,7 +23,7 @@ const NOT_ADDED: &str = "the kernel did not add the VIP within one lock-delay, b
 
 /// Returns when the fence must mute the VIPs under this desired state. `None` means that the
 /// deadline set by the previous process stays.
-pub fn mute_at(order: &VipOrder) -> Option<Timestamp> {
+pub fn mute_at(order: &DesiredVipState) -> Option<Timestamp> {
     match &order.target {
         VipTarget::HeldUntil(lease) => Some(lease.end()),
         VipTarget::Absent => Some(Timestamp::ZERO),
@@ -49,7 +49,7 @@ impl Watchdog {
     pub fn check(
         &mut self,
         now: Timestamp,
-        order: &VipOrder,
+        order: &DesiredVipState,
         last: Option<&VipReport>,
         is_adding: bool,
     ) -> Option<VipReport> {
@@ -62,7 +62,7 @@ impl Watchdog {
             self.deadline = None;
             return None;
         };
-        let deadline = *self.deadline.get_or_insert(now + lease.terms().span());
+        let deadline = *self.deadline.get_or_insert(now + lease.params().span());
         (deadline <= now).then(|| VipReport {
             version: order.version,
             held: true,
@@ -78,11 +78,11 @@ mod tests {
     use core::time::Duration;
 
     use super::*;
-    use crate::election::lease::{Lease, LeaseTerms};
+    use crate::election::lease::{Lease, LeaseParams};
 
     #[test]
     fn watchdog_reports_failure_if_leader_cannot_add_vip_within_lock_delay() {
-        let terms = LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10));
+        let terms = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
         for (version, held, is_adding, unable_at) in [
             (1, false, false, Some(3)),
             (2, true, true, Some(3)),
@@ -103,14 +103,14 @@ mod tests {
             let mut watchdog = Watchdog::default();
             watchdog.check(
                 Timestamp::ZERO,
-                &VipOrder::first(VipTarget::Absent),
+                &DesiredVipState::first(VipTarget::Absent),
                 None,
                 false,
             );
             let found = (0..10).find(|second| {
                 let now = Timestamp::from_boot(Duration::from_secs(*second));
                 let target = VipTarget::HeldUntil(Lease::new(terms, now));
-                let order = VipOrder { version: 2, target };
+                let order = DesiredVipState { version: 2, target };
                 let report = watchdog.check(now, &order, Some(&last), is_adding);
                 report.is_some_and(|report| report.held && report.blocker.is_some())
             });

@@ -15,7 +15,7 @@ const JUMP: u8 = 1;
 const SOURCE: u8 = 7;
 
 /// The size in bytes of an instruction, and also of a netlink attribute header.
-const HEAD: u8 = 4;
+const HEADER_SIZE: u8 = 4;
 
 /// Returns a filter attribute that accepts sockets on these local addresses. It matches each
 /// family's common prefix, so its cost does not grow with the number of addresses.
@@ -29,13 +29,13 @@ pub(super) fn of(addresses: &[IpAddr]) -> Vec<u8> {
     };
     let program = match (of_family(false), of_family(true)) {
         (Some(ipv4), Some(ipv6)) => {
-            let to_end = instruction(JUMP, HEAD, u16::from(HEAD) + length(&ipv6));
+            let to_end = instruction(JUMP, HEADER_SIZE, u16::from(HEADER_SIZE) + length(&ipv6));
             [ipv4, to_end, ipv6].concat()
         }
         (Some(only), None) | (None, Some(only)) => only,
         (None, None) => return Vec::new(),
     };
-    let head = [u16::from(HEAD) + length(&program), BYTECODE].map(u16::to_ne_bytes);
+    let head = [u16::from(HEADER_SIZE) + length(&program), BYTECODE].map(u16::to_ne_bytes);
     [head.as_flattened(), &program].concat()
 }
 
@@ -52,7 +52,7 @@ fn condition<'a>(mut addresses: impl Iterator<Item = &'a IpAddr>) -> Option<Vec<
     let prefix = common.fold(u32::try_from(bytes.len() * 8).ok()?, u32::min);
     let head = [u8::try_from(family).ok()?, u8::try_from(prefix).ok()?, 0, 0];
     let any_port = (-1_i32).to_ne_bytes();
-    let instruction = instruction(SOURCE, size, u16::from(size + HEAD));
+    let instruction = instruction(SOURCE, size, u16::from(size + HEADER_SIZE));
     Some([&instruction[..], &head, &any_port, &bytes].concat())
 }
 

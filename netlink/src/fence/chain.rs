@@ -40,7 +40,7 @@ impl Chain {
         [add, self.flush()].into_iter().chain(rules).collect()
     }
 
-    pub(super) fn ask(&self) -> Message {
+    pub(super) fn get_request(&self) -> Message {
         self.message(libc::NFT_MSG_GETCHAIN, 0)
     }
 

@@ -139,7 +139,7 @@ impl Commits {
     /// Returns a consistent dump, retrying if a concurrent change interrupts it.
     pub(super) fn list(&self, request: &Message) -> io::Result<Vec<Vec<u8>>> {
         for _ in 0..LISTING_TRIES {
-            match self.ask(request, NLM_F_DUMP) {
+            match self.send_request(request, NLM_F_DUMP) {
                 Err(error) if is_passing(&error) => {}
                 listed => return listed,
             }
@@ -149,14 +149,14 @@ impl Commits {
 
     /// Requests a single object. Returns `None` if it does not exist.
     pub(super) fn get(&self, request: &Message) -> io::Result<Option<Vec<u8>>> {
-        match self.ask(request, NLM_F_ACK) {
+        match self.send_request(request, NLM_F_ACK) {
             Ok(answer) => Ok(answer.into_iter().next()),
             Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    fn ask(&self, request: &Message, flags: u16) -> io::Result<Vec<Vec<u8>>> {
+    fn send_request(&self, request: &Message, flags: u16) -> io::Result<Vec<Vec<u8>>> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         *last = last.wrapping_add(1);
         let mut bytes = Vec::new();

@@ -49,7 +49,7 @@ impl Elements {
 
     /// Returns the requests that read the VIP's element from the sets `held` and `live`. A request
     /// fails with `ENOENT` if the element is absent.
-    pub(super) fn ask(self) -> [Message; 2] {
+    pub(super) fn get_requests(self) -> [Message; 2] {
         self.sets
             .map(|set| self.message(libc::NFT_MSG_GETSETELEM, set, None))
     }

@@ -89,14 +89,14 @@ fn compare(operator: i32, value: &[u8]) -> Attribute {
 }
 
 pub(super) fn is_in(set: &str) -> Attribute {
-    look(set, 0)
+    set_lookup(set, 0)
 }
 
 pub(super) fn is_not_in(set: &str) -> Attribute {
-    look(set, libc::NFT_LOOKUP_F_INV as u32)
+    set_lookup(set, libc::NFT_LOOKUP_F_INV as u32)
 }
 
-fn look(set: &str, flags: u32) -> Attribute {
+fn set_lookup(set: &str, flags: u32) -> Attribute {
     expression(
         "lookup",
         vec![

@@ -45,7 +45,7 @@ pub(super) struct Renewals {
     ends: Mutex<BTreeMap<IpAddr, Instant>>,
     /// Held from reading the remaining lease time until the renewal is sent, so that one thread
     /// cannot extend a lease that another has just shortened.
-    turn: Mutex<()>,
+    renewal_lock: Mutex<()>,
 }
 
 impl Renewals {
@@ -63,7 +63,7 @@ impl Renewals {
             ipv4: raw(AddressFamily::Inet)?,
             ipv6: raw(AddressFamily::Inet6),
             ends: Mutex::default(),
-            turn: Mutex::default(),
+            renewal_lock: Mutex::default(),
         })
     }
 
@@ -77,7 +77,7 @@ impl Renewals {
         purpose: Purpose,
         left: impl Fn() -> Duration,
     ) -> io::Result<bool> {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.renewal_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let mut has_given = false;
         for _ in 0..TRIES {
             let Some(step @ (_, length)) = steps::within(left()) else {

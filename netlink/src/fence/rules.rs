@@ -67,9 +67,9 @@ const FIRST: i32 = -500;
 const LAST: i32 = 500;
 
 /// The position of a packet field: its offset from the network header, and its length.
-type Place = (u32, u32);
+type FieldLocation = (u32, u32);
 
-const ARP_OPERATION: Place = (6, 2);
+const ARP_OPERATION: FieldLocation = (6, 2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Table {
@@ -99,7 +99,7 @@ impl Table {
     }
 
     /// Returns where the source and the destination are in a packet.
-    const fn addresses(self) -> (Place, Place) {
+    const fn addresses(self) -> (FieldLocation, FieldLocation) {
         match self {
             Self::Ip => ((12, 4), (16, 4)),
             Self::Ip6 => ((8, 16), (24, 16)),
@@ -111,7 +111,7 @@ impl Table {
         Message::new(self.family(), kind, flags, more)
     }
 
-    pub(super) fn ask(self) -> Message {
+    pub(super) fn get_request(self) -> Message {
         self.message(libc::NFT_MSG_GETTABLE, 0, Vec::new())
     }
 
@@ -159,7 +159,7 @@ impl Table {
             messages.push(self.message(libc::NFT_MSG_NEWSET, NLM_F_CREATE, about));
         }
         messages.extend(self.chains().iter().flat_map(Chain::make));
-        let earlier = self.earlier_chains().filter(|chain| is_there(&chain.ask()));
+        let earlier = self.earlier_chains().filter(|chain| is_there(&chain.get_request()));
         messages.extend(earlier.flat_map(|chain| chain.delete()));
         messages
     }

@@ -21,7 +21,7 @@ const TRIES: usize = 4;
 pub struct Ruleset {
     pub(super) commits: Commits,
     /// A separate socket for reads, because `commits` stays locked while a change is blocked.
-    looks: Commits,
+    reads: Commits,
 }
 
 /// A VIP's membership in the sets `held` and `live` of one nftables table.
@@ -41,8 +41,8 @@ impl Ruleset {
     /// Returns [`Error::Unsupported`] or [`Error::Refused`].
     pub fn open() -> Result<Self, Error> {
         let commits = Commits::open().map_err(no_socket)?;
-        let looks = Commits::open().map_err(no_socket)?;
-        Ok(Self { commits, looks })
+        let reads = Commits::open().map_err(no_socket)?;
+        Ok(Self { commits, reads })
     }
 
     /// Returns the VIPs whose packets the fence drops, and will keep dropping until they are
@@ -66,7 +66,7 @@ impl Ruleset {
     fn held(&self) -> Result<BTreeSet<IpAddr>, Error> {
         let mut held = BTreeSet::new();
         for table in Table::ALL {
-            let parts = match self.looks.list(&elements::listing(table)) {
+            let parts = match self.reads.list(&elements::listing(table)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 listed => listed.map_err(unchecked)?,
             };
@@ -110,7 +110,7 @@ impl Ruleset {
         for _ in 0..TRIES {
             let mut messages = Vec::new();
             for elements in tables.clone() {
-                if is_needed(self.look(elements)?) {
+                if is_needed(self.read_entry(elements)?) {
                     messages.extend(change(elements));
                 }
             }
@@ -132,14 +132,14 @@ impl Ruleset {
         wanted: fn(Entry) -> bool,
     ) -> Result<bool, Error> {
         tables.try_fold(false, |is_found, elements| {
-            Ok(is_found || wanted(self.look(elements)?))
+            Ok(is_found || wanted(self.read_entry(elements)?))
         })
     }
 
-    fn look(&self, elements: Elements) -> Result<Entry, Error> {
+    fn read_entry(&self, elements: Elements) -> Result<Entry, Error> {
         let [held, live] = elements
-            .ask()
-            .map(|request| self.looks.get(&request).map_err(unchecked));
+            .get_requests()
+            .map(|request| self.reads.get(&request).map_err(unchecked));
         let expiry = held?.map(|shown| elements::expiry(&shown));
         Ok(Entry {
             is_held: expiry.is_some(),
@@ -150,9 +150,9 @@ impl Ruleset {
 
     pub(super) fn is_intact(&self) -> Result<bool, Error> {
         for table in Table::ALL {
-            let shown = self.looks.get(&table.ask()).map_err(unchecked)?;
+            let shown = self.reads.get(&table.get_request()).map_err(unchecked)?;
             let listed = self
-                .looks
+                .reads
                 .list(&chain::listing(table.family()))
                 .map_err(unchecked)?;
             if !(shown.is_some_and(|tables| are_shown(&[Table::awake()], &tables))
@@ -166,7 +166,7 @@ impl Ruleset {
 
     pub(super) fn has_earlier_chains(&self) -> bool {
         let mut chains = Table::ALL.into_iter().flat_map(Table::earlier_chains);
-        chains.any(|chain| self.shows(&chain.ask()))
+        chains.any(|chain| self.shows(&chain.get_request()))
     }
 
     /// Creates the tables, or restores their rules. Existing set elements are kept.
@@ -188,7 +188,7 @@ impl Ruleset {
     }
 
     fn shows(&self, request: &Message) -> bool {
-        matches!(self.looks.get(request), Ok(Some(_)))
+        matches!(self.reads.get(request), Ok(Some(_)))
     }
 
     pub(super) fn commit(
@@ -240,7 +240,7 @@ pub fn fenced_addresses(ruleset: &Ruleset) -> Result<BTreeSet<IpAddr>, Error> {
 ///
 /// Returns [`Error::Permission`] or [`Error::Refused`].
 pub fn delete_empty_fence(ruleset: &Ruleset) -> Result<bool, Error> {
-    let requests = Table::ALL.into_iter().map(Table::ask);
+    let requests = Table::ALL.into_iter().map(Table::get_request);
     let deletions = requests
         .filter(|request| ruleset.shows(request))
         .map(|request| Message {

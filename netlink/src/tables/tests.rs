@@ -30,7 +30,7 @@ fn entry(index: u32, text: &str, valid: u64) -> (AddressKey, Address) {
         prefix: vip.prefix(),
         valid: Some(Duration::from_secs(valid)),
         created: Some(100),
-        protocol: Some(crate::PROTOCOL_MARK),
+        protocol: Some(crate::PROTOCOL_ID),
         tentative: false,
         dad_failed: false,
         is_transient: false,

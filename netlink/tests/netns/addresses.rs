@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use vip_netlink::{Error, Lifetime, Netlink, PROTOCOL_MARK, Removed, Vip};
+use vip_netlink::{Error, Lifetime, Netlink, PROTOCOL_ID, Removed, Vip};
 
 use crate::monitor::Monitor;
 use crate::world::{Anything, FOREVER, Outcome, PATIENCE, World, host, link, seconds, vip};
@@ -195,7 +195,7 @@ pub(crate) async fn stays_gone(world: World) -> Outcome {
             assert!(matches!(answer, Err(Error::NotThere(_))), "{answer:?}");
         }
         assert_eq!(world.shown_address(vip)?, None);
-        let seen = netlink.look(|tables| tables.at(eth0.index, vip.address()).count());
+        let seen = netlink.read_fresh(|tables| tables.at(eth0.index, vip.address()).count());
         assert_eq!(seen.await?, 0);
     }
     Ok(())
@@ -280,7 +280,7 @@ pub(crate) async fn known_again(_world: World) -> Outcome {
     }
     assert!(
         own.iter()
-            .all(|address| address.protocol == Some(PROTOCOL_MARK))
+            .all(|address| address.protocol == Some(PROTOCOL_ID))
     );
     assert_eq!(listed.len(), 4, "{listed:?}");
     Ok(())
@@ -422,7 +422,7 @@ pub(crate) async fn known_when_changed(world: World) -> Outcome {
         let address = vip.address();
         let seen = async |netlink: &Netlink| {
             let at = |tables: &vip_netlink::Tables| tables.at(eth0.index, address).next().cloned();
-            let found = netlink.look(at).await?;
+            let found = netlink.read_fresh(at).await?;
             found.ok_or_else(|| crate::world::Anything::from("not there"))
         };
         netlink.add(&eth0, vip, seconds(9)?)?;

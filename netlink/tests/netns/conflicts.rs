@@ -207,7 +207,7 @@ pub(crate) async fn detected(world: World) -> Outcome {
     let mut changes = netlink.changes("eth0", vip.address());
     netlink.add(&eth0, vip, Lifetime::MAX)?;
     let tentative = || {
-        netlink.look(|tables| {
+        netlink.read_fresh(|tables| {
             let mut at = tables.at(eth0.index, vip.address());
             at.next().map(|address| address.tentative)
         })
@@ -223,7 +223,7 @@ pub(crate) async fn detected(world: World) -> Outcome {
     assert_eq!(seen["preferred_life_time"], seen["valid_life_time"]);
     assert_eq!(
         netlink
-            .look(|tables| tables.duplicates(vip.address()))
+            .read_fresh(|tables| tables.duplicates(vip.address()))
             .await?,
         0
     );
@@ -240,13 +240,13 @@ pub(crate) async fn detected(world: World) -> Outcome {
     }
     assert_eq!(
         netlink
-            .look(|tables| tables.duplicates(vip.address()))
+            .read_fresh(|tables| tables.duplicates(vip.address()))
             .await?,
         1
     );
     netlink.add(&eth0, vip, Lifetime::unlimited())?;
     let marked = || {
-        netlink.look(|tables| {
+        netlink.read_fresh(|tables| {
             let mut at = tables.at(eth0.index, vip.address());
             at.next().is_some_and(|address| address.dad_failed)
         })

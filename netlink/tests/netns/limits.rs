@@ -89,7 +89,7 @@ pub(crate) async fn many(world: World) -> Outcome {
     let netlink = Netlink::open()?;
     let index = world.host.ip(&["-o", "link", "show", "dev", "eth0"])?;
     let index: u32 = index.split(':').next().unwrap_or_default().parse()?;
-    let count = || netlink.look(|tables| tables.addresses(index).count());
+    let count = || netlink.read_fresh(|tables| tables.addresses(index).count());
     // Start a read and cancel it; the kernel continues with its dump.
     assert!(count().now_or_never().is_none());
     for counted in join_all((0..8).map(|_| count())).await {

@@ -21,14 +21,14 @@ pub(crate) async fn overrun(world: World) -> Outcome {
     assert_ne!(dropped()?, 0, "no overrun");
 
     let there = |tables: &Tables| tables.at(eth0.index, vip.address()).count() == 1;
-    assert!(netlink.look(there).await?);
+    assert!(netlink.read_fresh(there).await?);
     timeout(PATIENCE, changes.next()).await??;
 
     // Notifications still arrive afterwards, and no further dump is needed.
     world
         .host
         .ip(&["address", "delete", &vip.to_string(), "dev", "eth0"])?;
-    assert_eq!(netlink.look(there).now_or_never().transpose()?, Some(false));
+    assert_eq!(netlink.read_fresh(there).now_or_never().transpose()?, Some(false));
     timeout(PATIENCE, changes.next()).await??;
     Ok(())
 }
@@ -51,7 +51,7 @@ pub(crate) async fn acknowledged(_world: World) -> Outcome {
                 at.next().is_some_and(Address::is_ours)
             };
             // Read without waiting, because a fresh dump would hide errors in the cache.
-            let seen = || netlink.look(ours).now_or_never().transpose();
+            let seen = || netlink.read_fresh(ours).now_or_never().transpose();
             netlink.add(&eth0, vip, Lifetime::MAX)?;
             assert_eq!(seen()?, Some(true), "{vip} added, round {round}");
             netlink.refresh(&eth0, vip, Lifetime::MAX)?;
@@ -91,8 +91,8 @@ pub(crate) async fn same_as_listed(world: World) -> Outcome {
         let mut changes = netlink.changes("eth0", "fd00::1".parse()?);
         loop {
             let of_eth0 = |tables: &Tables| tables.addresses(eth0.index).map(shown).collect();
-            let seen: Vec<_> = netlink.look(of_eth0).await?;
-            let listed: Vec<_> = Netlink::open()?.look(of_eth0).await?;
+            let seen: Vec<_> = netlink.read_fresh(of_eth0).await?;
+            let listed: Vec<_> = Netlink::open()?.read_fresh(of_eth0).await?;
             if seen == listed {
                 assert!(seen.len() > 5, "{seen:?}");
                 break;
@@ -123,7 +123,7 @@ pub(crate) async fn wakes_nobody_else(world: World) -> Outcome {
         netlink.add(&eth0, *vip, Lifetime::MAX)?;
         netlink.refresh(&eth0, *vip, Lifetime::MAX)?;
     }
-    netlink.look(|_| ()).await?;
+    netlink.read_fresh(|_| ()).await?;
     let woken = |all: &mut [vip_netlink::Changes]| -> Vec<bool> {
         all.iter_mut()
             .map(|changes| changes.next().now_or_never().is_some())
@@ -135,22 +135,22 @@ pub(crate) async fn wakes_nobody_else(world: World) -> Outcome {
     for vip in &vips[..10] {
         netlink.refresh(&eth0, *vip, Lifetime::MAX)?;
     }
-    netlink.look(|_| ()).await?;
+    netlink.read_fresh(|_| ()).await?;
     assert_eq!(woken(&mut all), [false; 50]);
     // All subscribers are woken by a new address whose subnet contains their VIPs, and by a
     // relevant change to their interface.
     world
         .host
         .ip(&["address", "add", "192.0.2.250/24", "dev", "eth0"])?;
-    netlink.look(|_| ()).await?;
+    netlink.read_fresh(|_| ()).await?;
     assert_eq!(woken(&mut all), [true; 50]);
     world.host.ip(&["link", "set", "eth0", "mtu", "1400"])?;
-    netlink.look(|_| ()).await?;
+    netlink.read_fresh(|_| ()).await?;
     assert_eq!(woken(&mut all), [false; 50]);
     world
         .host
         .ip(&["link", "set", "eth0", "address", "02:00:5e:10:00:08"])?;
-    netlink.look(|_| ()).await?;
+    netlink.read_fresh(|_| ()).await?;
     assert_eq!(woken(&mut all), [true; 50]);
     Ok(())
 }
@@ -172,9 +172,9 @@ pub(crate) async fn made_again(world: World) -> Outcome {
         let carriers = tables.carriers_of(vip.address());
         carriers.map(|link| link.name.clone()).collect()
     };
-    assert_eq!(netlink.look(carriers).await?, ["eth3"]);
+    assert_eq!(netlink.read_fresh(carriers).await?, ["eth3"]);
     world.host.ip(&["link", "delete", "eth3"])?;
-    assert_eq!(netlink.look(carriers).await?, [""; 0]);
+    assert_eq!(netlink.read_fresh(carriers).await?, [""; 0]);
     world.host.ip(&cable)?;
     timeout(PATIENCE, changes.next()).await??;
     let new = link(&netlink, "eth1").await?;

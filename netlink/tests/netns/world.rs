@@ -139,7 +139,7 @@ pub(crate) async fn link(netlink: &Netlink, name: &str) -> Result<Link, Anything
 /// change.
 pub(crate) async fn until(netlink: &Netlink, seen: impl Fn(&Tables) -> bool) -> Outcome {
     let mut changes = netlink.changes("eth0", "192.0.2.9".parse()?);
-    while !netlink.look(&seen).await? {
+    while !netlink.read_fresh(&seen).await? {
         timeout(PATIENCE, changes.next()).await??;
     }
     Ok(())

@@ -45,7 +45,7 @@ fn hear(address: &mut Address, parts: impl IntoIterator<Item = Part>) {
 }
 
 fn hear_at(address: &mut Address, now: Timestamp, parts: impl IntoIterator<Item = Part>) {
-    parts.into_iter().for_each(|part| address.heard(now, part));
+    parts.into_iter().for_each(|part| address.received(now, part));
 }
 
 /// Returns the client ports that are due for a reset at `now`: those reset for the first time, and

@@ -180,7 +180,7 @@ fn accept(
         && let Endpoint::Http(url) = &mut endpoint.value
         && url.path() != "/"
     {
-        findings.warning(ADDR.name, written, WarningKind::PathLeftOut);
+        findings.warning(ADDR.name, written, WarningKind::PathIgnored);
         url.set_path("/");
     }
     Some(endpoint)
@@ -203,7 +203,7 @@ fn endpoint(text: &str, force_tls: bool) -> Result<Endpoint, Fault> {
         let right = format!("unix://{text}");
         return Err(Fault::Endpoint { right });
     }
-    let spoken = match scheme.as_str() {
+    let effective_scheme = match scheme.as_str() {
         "http" if force_tls => "https",
         "http" => "http",
         "https" => "https",
@@ -213,7 +213,7 @@ fn endpoint(text: &str, force_tls: bool) -> Result<Endpoint, Fault> {
     if let Some(right) = suggest_address(&scheme, rest) {
         return Err(Fault::Endpoint { right });
     }
-    http(spoken, rest).map(Endpoint::Http)
+    http(effective_scheme, rest).map(Endpoint::Http)
 }
 
 /// Guesses the intended address if a port or a scheme was written in place of the host.

@@ -23,7 +23,7 @@ pub(super) fn resolve(reader: &mut Reader<'_>) -> Option<Access> {
     let http_auth = login(reader);
     let (tls, unverified) = tls::resolve(reader);
     if reader.follows.is_none() {
-        warn_of_vip_managers(reader);
+        warn_of_vip_manager_credentials(reader);
     }
     if !endpoints.iter().any(|endpoint| endpoint.speaks_tls()) {
         let settings = [ETCD_CA_FILE.name, ETCD_CERT_FILE.name, TLS_SERVER_NAME.name];
@@ -51,7 +51,7 @@ fn login(reader: &mut Reader<'_>) -> Option<SecretString> {
     let Some(user) = user else {
         let (Source::Value(found) | Source::File(found)) = source?;
         let missing = "--etcd-user (ETCDCTL_USER)".to_owned();
-        let fault = Fault::Partner { missing };
+        let fault = Fault::MissingCounterpart { missing };
         findings.problem_at(ETCD_PASSWORD.name, &found.origin, fault);
         return None;
     };
@@ -77,7 +77,7 @@ fn login(reader: &mut Reader<'_>) -> Option<SecretString> {
         None => {
             let missing = "a password (--etcd-password-file, ETCDCTL_PASSWORD, or the service's credential via \
                            CREDENTIALS_DIRECTORY=/etc/vip-elector)".to_owned();
-            findings.problem_at(ETCD_USER.name, &user.origin, Fault::Partner { missing });
+            findings.problem_at(ETCD_USER.name, &user.origin, Fault::MissingCounterpart { missing });
             return None;
         }
     };
@@ -122,7 +122,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<SecretString, TokenFileError> {
 /// Warns that vip-manager's etcd credentials are ignored: they may be read-only, whereas an
 /// election needs write access. No warning is given if vip-elector has its own credentials of the
 /// same kind (login or certificate).
-fn warn_of_vip_managers(reader: &mut Reader<'_>) {
+fn warn_of_vip_manager_credentials(reader: &mut Reader<'_>) {
     const LOGIN: &str =
         "a user with write access, as etcd-user and etcd-password-file under `vip-elector:`";
     const PAIR: &str =
@@ -138,7 +138,7 @@ fn warn_of_vip_managers(reader: &mut Reader<'_>) {
         let origin = variable.map(|written| written.origin);
         let origin = origin.or_else(|| Some(in_file()?.origin.clone()));
         if let Some(origin) = origin.filter(|_| reader.lines.origin(ours).is_none()) {
-            let caution = WarningKind::VipManagers { instead };
+            let caution = WarningKind::VipManagerCredential { instead };
             reader.findings.warning_at(setting, &origin, caution);
         }
     }

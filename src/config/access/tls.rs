@@ -22,7 +22,7 @@ use crate::config::report::Fault;
 
 /// Returns the option, environment variable and systemd credential that can name the client
 /// certificate, followed by the same three for its key.
-const fn places(store: StoreKind) -> [(OwnOption, &'static str, &'static str); 2] {
+const fn identity_sources(store: StoreKind) -> [(OwnOption, &'static str, &'static str); 2] {
     match store {
         StoreKind::Consul => [
             (CLIENT_CERT, "CONSUL_CLIENT_CERT", "consul-cert.pem"),
@@ -143,8 +143,8 @@ fn directory_roots(reader: &mut Reader<'_>, directory: &Written) -> Vec<Vec<u8>>
 }
 
 fn identity(reader: &mut Reader<'_>) -> Option<Identity> {
-    let places = places(reader.store);
-    let mut files = places.each_ref().map(|(option, variable, _)| {
+    let identity_sources = identity_sources(reader.store);
+    let mut files = identity_sources.each_ref().map(|(option, variable, _)| {
         let is_vip_managers =
             reader.store == StoreKind::Etcd && reader.filled_flag(option).is_none();
         let theirs = is_vip_managers.then(|| reader.for_follower(option.name));
@@ -154,11 +154,11 @@ fn identity(reader: &mut Reader<'_>) -> Option<Identity> {
     // Fall back to systemd credentials only if neither file is set, because a certificate and a key
     // from different sources would not match.
     if files.iter().all(|(_, file)| file.is_none()) {
-        for ((_, file), (.., credential)) in files.iter_mut().zip(&places) {
+        for ((_, file), (.., credential)) in files.iter_mut().zip(&identity_sources) {
             *file = reader.credential(credential);
         }
     }
-    let names = places.map(|(option, variable, _)| format!("{} ({variable})", option.flag));
+    let names = identity_sources.map(|(option, variable, _)| format!("{} ({variable})", option.flag));
     pair(reader, files, names)
 }
 
@@ -175,10 +175,10 @@ pub(super) fn pair(
     let findings = &mut reader.findings;
     match (&certificate, &key, names) {
         (Some(file), None, [_, missing]) => {
-            findings.problem(certificate_option, file, Fault::Partner { missing })
+            findings.problem(certificate_option, file, Fault::MissingCounterpart { missing })
         }
         (None, Some(file), [missing, _]) => {
-            findings.problem(key_option, file, Fault::Partner { missing })
+            findings.problem(key_option, file, Fault::MissingCounterpart { missing })
         }
         (Some(_), Some(_), _) | (None, None, _) => {}
     }
@@ -192,7 +192,7 @@ pub(super) fn pair(
     let certificate = certificate?;
     reader.lines.add_file(certificate_option, &certificate);
     reader.lines.add_file(key_option, &key);
-    let check = |_: &str| pem::belong_together(&identity, &key.value);
+    let check = |_: &str| pem::check_key_pair(&identity, &key.value);
     reader.parse(certificate_option, &certificate, check)?;
     Some(identity)
 }

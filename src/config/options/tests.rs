@@ -67,7 +67,7 @@ fn reload_behaviour_of_each_option_matches_option_table() {
             continue;
         };
         let of_process = before.restart_for(&after);
-        let of_group = before.groups[0].starts_over_for(&after.groups[0]);
+        let of_group = before.groups[0].changes_needing_restart(&after.groups[0]);
         let found = (!of_process.is_empty(), !of_group.is_empty());
         match reload {
             Applies => assert_eq!(found, (false, false), "{name}"),

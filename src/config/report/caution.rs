@@ -44,7 +44,7 @@ pub enum WarningKind {
         "opens the status port to the network, without authentication or encryption; use \
          127.0.0.1 unless the network is trusted"
     )]
-    ListensBeyond,
+    ListensOnNetwork,
     #[error(
         "disables verification of {store}'s certificate, so an attacker could impersonate \
          {store}; set the CA with {flag} instead"
@@ -77,7 +77,7 @@ pub enum WarningKind {
         "values use {folders} different key prefixes, and each prefix needs a separate watch; \
          use a common prefix, as in service/vips/web and service/vips/db"
     )]
-    ManyFolders { folders: usize },
+    ManyKeyPrefixes { folders: usize },
     #[error(
         "is set for {groups} groups; with more than {most}, leaders lose their VIPs while \
          {store} is unreachable, and the default lock-delay is {lock_delay}"
@@ -101,7 +101,7 @@ pub enum WarningKind {
         "has a path, which is ignored, as in vip-manager; if a proxy in front of Consul needs \
          the path, set the URL as `addr` under `vip-elector:`"
     )]
-    PathLeftOut,
+    PathIgnored,
     #[error("has no scheme, which vip-manager requires; add http:// or https://")]
     SchemeMissing,
     #[error(
@@ -112,7 +112,7 @@ pub enum WarningKind {
     #[error("is skipped, because only *.yml and *.yaml are read; rename it if it defines a group")]
     SkippedFile,
     #[error("has no effect without {without}; add that, or remove this setting")]
-    Idle { without: &'static str },
+    NoEffect { without: &'static str },
     #[error(
         "is at least half the session ttl, so it barely speeds up the detection of a killed or \
          frozen daemon; use less than {half}"
@@ -124,7 +124,7 @@ pub enum WarningKind {
         "is ignored, because it is meant for vip-manager's read-only access; if etcd requires \
          authentication, give vip-elector {instead}"
     )]
-    VipManagers { instead: &'static str },
+    VipManagerCredential { instead: &'static str },
     #[error("has no effect, as in vip-manager; for a failover IP, set `manager-type: hetzner`")]
     HostingType,
     #[error("is unknown and treated as basic, as in vip-manager; use basic or hetzner")]

@@ -70,13 +70,13 @@ pub enum Fault {
     )]
     EdgeSpace,
     #[error("is misspelt, so the whole section would be ignored; rename it to `vip-elector:`")]
-    NotOwn,
+    MisspeltSection,
     #[error("contains a NUL character (\\0); remove it")]
     Nul,
     #[error("is {found}; use a single value")]
     NotOneValue { found: &'static str },
     #[error("has no effect at the top level; indent it under `vip-elector:`")]
-    OutsideOwn,
+    OutsideSection,
     #[error(
         "is unquoted, so vip-manager reads it as {read}; quote it, or write it in its simplest \
          form"
@@ -320,7 +320,7 @@ pub enum Fault {
     #[error("does not match the private key in {key}; use a matching certificate and key")]
     NotAPair { key: String },
     #[error("is given without {missing}; set both or neither")]
-    Partner { missing: String },
+    MissingCounterpart { missing: String },
     #[error("contains no certificate; add the CA certificate in PEM format")]
     NoCertificates,
     #[error(
@@ -366,9 +366,9 @@ pub enum Fault {
         "does not apply to `vip-elector follow`, because Patroni chooses the leader; remove it, \
          and use patronictl"
     )]
-    OfElection,
+    ElectionOnly,
     #[error("applies only to `vip-elector follow`; remove it")]
-    OfFollower,
+    FollowerOnly,
     #[error(
         "is shorter than {least} bytes; generate a secret with `head -c 32 /dev/urandom | \
          base64`, and copy it to all hosts"

@@ -21,7 +21,7 @@ use crate::vip::takeover;
 
 /// The pause after each check for a foreign VIP. It limits the load if another program keeps
 /// re-adding the VIP.
-const LOOK_PAUSE: Duration = Duration::from_millis(10);
+const CHECK_PAUSE: Duration = Duration::from_millis(10);
 
 /// The retry interval while Patroni's leader is unknown.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -54,7 +54,7 @@ impl Takeover {
         let (known, named) = (self.check().await, self.named());
         for vip in &self.group.vips {
             let found = netlink
-                .look(|tables| takeover::find(tables, vip, &named))
+                .read_fresh(|tables| takeover::find(tables, vip, &named))
                 .await;
             found
                 .map_err(Error::Netlink)?
@@ -91,7 +91,7 @@ impl Takeover {
                     let _ = self.take_over(vip).await;
                 }
             }
-            sleep(LOOK_PAUSE).await;
+            sleep(CHECK_PAUSE).await;
             let _ = select_all(changes.iter_mut().map(|changes| Box::pin(changes.next()))).await;
         }
     }
@@ -104,11 +104,11 @@ impl Takeover {
         if self.group.vips.iter().any(|vip| has_address(vip.address)) {
             return Ok(());
         }
-        let patience = self.source.borrow().settings().terms.timeout();
+        let request_timeout = self.source.borrow().settings().terms.timeout();
         let has_looked = |cluster: &Arc<Cluster>| {
             cluster.is_settled || cluster.listed_at.is_some() || cluster.own.is_some()
         };
-        let _ = timeout(patience, self.cluster.clone().wait_for(has_looked)).await;
+        let _ = timeout(request_timeout, self.cluster.clone().wait_for(has_looked)).await;
         if !self.cluster.borrow().is_elsewhere() {
             return Ok(());
         }

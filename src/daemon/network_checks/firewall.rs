@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use vip_netlink::is_covered;
 
 use crate::config::ProbeTarget;
-use crate::daemon::knock::{ANSWER_TIMEOUT, knock};
+use crate::daemon::port_probe::{ANSWER_TIMEOUT, probe_port};
 use crate::interfaces::tcp_socket;
 use crate::status::verdict::network::NetworkReport;
 
@@ -86,8 +86,8 @@ pub(super) fn services(own: &NetworkReport, others: &Others) -> impl Iterator<It
     alike.flat_map(|other| other.service().into_iter().chain(own.service()))
 }
 
-pub(super) async fn knock_at_all(services: BTreeSet<SocketAddr>) -> Knocks {
-    let one = |service| async move { (service, knock(service, || socket_for(service)).await) };
+pub(super) async fn probe_ports(services: BTreeSet<SocketAddr>) -> Knocks {
+    let one = |service| async move { (service, probe_port(service, || socket_for(service)).await) };
     let knocks = stream::iter(services).map(one).buffer_unordered(AT_ONCE);
     // Drop the probes that do not finish in time, so that they do not delay the other network
     // checks.

@@ -24,7 +24,7 @@ etcdctl role add vip-elector
 
 /// A read-write permission that the daemon needs, for one key or for a key prefix.
 #[derive(Clone, Debug)]
-pub(in crate::doctor) struct Need {
+pub(in crate::doctor) struct RequiredPermission {
     pub(in crate::doctor) key: String,
     pub(in crate::doctor) is_prefix: bool,
     purpose: &'static str,
@@ -32,7 +32,7 @@ pub(in crate::doctor) struct Need {
     pub(in crate::doctor) without: Option<&'static str>,
 }
 
-impl Need {
+impl RequiredPermission {
     /// Returns the `etcdctl` command that grants this permission.
     pub(in crate::doctor) fn command(&self) -> String {
         let flag = if self.is_prefix { "--prefix " } else { "" };
@@ -45,18 +45,18 @@ pub(super) fn grant(flag: &str, right: &str, key: &str) -> String {
     format!("etcdctl role grant-permission {flag}-- vip-elector {right} {key}")
 }
 
-pub(in crate::doctor) fn needs(config: &Config) -> Vec<Need> {
-    let need = |key: &str, is_prefix, purpose, without| Need {
+pub(in crate::doctor) fn required_permissions(config: &Config) -> Vec<RequiredPermission> {
+    let need = |key: &str, is_prefix, purpose, without| RequiredPermission {
         key: key.to_owned(),
         is_prefix,
         purpose,
         without,
     };
-    let mut needs = Vec::new();
+    let mut required_permissions = Vec::new();
     for group in &config.groups {
         let (key, below) = (&group.trigger_key, entries::prefix(&group.trigger_key));
-        needs.push(need(key, false, "The leader's name.", None));
-        needs.push(need(
+        required_permissions.push(need(key, false, "The leader's name.", None));
+        required_permissions.push(need(
             &below,
             true,
             "The lock, hosts, drains and switchover requests.",
@@ -64,7 +64,7 @@ pub(in crate::doctor) fn needs(config: &Config) -> Vec<Need> {
         ));
     }
     let purpose = "Host-wide drains.";
-    needs.push(need(
+    required_permissions.push(need(
         HOST_DRAINS,
         true,
         purpose,
@@ -76,21 +76,21 @@ pub(in crate::doctor) fn needs(config: &Config) -> Vec<Need> {
         .any(|group| group.liveness_ttl.is_some())
     {
         let without = "a killed or frozen daemon is only detected by missed heartbeats, or else after the session TTL";
-        needs.push(need(
+        required_permissions.push(need(
             DAEMONS,
             true,
             "The liveness check (--liveness-ttl).",
             Some(without),
         ));
     }
-    needs
+    required_permissions
 }
 
 /// Returns a shell script that creates the etcd role. A comment above each grant states its
 /// purpose.
 pub(super) fn role(config: &Config) -> String {
     let mut text = String::from(HEADER);
-    for need in needs(config) {
+    for need in required_permissions(config) {
         let without = need.without.unwrap_or("no host can become the leader");
         let _ = writeln!(
             text,

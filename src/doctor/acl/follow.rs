@@ -7,13 +7,13 @@ use vip_store::consul::rule::Rule;
 
 use super::etcd::grant;
 
-const BESIDE: &str = "Patroni's members and settings. Without this rule, the follower queries the local Patroni instead.";
+const SIBLING_KEYS_PURPOSE: &str = "Patroni's members and settings. Without this rule, the follower queries the local Patroni instead.";
 
-pub(super) fn rights(store: StoreKind, source: Source, key: &str) -> String {
+pub(super) fn permissions(store: StoreKind, source: Source, key: &str) -> String {
     let prefix = key
         .strip_suffix("/leader")
         .map(|prefix| format!("{prefix}/"));
-    let (head, leader, beside) = match (source, store) {
+    let (head, leader, siblings) = match (source, store) {
         (Source::Patroni, _) => {
             return "# With dcs-type: patroni, a follower does not use the store.\n".to_owned();
         }
@@ -30,9 +30,9 @@ pub(super) fn rights(store: StoreKind, source: Source, key: &str) -> String {
             prefix.map(|prefix| grant("--prefix ", "read", &prefix)),
         ),
     };
-    let beside = beside.map(|rule| format!("\n# {BESIDE}\n{rule}\n"));
-    let beside = beside.unwrap_or_default();
+    let siblings = siblings.map(|rule| format!("\n# {SIBLING_KEYS_PURPOSE}\n{rule}\n"));
+    let siblings = siblings.unwrap_or_default();
     format!(
-        "# Permissions for vip-elector in Patroni mode, on every host with this configuration:\n#\n{head}\n# The leader's name.\n{leader}\n{beside}"
+        "# Permissions for vip-elector in Patroni mode, on every host with this configuration:\n#\n{head}\n# The leader's name.\n{leader}\n{siblings}"
     )
 }

@@ -14,8 +14,8 @@ fn own(text: &str, interface: &str) -> OwnAddress {
 }
 
 /// Returns the facts of a correctly configured standby, in a group led by web2.
-fn good() -> Facts {
-    Facts {
+fn good() -> VipFacts {
+    VipFacts {
         vip: vip("192.0.2.200", 24),
         blocker: None,
         ethernet: true,
@@ -27,7 +27,7 @@ fn good() -> Facts {
         leadership: led_by(Some("web2")),
         answers: None,
         arp_ignore: Some(0),
-        named_in: Vec::new(),
+        mentioned_in: Vec::new(),
         unread: Vec::new(),
         configured_by: None,
     }
@@ -54,8 +54,8 @@ fn vip(address: &str, prefix: u8) -> Vip {
     }
 }
 
-fn bad(facts: &Facts) -> Vec<Bad> {
-    tests::bad(|findings| judge(facts, findings))
+fn bad(facts: &VipFacts) -> Vec<Bad> {
+    tests::bad(|findings| evaluate(facts, findings))
 }
 
 /// Returns an assignment of the VIP to `interface`, which already had another IP address.
@@ -71,42 +71,42 @@ fn carried(interface: &str, ours: bool) -> Vec<VipCopy> {
 
 #[test]
 fn correct_vip_setups_produce_no_warnings() {
-    let leading = Facts {
+    let leading = VipFacts {
         vip_copies: carried("eth0", true),
         leadership: led_by(Some("web1")),
         ..good()
     };
-    let nobody = Facts {
+    let nobody = VipFacts {
         leadership: led_by(None),
         daemon: Ok(None),
         claimed_by: None,
         answers: Some(false),
         ..good()
     };
-    let version_6 = Facts {
+    let version_6 = VipFacts {
         vip: vip("2001:db8::200", 64),
         networks: vec![own("2001:db8::1/64", "eth0")],
         ..good()
     };
     // Two interfaces are in the VIP's subnet, with the kernel's default ARP settings.
-    let two = Facts {
+    let two = VipFacts {
         networks: vec![own("192.0.2.2/24", "eth1"), own("192.0.2.1/24", "eth0")],
         configured_by: Some("NetworkManager"),
         ..good()
     };
     // The prefix lengths may differ, because the daemon adds the VIP as a /32 regardless of the
     // configured netmask.
-    let wider = Facts {
+    let wider = VipFacts {
         networks: vec![own("192.0.2.1/20", "eth0")],
         ..good()
     };
-    let routed = Facts {
+    let routed = VipFacts {
         networks: Vec::new(),
         routed: true,
         ..good()
     };
     // This host has the VIP, and the leader could not be read from Consul.
-    let held = Facts {
+    let held = VipFacts {
         leadership: Leadership::default(),
         ..leading.clone()
     };
@@ -118,7 +118,7 @@ fn correct_vip_setups_produce_no_warnings() {
 #[test]
 fn each_vip_fault_is_reported_with_expected_severity() {
     let (problem, warning) = (Level::Problem, Level::Warning);
-    let addressed = |networks: &[(&str, &str)]| Facts {
+    let addressed = |networks: &[(&str, &str)]| VipFacts {
         networks: networks
             .iter()
             .map(|(text, interface)| own(text, interface))
@@ -127,7 +127,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
     };
     let rows = [
         (
-            Facts {
+            VipFacts {
                 blocker: Some(Blocker::InterfaceMissing),
                 ..good()
             },
@@ -136,7 +136,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "interface eth0 does not exist",
         ),
         (
-            Facts {
+            VipFacts {
                 blocker: Some(Blocker::InterfaceDown),
                 ..good()
             },
@@ -145,7 +145,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "is down",
         ),
         (
-            Facts {
+            VipFacts {
                 ethernet: false,
                 ..good()
             },
@@ -166,7 +166,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "eth0 has no IP address in the subnet",
         ),
         (
-            Facts {
+            VipFacts {
                 vip: vip("192.0.2.255", 24),
                 ..good()
             },
@@ -175,7 +175,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "broadcast",
         ),
         (
-            Facts {
+            VipFacts {
                 vip: vip("192.0.2.0", 24),
                 ..good()
             },
@@ -184,7 +184,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "broadcast",
         ),
         (
-            Facts {
+            VipFacts {
                 vip_copies: carried("eth0", false),
                 ..good()
             },
@@ -193,7 +193,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "vip-elector did not add it",
         ),
         (
-            Facts {
+            VipFacts {
                 vip_copies: carried("eth0", true),
                 ..good()
             },
@@ -202,7 +202,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "this host is not the leader",
         ),
         (
-            Facts {
+            VipFacts {
                 vip_copies: carried("eth0", true),
                 daemon: Ok(None),
                 claimed_by: None,
@@ -213,7 +213,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "no longer runs",
         ),
         (
-            Facts {
+            VipFacts {
                 vip_copies: carried("eth0", true),
                 daemon: Ok(None),
                 ..good()
@@ -223,7 +223,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "another vip-elector on this host (process 7)",
         ),
         (
-            Facts {
+            VipFacts {
                 leadership: led_by(Some("web1")),
                 ..good()
             },
@@ -232,7 +232,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "does not have the VIP",
         ),
         (
-            Facts {
+            VipFacts {
                 leadership: led_by(None),
                 answers: Some(true),
                 ..good()
@@ -242,8 +242,8 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "another machine uses 192.0.2.200",
         ),
         (
-            Facts {
-                named_in: vec![("/etc/netplan/a.yaml".to_owned(), 3)],
+            VipFacts {
+                mentioned_in: vec![("/etc/netplan/a.yaml".to_owned(), 3)],
                 ..good()
             },
             problem,
@@ -251,7 +251,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "/etc/netplan/a.yaml line 3 contains 192.0.2.200",
         ),
         (
-            Facts {
+            VipFacts {
                 arp_ignore: Some(8),
                 ..good()
             },
@@ -260,7 +260,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "does not respond to ARP",
         ),
         (
-            Facts {
+            VipFacts {
                 vip: vip("2001:db8::200", 64),
                 networks: vec![own("2001:db8::1/64", "eth0")],
                 blocker: Some(Blocker::Ipv6Disabled),
@@ -279,7 +279,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
 
 #[test]
 fn vip_that_still_responds_after_leader_lost_its_session_is_only_a_warning() {
-    let lost = Facts {
+    let lost = VipFacts {
         leadership: Leadership {
             lost_leader: Some("web2".to_owned()),
             ..led_by(None)
@@ -299,14 +299,14 @@ fn vip_that_still_responds_after_leader_lost_its_session_is_only_a_warning() {
 
 #[test]
 fn arp_ignore_2_is_reported_only_for_vip_outside_local_subnets() {
-    let alone = Facts {
+    let alone = VipFacts {
         networks: Vec::new(),
         arp_ignore: Some(2),
         ..good()
     };
     let found: Vec<_> = bad(&alone).into_iter().map(|(_, about, _)| about).collect();
     assert_eq!(found, ["network", "kernel"]);
-    let covered = Facts {
+    let covered = VipFacts {
         arp_ignore: Some(2),
         ..good()
     };
@@ -323,9 +323,9 @@ fn vip_on_loopback_may_be_in_subnet_of_another_interface() {
 }
 
 /// Returns the remedies of all findings.
-fn remedies(facts: &Facts) -> Vec<String> {
+fn remedies(facts: &VipFacts) -> Vec<String> {
     let mut findings = Findings::default();
-    judge(facts, &mut findings);
+    evaluate(facts, &mut findings);
     let found = findings.done().into_iter();
     found.filter_map(|finding| finding.remedy).collect()
 }
@@ -333,10 +333,10 @@ fn remedies(facts: &Facts) -> Vec<String> {
 #[test]
 fn remedy_never_advises_removing_hosts_own_ip() {
     let [stray] = <[VipCopy; 1]>::try_from(carried("eth0", false)).unwrap();
-    let with = |carried: VipCopy, file: Option<&str>| Facts {
+    let with = |carried: VipCopy, file: Option<&str>| VipFacts {
         leadership: led_by(None),
         vip_copies: vec![carried],
-        named_in: file.map(|file| (file.to_owned(), 3)).into_iter().collect(),
+        mentioned_in: file.map(|file| (file.to_owned(), 3)).into_iter().collect(),
         ..good()
     };
     let by_dhcp = VipCopy {
@@ -375,13 +375,13 @@ fn remedy_never_advises_removing_hosts_own_ip() {
 
 #[test]
 fn remedy_for_ip_conflict_first_suggests_choosing_another_vip() {
-    let answered = Facts {
+    let answered = VipFacts {
         leadership: led_by(None),
         answers: Some(true),
         ..good()
     };
-    let named = Facts {
-        named_in: vec![("/etc/netplan/a.yaml".to_owned(), 3)],
+    let named = VipFacts {
+        mentioned_in: vec![("/etc/netplan/a.yaml".to_owned(), 3)],
         ..good()
     };
     for facts in [answered, named] {
@@ -394,7 +394,7 @@ fn remedy_for_ip_conflict_first_suggests_choosing_another_vip() {
 
 #[test]
 fn duplicate_vip_on_another_interface_is_only_warning() {
-    let leading = Facts {
+    let leading = VipFacts {
         vip_copies: [carried("lo", false), carried("eth0", true)].concat(),
         leadership: led_by(Some("web1")),
         ..good()
@@ -415,7 +415,7 @@ fn unreadable_vip_facts_are_reported_as_unknown() {
     };
     let rows = [
         (
-            Facts {
+            VipFacts {
                 vip_copies: vec![unknown_owner],
                 ..good()
             },
@@ -423,7 +423,7 @@ fn unreadable_vip_facts_are_reported_as_unknown() {
             "which program added it",
         ),
         (
-            Facts {
+            VipFacts {
                 vip_copies: carried("eth0", true),
                 daemon: Err("Permission denied".to_owned()),
                 ..good()
@@ -432,7 +432,7 @@ fn unreadable_vip_facts_are_reported_as_unknown() {
             "cannot check whether its daemon is running",
         ),
         (
-            Facts {
+            VipFacts {
                 unread: vec!["/etc/netplan/a.yaml".to_owned()],
                 ..good()
             },
@@ -440,7 +440,7 @@ fn unreadable_vip_facts_are_reported_as_unknown() {
             "cannot read /etc/netplan/a.yaml",
         ),
         (
-            Facts {
+            VipFacts {
                 arp_ignore: None,
                 ..good()
             },

@@ -9,8 +9,8 @@ fn failure(kind: FailureKind, message: &str) -> Failure {
 }
 
 /// A cluster without any problem.
-fn good() -> Facts {
-    Facts {
+fn good() -> ConsulFacts {
+    ConsulFacts {
         endpoints: vec![Endpoint {
             label: "http://127.0.0.1:8500".to_owned(),
             local: Some(true),
@@ -34,7 +34,7 @@ fn good() -> Facts {
         maintenance: Ok(Health::Good),
         scripts: BTreeSet::new(),
         agent_startup: None,
-        goes_without_token: false,
+        omits_token: false,
     }
 }
 
@@ -58,8 +58,8 @@ fn check(state: CheckState) -> Check {
     }
 }
 
-fn right(verdict: Verdict, vital: bool) -> Right {
-    Right {
+fn right(verdict: Verdict, vital: bool) -> RuleCheck {
+    RuleCheck {
         rule: "key \"k\" { policy = \"write\" }".to_owned(),
         without: "Without this rule it is bad.".to_owned(),
         verdict,
@@ -73,13 +73,13 @@ fn checked(check: Checked) -> Vec<(String, Checked)> {
     vec![("web".to_owned(), check)]
 }
 
-fn bad(facts: &Facts) -> Vec<Bad> {
-    let wanted = Wanted {
+fn bad(facts: &ConsulFacts) -> Vec<Bad> {
+    let wanted = Requirements {
         ttls: [Duration::from_secs(10)].into(),
         has_liveness_check: false,
-        longest_answer: Duration::from_millis(600),
+        max_response_time: Duration::from_millis(600),
     };
-    tests::bad(|findings| judge(facts, &wanted, findings))
+    tests::bad(|findings| evaluate(facts, &wanted, findings))
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn healthy_consul_produces_no_warnings() {
 #[test]
 fn each_consul_fault_is_reported_with_expected_severity() {
     let agent = || good().agent.unwrap();
-    let with_agent = |agent| Facts {
+    let with_agent = |agent| ConsulFacts {
         agent: Ok(agent),
         ..good()
     };
@@ -105,7 +105,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
         change(&mut facts.endpoints[0]);
         facts
     };
-    let token = |expiration_time: Option<&str>, from_file, rights| Facts {
+    let token = |expiration_time: Option<&str>, from_file, rights| ConsulFacts {
         token: Ok(Some(Token {
             expiration_time: expiration_time.map(str::to_owned),
         })),
@@ -116,7 +116,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
     let denied = || Verdict::Denied("no".to_owned());
     let unknown = || Verdict::Unknown("no answer".to_owned());
     let (problem, warning) = (Level::Problem, Level::Warning);
-    let rows: Vec<(Facts, Level, &str, &str)> = vec![
+    let rows: Vec<(ConsulFacts, Level, &str, &str)> = vec![
         (
             with_endpoint(|one| {
                 one.answer = Err(failure(FailureKind::Unavailable, "Connection refused"))
@@ -144,7 +144,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             "not on this host",
         ),
         (
-            Facts {
+            ConsulFacts {
                 token: Err(failure(FailureKind::Denied, "ACL not found")),
                 ..good()
             },
@@ -177,7 +177,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             "no answer",
         ),
         (
-            Facts {
+            ConsulFacts {
                 ttl_bounds: Some(("15s".to_owned(), "24h".to_owned())),
                 ..good()
             },
@@ -186,7 +186,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             "rejects --ttl=10s; the allowed range is 15s to 24h",
         ),
         (
-            Facts {
+            ConsulFacts {
                 ttl_bounds: None,
                 ..good()
             },
@@ -204,7 +204,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             "leaves the cluster when it is stopped",
         ),
         (
-            Facts {
+            ConsulFacts {
                 checks: checked(Ok(None)),
                 ..good()
             },
@@ -213,7 +213,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             "no check with the id 'web'",
         ),
         (
-            Facts {
+            ConsulFacts {
                 checks: checked(Ok(Some(check(CheckState::Critical)))),
                 ..good()
             },
@@ -248,7 +248,7 @@ fn each_consul_fault_is_reported_with_expected_severity() {
 
 #[test]
 fn expiring_token_file_and_check_in_warning_state_are_accepted() {
-    let silent = Facts {
+    let silent = ConsulFacts {
         token: Ok(Some(Token {
             expiration_time: Some("2027-01-01T00:00:00Z".to_owned()),
         })),
@@ -261,7 +261,7 @@ fn expiring_token_file_and_check_in_warning_state_are_accepted() {
 
 #[test]
 fn unreadable_agent_settings_are_reported_as_unknown() {
-    let silent = Facts {
+    let silent = ConsulFacts {
         agent: Err(failure(FailureKind::Denied, "Permission denied")),
         ..good()
     };
@@ -292,7 +292,7 @@ fn one_unreachable_endpoint_of_two_is_only_warning() {
 
 #[test]
 fn missing_check_is_problem_if_acls_are_disabled() {
-    let facts = Facts {
+    let facts = ConsulFacts {
         checks: checked(Ok(None)),
         lacks_daemons_token: true,
         ..good()
@@ -308,7 +308,7 @@ fn token_permissions_are_unknown_if_doctor_has_no_token() {
         expiration_time: None,
     };
     for token in [Err(denied()), Ok(Some(anonymous))] {
-        let facts = Facts {
+        let facts = ConsulFacts {
             token,
             rights: vec![right(Verdict::Denied("no".to_owned()), true)],
             lacks_daemons_token: true,
@@ -320,7 +320,7 @@ fn token_permissions_are_unknown_if_doctor_has_no_token() {
 
 #[test]
 fn node_maintenance_is_reported_with_its_reason() {
-    let node = Facts {
+    let node = ConsulFacts {
         maintenance: Ok(Health::Bad("node maintenance is on: new disks".into())),
         ..good()
     };
@@ -338,7 +338,7 @@ fn consul_versions_before_1_15_are_recognised() {
 }
 
 /// Returns the subjects of all warnings and problems.
-fn faults(facts: &Facts) -> Vec<&'static str> {
+fn faults(facts: &ConsulFacts) -> Vec<&'static str> {
     let found = bad(facts).into_iter();
     let faults = found.filter(|(level, ..)| *level > Level::Unknown);
     faults.map(|(_, about, _)| about).collect()
@@ -347,7 +347,7 @@ fn faults(facts: &Facts) -> Vec<&'static str> {
 #[test]
 fn timeout_is_not_blamed_on_token() {
     for lacks_daemons_token in [false, true] {
-        let facts = Facts {
+        let facts = ConsulFacts {
             token: Err(failure(FailureKind::Unavailable, "no answer")),
             lacks_daemons_token,
             ..good()
@@ -358,7 +358,7 @@ fn timeout_is_not_blamed_on_token() {
 
 #[test]
 fn check_is_not_called_missing_while_token_is_unchecked() {
-    let with_token = |kind| Facts {
+    let with_token = |kind| ConsulFacts {
         token: Err(failure(kind, "failed")),
         checks: checked(Ok(None)),
         ..good()
@@ -374,7 +374,7 @@ fn denial_without_quorum_is_not_blamed_on_token() {
     };
     let denied = failure(FailureKind::Denied, "Permission denied");
     for (token, blamed) in [(Err(denied), "token"), (Ok(Some(known)), "acl")] {
-        let mut facts = Facts {
+        let mut facts = ConsulFacts {
             token,
             rights: vec![right(Verdict::Denied("no".to_owned()), true)],
             checks: checked(Ok(None)),

@@ -16,7 +16,7 @@ use crate::doctor::tests::{self, Bad};
 /// A test fixture: the group `k`, as seen by the host web1 on the Consul node n1.
 struct Case {
     read: Examined,
-    own: Facts,
+    own: ElectionFacts,
 }
 
 impl Case {
@@ -29,8 +29,8 @@ impl Case {
         &mut self.read.entries.as_mut().unwrap().read
     }
 
-    fn judge(&self, findings: &mut Findings) {
-        judge("k", "web1", &self.read, &self.own, findings);
+    fn evaluate(&self, findings: &mut Findings) {
+        evaluate("k", "web1", &self.read, &self.own, findings);
     }
 }
 
@@ -82,13 +82,13 @@ fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&s
                 registered: Vec::new(),
                 since: Default::default(),
                 led_since: None,
-                notes: Default::default(),
+                attributions: Default::default(),
                 last_move: None,
             }),
             daemon: None,
             view: None,
         },
-        own: Facts {
+        own: ElectionFacts {
             store: &crate::wording::CONSUL,
             endpoints: String::new(),
             host_name: "web1.example.com".to_owned(),
@@ -101,7 +101,7 @@ fn facts(lock: Option<(u64, &str, Option<&str>)>, candidates: &[(&str, Option<&s
 }
 
 fn bad(case: &Case) -> Vec<Bad> {
-    tests::bad(|findings| case.judge(findings))
+    tests::bad(|findings| case.evaluate(findings))
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn lost(daemon: Option<GroupReport>) -> Leadership {
 /// Returns the only finding that is not "ok", with its remedy.
 fn only(case: &Case) -> (Level, String) {
     let mut findings = Findings::default();
-    case.judge(&mut findings);
+    case.evaluate(&mut findings);
     for reason in case
         .read
         .daemon
@@ -222,9 +222,9 @@ fn drained_host_gets_advice_to_run_resume() {
         health: "drained".to_owned(),
         ..standby()
     };
-    let (level, said) = only(&facts(None, &[]).with_daemon(Some(drained)));
+    let (level, message) = only(&facts(None, &[]).with_daemon(Some(drained)));
     assert_eq!(level, Level::Warning);
-    assert!(said.contains("vip-elector resume"), "{said}");
+    assert!(message.contains("vip-elector resume"), "{message}");
 }
 
 #[test]
@@ -289,9 +289,9 @@ fn unanswered_leader_heartbeats_are_detected_on_leader_and_standby() {
     ] {
         let node = if name == "web1" { "n1" } else { "n2" };
         let mut led = facts(Some((flags, name, Some(node))), &both).with_daemon(daemon);
-        assert_eq!(is_leader_unheard(&led.read), is_unheard);
+        assert_eq!(are_heartbeats_unanswered(&led.read), is_unheard);
         led.entries().candidates.truncate(1);
-        assert!(!is_leader_unheard(&led.read), "there is nobody to hear it");
+        assert!(!are_heartbeats_unanswered(&led.read), "there is nobody to hear it");
     }
 }
 
@@ -303,12 +303,12 @@ fn warning_on_leader_names_unresponsive_peer_and_port() {
         silent_hosts: vec!["web2".to_owned()],
         ..standby()
     });
-    let (level, said) =
+    let (level, message) =
         only(&facts(Some((LOCK_FLAG, "web1", Some("n1"))), &both).with_daemon(daemon));
     assert_eq!(level, Level::Warning);
     assert!(
-        said.contains("from web2") && said.contains("8547"),
-        "{said}"
+        message.contains("from web2") && message.contains("8547"),
+        "{message}"
     );
 }
 
@@ -336,11 +336,11 @@ fn duplicate_host_name_is_reported_as_problem() {
         twin: "192.0.2.9:8547".parse().ok(),
         ..standby()
     });
-    let (level, said) = only(&facts(None, &[]).with_daemon(daemon));
+    let (level, message) = only(&facts(None, &[]).with_daemon(daemon));
     assert_eq!(level, Level::Problem);
     assert!(
-        said.contains("the host at 192.0.2.9:8547 -> stop"),
-        "{said}"
+        message.contains("the host at 192.0.2.9:8547 -> stop"),
+        "{message}"
     );
 }
 
@@ -350,14 +350,14 @@ fn missing_heartbeat_replies_are_reported_even_for_host_that_cannot_lead() {
         Some((LOCK_FLAG, "web1", Some("n1"))),
         &[("web1", Some("n1"))],
     );
-    assert!(!is_leader_unheard(&led.read));
+    assert!(!are_heartbeats_unanswered(&led.read));
     led.entries().members.push(Member {
         value: "web2".to_owned(),
         index: 1,
         contact: contact(),
         machine: Some(MachineId(2)),
     });
-    assert!(is_leader_unheard(&led.read));
+    assert!(are_heartbeats_unanswered(&led.read));
 }
 
 #[test]
@@ -368,7 +368,7 @@ fn credentials_are_blamed_only_when_store_denies_the_read() {
             case.own.store = store;
             (case.read.key, case.read.entries) = (Err(failure.clone()), Err(failure));
             let mut findings = Findings::default();
-            case.judge(&mut findings);
+            case.evaluate(&mut findings);
             let remedies = findings.done().into_iter().flat_map(|found| found.remedy);
             let blames = Vec::from_iter(remedies.map(|remedy| remedy.contains(store.account)));
             assert_eq!(blames, [kind == FailureKind::Denied; 2], "{kind:?}");
@@ -389,8 +389,8 @@ fn remedy_names_setting_that_stops_host_from_extending_leaders_lease() {
     let advice = |change: fn(&mut Candidate)| {
         let mut case = facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
         change(&mut case.entries().candidates[1]);
-        let (_, said) = only(&case);
-        ["--manage-vip", "--vouch=off", "--peer-listen", "upgrade"].map(|word| said.contains(word))
+        let (_, message) = only(&case);
+        ["--manage-vip", "--vouch=off", "--peer-listen", "upgrade"].map(|word| message.contains(word))
     };
     let companion = advice(|host| (host.machine, host.addresses) = (None, None));
     assert_eq!(companion, [true, false, false, false]);

@@ -24,15 +24,15 @@ pub(crate) struct Examination {
     pub(in crate::doctor) user: Option<(u32, u32)>,
     /// Describes each line in the health command's scripts that would stop keepalived.
     pub(in crate::doctor) stops: Vec<String>,
-    pub(in crate::doctor) host: host::Facts,
-    pub(in crate::doctor) service: service::Facts,
+    pub(in crate::doctor) host: host::HostFacts,
+    pub(in crate::doctor) service: service::ServiceFacts,
 }
 
 /// The facts that both modes gather in the same way, after they have queried the store.
 pub(super) struct CommonFacts {
     /// The socket addresses at which the store accepts writes without credentials.
     open_at: Vec<String>,
-    fence: fence::Facts,
+    fence: fence::FenceFacts,
 }
 
 impl Examination {
@@ -41,9 +41,9 @@ impl Examination {
         CommonFacts {
             open_at: match has_timed_out {
                 true => Vec::new(),
-                false => gather::open_store::look(&self.config).await,
+                false => gather::open_store::gather(&self.config).await,
             },
-            fence: gather::fence::look(&self.config).await,
+            fence: gather::fence::gather(&self.config).await,
         }
     }
 
@@ -62,28 +62,28 @@ impl Examination {
     /// the systemd unit. `reports` are the running daemon's status reports.
     ///
     /// Call this last, because running the health check may drop this thread's capabilities.
-    pub(super) fn judge_local(
+    pub(super) fn evaluate_local(
         &self,
         common: &CommonFacts,
         reports: &[&GroupReport],
         findings: &mut Findings,
     ) -> io::Result<()> {
         let (config, host) = (&self.config, &self.host);
-        host::judge_listen(gather::host::unserved_listen(config, host), findings);
+        host::evaluate_listen(gather::host::unserved_listen(config, host), findings);
         for (name, unit) in gather::health::units(config) {
-            health::judge_unit(name, &unit, findings);
+            health::evaluate_unit(name, &unit, findings);
         }
         // In Patroni mode without a health check, the group's failover verdict already reports the
         // host's health.
         if config.follow.is_none() || config.probe.is_some() {
             let is_harmless = self.stops.is_empty();
-            let facts = gather::health::look(config, host, reports, self.user, is_harmless)?;
-            health::judge(&facts, findings);
-            health::judge_stops(&self.stops, findings);
+            let facts = gather::health::gather(config, host, reports, self.user, is_harmless)?;
+            health::evaluate(&facts, findings);
+            health::evaluate_keepalived_stops(&self.stops, findings);
         }
-        fence::judge(&common.fence, findings);
-        open_store::judge(config.store, &common.open_at, findings);
-        service::judge(&self.service, findings);
+        fence::evaluate(&common.fence, findings);
+        open_store::evaluate(config.store, &common.open_at, findings);
+        service::evaluate(&self.service, findings);
         Ok(())
     }
 

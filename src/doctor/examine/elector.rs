@@ -13,7 +13,7 @@ use crate::daemon::store::AdminClient;
 use crate::doctor::report::{Findings, Subject};
 use crate::doctor::{configuration, gather, health, host, machine, verdict};
 use crate::operate;
-use crate::private_etcd::{self, Look};
+use crate::private_etcd::{self, Diagnosis};
 use crate::status::verdict::Verdict;
 
 pub(in crate::doctor) fn run(
@@ -24,9 +24,9 @@ pub(in crate::doctor) fn run(
 ) -> io::Result<Findings> {
     let config = &examination.config;
     let is_private = config.wording().is_private;
-    let troubles = operate::look_at_machine(config).map(Look::finish);
-    let mut troubles = troubles.unwrap_or_default();
-    let facts = runtime.block_on(gather::look(
+    let problems = operate::start_machine_check(config).map(Diagnosis::finish);
+    let mut problems = problems.unwrap_or_default();
+    let facts = runtime.block_on(gather::gather(
         config,
         examination.host.clone(),
         client,
@@ -35,25 +35,25 @@ pub(in crate::doctor) fn run(
     let common = runtime.block_on(examination.common_facts(facts.has_timed_out));
     let short_timeout = facts
         .has_timed_out
-        .then_some(gather::timeout::SILENT_TIMEOUT);
+        .then_some(gather::timeout::NO_LEADER_TIMEOUT);
     let reads = || facts.groups.iter().map(|group| &group.read);
     for view in reads().flat_map(|read| &read.view) {
-        troubles.retain(|trouble| view.verdict.agrees_with(trouble, view.daemon.is_some()));
+        problems.retain(|problem| view.verdict.agrees_with(problem, view.daemon.is_some()));
     }
     let reports = Vec::from_iter(reads().flat_map(|read| &read.daemon));
     let daemon = reports.first().copied();
 
     let mut findings = Findings::of(None);
     let (mistakes, rejected) = (examination.mistakes.as_ref(), examination.rejected.as_ref());
-    configuration::judge(config, mistakes, rejected, daemon, &mut findings);
-    store::judge(config, &facts, daemon, &mut findings);
+    configuration::evaluate(config, mistakes, rejected, daemon, &mut findings);
+    store::evaluate(config, &facts, daemon, &mut findings);
     // Check for expiring certificates here only if no daemon runs, since a daemon reports them
     // itself.
     if daemon.is_none() {
         let timeout = short_timeout.unwrap_or(checks::TIMEOUT);
         let checked = runtime.block_on(Reach::of(config).check(timeout));
         for certificate in checked.certificates {
-            if let Some(reason) = certificate.judge(config.wording(), SystemTime::now()) {
+            if let Some(reason) = certificate.expiry_warning(config.wording(), SystemTime::now()) {
                 verdict::add(&reason, config.store, &mut findings);
             }
         }
@@ -70,11 +70,11 @@ pub(in crate::doctor) fn run(
     let is_unread = reads().any(|read| read.view.is_none());
     let retried = (is_unread || may_be_manual).then(|| examination.verdicts(short_timeout));
 
-    examination.judge_local(&common, &reports, &mut findings)?;
+    examination.evaluate_local(&common, &reports, &mut findings)?;
     if config.lacks_health_check() {
-        health::judge_lack(config.wording(), &mut findings);
+        health::warn_of_missing_check(config.wording(), &mut findings);
     }
-    host::judge(&facts.host, &mut findings);
+    host::evaluate(&facts.host, &mut findings);
     if config.address_options.is_witness {
         findings.remove(&[Subject::Health, Subject::Maintenance, Subject::Rivals]);
         findings.ok(
@@ -83,7 +83,7 @@ pub(in crate::doctor) fn run(
         );
     }
 
-    let unjudged = Verdict::unknown(
+    let unknown_verdict = Verdict::unknown(
         "cannot determine whether a failover would work",
         "run `vip-elector status`",
     );
@@ -91,19 +91,19 @@ pub(in crate::doctor) fn run(
         let view = one.read.view.as_ref().filter(|_| !may_be_manual);
         let verdict = view.map(|view| &view.verdict);
         let verdict = verdict.or_else(|| retried.as_ref()?.get(one.group.name()));
-        let mut verdict = machine::rest_of(verdict.unwrap_or(&unjudged), &troubles);
+        let mut verdict = machine::without_explained(verdict.unwrap_or(&unknown_verdict), &problems);
         examination.omit_known_mistakes(one.read.daemon.as_ref(), &mut verdict);
-        group::judge(one, &verdict, &facts.election, config.store, &mut findings);
+        group::evaluate(one, &verdict, &facts.election, config.store, &mut findings);
     }
     if is_private {
-        troubles.extend(private_etcd::passed_over_program());
+        problems.extend(private_etcd::skipped_binary());
     }
     // Drop a warning about an unused config file if the running daemon reports the same warning,
     // prefixed with the host name.
-    for stray in config.strays.iter().map(ToString::to_string) {
+    for stray in config.directory_warnings.iter().map(ToString::to_string) {
         if findings.has(|finding| finding.what != stray && finding.what.ends_with(&stray)) {
             findings.retain(|finding| finding.what != stray);
         }
     }
-    Ok(machine::judge(&troubles, findings))
+    Ok(machine::evaluate(&problems, findings))
 }

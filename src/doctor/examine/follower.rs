@@ -15,7 +15,7 @@ pub(in crate::doctor) fn run(
     source: &Source,
 ) -> io::Result<Findings> {
     let config = &examination.config;
-    let facts = runtime.block_on(gather::follow::look(
+    let facts = runtime.block_on(gather::follow::gather(
         config,
         examination.host.clone(),
         source,
@@ -26,12 +26,12 @@ pub(in crate::doctor) fn run(
     runtime.shutdown_background();
     let (mut findings, daemon) = (Findings::of(None), facts.daemon.as_ref());
     let (mistakes, rejected) = (examination.mistakes.as_ref(), examination.rejected.as_ref());
-    configuration::judge(config, mistakes, rejected, daemon, &mut findings);
-    follow::judge(&facts, &mut findings);
+    configuration::evaluate(config, mistakes, rejected, daemon, &mut findings);
+    follow::evaluate(&facts, &mut findings);
     for verdict in examination.verdicts(None).values_mut() {
         examination.omit_known_mistakes(daemon, verdict);
-        verdict::judge(verdict, false, config.store, &mut findings);
+        verdict::evaluate(verdict, false, config.store, &mut findings);
     }
-    examination.judge_local(&common, daemon.as_slice(), &mut findings)?;
+    examination.evaluate_local(&common, daemon.as_slice(), &mut findings)?;
     Ok(findings)
 }

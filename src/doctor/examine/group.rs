@@ -10,20 +10,20 @@ use crate::status::verdict::{Kind, Verdict, removed};
 
 /// Appends one group's findings to `findings`, and removes advice that would be harmful in the
 /// situation that `verdict` describes.
-pub(super) fn judge(
+pub(super) fn evaluate(
     facts: &GroupFacts,
     verdict: &Verdict,
-    host: &election::Facts,
+    host: &election::ElectionFacts,
     store: StoreKind,
     findings: &mut Findings,
 ) {
     let (key, read) = (facts.group.name(), &facts.read);
     let mut own = Findings::of(Some(key));
-    owner::judge(key, &facts.owner, host.store, &mut own);
+    owner::evaluate(key, &facts.owner, host.store, &mut own);
     let is_ours = !matches!(facts.owner, Ok(Ownership::Foreign { .. }));
     if is_ours {
-        verdict::judge(verdict, election::is_new(read), store, &mut own);
-        election::judge(key, &facts.group.trigger_value, read, host, &mut own);
+        verdict::evaluate(verdict, election::is_new(read), store, &mut own);
+        election::evaluate(key, &facts.group.trigger_value, read, host, &mut own);
     }
     let has = |kinds: &[Kind]| is_ours && verdict.reasons.iter().any(|reason| reason.is_any(kinds));
     // `Kind::ByHand` also covers a duplicate of the VIP on the leader, so check whether the group
@@ -38,7 +38,7 @@ pub(super) fn judge(
             // Skip a VIP that was removed from the group. The verdict already mentions it, and
             // another machine may legitimately use it.
             Ok(address) if removed.contains(&address.vip.address) => {}
-            Ok(address) => address::judge(address, &mut own),
+            Ok(address) => address::evaluate(address, &mut own),
             Err(why) => own.unknown(Subject::Address, why, AS_ROOT),
         }
     }

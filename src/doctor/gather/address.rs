@@ -16,16 +16,16 @@ use vip_netlink::{Address, Link, Netlink, Tables, ipv6_disabled, is_covered};
 use crate::config::{Config, Group, Vip};
 use crate::daemon::claimed_by;
 use crate::doctor::DaemonProcess;
-use crate::doctor::address::{Facts, Leadership, OwnAddress, VipCopy};
+use crate::doctor::address::{VipFacts, Leadership, OwnAddress, VipCopy};
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::address::AddressFile;
-use crate::vip::ask::{Asker, Manner, datagram};
+use crate::vip::probing::{Prober, ProbeMode, datagram};
 use crate::vip::kernel::marks_addresses;
 use crate::vip::route::{goes_by_gateway, needs_route};
 use crate::vip::unmarked::Evidence;
 
 /// The directories in which other programs configure the IP addresses that they add at boot.
-const CONFIGURATIONS: [&str; 10] = [
+const NETWORK_CONFIG_DIRECTORIES: [&str; 10] = [
     "/etc/keepalived",
     "/etc/network",
     "/etc/network/interfaces.d",
@@ -39,12 +39,12 @@ const CONFIGURATIONS: [&str; 10] = [
 ];
 
 /// The size limit for a configuration file, in bytes; larger files are skipped.
-const MOST_READ: u64 = 256 * 1024;
+const MAX_FILE_SIZE: u64 = 256 * 1024;
 
 pub(super) struct Network {
     pub(super) netlink: Arc<Netlink>,
     /// Sends ARP and NDP probes; `None` without `CAP_NET_RAW`.
-    asker: Option<Asker>,
+    prober: Option<Prober>,
     vips: BTreeSet<IpAddr>,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Network {
 pub(super) fn open(config: &Config) -> Result<Network, String> {
     let netlink = Arc::new(Netlink::open().map_err(|error| Chain(&error).to_string())?);
     Ok(Network {
-        asker: Asker::open(Arc::clone(&netlink)).ok(),
+        prober: Prober::open(Arc::clone(&netlink)).ok(),
         vips: config
             .groups
             .iter()
@@ -69,22 +69,22 @@ pub(super) fn open(config: &Config) -> Result<Network, String> {
 /// # Errors
 ///
 /// Returns the kernel's error message if the interfaces and IP addresses cannot be listed.
-pub(super) async fn look(
+pub(super) async fn gather(
     network: &Result<Network, String>,
     group: &Group,
     vip: &Vip,
     daemon: &DaemonProcess,
     leadership: &Leadership,
-) -> Result<Facts, String> {
+) -> Result<VipFacts, String> {
     let network = network.as_ref()?;
     let recorded = records(group, vip);
     let read = |tables: &Tables| from_kernel(tables, vip, &recorded, daemon, leadership);
-    let facts = network.netlink.look(read).await;
+    let facts = network.netlink.read_fresh(read).await;
     let mut facts = facts.map_err(|error| Chain(&error).to_string())?;
     if leadership.is_known && leadership.leader.is_none() && facts.vip_copies.is_empty() {
         facts.answers = network.answers(vip).await;
     }
-    (facts.named_in, facts.unread) = named_in(vip.address);
+    (facts.mentioned_in, facts.unread) = find_mentions(vip.address);
     facts.claimed_by = claimed_by(vip).await;
     facts.arp_ignore = arp_ignore(&facts.vip.interface).max(arp_ignore("all"));
     facts.configured_by = configured_by(&facts.vip.interface);
@@ -99,7 +99,7 @@ pub(super) async fn addresses(network: &Result<Network, String>) -> Option<Vec<I
         let addresses = links.flat_map(|link| tables.addresses(link.index));
         addresses.map(|own| own.address).collect()
     };
-    netlink.look(all).await.ok()
+    netlink.read_fresh(all).await.ok()
 }
 
 /// Builds the facts from one snapshot of the kernel's tables. Fields that come from files or probes
@@ -113,12 +113,12 @@ fn from_kernel(
     recorded: &[Evidence],
     daemon: &DaemonProcess,
     leadership: &Leadership,
-) -> Facts {
+) -> VipFacts {
     let address = vip.address;
     let link = tables.link(&vip.interface);
     let added = recorded.iter().find_map(|record| record.find(tables, vip));
     let is_ours = |own: &Address| own.is_ours() || added == Some(own);
-    let carried = tables.links().filter_map(|link| {
+    let assigned = tables.links().filter_map(|link| {
         let here: Vec<_> = tables.at(link.index, address).collect();
         // If both vip-elector and another program added the VIP, report the other program's entry,
         // which would remain after a failover.
@@ -164,7 +164,7 @@ fn from_kernel(
             && link.is_some_and(|link| ipv6_disabled(&link.name) == Some(true)),
         ..Observed::default()
     };
-    Facts {
+    VipFacts {
         vip: Vip {
             interface: link.map_or(&vip.interface, |link| &link.name).clone(),
             ..vip.clone()
@@ -175,13 +175,13 @@ fn from_kernel(
         routed: link.is_some_and(|link| {
             needs_route(tables, link, vip, is_ours) || goes_by_gateway(tables, link, vip, is_ours)
         }),
-        vip_copies: carried.collect(),
+        vip_copies: assigned.collect(),
         daemon: daemon.clone(),
         leadership: leadership.clone(),
         claimed_by: None,
         answers: None,
         arp_ignore: None,
-        named_in: Vec::new(),
+        mentioned_in: Vec::new(),
         unread: Vec::new(),
         configured_by: None,
     }
@@ -231,10 +231,10 @@ impl Network {
     /// election. Returns `None` if that cannot be determined.
     async fn answers(&self, vip: &Vip) -> Option<bool> {
         let is_vip = |other: &IpAddr| self.vips.contains(other);
-        if let Some(asker) = &self.asker
+        if let Some(prober) = &self.prober
             && let Ok(Some(link)) = self.netlink.link(&vip.interface).await
-            && let Ok(found) = asker
-                .occupant(&link, vip.address, is_vip, Manner::Report)
+            && let Ok(found) = prober
+                .occupant(&link, vip.address, is_vip, ProbeMode::Report)
                 .await
         {
             return Some(found.is_some());
@@ -250,10 +250,10 @@ fn arp_ignore(interface: &str) -> Option<u32> {
 
 /// Searches other programs' config files for `address`. Returns the first matching line number of
 /// each file, and the paths that could not be read for lack of permission.
-fn named_in(address: IpAddr) -> (Vec<(String, usize)>, Vec<String>) {
+fn find_mentions(address: IpAddr) -> (Vec<(String, usize)>, Vec<String>) {
     let address = address.to_string();
     let (mut found, mut unread) = (Vec::new(), Vec::new());
-    for directory in CONFIGURATIONS.map(Path::new) {
+    for directory in NETWORK_CONFIG_DIRECTORIES.map(Path::new) {
         let paths: Vec<_> = match fs::read_dir(directory) {
             Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
             Err(error) => {
@@ -263,7 +263,7 @@ fn named_in(address: IpAddr) -> (Vec<(String, usize)>, Vec<String>) {
         };
         for path in paths {
             let small =
-                fs::metadata(&path).is_ok_and(|data| data.is_file() && data.len() < MOST_READ);
+                fs::metadata(&path).is_ok_and(|data| data.is_file() && data.len() < MAX_FILE_SIZE);
             if !small {
                 continue;
             }
@@ -298,15 +298,15 @@ fn names(line: &str, address: &str) -> bool {
 /// Returns the program that has configured an interface, according to its state files in /run.
 fn configured_by(interface: &str) -> Option<&'static str> {
     let index = if_nametoindex(interface).ok()?;
-    let says = |path: String, words: &str| {
-        read_text(path).is_ok_and(|text| text.lines().any(|line| line == words))
+    let has_line = |path: String, wanted_line: &str| {
+        read_text(path).is_ok_and(|text| text.lines().any(|line| line == wanted_line))
     };
-    if says(
+    if has_line(
         format!("/run/systemd/netif/links/{index}"),
         "ADMIN_STATE=configured",
     ) {
         Some("systemd-networkd")
-    } else if says(
+    } else if has_line(
         format!("/run/NetworkManager/devices/{index}"),
         "managed=full",
     ) {

@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::host::{SeenProcess, processes};
-use crate::doctor::agent::{Facts, flag};
+use crate::doctor::agent::{AgentFacts, flag};
 
 /// Returns the local Consul agent's command line and config files, or `None` if no agent process is
 /// visible.
-pub(super) fn look() -> Option<Facts> {
+pub(super) fn gather() -> Option<AgentFacts> {
     let is_agent = |process: &SeenProcess| {
         let command = process.arguments.get(1);
         process.shown.name.starts_with("consul") && command.is_some_and(|word| word == "agent")
@@ -25,7 +25,7 @@ pub(super) fn look() -> Option<Facts> {
     }
     files.retain(|file| is_configuration(file));
     let read = |file: PathBuf| (file.display().to_string(), read(&file));
-    Some(Facts {
+    Some(AgentFacts {
         files: files.into_iter().map(read).collect(),
         arguments: agent.arguments,
     })

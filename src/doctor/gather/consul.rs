@@ -16,20 +16,20 @@ use super::agent;
 use super::timeout::{self, TIMEOUT};
 use crate::config::Config;
 use crate::doctor::acl;
-use crate::doctor::consul::{Endpoint, Facts, Right, has_leader};
-use crate::health::look_for_maintenance;
+use crate::doctor::consul::{Endpoint, ConsulFacts, RuleCheck, has_leader};
+use crate::health::read_maintenance;
 
 /// The name of a Consul node that does not exist. A token that may create sessions on this node may
 /// create them on any node.
 const ANY_NODE: &str = "vip-elector-doctor-no-such-node";
 
 /// Collects the Consul facts that are the same for all groups.
-pub(super) async fn look(
+pub(super) async fn gather(
     config: &Config,
     client: &Client,
     own: Option<&[IpAddr]>,
     lacks_daemons_token: bool,
-) -> Facts {
+) -> ConsulFacts {
     let clients = client.clients_per_endpoint();
     let each = clients.iter().zip(&config.access.endpoints);
     let endpoints = join_all(each.map(|(one, address)| async move {
@@ -47,7 +47,7 @@ pub(super) async fn look(
     let maintenance = match endpoints.first().map(|endpoint| &endpoint.answer) {
         // This request has a long timeout of its own, so skip it if it cannot succeed.
         Some(Err(failure)) if is_unreachable => Err(failure.clone()),
-        Some(_) | None => look_for_maintenance(config.common_check(), client).await,
+        Some(_) | None => read_maintenance(config.common_check(), client).await,
     };
     let timeout = timeout::of_requests(has_leader(&endpoints));
     let groups = config.groups.iter();
@@ -63,7 +63,7 @@ pub(super) async fn look(
     let node = node.as_deref().unwrap_or(ANY_NODE);
     let (own_session, ttl_bounds) = client.may_create_session(node, timeout).await;
     let token = client.own_token(timeout).await;
-    Facts {
+    ConsulFacts {
         rights: match &token {
             Ok(Some(_)) => rights(config, client, &own_session, !visible.is_empty(), timeout).await,
             Ok(None) | Err(_) => Vec::new(),
@@ -78,11 +78,11 @@ pub(super) async fn look(
         lacks_daemons_token,
         token_from_file: config.access.token_file.is_some(),
         agent: client.agent_settings(timeout).await,
-        agent_startup: agent::look(),
+        agent_startup: agent::gather(),
         ttl_bounds,
         checks,
         maintenance,
-        goes_without_token: client.goes_without_token(),
+        omits_token: client.goes_without_token(),
     }
 }
 
@@ -94,9 +94,9 @@ async fn rights(
     own_session: &Verdict,
     sees_check: bool,
     timeout: Duration,
-) -> Vec<Right> {
+) -> Vec<RuleCheck> {
     let mut rights = Vec::new();
-    for need in acl::needs(config) {
+    for need in acl::required_rules(config) {
         let (resource, name) = (need.rule.resource(), need.rule.name());
         // To become leader, a host only needs permission to create sessions on its own node.
         let has_enough = resource == "session_prefix" && *own_session == Verdict::Allowed;
@@ -116,7 +116,7 @@ async fn rights(
             "agent_prefix" => seen(client.agent_settings(timeout).await.map(|_| 1)),
             other => Verdict::Unknown(format!("doctor cannot test {other} rules")),
         };
-        rights.push(Right {
+        rights.push(RuleCheck {
             vital: need.is_vital && !has_enough,
             rule: need.rule.to_string(),
             without: need.without.replace('\n', " "),

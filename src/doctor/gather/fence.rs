@@ -2,14 +2,14 @@
 
 use super::host::processes;
 use crate::config::{Config, KernelLease};
-use crate::doctor::fence::Facts;
+use crate::doctor::fence::FenceFacts;
 use crate::vip::fence::leftovers;
 
-pub(in crate::doctor) async fn look(config: &Config) -> Facts {
+pub(in crate::doctor) async fn gather(config: &Config) -> FenceFacts {
     let renews = config.manage_vip
         && config.kernel_lease == KernelLease::Auto
         && !config.address_options.is_witness;
-    Facts {
+    FenceFacts {
         // Ignore errors: a lack of permission to read nftables is reported by the `takeover` check.
         leftovers: leftovers::find().await.unwrap_or_default(),
         disturbs_ntpd: renews

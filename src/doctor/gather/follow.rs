@@ -8,14 +8,14 @@ use vip_netlink::Tables;
 use super::address;
 use crate::config::Config;
 use crate::doctor::address::Leadership;
-use crate::doctor::follow::{AddressFacts, Facts};
+use crate::doctor::follow::{FollowerVipFacts, FollowerFacts};
 use crate::doctor::host;
 use crate::follow::Source;
 use crate::operate::ask_daemon;
 use crate::runtime::RuntimeDirectory;
 use crate::vip::takeover;
 
-pub(in crate::doctor) async fn look(config: &Config, host: host::Facts, source: &Source) -> Facts {
+pub(in crate::doctor) async fn gather(config: &Config, host: host::HostFacts, source: &Source) -> FollowerFacts {
     let network = address::open(config);
     let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
     let cluster = source.cluster().await;
@@ -38,20 +38,20 @@ pub(in crate::doctor) async fn look(config: &Config, host: host::Facts, source: 
             let named = cluster.named_addresses();
             let find = |tables: &Tables| takeover::find(tables, vip, &named);
             let found = match &network {
-                Ok(network) => network.netlink.look(find).await.ok(),
+                Ok(network) => network.netlink.read_fresh(find).await.ok(),
                 Err(_) => None,
             };
             addresses.push(match found {
-                Some(Ok(Some(_))) => AddressFacts::TakenOver(vip.clone()),
-                Some(Err(why)) => AddressFacts::Guarded(why),
+                Some(Ok(Some(_))) => FollowerVipFacts::TakenOver(vip.clone()),
+                Some(Err(why)) => FollowerVipFacts::Guarded(why),
                 Some(Ok(None)) | None => {
-                    let facts = address::look(&network, group, vip, process, &leadership);
-                    AddressFacts::Usual(facts.await.map(Box::new))
+                    let facts = address::gather(&network, group, vip, process, &leadership);
+                    FollowerVipFacts::Usual(facts.await.map(Box::new))
                 }
             });
         }
     }
-    Facts {
+    FollowerFacts {
         store: config.store,
         follow: source.settings().clone(),
         seen,

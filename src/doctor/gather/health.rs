@@ -8,7 +8,7 @@ use nix::unistd::Uid;
 use tokio::runtime::Builder;
 
 use crate::config::{Config, Probe, ProbeTarget};
-use crate::doctor::health::Facts;
+use crate::doctor::health::HealthFacts;
 use crate::doctor::host;
 use crate::health::{ProbeResult, is_of_check, script, try_once};
 use crate::process::privileges::{self, FileRights};
@@ -55,13 +55,13 @@ pub(in crate::doctor) fn units(config: &Config) -> Vec<(&str, Unit)> {
 
 /// Collects the health facts from the daemon's `reports` and, if `is_harmless` is set, from one run
 /// of the health check.
-pub(in crate::doctor) fn look(
+pub(in crate::doctor) fn gather(
     config: &Config,
-    host: &host::Facts,
+    host: &host::HostFacts,
     reports: &[&GroupReport],
     user: Option<(u32, u32)>,
     is_harmless: bool,
-) -> io::Result<Facts> {
+) -> io::Result<HealthFacts> {
     let runs = host.daemon().is_some();
     // Skip groups in which this host is drained, because their reports show "drained" instead of
     // the health state.
@@ -69,13 +69,13 @@ pub(in crate::doctor) fn look(
     let probe = config.probe.as_ref().filter(|_| is_harmless);
     let tried =
         probe.map(|probe| on_own_thread(|| try_as_daemon(config, probe, host.daemon(), user)));
-    Ok(Facts {
+    Ok(HealthFacts {
         probe: tried.transpose()?,
         is_daemons_user: host.is_daemons_user,
         runs,
         // A missing report proves that the daemon is unresponsive only for root, since other users
         // may lack permission to query it.
-        is_silent: runs && reports.is_empty() && Uid::effective().is_root(),
+        is_unresponsive: runs && reports.is_empty() && Uid::effective().is_root(),
         is_about_check: report.is_some_and(|report| is_of_check(&report.health)),
         daemon: report.and_then(|report| Some((report.healthy?, report.health.clone()))),
     })

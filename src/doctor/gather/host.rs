@@ -17,7 +17,7 @@ use vip_netlink::{Error, Fence, KernelFeature};
 use super::sockets::{self, Socket};
 use crate::config::{Config, Group, KernelLease};
 use crate::doctor::DaemonProcess;
-use crate::doctor::host::{Facts, Process, Takeover};
+use crate::doctor::host::{HostFacts, Process, Takeover};
 use crate::process::privileges::{self, FileRights};
 use crate::runtime::RuntimeDirectory;
 use crate::status::takeover;
@@ -28,7 +28,7 @@ use crate::vip::kernel::marks_addresses;
 const RIVALS: [&str; 5] = ["vip-manager", "keepalived", "ucarp", "pacemakerd", "vrrpd"];
 
 /// Collects the facts about this host.
-pub(in crate::doctor) fn look(config: &Config) -> Facts {
+pub(in crate::doctor) fn gather(config: &Config) -> HostFacts {
     let variable = RuntimeDirectory::variable();
     let directory = RuntimeDirectory::of(variable.as_deref());
     let directories = RuntimeDirectory::all(variable.as_deref());
@@ -66,7 +66,7 @@ pub(in crate::doctor) fn look(config: &Config) -> Facts {
     let writable = writable(directory.path());
     let user = Uid::effective();
     let is_own = |pid: &u32| FileRights::of(*pid).is_ok_and(|rights| rights.user == user.as_raw());
-    Facts {
+    HostFacts {
         store_name: config.wording().title,
         manage_vip: config.manage_vip,
         is_daemons_user: user.is_root()
@@ -74,7 +74,7 @@ pub(in crate::doctor) fn look(config: &Config) -> Facts {
             || running.iter().any(is_own),
         missing_capabilities: privileges::missing(config.manage_vip)
             .map_err(|error| Chain(&error).to_string()),
-        unmarked: unlimited && !marks_addresses(),
+        lacks_protocol_ids: unlimited && !marks_addresses(),
         runtime_directory: (directory.path().display().to_string(), writable),
         runtime_full: Disk::of(directory.path()).is_some_and(|disk| disk.free_bytes == 0),
         daemons,
@@ -156,7 +156,7 @@ fn takeover(config: &Config) -> Option<Takeover> {
         return Some(Takeover::Setting(setting));
     }
     Some(match Fence::check() {
-        Ok(()) => Takeover::Quick,
+        Ok(()) => Takeover::Fast,
         Err(Error::Unsupported { missing, .. }) => Takeover::KernelLacks {
             missing: missing.to_string(),
             is_module: missing == KernelFeature::NfTables,
@@ -287,7 +287,7 @@ fn writable(directory: &Path) -> Result<(), String> {
 
 /// Returns the configured HTTP `listen` address if the running daemon has no socket there. A daemon
 /// that cannot bind it only logs the error and continues without HTTP.
-pub(in crate::doctor) fn unserved_listen(config: &Config, facts: &Facts) -> Option<SocketAddr> {
+pub(in crate::doctor) fn unserved_listen(config: &Config, facts: &HostFacts) -> Option<SocketAddr> {
     let listen = config.listen?;
     (!sockets::is_owner(facts.daemon()?, &sockets::at("tcp", listen)?)?).then_some(listen)
 }
@@ -385,7 +385,7 @@ mod tests {
         assert!(!directory.path().join("a").exists());
         let file = directory.path().join("file");
         fs::write(&file, "").unwrap();
-        let said = writable(&file.join("below")).unwrap_err();
-        assert!(said.ends_with("file is not a directory"), "{said}");
+        let message = writable(&file.join("below")).unwrap_err();
+        assert!(message.ends_with("file is not a directory"), "{message}");
     }
 }

@@ -21,20 +21,20 @@ pub(in crate::doctor) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the non-loopback socket addresses at which the store accepts writes without credentials.
 /// Unreachable endpoints are reported separately.
-pub(in crate::doctor) async fn look(config: &Config) -> Vec<String> {
+pub(in crate::doctor) async fn gather(config: &Config) -> Vec<String> {
     if matches!(&config.follow, Some(follow) if follow.terms.source == Source::Patroni) {
         return Vec::new();
     }
-    let ways = join_all(config.access.endpoints.iter().map(ways_from_the_network)).await;
-    let try_way = async |(address, url)| takes_writes(config, url).await.then_some(address);
-    let open = join_all(ways.into_iter().flatten().flatten().map(try_way)).await;
+    let addresses = join_all(config.access.endpoints.iter().map(external_addresses)).await;
+    let try_address = async |(address, url)| accepts_anonymous_writes(config, url).await.then_some(address);
+    let open = join_all(addresses.into_iter().flatten().flatten().map(try_address)).await;
     let open = BTreeSet::from_iter(open.iter().flatten().map(SocketAddr::to_string));
     Vec::from_iter(open)
 }
 
 /// Returns the socket addresses at which other machines can reach the server behind `endpoint`,
 /// each with a URL for testing it from this host.
-async fn ways_from_the_network(endpoint: &Endpoint) -> Option<Vec<(SocketAddr, Url)>> {
+async fn external_addresses(endpoint: &Endpoint) -> Option<Vec<(SocketAddr, Url)>> {
     let Endpoint::Http(url) = endpoint else {
         return None;
     };
@@ -48,7 +48,7 @@ async fn ways_from_the_network(endpoint: &Endpoint) -> Option<Vec<(SocketAddr, U
     let tables = ["tcp", "tcp6"].map(|table| sockets::with_port(table, address.port()));
     let sockets = tables.into_iter().flatten().flatten();
     let listeners = sockets.filter_map(|socket| socket.is_listening.then_some(socket.address));
-    let ways = listeners.filter(is_outer).filter_map(|listener| {
+    let addresses = listeners.filter(is_outer).filter_map(|listener| {
         let mut url = url.clone();
         // Connect to this listener's own IP address: it may require a client certificate even if
         // the loopback listener does not.
@@ -57,25 +57,25 @@ async fn ways_from_the_network(endpoint: &Endpoint) -> Option<Vec<(SocketAddr, U
         }
         Some((listener, url))
     });
-    Some(ways.collect())
+    Some(addresses.collect())
 }
 
-async fn takes_writes(config: &Config, url: Url) -> bool {
-    let mut stranger = config.clone();
-    stranger.access = Access {
+async fn accepts_anonymous_writes(config: &Config, url: Url) -> bool {
+    let mut anonymous = config.clone();
+    anonymous.access = Access {
         namespace: config.access.namespace.clone(),
         partition: config.access.partition.clone(),
         ..Access::plain(vec![Endpoint::Http(url)])
     };
     // Skipping TLS verification is safe because no credentials are sent. The server's certificate
     // may not list all of its IP addresses.
-    stranger.access.tls.verify = false;
+    anonymous.access.tls.verify = false;
     let group = config.groups.first();
     let key = format!(
         "{}/doctor",
         group.map_or("vip-elector", |group| group.name())
     );
-    match store::client(&stranger) {
+    match store::client(&anonymous) {
         Ok(Any::Consul(client)) => client.may_write_keys(&[key], TIMEOUT).await == Verdict::Allowed,
         Ok(Any::Etcd(client)) => client.try_to_write(&key, TIMEOUT).await.is_ok(),
         Err(_) => false,

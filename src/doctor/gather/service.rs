@@ -11,7 +11,7 @@ use nix::unistd::{Group, Uid, User, getgrouplist};
 use crate::cli::FOLLOWER_FILES;
 use crate::config::Config;
 use crate::doctor::host;
-use crate::doctor::service::{Facts, Obstacle, Tie};
+use crate::doctor::service::{ServiceFacts, Obstacle, StoreDependency};
 use crate::process::privileges::FileRights;
 use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 
@@ -20,7 +20,7 @@ use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 const DYNAMIC_ID: u32 = 65_519;
 
 /// Collects the facts about the systemd unit. Call this while no other thread is working.
-pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
+pub(in crate::doctor) fn gather(config: &Config, host: &host::HostFacts) -> ServiceFacts {
     let daemon = host.daemon();
     let unit = find_unit(config, daemon);
     let known = unit.as_ref().ok().and_then(Option::as_ref);
@@ -56,11 +56,11 @@ pub(in crate::doctor) fn look(config: &Config, host: &host::Facts) -> Facts {
         .filter(|_| !config.manage_vip)
         .and_then(|_| Unit::named("vip-manager.service"));
     let units = known.into_iter().chain(&companion);
-    Facts {
+    ServiceFacts {
         never_restarts: known.is_some_and(|unit| unit.get("Restart") == "no"),
         ties: units.flat_map(Unit::ties).collect(),
         unit: unit.map(|unit| unit.map(|found| (found.get("Id").to_owned(), found.is_enabled()))),
-        closed_files,
+        unreadable_files: closed_files,
     }
 }
 
@@ -107,12 +107,12 @@ fn find_unit(config: &Config, daemon: Option<u32>) -> Result<Option<Unit>, Strin
 impl Unit {
     /// Returns the dependencies, such as `Requires=`, that make systemd stop this unit when the
     /// Consul or etcd unit stops.
-    fn ties(&self) -> Vec<Tie> {
+    fn ties(&self) -> Vec<StoreDependency> {
         let ties = ["Requires", "BindsTo", "PartOf"]
             .into_iter()
             .flat_map(|option| {
                 let stores = self.get(option).split(' ').filter(|name| is_store(name));
-                stores.map(move |store| Tie {
+                stores.map(move |store| StoreDependency {
                     unit: self.get("Id").to_owned(),
                     option,
                     store: store.to_owned(),
@@ -129,7 +129,7 @@ impl Unit {
 
     fn hides(&self, file: &Path) -> bool {
         let file = fs::canonicalize(file).unwrap_or_else(|_| PathBuf::from(file));
-        let is_in = |folders: &[&str]| folders.iter().any(|folder| file.starts_with(folder));
+        let is_in = |directories: &[&str]| directories.iter().any(|directory| file.starts_with(directory));
         self.get("ProtectHome") == "yes" && is_in(&["/home", "/root", "/run/user"])
             || self.get("PrivateTmp") == "yes" && is_in(&["/tmp", "/var/tmp"])
     }

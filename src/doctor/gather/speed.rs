@@ -15,37 +15,37 @@ use crate::daemon::store::AdminClient;
 /// daemons do, so that they queue up on a slow disk.
 const STARTS_MS: [u64; 3] = [0, 10, 20];
 
-/// Measures how long the store takes to confirm a lock, with `patience` as the timeout. Returns
+/// Measures how long the store takes to confirm a lock, with `timeout` as the timeout. Returns
 /// `None` if the request fails before the timeout.
 ///
 /// The faster of two rounds is used, so that a single pause of this host does not distort the
 /// result.
-pub(super) async fn look(store: &AdminClient, key: &str, patience: Duration) -> Option<Duration> {
+pub(super) async fn gather(store: &AdminClient, key: &str, timeout: Duration) -> Option<Duration> {
     let round = || async {
-        let proofs = STARTS_MS.map(|start| async move {
+        let confirmations = STARTS_MS.map(|start| async move {
             sleep(Duration::from_millis(start)).await;
-            time_proof(store, key, patience).await
+            time_confirmation(store, key, timeout).await
         });
-        try_join_all(proofs).await.ok()?.into_iter().max()
+        try_join_all(confirmations).await.ok()?.into_iter().max()
     };
     Some(round().await?.min(round().await?))
 }
 
-async fn time_proof(
+async fn time_confirmation(
     store: &AdminClient,
     key: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Duration, Failure> {
     let asked_at = Instant::now();
-    let proof = match store {
+    let confirmation = match store {
         Any::Consul(client) => client
-            .read_lock(key, Freshness::Confirmed, patience)
+            .read_lock(key, Freshness::Confirmed, timeout)
             .await
             .map(drop),
-        Any::Etcd(client) => client.try_to_prove(key, patience).await,
+        Any::Etcd(client) => client.try_to_prove(key, timeout).await,
     };
-    match (proof, asked_at.elapsed()) {
-        (Err(failure), took) if took < patience => Err(failure),
+    match (confirmation, asked_at.elapsed()) {
+        (Err(failure), took) if took < timeout => Err(failure),
         (_, took) => Ok(took),
     }
 }

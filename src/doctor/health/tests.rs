@@ -3,7 +3,7 @@ use std::time::Duration;
 use super::*;
 use crate::doctor::tests::{self, Bad, assert_alone};
 
-fn facts(what: ProbeTarget, answer: Result<(), &str>, daemon: Option<bool>) -> Facts {
+fn facts(what: ProbeTarget, answer: Result<(), &str>, daemon: Option<bool>) -> HealthFacts {
     let probe = Probe {
         what,
         interval: Duration::from_secs(1),
@@ -12,14 +12,14 @@ fn facts(what: ProbeTarget, answer: Result<(), &str>, daemon: Option<bool>) -> F
         rise: 2,
         only_prefers: false,
     };
-    Facts {
+    HealthFacts {
         probe: Some((
             probe,
             ProbeResult::Answered(answer.map_err(Explanation::from)),
         )),
         is_daemons_user: true,
         runs: daemon.is_some(),
-        is_silent: false,
+        is_unresponsive: false,
         is_about_check: false,
         daemon: daemon.map(|healthy| (healthy, "what it says".to_owned())),
     }
@@ -33,8 +33,8 @@ fn command() -> ProbeTarget {
     ProbeTarget::Command("pg_isready".to_owned())
 }
 
-fn bad(facts: &Facts) -> Vec<Bad> {
-    tests::bad(|findings| judge(facts, findings))
+fn bad(facts: &HealthFacts) -> Vec<Bad> {
+    tests::bad(|findings| evaluate(facts, findings))
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn failed_health_check_is_problem_unless_daemon_reports_healthy() {
 
 #[test]
 fn health_command_failing_as_other_user_is_reported_as_unknown() {
-    let by_nobody = |what| Facts {
+    let by_nobody = |what| HealthFacts {
         is_daemons_user: false,
         ..facts(what, Err("failed"), None)
     };
@@ -80,7 +80,7 @@ fn health_command_failing_as_other_user_is_reported_as_unknown() {
 
 #[test]
 fn daemon_health_is_unknown_when_daemon_provides_no_report() {
-    let unheard = Facts {
+    let unheard = HealthFacts {
         runs: true,
         ..facts(url(), Err("failed"), None)
     };
@@ -94,9 +94,9 @@ fn daemon_health_is_unknown_when_daemon_provides_no_report() {
 
 #[test]
 fn unresponsive_daemon_is_reported_as_problem() {
-    let frozen = Facts {
+    let frozen = HealthFacts {
         runs: true,
-        is_silent: true,
+        is_unresponsive: true,
         ..facts(url(), Ok(()), None)
     };
     assert_alone(&bad(&frozen), Level::Problem, "daemon", "does not respond");
@@ -104,7 +104,7 @@ fn unresponsive_daemon_is_reported_as_problem() {
 
 #[test]
 fn unhealthy_daemon_is_reported_even_if_doctor_ran_no_health_check() {
-    let ill = Facts {
+    let ill = HealthFacts {
         probe: None,
         ..facts(url(), Ok(()), Some(false))
     };
@@ -123,7 +123,7 @@ fn remedy_omits_systemctl_start_if_unit_is_starting() {
 fn health_check_on_wrapper_unit_gets_advice_to_use_real_service() {
     let judged = |shown: &str| {
         let mut findings = Findings::default();
-        judge_unit("postgresql.service", &Unit(shown.to_owned()), &mut findings);
+        evaluate_unit("postgresql.service", &Unit(shown.to_owned()), &mut findings);
         let found = findings.done().pop()?;
         Some((found.level, found.remedy?))
     };

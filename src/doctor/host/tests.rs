@@ -2,13 +2,13 @@ use super::*;
 use crate::doctor::report::Level;
 use crate::doctor::tests::{self, Bad, assert_alone};
 
-fn good() -> Facts {
-    Facts {
+fn good() -> HostFacts {
+    HostFacts {
         store_name: "consul",
         manage_vip: true,
         is_daemons_user: true,
         missing_capabilities: Ok(Vec::new()),
-        unmarked: false,
+        lacks_protocol_ids: false,
         runtime_directory: ("/run/vip-elector".to_owned(), Ok(())),
         runtime_full: false,
         daemons: running(Ok(Some(7))),
@@ -18,7 +18,7 @@ fn good() -> Facts {
         heartbeats: Some(("0.0.0.0:8547".parse().unwrap(), Some(true))),
         daemon_has_port: Some(true),
         other_daemon_on_port: None,
-        takeover: Some(Takeover::Quick),
+        takeover: Some(Takeover::Fast),
         clock_source: Some("tsc".to_owned()),
         suspended: Duration::ZERO,
     }
@@ -36,25 +36,25 @@ fn rival(name: &str) -> Vec<Process> {
     }]
 }
 
-fn bad(facts: &Facts) -> Vec<Bad> {
-    tests::bad(|findings| judge(facts, findings))
+fn bad(facts: &HostFacts) -> Vec<Bad> {
+    tests::bad(|findings| evaluate(facts, findings))
 }
 
 #[test]
 fn correct_host_setups_produce_no_warnings() {
-    let before = Facts {
+    let before = HostFacts {
         daemons: running(Ok(None)),
         heartbeats: Some(("0.0.0.0:8547".parse().unwrap(), Some(false))),
         ..good()
     };
-    let companion = Facts {
+    let companion = HostFacts {
         manage_vip: false,
         missing_capabilities: Ok(vec!["CAP_NET_ADMIN".to_owned()]),
         rivals: rival("vip-manager"),
         heartbeats: None,
         ..good()
     };
-    let chosen = Facts {
+    let chosen = HostFacts {
         takeover: Some(Takeover::Setting("--lock-delay is set")),
         ..good()
     };
@@ -69,7 +69,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
     let listen = "0.0.0.0:8547".parse().unwrap();
     let rows = [
         (
-            Facts {
+            HostFacts {
                 missing_capabilities: Ok(vec!["CAP_NET_RAW".to_owned()]),
                 daemons: running(Ok(None)),
                 heartbeats: None,
@@ -80,8 +80,8 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "lacks CAP_NET_RAW",
         ),
         (
-            Facts {
-                unmarked: true,
+            HostFacts {
+                lacks_protocol_ids: true,
                 ..good()
             },
             problem,
@@ -89,7 +89,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "Linux 5.18",
         ),
         (
-            Facts {
+            HostFacts {
                 rivals: rival("vip-manager"),
                 ..good()
             },
@@ -98,7 +98,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "(process 9), but vip-elector also manages the VIP",
         ),
         (
-            Facts {
+            HostFacts {
                 rivals: rival("keepalived"),
                 ..good()
             },
@@ -107,7 +107,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "keepalived is running on this host (process 9)",
         ),
         (
-            Facts {
+            HostFacts {
                 manage_vip: false,
                 ..good()
             },
@@ -116,7 +116,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "nothing manages the VIP",
         ),
         (
-            Facts {
+            HostFacts {
                 second_daemons: rival("vip-elector"),
                 ..good()
             },
@@ -125,7 +125,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "process 9 is a second vip-elector with the same config file",
         ),
         (
-            Facts {
+            HostFacts {
                 runtime_directory: ("/run/x".to_owned(), Err("it is root's".to_owned())),
                 ..good()
             },
@@ -134,7 +134,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "/run/x: it is root's",
         ),
         (
-            Facts {
+            HostFacts {
                 runtime_full: true,
                 ..good()
             },
@@ -143,7 +143,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "the file system of /run/vip-elector is full",
         ),
         (
-            Facts {
+            HostFacts {
                 daemons: running(Ok(None)),
                 ..good()
             },
@@ -152,7 +152,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "another program uses UDP 0.0.0.0:8547",
         ),
         (
-            Facts {
+            HostFacts {
                 daemon_has_port: Some(false),
                 ..good()
             },
@@ -161,7 +161,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "another program uses UDP 0.0.0.0:8547, so the daemon gets no",
         ),
         (
-            Facts {
+            HostFacts {
                 heartbeats: Some((listen, Some(false))),
                 ..good()
             },
@@ -170,7 +170,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "is not listening",
         ),
         (
-            Facts {
+            HostFacts {
                 takeover: Some(Takeover::KernelLacks {
                     missing: "sets of nf_tables (Linux 4.18)".to_owned(),
                     is_module: false,
@@ -182,7 +182,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "the kernel lacks sets of nf_tables (Linux 4.18); a failover is slower",
         ),
         (
-            Facts {
+            HostFacts {
                 takeover: Some(Takeover::Forbidden),
                 ..good()
             },
@@ -191,7 +191,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "does not let this process change nftables",
         ),
         (
-            Facts {
+            HostFacts {
                 takeover: Some(Takeover::Refused("no memory".to_owned())),
                 ..good()
             },
@@ -200,7 +200,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "cannot create the nftables fence (no memory)",
         ),
         (
-            Facts {
+            HostFacts {
                 clock_source: Some("hpet".to_owned()),
                 ..good()
             },
@@ -209,7 +209,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "is hpet",
         ),
         (
-            Facts {
+            HostFacts {
                 clock_source: None,
                 ..good()
             },
@@ -218,7 +218,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "cannot determine",
         ),
         (
-            Facts {
+            HostFacts {
                 suspended: Duration::from_secs(60),
                 ..good()
             },
@@ -241,59 +241,59 @@ fn facts_hidden_from_current_user_are_reported_as_unknown() {
         processes[0].is_here = false;
         processes
     };
-    let stranger = || Facts {
+    let other_user = || HostFacts {
         is_daemons_user: false,
         ..good()
     };
     let rows = [
         (
-            Facts {
+            HostFacts {
                 daemons: running(Ok(None)),
                 heartbeats: None,
                 missing_capabilities: Ok(vec!["CAP_NET_RAW".to_owned()]),
-                ..stranger()
+                ..other_user()
             },
             vec!["privileges"],
         ),
         (
-            Facts {
+            HostFacts {
                 missing_capabilities: Ok(vec!["CAP_NET_ADMIN".to_owned()]),
                 takeover: Some(Takeover::Forbidden),
-                ..stranger()
+                ..other_user()
             },
             vec!["takeover"],
         ),
         (
-            Facts {
+            HostFacts {
                 runtime_directory: ("/run/x".to_owned(), Err("it is root's".to_owned())),
-                ..stranger()
+                ..other_user()
             },
             vec!["runtime"],
         ),
         (
-            Facts {
+            HostFacts {
                 daemons: hidden(),
                 second_daemons: rival("vip-elector"),
-                ..stranger()
+                ..other_user()
             },
             vec!["daemon", "heartbeats"],
         ),
         (
-            Facts {
+            HostFacts {
                 second_daemons: elsewhere("vip-elector"),
                 ..good()
             },
             vec!["daemon"],
         ),
         (
-            Facts {
+            HostFacts {
                 rivals: elsewhere("vip-manager"),
                 ..good()
             },
             vec!["rivals"],
         ),
         (
-            Facts {
+            HostFacts {
                 sees_processes: false,
                 manage_vip: false,
                 ..good()
@@ -301,14 +301,14 @@ fn facts_hidden_from_current_user_are_reported_as_unknown() {
             vec!["rivals"],
         ),
         (
-            Facts {
+            HostFacts {
                 daemon_has_port: None,
                 ..good()
             },
             vec!["heartbeats"],
         ),
         (
-            Facts {
+            HostFacts {
                 heartbeats: Some(("0.0.0.0:8547".parse().unwrap(), None)),
                 ..good()
             },
@@ -322,9 +322,9 @@ fn facts_hidden_from_current_user_are_reported_as_unknown() {
         let about: Vec<_> = found.iter().map(|(_, about, _)| *about).collect();
         assert_eq!(about, expected, "{facts:?}");
     }
-    let runs = Facts {
+    let runs = HostFacts {
         missing_capabilities: Ok(vec!["CAP_NET_RAW".to_owned()]),
-        ..stranger()
+        ..other_user()
     };
     assert_eq!(bad(&runs), [], "the daemon would not run without");
 }
@@ -332,7 +332,7 @@ fn facts_hidden_from_current_user_are_reported_as_unknown() {
 #[test]
 fn modprobe_is_advised_only_for_missing_kernel_module() {
     for helps in [true, false] {
-        let facts = Facts {
+        let facts = HostFacts {
             takeover: Some(Takeover::KernelLacks {
                 missing: "nf_tables".to_owned(),
                 is_module: helps,
@@ -340,7 +340,7 @@ fn modprobe_is_advised_only_for_missing_kernel_module() {
             ..good()
         };
         let mut findings = Findings::default();
-        judge_takeover(&facts, "it takes longer", &mut findings);
+        evaluate_takeover(&facts, "it takes longer", &mut findings);
         let remedy = findings.done().remove(0).remedy.unwrap();
         assert_eq!(remedy.contains("modprobe"), helps);
     }

@@ -44,7 +44,7 @@ impl Source {
     /// Reads the cluster's state once, for a CLI command.
     pub(crate) async fn cluster(&self) -> Cluster {
         let (cluster, _) = watch::channel(Arc::new(self.first_cluster()));
-        self.look(&cluster, self.timeout()).await;
+        self.read_cluster(&cluster, self.timeout()).await;
         Cluster::clone(&cluster.borrow())
     }
 
@@ -55,7 +55,7 @@ impl Source {
         refresh: &Notify,
     ) {
         loop {
-            let pause = self.look(cluster, CLUSTER_TIMEOUT).await;
+            let pause = self.read_cluster(cluster, CLUSTER_TIMEOUT).await;
             sleep(LEAST_PAUSE).await;
             if !self.follow.is_for_replicas && cluster.borrow().has_us() {
                 let _ = timeout(pause, refresh.notified()).await;
@@ -67,7 +67,7 @@ impl Source {
 
     /// Reads the cluster's state, and returns the delay until the next read. Partial results are
     /// published early, because `/cluster` may be slow.
-    async fn look(&self, published: &watch::Sender<Arc<Cluster>>, patience: Duration) -> Duration {
+    async fn read_cluster(&self, published: &watch::Sender<Arc<Cluster>>, request_timeout: Duration) -> Duration {
         let mut cluster = Cluster::clone(&published.borrow());
         let is_listed = match (&self.store, self.prefix()) {
             (Some(store), Some(prefix)) => self.list_in_store(store, prefix, &mut cluster).await,
@@ -76,7 +76,7 @@ impl Source {
         cluster.is_settled |= self.store.is_some() && self.prefix().is_none();
         cluster.own_api = self.own_api(&cluster);
         if let Some(api) = &cluster.own_api {
-            let own = self.ask(Some(api), "/leader").await;
+            let own = self.query(Some(api), "/leader").await;
             // Also take the pause state from the API: Patroni's `config` key may be missing or
             // outdated.
             cluster.settings.pause |= own.as_ref().is_ok_and(|status| status.answer.is_paused);
@@ -91,7 +91,7 @@ impl Source {
             Some(Err(why)) => Err(why),
             Some(Ok(_)) | None => self
                 .api
-                .cluster(&api, patience)
+                .cluster(&api, request_timeout)
                 .await
                 .map_err(|failure| Explanation::from(&failure)),
         };

@@ -2,9 +2,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use vip_core::election::call::FailureKind;
-use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::lease::{Lease, LeaseParams};
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{Ending, Holder, Occupant, StoreProblem};
+use vip_core::election::status::{StepDownReason, Holder, Occupant, StoreProblem};
 use vip_core::election::target::Blocker;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::announce::Announcing;
@@ -25,7 +25,7 @@ fn status(phase: Phase) -> Status {
 
 fn leading() -> Status {
     let (three, ten) = (Duration::from_secs(3), Duration::from_secs(10));
-    let lease = Lease::new(LeaseTerms::managed(three, ten), Timestamp::from_boot(ten));
+    let lease = Lease::new(LeaseParams::managed(three, ten), Timestamp::from_boot(ten));
     status(Phase::Leading(lease))
 }
 
@@ -42,13 +42,13 @@ fn standby(leader: Option<&str>) -> Status {
 
 fn trouble(doing: StoreOperation) -> Status {
     let trouble = StoreProblem {
-        doing,
+        operation: doing,
         kind: FailureKind::Unavailable,
         message: "no answer".to_owned(),
         causes: Vec::new(),
     };
     Status {
-        trouble: Some(trouble),
+        problem: Some(trouble),
         ..standby(None)
     }
 }
@@ -111,7 +111,7 @@ fn status_maps_to_expected_hook_state() {
         ..standby(Some("web2"))
     };
     let lost = Status {
-        ending: Some(Ending::Stopping),
+        step_down_reason: Some(StepDownReason::Stopping),
         ..status(Phase::Resigning)
     };
     let no_lock = Status {
@@ -242,7 +242,7 @@ fn snapshot() -> Snapshot {
         group: "key".to_owned(),
         value: OWN.to_owned(),
         priority: 0,
-        terms: LeaseTerms::companion(Duration::from_secs(1), Duration::from_secs(10)),
+        terms: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),
         vips: Vec::new(),
         address_counters: std::sync::Arc::default(),
         hooks: std::sync::Arc::default(),

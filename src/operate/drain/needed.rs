@@ -7,7 +7,7 @@ use vip_store::admin::Admin;
 use vip_store::text::shell_word;
 
 use crate::operate::consent::Consent;
-use crate::operate::group::inspect::PATIENCE;
+use crate::operate::group::inspect::REQUEST_TIMEOUT;
 use crate::operate::group::view::GroupView;
 use crate::operate::{Error, Operator, refuse, wait};
 use crate::status::verdict::{Kind, State, shutdown};
@@ -16,9 +16,9 @@ use crate::wording;
 impl<S: Admin> Operator<'_, S> {
     /// Returns a warning if the store would lose its quorum without `host`, since hosts are often
     /// drained in order to be shut down.
-    pub(super) async fn before_shutdown(&self, host: &str) -> Option<String> {
+    pub(super) async fn quorum_warning(&self, host: &str) -> Option<String> {
         // With `--unless-last`, the quorum was already checked before the drain.
-        if self.place.consent == Consent::Refused {
+        if self.context.consent == Consent::Refused {
             return None;
         }
         let views = self.views(self.groups.get(..1)?).await.ok()?;
@@ -31,8 +31,8 @@ impl<S: Admin> Operator<'_, S> {
         host: &str,
         views: &'a [GroupView],
     ) -> Result<Vec<&'a str>, Error> {
-        let mut hosts = BTreeSet::from_iter(self.stand_ins(host, views));
-        if self.place.consent == Consent::Refused {
+        let mut hosts = BTreeSet::from_iter(self.expected_successors(host, views));
+        if self.context.consent == Consent::Refused {
             let state = match views.iter().all(|view| refuse::is_drained(view, host)) {
                 true => format!(
                     "is already drained; to undo: vip-elector resume {}",
@@ -78,7 +78,7 @@ impl<S: Admin> Operator<'_, S> {
             return Ok(Ok(Vec::new()));
         };
         let entries =
-            wait::read(async || self.store().read_entries(&view.group, PATIENCE).await).await?;
+            wait::read(async || self.store().read_entries(&view.group, REQUEST_TIMEOUT).await).await?;
         let all = views.iter().flat_map(|view| &view.hosts);
         let mut others = BTreeSet::from_iter(all.map(|other| other.host.as_str()));
         others.remove(host);

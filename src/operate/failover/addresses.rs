@@ -12,7 +12,7 @@ use vip_base::error_chain::Chain;
 use vip_netlink::{Error, Link, Netlink, Tables, is_covered};
 
 use super::plan::{Refusal, VirtualIp};
-use crate::vip::ask::{Asker, Manner, datagram, source};
+use crate::vip::probing::{Prober, ProbeMode, datagram, source};
 
 /// Probes all `vips` concurrently. Returns a refusal for each one that is in use or cannot be
 /// probed.
@@ -21,13 +21,13 @@ pub(super) async fn refusals(vips: &[&VirtualIp]) -> BTreeMap<IpAddr, Refusal> {
     let netlink = &Netlink::open().map(Arc::new).map_err(failed);
     let asker = &netlink
         .clone()
-        .and_then(|netlink| Asker::open(netlink).map_err(failed));
+        .and_then(|netlink| Prober::open(netlink).map_err(failed));
     let is_vip = |other: &IpAddr| vips.iter().any(|vip| vip.address == *other);
     // Returns a description of the machine that has the VIP, `None` if none has it, or an error if
     // the probe is impossible.
     let place = async |vip: &VirtualIp| -> Result<Option<String>, String> {
         let here = |tables: &Tables| (tables.count(vip.address) > 0, link(tables, vip));
-        let (is_here, link) = netlink.as_ref()?.look(here).await.map_err(failed)?;
+        let (is_here, link) = netlink.as_ref()?.read_fresh(here).await.map_err(failed)?;
         if is_here {
             return Ok(Some("on this host".to_owned()));
         }
@@ -41,18 +41,18 @@ pub(super) async fn refusals(vips: &[&VirtualIp]) -> BTreeMap<IpAddr, Refusal> {
             return Err("the interface is down or has no carrier".to_owned());
         }
         let source = |tables: &Tables| source::neutral(tables, link.index, vip.address);
-        let source = netlink.as_ref()?.look(source).await.map_err(failed)?;
+        let source = netlink.as_ref()?.read_fresh(source).await.map_err(failed)?;
         source.ok_or("the interface has no IPv6 address")?;
         let occupant = asker
             .as_ref()?
-            .occupant(&link, vip.address, is_vip, Manner::Strict);
+            .occupant(&link, vip.address, is_vip, ProbeMode::Strict);
         let occupant = occupant.await.map_err(failed)?;
         Ok(occupant.map(|mac| format!("on the machine with the MAC {mac}")))
     };
     let refusals = vips.iter().map(async |vip| {
         let refusal = match place(vip).await {
-            Ok(place) => Refusal::AddressAnswers(vip.address, place?),
-            Err(why) => Refusal::CannotAsk(vip.address, why),
+            Ok(place) => Refusal::VipInUse(vip.address, place?),
+            Err(why) => Refusal::CannotProbe(vip.address, why),
         };
         Some((vip.address, refusal))
     });

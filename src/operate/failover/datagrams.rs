@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use crate::peers::wire::group_id;
 use crate::peers::wire::inquiry::{Inquiry, LENGTH};
-use crate::vip::ask::datagram::{repeat, socket_for};
+use crate::vip::probing::datagram::{repeat, socket_for};
 
 /// Returns whether a daemon at `address` replies that it has been the leader of the group `key`.
 pub(super) async fn has_led(address: SocketAddr, key: &str) -> io::Result<bool> {
@@ -19,7 +19,7 @@ pub(super) async fn has_led(address: SocketAddr, key: &str) -> io::Result<bool> 
     // different one.
     let socket = socket_for(address.ip()).await?;
     repeat(async || {
-        socket.send_to(&inquiry.question(), address).await?;
+        socket.send_to(&inquiry.encode_request(), address).await?;
         let mut bytes = [0; LENGTH];
         loop {
             let (length, _) = socket.recv_from(&mut bytes).await?;

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use thiserror::Error;
 
-use super::plan::{Promise, Refusal};
+use super::plan::{OperatorClaim, Refusal};
 use crate::operate::render::reasons::{Reason, Reasons, without_numbers};
 
 /// A placeholder for any IP address, so that results that differ only in their VIP are grouped
@@ -18,7 +18,7 @@ pub(super) type Line<'a> = (&'a str, Outcome);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Error)]
 pub(super) enum Outcome {
     #[error("{0}")]
-    Waits(Promise),
+    Waits(OperatorClaim),
     #[error(
         "nothing was changed: to fail over now, power off the previous leader, then run `vip-elector failover --force`"
     )]
@@ -29,45 +29,45 @@ pub(super) enum Outcome {
     #[error("{0}")]
     NotWritten(String),
     #[error("failover forced; a standby takes over after the lock-delay")]
-    Ended,
+    Forced,
     #[error(
         "wait skipped; the leader now adds the VIP. If the leader's config file lacks the VIP, add it there and reload now"
     )]
     Recorded,
     #[error("{0} leads now")]
-    Led(String),
+    NewLeader(String),
     #[error("no leader yet; run `vip-elector status` to see why")]
-    NotLedYet,
+    NoLeaderYet,
 }
 
 impl Reason for Outcome {
     fn kind(&self) -> Self {
         let mut kind = self.clone();
         match &mut kind {
-            Self::Waits(Promise::Unused(quoted) | Promise::GivenUp(quoted))
+            Self::Waits(OperatorClaim::Unused(quoted) | OperatorClaim::Released(quoted))
             | Self::Refused(Refusal::StillHeld(quoted))
             | Self::NotWritten(quoted) => {
                 *quoted = without_numbers(quoted);
             }
-            Self::Refused(Refusal::ProcessAnswers(_, at)) => *at = SocketAddr::new(ANY, 0),
+            Self::Refused(Refusal::DaemonResponds(_, at)) => *at = SocketAddr::new(ANY, 0),
             Self::Refused(
-                Refusal::AddressAnswers(address, quoted) | Refusal::CannotAsk(address, quoted),
+                Refusal::VipInUse(address, quoted) | Refusal::CannotProbe(address, quoted),
             ) => (*address, *quoted) = (ANY, without_numbers(quoted)),
-            Self::Waits(Promise::LeaderIsOff { .. })
+            Self::Waits(OperatorClaim::LeaderIsOff { .. })
             | Self::Refused(
                 Refusal::Held(_)
                 | Refusal::NotALock
-                | Refusal::GoesOn(_)
-                | Refusal::NoAddress
+                | Refusal::SessionlessLeader(_)
+                | Refusal::VipUnknown
                 | Refusal::Changed
                 | Refusal::NotNamed
-                | Refusal::NewAddress(_),
+                | Refusal::NewVip(_),
             )
             | Self::NotForced
-            | Self::Ended
+            | Self::Forced
             | Self::Recorded
-            | Self::Led(_)
-            | Self::NotLedYet => {}
+            | Self::NewLeader(_)
+            | Self::NoLeaderYet => {}
         }
         kind
     }
@@ -94,7 +94,7 @@ mod tests {
     fn results_differing_only_in_vip_are_merged() {
         let answers = |last| {
             let place = "on this host".to_owned();
-            Outcome::Refused(Refusal::AddressAnswers([192, 0, 2, last].into(), place))
+            Outcome::Refused(Refusal::VipInUse([192, 0, 2, last].into(), place))
         };
         let shown = show(vec![("a", answers(1)), ("b", answers(2))]);
         assert!(shown.contains("192.0.2.1 is still in use"), "{shown}");
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn advice_for_new_vip_names_each_group() {
-        let lines = ["vip/a", "vip/b c"].map(crate::operate::failover::waits_for_new_address);
+        let lines = ["vip/a", "vip/b c"].map(crate::operate::failover::waits_for_new_vip);
         let shown = show(lines.into());
         for command in ["failover --force vip/a`", "failover --force 'vip/b c'`"] {
             assert!(shown.contains(command), "{shown}");
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn results_for_hosts_named_by_ip_are_not_merged() {
-        let led = |host: &str| Outcome::Led(host.to_owned());
+        let led = |host: &str| Outcome::NewLeader(host.to_owned());
         assert_eq!(
             show(vec![("a", led("10.0.0.1")), ("b", led("10.0.0.2"))]),
             "  10.0.0.1 leads now\n    a\n  10.0.0.2 leads now\n    b"

@@ -27,7 +27,7 @@ pub(super) struct Wait {
     /// The name of the unreachable leader, if the lock records it.
     pub(super) leader: Option<String>,
     /// The name and UDP address of each host on which the old leader's daemon may still be running.
-    pub(super) processes: Vec<(String, SocketAddr)>,
+    pub(super) daemons: Vec<(String, SocketAddr)>,
     pub(super) vips: Vec<VirtualIp>,
     /// Describes the machine that answers for the VIP, if that is what blocks the group's first
     /// election.
@@ -45,17 +45,17 @@ pub(super) struct VirtualIp {
 
 /// The claim that an operator confirms by running `failover --force`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Promise {
+pub(super) enum OperatorClaim {
     /// The machine that answers probes for the VIP does not really use it. Contains the local
     /// daemon's description of that machine.
     Unused(String),
     /// The previous owner has given up the listed VIPs permanently, and is not just rebooting.
-    GivenUp(String),
+    Released(String),
     /// The previous leader is powered off.
     LeaderIsOff {
         leader: Option<String>,
         /// Whether the previous leader's UDP address is known, so that its daemon can be probed.
-        can_ask: bool,
+        can_probe: bool,
     },
 }
 
@@ -71,22 +71,22 @@ pub(super) enum Refusal {
     #[error(
         "{0} is still the leader, although its session has ended; to move the VIP, stop vip-elector on {0}"
     )]
-    GoesOn(String),
+    SessionlessLeader(String),
     #[error(
         "vip-elector on the previous leader {0} still responds at {1}; stop it, or restore its connection to {store}",
         store = wording::store().title
     )]
-    ProcessAnswers(String, SocketAddr),
+    DaemonResponds(String, SocketAddr),
     #[error("{0} is still in use {1}; remove the VIP there, or power that machine off")]
-    AddressAnswers(IpAddr, String),
+    VipInUse(IpAddr, String),
     #[error("{0}; on that machine, stop vip-elector, remove the VIP, or power off")]
     StillHeld(String),
     #[error("cannot check whether {0} is in use ({1}); run this as root on a standby")]
-    CannotAsk(IpAddr, String),
+    CannotProbe(IpAddr, String),
     #[error(
         "cannot check whether the VIP is in use, because this host does not know the VIP; run this as root on a standby"
     )]
-    NoAddress,
+    VipUnknown,
     #[error(
         "the trigger key changed while this command ran; check `vip-elector status`, and try again if there is still no leader"
     )]
@@ -100,7 +100,7 @@ pub(super) enum Refusal {
         "this host is waiting before it adds a new VIP; to skip the wait, remove the VIP from its old server permanently, then run `vip-elector failover --force {}`",
         shell_word(.0)
     )]
-    NewAddress(String),
+    NewVip(String),
 }
 
 /// Returns the safety wait that a group is in, or `None` if there is nothing for `failover` to end.
@@ -142,7 +142,7 @@ pub(super) fn wait(
     let leader = lost_leader(lock);
     let followed = daemon.and_then(|daemon| daemon.leader.as_deref());
     if let Some(leader) = leader.filter(|_| leader == followed) {
-        return Err(Refusal::GoesOn(one_line(leader)));
+        return Err(Refusal::SessionlessLeader(one_line(leader)));
     }
     // After the store was restored from a backup, the wait is visible only in the daemon's report,
     // not in the lock.
@@ -153,7 +153,7 @@ pub(super) fn wait(
     }
     let vips = vips(daemon, configured);
     if vips.is_empty() {
-        return Err(Refusal::NoAddress);
+        return Err(Refusal::VipUnknown);
     }
     let mut processes = processes(voters.map_or(&[], |voters| &voters.hosts), leader);
     // Do not probe this host's own daemon. A lock restored from a backup may name it, although it
@@ -163,14 +163,14 @@ pub(super) fn wait(
     Ok(Some(Wait {
         index: lock.index(),
         leader: leader.map(one_line),
-        processes,
+        daemons: processes,
         vips,
         ..Wait::default()
     }))
 }
 
 /// Returns the local daemon's wait for VIPs that were newly added to the group, if it has one.
-pub(super) fn new_addresses(read: &GroupRead, daemon: &GroupReport) -> Option<Wait> {
+pub(super) fn new_vip_wait(read: &GroupRead, daemon: &GroupReport) -> Option<Wait> {
     let mut reasons = daemon.host_report.iter().flat_map(|report| &report.reasons);
     reasons.find(|reason| reason.is(Kind::NewAddress))?;
     let mut vips = Vec::from_iter(daemon.addresses.iter().map(|vip| VirtualIp {
@@ -187,34 +187,34 @@ pub(super) fn new_addresses(read: &GroupRead, daemon: &GroupReport) -> Option<Wa
 
 impl Wait {
     /// Returns the claim that the operator confirms by forcing this wait to end.
-    pub(super) fn promise(&self) -> Promise {
+    pub(super) fn claim(&self) -> OperatorClaim {
         match &self.occupied {
-            Some(occupied) => Promise::Unused(occupied.clone()),
-            None if self.is_for_new => Promise::GivenUp(list(&Vec::from_iter(
+            Some(occupied) => OperatorClaim::Unused(occupied.clone()),
+            None if self.is_for_new => OperatorClaim::Released(list(&Vec::from_iter(
                 self.vips.iter().map(|vip| vip.address),
             ))),
-            None => Promise::LeaderIsOff {
+            None => OperatorClaim::LeaderIsOff {
                 leader: self.leader.clone(),
-                can_ask: !self.processes.is_empty(),
+                can_probe: !self.daemons.is_empty(),
             },
         }
     }
 }
 
-impl fmt::Display for Promise {
+impl fmt::Display for OperatorClaim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unused(occupied) => write!(
                 f,
                 "{occupied}; with --force you confirm that the machine with that MAC does not use the VIP. If it does, two hosts will have the VIP"
             ),
-            Self::GivenUp(addresses) => write!(
+            Self::Released(addresses) => write!(
                 f,
                 "with --force you confirm that no other server will use {addresses} again. If the old server is only rebooting, two machines will have the VIP"
             ),
-            Self::LeaderIsOff { leader, can_ask } => {
+            Self::LeaderIsOff { leader, can_probe } => {
                 let name = leader.as_ref().map(|name| format!(" ({name})"));
-                let unasked = match can_ask {
+                let unasked = match can_probe {
                     true => "",
                     false => {
                         ". The previous leader's own IP address is unknown, so this command can only probe the VIP"

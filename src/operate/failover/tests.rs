@@ -71,7 +71,7 @@ fn forced_failover_is_allowed_only_while_group_waits_for_unreachable_leader() {
         (
             &guarded,
             Some(vouching),
-            Err(Refusal::GoesOn("web1".into())),
+            Err(Refusal::SessionlessLeader("web1".into())),
         ),
         (&abandoned("web1", None), None, Ok(false)),
         (&abandoned(FORCED, None), None, Ok(false)),
@@ -110,10 +110,10 @@ fn failover_probes_every_host_that_may_have_been_leader() {
             is_here
         });
         let wait = wait.unwrap().unwrap();
-        let asked: Vec<_> = wait.processes.iter().map(|(host, _)| host).collect();
+        let asked: Vec<_> = wait.daemons.iter().map(|(host, _)| host).collect();
         assert_eq!(asked, expected, "{value} {addresses:?}");
         assert_eq!(
-            wait.promise()
+            wait.claim()
                 .to_string()
                 .contains("can only probe the VIP"),
             asked.is_empty()
@@ -125,7 +125,7 @@ fn failover_probes_every_host_that_may_have_been_leader() {
 fn forced_failover_is_refused_when_no_vip_is_known() {
     let lock = abandoned("web1", Some(NUMBER));
     let wait = |daemon: Option<&GroupReport>| plan::wait(&lock, None, daemon, &[], |_| false);
-    assert_eq!(wait(None), Err(Refusal::NoAddress));
+    assert_eq!(wait(None), Err(Refusal::VipUnknown));
     for candidate in [true, false] {
         let addresses = vec![Address {
             address: VIP,

@@ -6,7 +6,7 @@ use super::view::GroupView;
 use crate::operate::text;
 
 /// `status` recommends a rebalance if at least one in this many groups would move.
-const UNEVEN: usize = 5;
+const REBALANCE_RATIO: usize = 5;
 
 /// Returns the moves that spread the groups evenly over the hosts that are ready.
 pub(crate) fn moves(groups: &[GroupView]) -> Vec<Move> {
@@ -18,7 +18,7 @@ pub(crate) fn moves(groups: &[GroupView]) -> Vec<Move> {
 /// that was restarted last leads none.
 pub(crate) fn advice(groups: &[GroupView]) -> Option<String> {
     let moves = moves(groups).len();
-    (moves * UNEVEN >= groups.len()).then(|| {
+    (moves * REBALANCE_RATIO >= groups.len()).then(|| {
         format!(
             "the groups are spread unevenly over the hosts; run `vip-elector rebalance` to move {}",
             text::groups(moves)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
-use vip_store::admin::{Check, Instance, Note, Session};
+use vip_store::admin::{Check, Instance, Attribution, Session};
 use vip_store::history::Move;
 use vip_store::reason::NotLeadingReason;
 use vip_store::session_name::value_of;
@@ -19,7 +19,7 @@ pub struct GroupData {
     /// The state of the lock at the trigger key.
     pub lock: LockState,
     /// The keys stored below the trigger key, such as candidates and drains.
-    pub below: GroupRead,
+    pub entries: GroupRead,
     /// The time at which each host became a candidate, by host name (trigger value).
     pub since: BTreeMap<String, String>,
     /// The time at which the leader took over, as recorded in its voter list.
@@ -27,9 +27,9 @@ pub struct GroupData {
     /// The most recent leader change in the group's history.
     pub last_move: Option<Move>,
     /// Who drained each host in this group and when, by host name.
-    pub notes: BTreeMap<String, Note>,
+    pub notes: BTreeMap<String, Attribution>,
     /// Who drained each host in all of its groups and when, by host name.
-    pub host_drains: Arc<BTreeMap<String, Note>>,
+    pub host_drains: Arc<BTreeMap<String, Attribution>>,
     /// All sessions, or why they cannot be read.
     pub sessions: Result<Arc<Vec<Session>>, String>,
     /// The Consul services that the daemons have registered, or the error from reading them.
@@ -81,12 +81,12 @@ impl HostData {
     }
 
     /// Records the start time, session and Consul node of a candidate's or witness's entry.
-    fn take_part(&mut self, entry: &Candidate, seen: &GroupData) {
-        self.since = seen.since.get(&entry.value).cloned();
+    fn record_entry(&mut self, entry: &Candidate, data: &GroupData) {
+        self.since = data.since.get(&entry.value).cloned();
         if !self.sessions.iter().any(|(id, _)| *id == entry.session) {
             // Look the session up by ID, because its name may refer to another group of the same
             // process.
-            let mut all = seen.known_sessions();
+            let mut all = data.known_sessions();
             let session = all.find(|session| session.id == entry.session);
             let node = session.map(|session| session.node.clone());
             self.node = self.node.take().or_else(|| node.clone());
@@ -96,37 +96,37 @@ impl HostData {
 }
 
 /// Returns the data of each host in a group, by host name (trigger value).
-pub(crate) fn parts(group: &str, seen: &GroupData) -> BTreeMap<String, HostData> {
-    let mut parts: BTreeMap<String, HostData> = BTreeMap::new();
-    for session in seen.known_sessions() {
+pub(crate) fn host_data(group: &str, data: &GroupData) -> BTreeMap<String, HostData> {
+    let mut host_data: BTreeMap<String, HostData> = BTreeMap::new();
+    for session in data.known_sessions() {
         if let Some(value) = value_of(group, &session.name) {
-            let part = parts.entry(value.to_owned()).or_default();
+            let part = host_data.entry(value.to_owned()).or_default();
             let (id, node) = (session.id.clone(), session.node.clone());
             part.node = Some(node.clone());
             part.sessions.push((id, Some(node)));
         }
     }
-    for candidate in &seen.below.candidates {
-        let part = parts.entry(candidate.value.clone()).or_default();
+    for candidate in &data.entries.candidates {
+        let part = host_data.entry(candidate.value.clone()).or_default();
         part.candidate = Some(candidate.priority);
-        part.take_part(candidate, seen);
+        part.record_entry(candidate, data);
     }
-    for witness in &seen.below.witnesses {
-        let part = parts.entry(witness.value.clone()).or_default();
+    for witness in &data.entries.witnesses {
+        let part = host_data.entry(witness.value.clone()).or_default();
         part.is_witness = true;
-        part.take_part(witness, seen);
+        part.record_entry(witness, data);
     }
-    for member in &seen.below.members {
-        parts.entry(member.value.clone()).or_default().is_member = true;
+    for member in &data.entries.members {
+        host_data.entry(member.value.clone()).or_default().is_member = true;
     }
-    let mut services: Vec<_> = seen
+    let mut services: Vec<_> = data
         .known_services()
         .filter_map(|service| Some((service.host_of(group)?, service)))
         .collect();
     // A process's newest registration overrides its earlier ones.
     services.sort_by_key(|((_, number), _)| *number);
     for ((value, _), service) in services {
-        let part = parts.entry(value.to_owned()).or_default();
+        let part = host_data.entry(value.to_owned()).or_default();
         part.alive = Some(service.alive);
         part.why_not_leading = service.not_leading.clone();
         part.node.get_or_insert_with(|| service.node.clone());
@@ -137,18 +137,18 @@ pub(crate) fn parts(group: &str, seen: &GroupData) -> BTreeMap<String, HostData>
             part.since = since;
         }
     }
-    for known in &seen.below.known {
-        parts.entry(known.value.clone()).or_default().is_known = true;
+    for known in &data.entries.known {
+        host_data.entry(known.value.clone()).or_default().is_known = true;
     }
     // Hide hosts that are offline and no longer listed as known. A dead host's Consul service
     // remains for days, even after `retire`.
-    if !seen.below.known.is_empty() {
-        parts.retain(|_, part| part.is_known || !part.is_off());
+    if !data.entries.known.is_empty() {
+        host_data.retain(|_, part| part.is_known || !part.is_off());
     }
-    for (value, part) in parts.iter_mut().filter(|(_, part)| part.alive.is_none()) {
+    for (value, part) in host_data.iter_mut().filter(|(_, part)| part.alive.is_none()) {
         // The host's Consul service may be named after another group of the same process. Prefer a
         // live service, because that of a dead process remains for a while.
-        let shared = seen.known_services().filter(|service| {
+        let shared = data.known_services().filter(|service| {
             let is_its = part
                 .node
                 .as_ref()
@@ -161,14 +161,14 @@ pub(crate) fn parts(group: &str, seen: &GroupData) -> BTreeMap<String, HostData>
             part.why_not_leading = service.not_leading.clone();
         }
     }
-    for value in &seen.below.drained {
-        parts.entry(value.clone()).or_default().drained = true;
+    for value in &data.entries.drained {
+        host_data.entry(value.clone()).or_default().drained = true;
     }
-    if let Some(daemon) = &seen.daemon {
-        parts.entry(daemon.value.clone()).or_default();
+    if let Some(daemon) = &data.daemon {
+        host_data.entry(daemon.value.clone()).or_default();
     }
-    for (value, part) in &mut parts {
-        part.drained |= seen.host_drains.contains_key(value);
+    for (value, part) in &mut host_data {
+        part.drained |= data.host_drains.contains_key(value);
     }
-    parts
+    host_data
 }

@@ -8,13 +8,13 @@ use futures_util::StreamExt;
 use futures_util::stream;
 use vip_core::election::call::Failure;
 use vip_store::admin::{
-    Admin, Check, Freshness, GroupEntries, GroupState, Instance, Note, Session, TriggerKey,
+    Admin, Check, Freshness, GroupEntries, GroupState, Instance, Attribution, Session, TriggerKey,
 };
 use vip_store::servers::StoreHealth;
 use vip_store::session_name::value_of;
 
 use super::data::GroupData;
-use super::survey::{show_host_drains, survey};
+use super::build_view::{show_host_drains, build_view};
 use super::view::GroupView;
 use crate::config::Group;
 use crate::daemon::checks;
@@ -25,16 +25,16 @@ use crate::status::verdict::State;
 use crate::status::verdict::servers::ServerFaults;
 
 /// The timeout of each request.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of Consul nodes whose health checks are read concurrently.
-const NODES_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_NODES: usize = 8;
 
 /// How many groups are examined at once.
-const GROUPS_AT_ONCE: usize = 16;
+const MAX_CONCURRENT_GROUPS: usize = 16;
 
 /// The hosts that are drained in all of their groups, each with who drained it and when.
-pub(crate) type HostDrains = Arc<BTreeMap<String, Note>>;
+pub(crate) type HostDrains = Arc<BTreeMap<String, Attribution>>;
 
 /// Reads the state of groups.
 #[derive(Clone)]
@@ -76,21 +76,21 @@ impl<S: Admin> Inspector<S> {
     /// # Errors
     ///
     /// Fails if a trigger key or the keys below it cannot be read.
-    pub(crate) async fn look_at_all(
+    pub(crate) async fn read_views(
         &self,
         groups: &[Arc<Group>],
     ) -> Result<(Vec<GroupView>, HostDrains), Failure> {
-        Ok(views(groups, self.see_all(groups).await?, None))
+        Ok(views(groups, self.read_groups(groups).await?, None))
     }
 
-    /// Like `look_at_all`, but also checks the store's servers, without which no group can be
+    /// Like `read_views`, but also checks the store's servers, without which no group can be
     /// reported as ready. An unreachable server delays the result.
-    pub(crate) async fn judge_all(
+    pub(crate) async fn read_views_with_servers(
         &self,
         groups: &[Arc<Group>],
     ) -> Result<(Vec<GroupView>, HostDrains), Failure> {
         let (seen, mut servers) =
-            tokio::try_join!(self.see_all(groups), async { Ok(self.servers().await) })?;
+            tokio::try_join!(self.read_groups(groups), async { Ok(self.servers().await) })?;
         let has_waited = servers
             .as_ref()
             .is_ok_and(|health| !ServerFaults::of(health, None).all_commit());
@@ -98,7 +98,7 @@ impl<S: Admin> Inspector<S> {
         // new connection time out.
         if servers
             .as_ref()
-            .is_ok_and(|health| is_news(health, &seen.0))
+            .is_ok_and(|health| has_unreported_fault(health, &seen.0))
             && let Ok(again) = self.servers_within(checks::TIMEOUT / 2).await
             && ServerFaults::of(&again, None).all_commit()
         {
@@ -110,7 +110,7 @@ impl<S: Admin> Inspector<S> {
         }
         // A failover may have completed while we were waiting for the dead host's store server, so
         // read the groups again.
-        match tokio::time::timeout(checks::TIMEOUT / 3, self.see_all(groups)).await {
+        match tokio::time::timeout(checks::TIMEOUT / 3, self.read_groups(groups)).await {
             Ok(Ok(seen)) => Ok(views(groups, seen, Some(&servers))),
             Ok(Err(_)) | Err(_) => Ok(first),
         }
@@ -127,18 +127,18 @@ impl<S: Admin> Inspector<S> {
             .map_err(|failure| failure.message)
     }
 
-    async fn see_all(
+    async fn read_groups(
         &self,
         groups: &[Arc<Group>],
     ) -> Result<(Vec<GroupData>, HostDrains), Failure> {
         if let [group] = groups {
-            let mut seen = self.see(group).await?;
+            let mut seen = self.read_group(group).await?;
             let locks = vec![(group.name(), &mut seen.lock)];
-            self.client.mark_foreign(locks, PATIENCE).await?;
+            self.client.mark_foreign(locks, REQUEST_TIMEOUT).await?;
             return Ok((vec![seen], HostDrains::default()));
         }
         let keys: Vec<&str> = groups.iter().map(|group| group.name()).collect();
-        let common = async { Ok(self.common(PATIENCE).await) };
+        let common = async { Ok(self.common(REQUEST_TIMEOUT).await) };
         let (read, common) = tokio::try_join!(self.states(&keys), common)?;
         let mut daemons = local::reports(&self.directories, &keys);
         let host_drains = Arc::clone(&common.host_drains);
@@ -150,7 +150,7 @@ impl<S: Admin> Inspector<S> {
         let locks = seen
             .iter_mut()
             .map(|(group, seen)| (group.name(), &mut seen.lock));
-        self.client.mark_foreign(locks.collect(), PATIENCE).await?;
+        self.client.mark_foreign(locks.collect(), REQUEST_TIMEOUT).await?;
         self.add_checks(&mut seen).await;
         Ok((
             seen.into_iter().map(|(_, seen)| seen).collect(),
@@ -163,12 +163,12 @@ impl<S: Admin> Inspector<S> {
     /// # Errors
     ///
     /// Fails if the trigger key or the keys below it cannot be read.
-    pub async fn see(&self, group: &Group) -> Result<GroupData, Failure> {
+    pub async fn read_group(&self, group: &Group) -> Result<GroupData, Failure> {
         let name = group.name();
-        let key = self.key(name, PATIENCE).await?;
-        let entries = self.client.read_entries(name, PATIENCE).await?;
-        let lock = self.key_beside(name, key, &entries, PATIENCE).await?.lock;
-        let common = self.common(PATIENCE).await;
+        let key = self.key(name, REQUEST_TIMEOUT).await?;
+        let entries = self.client.read_entries(name, REQUEST_TIMEOUT).await?;
+        let lock = self.matching_key(name, key, &entries, REQUEST_TIMEOUT).await?.lock;
+        let common = self.common(REQUEST_TIMEOUT).await;
         let daemon = local::report(&self.directories, name);
         let mut seen = [(
             group,
@@ -187,7 +187,7 @@ impl<S: Admin> Inspector<S> {
 
     /// Returns `key`, or reads the trigger key again if it refers to a different voter list than
     /// `entries` contains. That happens if the leader replaced the list between the two reads.
-    async fn key_beside(
+    async fn matching_key(
         &self,
         group: &str,
         key: TriggerKey,
@@ -216,7 +216,7 @@ impl<S: Admin> Inspector<S> {
             let key = self.key(name, timeout).await;
             let entries = self.client.read_entries(name, timeout).await;
             let key = match (key, &entries) {
-                (Ok(key), Ok(entries)) => self.key_beside(name, key, entries, timeout).await,
+                (Ok(key), Ok(entries)) => self.matching_key(name, key, entries, timeout).await,
                 (key, _) => key,
             };
             Examined {
@@ -226,7 +226,7 @@ impl<S: Admin> Inspector<S> {
                 view: None,
             }
         });
-        let mut all: Vec<_> = stream::iter(reads).buffered(GROUPS_AT_ONCE).collect().await;
+        let mut all: Vec<_> = stream::iter(reads).buffered(MAX_CONCURRENT_GROUPS).collect().await;
         let common = self.common(timeout).await;
         let readable = groups.iter().zip(&mut all).filter_map(|(group, read)| {
             let (lock, entries) = (read.key.clone().ok()?.lock, read.entries.clone().ok()?);
@@ -249,19 +249,19 @@ impl<S: Admin> Inspector<S> {
     ///
     /// Fails if any of these keys cannot be read.
     pub(crate) async fn states(&self, groups: &[&str]) -> Result<Vec<GroupState>, Failure> {
-        self.client.read_groups(groups, PATIENCE).await
+        self.client.read_groups(groups, REQUEST_TIMEOUT).await
     }
 
     async fn common(&self, timeout: Duration) -> Common {
-        let say = |failure: Failure| failure.message;
+        let message_of = |failure: Failure| failure.message;
         let sessions = self.client.list_sessions(timeout).await;
         let services = self.client.list_daemons(timeout).await;
         // Treat a failed read as "no host-wide drains": if this token may not read them, the
         // daemons probably cannot either.
         let host_drains = self.client.read_host_drains(timeout).await;
         Common {
-            sessions: sessions.map(Arc::new).map_err(say),
-            services: services.map(Arc::new).map_err(say),
+            sessions: sessions.map(Arc::new).map_err(message_of),
+            services: services.map(Arc::new).map_err(message_of),
             host_drains: Arc::new(host_drains.unwrap_or_default()),
         }
     }
@@ -280,14 +280,14 @@ impl<S: Admin> Inspector<S> {
         let read = nodes.into_iter().map(|node| async move {
             let checks = self
                 .client
-                .list_checks(&node, PATIENCE)
+                .list_checks(&node, REQUEST_TIMEOUT)
                 .await
                 .ok()?
                 .into_iter();
             let checks = checks.map(|check| (check.id.clone(), check));
             Some((node, checks.collect::<BTreeMap<String, Check>>()))
         });
-        let read: Vec<_> = stream::iter(read).buffered(NODES_AT_ONCE).collect().await;
+        let read: Vec<_> = stream::iter(read).buffered(MAX_CONCURRENT_NODES).collect().await;
         for (group, seen) in seen {
             if let Some(id) = &group.session.check_id {
                 let nodes = read.iter().flatten();
@@ -300,7 +300,7 @@ impl<S: Admin> Inspector<S> {
 
 /// Returns whether `health` shows a fault in the store's servers although the local daemon reports
 /// none.
-fn is_news(health: &StoreHealth, seen: &[GroupData]) -> bool {
+fn has_unreported_fault(health: &StoreHealth, seen: &[GroupData]) -> bool {
     let mut reports = seen.iter().flat_map(|seen| &seen.daemon);
     let daemon = reports.find_map(|daemon| daemon.host_report.as_ref()?.server_faults.as_ref());
     daemon.is_some_and(ServerFaults::all_commit) && !ServerFaults::of(health, daemon).all_commit()
@@ -324,17 +324,17 @@ fn view(
 ) -> GroupView {
     let (own, check_id) = (&group.trigger_value, group.session.check_id.as_deref());
     let times = (group.session.ttl, checks::time_of_day());
-    survey(group.name(), own, check_id, seen, servers, times)
+    build_view(group.name(), own, check_id, seen, servers, times)
 }
 
 fn combine(state: GroupState, common: &Common, daemon: Option<GroupReport>) -> GroupData {
     let GroupState { lock, entries } = state;
     GroupData {
         lock,
-        below: entries.read,
+        entries: entries.read,
         since: entries.since,
         led_since: entries.led_since,
-        notes: entries.notes,
+        notes: entries.attributions,
         last_move: entries.last_move,
         host_drains: Arc::clone(&common.host_drains),
         sessions: common.sessions.clone(),

@@ -10,7 +10,7 @@ use crate::status::verdict::{Kind, Reason, State};
 
 /// Detects an overwritten trigger key, and several hosts that use the same name. `written` is the
 /// host name currently stored in the trigger key.
-pub(crate) fn of_sessions(
+pub(crate) fn session_faults(
     view: &GroupView,
     written: Option<&str>,
     parts: &BTreeMap<String, HostData>,
@@ -48,7 +48,7 @@ pub(crate) fn of_sessions(
 
 /// Returns a sentence that explains why this host is not the leader, preferably with the reason
 /// that its daemon reports.
-pub(crate) fn why_not_here(view: &GroupView) -> Option<String> {
+pub(crate) fn why_not_leader(view: &GroupView) -> Option<String> {
     let here = view.here()?;
     let why = match &view.daemon {
         Some(daemon) => {
@@ -76,4 +76,4 @@ pub(crate) fn why_not_here(view: &GroupView) -> Option<String> {
 }
 
 /// The most likely explanation for a host that appears in other groups but not in this one.
-pub(crate) const TAKES_NO_PART: &str = "not in this group, probably because it lacks the group's config file or needs a reload; run `vip-elector status` on that host";
+pub(crate) const NOT_IN_GROUP: &str = "not in this group, probably because it lacks the group's config file or needs a reload; run `vip-elector status` on that host";

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use vip_core::election::candidate::is_demoted;
 use vip_core::election::session::SessionId;
-use vip_store::admin::Note;
+use vip_store::admin::Attribution;
 use vip_store::history::Move;
 
 use crate::status::GroupReport;
@@ -17,7 +17,7 @@ use crate::status::verdict::Verdict;
 /// The state of all groups of a configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct Survey {
+pub struct GroupsReport {
     /// The groups, in the order of the configuration.
     pub groups: Vec<GroupView>,
 }
@@ -78,7 +78,7 @@ pub struct GroupView {
     /// The hosts that are drained in all of their groups, each with who drained it and when. This
     /// may include hosts that do not belong to this group.
     #[serde(skip)]
-    pub host_drains: Arc<BTreeMap<String, Note>>,
+    pub host_drains: Arc<BTreeMap<String, Attribution>>,
 }
 
 /// The state of the lock on the trigger key.

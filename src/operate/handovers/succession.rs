@@ -23,13 +23,13 @@ pub(crate) struct Succession {
     /// The requested new leader; `None` for the best candidate.
     pub(super) to: Option<String>,
     pub(crate) successor: Successor,
-    signs: Signs,
+    activity_records: ActivityRecords,
     /// Whether a new leader is expected, because another host seemed able to lead.
     expects_leader: bool,
     began: Instant,
     timer: HandoverTimer,
     /// The first new session that was seen holding the lock, with the timing of that handover.
-    passed: Option<(SessionId, Handover)>,
+    first_handover: Option<(SessionId, Handover)>,
     pub(crate) removal: Removal,
     /// Whether the latest read did not yet show an active new leader; `true` before the first read.
     pub(super) is_pending: bool,
@@ -53,19 +53,19 @@ pub(crate) enum Removal {
 pub(crate) enum Successor {
     Leads(String),
     /// The host was given the lock, but has not been observed acting as leader.
-    Unseen(String),
-    Nobody,
+    Unconfirmed(String),
+    NoHost,
 }
 
 /// Which records the old leader wrote to the store. The new leader is expected to write the same
 /// kinds, which shows that it is alive.
 #[derive(Clone, Copy, Debug, Default)]
-struct Signs {
+struct ActivityRecords {
     lists_voters: bool,
     records_move: bool,
 }
 
-impl Signs {
+impl ActivityRecords {
     fn of(before: &GroupView) -> Self {
         Self {
             lists_voters: !before.voters.is_empty(),
@@ -98,12 +98,12 @@ impl Succession {
             from: view.leader.clone().unwrap_or_default(),
             session: view.session.clone(),
             to: to.map(str::to_owned),
-            successor: Successor::Nobody,
-            signs: Signs::of(view),
+            successor: Successor::NoHost,
+            activity_records: ActivityRecords::of(view),
             expects_leader: true,
             began: Instant::now(),
             timer: HandoverTimer::new(view.session.clone()),
-            passed: None,
+            first_handover: None,
             removal: Removal::NotSeen,
             is_pending: true,
         }
@@ -112,7 +112,7 @@ impl Succession {
     /// Starts tracking a group in which `host` is being drained.
     pub(crate) fn without(view: &GroupView, host: &str) -> Self {
         Self {
-            expects_leader: refuse::stand_in(view, host).is_some(),
+            expects_leader: refuse::expected_successor(view, host).is_some(),
             ..Self::new(view, None)
         }
     }
@@ -122,28 +122,28 @@ impl Succession {
     ///
     /// Any new leader is accepted, because a successor that is drained at the same time passes the
     /// lock on again.
-    pub(crate) fn see(&mut self, now: &GroupState) -> bool {
+    pub(crate) fn update(&mut self, now: &GroupState) -> bool {
         self.removal = match self.removal {
             _ if now.lock.holder() != self.session.as_ref() => Removal::NotSeen,
             _ if now.lock.is_leaving() => Removal::Awaited,
             Removal::Awaited | Removal::Failed => Removal::Failed,
             Removal::NotSeen => Removal::NotSeen,
         };
-        if self.passed.is_none() {
-            let passed = self.timer.see(self.began.elapsed(), &now.lock);
-            self.passed = now.lock.holder().cloned().zip(passed);
+        if self.first_handover.is_none() {
+            let passed = self.timer.update(self.began.elapsed(), &now.lock);
+            self.first_handover = now.lock.holder().cloned().zip(passed);
         }
-        let (is_held, lacks_sign) = (now.lock.holder().is_some(), self.signs.are_missing(now));
+        let (is_held, lacks_sign) = (now.lock.holder().is_some(), self.activity_records.are_missing(now));
         // If a host writes neither a voter list nor history entries, the only evidence that it is
         // alive is that it keeps the lock throughout the wait.
-        let first = self.passed.as_ref().map(|(session, _)| session);
-        let may_outlast = !self.signs.lists_voters && first == now.lock.holder();
+        let first = self.first_handover.as_ref().map(|(session, _)| session);
+        let may_outlast = !self.activity_records.lists_voters && first == now.lock.holder();
         self.successor = match leader(&now.lock).map(one_line) {
             // A successor whose session has ended is more likely to be dead than to be leading
             // without a session.
-            Some(host) if !is_held || lacks_sign && !may_outlast => Successor::Unseen(host),
+            Some(host) if !is_held || lacks_sign && !may_outlast => Successor::Unconfirmed(host),
             Some(host) => Successor::Leads(host),
-            None => Successor::Nobody,
+            None => Successor::NoHost,
         };
         let has_candidates = !now.entries.read.candidates.is_empty();
         self.is_pending = lacks_sign || !is_held && self.expects_leader && has_candidates;
@@ -154,11 +154,11 @@ impl Succession {
     /// the first to receive the lock.
     pub(crate) fn leads_now(&self, host: &str) -> String {
         match self
-            .passed
+            .first_handover
             .as_ref()
             .filter(|(_, passed)| one_line(&passed.to) == host)
         {
-            Some((_, passed)) => format!("{host} leads now, {}", passed.words()),
+            Some((_, passed)) => format!("{host} leads now, {}", passed.describe()),
             None => format!("{host} leads now"),
         }
     }
@@ -171,7 +171,7 @@ impl AsRef<str> for Succession {
 }
 
 /// Returns whether a host leads a group, or can lead it next.
-pub(crate) fn takes_part(host: &str, state: &GroupState) -> bool {
+pub(crate) fn is_leader_or_candidate(host: &str, state: &GroupState) -> bool {
     let mut candidates = state.entries.read.candidates.iter();
     leader(&state.lock) == Some(host) || candidates.any(|one| one.value == host)
 }
@@ -220,7 +220,7 @@ mod tests {
                 registered: Vec::new(),
                 since: Default::default(),
                 led_since: None,
-                notes: Default::default(),
+                attributions: Default::default(),
                 last_move: moved_to.map(|to| Move {
                     at: String::new(),
                     from: None,
@@ -235,16 +235,16 @@ mod tests {
     fn successor_without_session_is_not_reported_as_leader() {
         let mut one = Succession::new(&GroupView::default(), None);
         let mut now = held_by_web2(true, None);
-        one.see(&now);
+        one.update(&now);
         assert_eq!(one.successor, Successor::Leads("web2".to_owned()));
         now.lock = LockState::Abandoned {
             index: 9,
             value: "web2".to_owned(),
             list: now.lock.list(),
         };
-        one.see(&now);
-        assert_eq!(one.successor, Successor::Unseen("web2".to_owned()));
-        assert!(takes_part("web2", &now), "a drain still waits for it");
+        one.update(&now);
+        assert_eq!(one.successor, Successor::Unconfirmed("web2".to_owned()));
+        assert!(is_leader_or_candidate("web2", &now), "a drain still waits for it");
     }
 
     #[test]
@@ -260,7 +260,7 @@ mod tests {
                 if let LockState::Held { by, is_leaving, .. } = &mut state.lock {
                     (*by, *is_leaving) = (SessionId::new(*session), *leaving);
                 }
-                succession.see(&state);
+                succession.update(&state);
             }
             succession.removal
         };
@@ -281,7 +281,7 @@ mod tests {
             (false, true, false, Some("web1"), true),
             (false, false, false, None, false),
         ] {
-            let signs = Signs {
+            let signs = ActivityRecords {
                 lists_voters,
                 records_move,
             };
@@ -289,8 +289,8 @@ mod tests {
             assert_eq!(signs.are_missing(&now), is_open, "{signs:?}, {now:?}");
         }
         let mut now = held_by_web2(true, None);
-        assert!(takes_part("web2", &now) && !takes_part("web1", &now));
+        assert!(is_leader_or_candidate("web2", &now) && !is_leader_or_candidate("web1", &now));
         now.lock = LockState::Missing;
-        assert!(!takes_part("web2", &now));
+        assert!(!is_leader_or_candidate("web2", &now));
     }
 }

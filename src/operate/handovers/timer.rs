@@ -34,7 +34,7 @@ impl HandoverTimer {
     }
 
     /// Records the state of the lock at `now`. Returns the handover once the lock has a new holder.
-    pub(crate) fn see(&mut self, now: Duration, state: &LockState) -> Option<Handover> {
+    pub(crate) fn update(&mut self, now: Duration, state: &LockState) -> Option<Handover> {
         match state {
             LockState::Held { by, .. } if self.from.as_ref() == Some(by) => None,
             LockState::Held { value, .. } => Some(Handover {
@@ -55,7 +55,7 @@ impl HandoverTimer {
 
 impl Handover {
     /// Formats the timing as a phrase to append to "web2 leads now,".
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let after = seconds(self.after);
         if self.free.is_zero() {
             format!("after {after}")
@@ -91,19 +91,19 @@ mod tests {
     #[test]
     fn handover_without_a_free_lock_in_between_reports_no_leaderless_time() {
         let mut timer = HandoverTimer::new(Some(SessionId::new("a")));
-        assert_eq!(timer.see(ms(100), &held("a")), None);
-        let passed = timer.see(ms(210), &held("b")).unwrap();
+        assert_eq!(timer.update(ms(100), &held("a")), None);
+        let passed = timer.update(ms(210), &held("b")).unwrap();
         assert_eq!(passed.to, "host of b");
-        assert_eq!(passed.words(), "after 0.21 s");
+        assert_eq!(passed.describe(), "after 0.21 s");
     }
 
     #[test]
     fn leaderless_time_starts_when_lock_is_first_seen_free() {
         let mut timer = HandoverTimer::new(Some(SessionId::new("a")));
         let index = 7;
-        assert_eq!(timer.see(ms(100), &LockState::Released { index }), None);
-        assert_eq!(timer.see(ms(300), &LockState::Released { index }), None);
-        let passed = timer.see(ms(440), &held("b")).unwrap();
-        assert_eq!(passed.words(), "after 0.44 s; no leader for 0.34 s");
+        assert_eq!(timer.update(ms(100), &LockState::Released { index }), None);
+        assert_eq!(timer.update(ms(300), &LockState::Released { index }), None);
+        let passed = timer.update(ms(440), &held("b")).unwrap();
+        assert_eq!(passed.describe(), "after 0.44 s; no leader for 0.34 s");
     }
 }

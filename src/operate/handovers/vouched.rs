@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use vip_store::admin::Admin;
 
-use crate::operate::wait::UNTIL_READY;
+use crate::operate::wait::READY_TIMEOUT;
 use crate::operate::{Error, GroupView, HostRole, Operator};
 
 impl<S: Admin> Operator<'_, S> {
@@ -22,7 +22,7 @@ impl<S: Admin> Operator<'_, S> {
         command: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let before = match self.views(self.groups).await.map_err(Error::from) {
-            Err(silent @ Error::Silent(_)) => return Err(silent),
+            Err(silent @ Error::Unreachable(_)) => return Err(silent),
             views => views.unwrap_or_default(),
         };
         let groups = self.groups.iter().zip(&before);
@@ -31,7 +31,7 @@ impl<S: Admin> Operator<'_, S> {
         let done = command.await?;
         let open = |views: &[GroupView]| views.iter().filter(|view| lacks_voters(view)).count();
         if !vouched.is_empty() {
-            let _ = self.views_when(&vouched, UNTIL_READY, open).await;
+            let _ = self.views_when(&vouched, READY_TIMEOUT, open).await;
         }
         Ok(done)
     }
@@ -49,7 +49,7 @@ fn lacks_voters(view: &GroupView) -> bool {
 mod tests {
     use super::*;
     use crate::operate::HostView;
-    use crate::operate::group::alone;
+    use crate::operate::group::local_only;
 
     #[test]
     fn command_waits_for_peer_lease_support_only_if_a_suitable_peer_exists() {
@@ -66,7 +66,7 @@ mod tests {
                 drained: false,
                 here: false,
             };
-            let mut view = alone::view("vip/web", "", None);
+            let mut view = local_only::view("vip/web", "", None);
             view.leader = leader.map(str::to_owned);
             view.voters = voters.iter().map(ToString::to_string).collect();
             view.hosts = vec![host("web1", HostRole::Leader), host("web2", role)];
@@ -77,7 +77,7 @@ mod tests {
         assert!(lacks(HostRole::Witness, &[]));
         assert!(!lacks(HostRole::Candidate, &["web2"]));
         assert!(!lacks(HostRole::Standby, &[]), "it is no member");
-        let mut view = alone::view("vip/web", "", None);
+        let mut view = local_only::view("vip/web", "", None);
         view.members = vec!["web2".to_owned()];
         assert!(lacks_voters(&view), "a drained host vouches, too");
         let next = lacks_with(None, HostRole::Candidate, &[]);

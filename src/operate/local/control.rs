@@ -10,7 +10,7 @@ use nix::sys::socket::{getsockopt, sockopt};
 use crate::runtime::{RuntimeDirectory, control};
 
 /// The maximum size of a response, in bytes. It allows for 10,000 config files of 6 KiB each.
-const MAX_ANSWER: u64 = 64 * 1024 * 1024;
+const MAX_RESPONSE: u64 = 64 * 1024 * 1024;
 
 /// The control socket of a running daemon.
 #[derive(Debug)]
@@ -34,23 +34,23 @@ impl Control {
     }
 
     /// Sends a request, and returns the answer.
-    pub(crate) fn ask(&self, request: &str, patience: Duration) -> io::Result<Vec<u8>> {
+    pub(crate) fn request(&self, request: &str, timeout: Duration) -> io::Result<Vec<u8>> {
         let mut stream = UnixStream::connect(&self.path)?;
         // Verify the peer again. Our trust in the response depends on the daemon's user, and
         // another process may have replaced the socket.
         if peer(&stream) != Some((self.pid, self.user)) {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
-        stream.set_read_timeout(Some(patience))?;
+        stream.set_read_timeout(Some(timeout))?;
         stream.write_all(request.as_bytes())?;
         let mut length = [0; 8];
         stream.read_exact(&mut length)?;
-        let (length, mut answer) = (u64::from_be_bytes(length), Vec::new());
+        let (length, mut response) = (u64::from_be_bytes(length), Vec::new());
         stream
-            .take(length.min(MAX_ANSWER))
-            .read_to_end(&mut answer)?;
-        match answer.len() as u64 == length {
-            true => Ok(answer),
+            .take(length.min(MAX_RESPONSE))
+            .read_to_end(&mut response)?;
+        match response.len() as u64 == length {
+            true => Ok(response),
             false => Err(io::ErrorKind::InvalidData.into()),
         }
     }

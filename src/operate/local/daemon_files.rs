@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 
 use vip_base::file;
 
-use super::PATIENCE;
+use super::DAEMON_TIMEOUT;
 use super::control::Control;
-use super::in_force;
+use super::active_groups;
 use super::settings::Settings;
 use crate::cli::Cli;
 use crate::config::options::MANAGE_VIP;
@@ -28,7 +28,7 @@ use crate::runtime::control::FILES;
 ///
 /// `cli` and `sources` are the inputs with which the files were read, and `mistakes` lists the
 /// errors found in them.
-pub(crate) fn configuration_in_force(
+pub(crate) fn loaded_configuration(
     settings: &Settings,
     typed: &[OsString],
     cli: &Cli,
@@ -43,11 +43,11 @@ pub(crate) fn configuration_in_force(
     };
     controls.iter().find_map(|control| {
         let files = DaemonFiles::of(control)?;
-        let said = match mistakes {
-            Some(mistakes) => in_force::words(mistakes, 0),
+        let warning = match mistakes {
+            Some(mistakes) => active_groups::config_error_warning(mistakes, 0),
             None => format!(
                 "{} has been edited; until you reload it, the daemon keeps using what it has read before",
-                one_line(&settings.reading(|| files.edited()).ok()??.to_string_lossy())
+                one_line(&settings.with_permissions(|| files.edited()).ok()??.to_string_lossy())
             ),
         };
         let mut cli = files.named_by(cli)?;
@@ -64,7 +64,7 @@ pub(crate) fn configuration_in_force(
             cli.flags.config_dir = named.config_dir;
             files.load(&settings, &cli, sources)?
         };
-        Some((config, said))
+        Some((config, warning))
     })
 }
 
@@ -73,8 +73,8 @@ struct DaemonFiles(BTreeMap<PathBuf, Vec<u8>>);
 
 impl DaemonFiles {
     fn of(control: &Control) -> Option<Self> {
-        let answer = control.ask(FILES, PATIENCE).ok()?;
-        let mut parts = answer.splitn(2, |byte| *byte == 0);
+        let response = control.request(FILES, DAEMON_TIMEOUT).ok()?;
+        let mut parts = response.splitn(2, |byte| *byte == 0);
         let directory = Path::new(OsStr::from_bytes(parts.next()?));
         let files = Texts::parse(parts.next()?)?.into_iter();
         let files = files.map(|(path, content)| (directory.join(path), content.to_vec()));
@@ -129,7 +129,7 @@ impl DaemonFiles {
             ..*sources
         };
         settings
-            .reading(|| config::load_active(&cli.flags, &sources))
+            .with_permissions(|| config::load_active(&cli.flags, &sources))
             .ok()?
             .ok()
     }

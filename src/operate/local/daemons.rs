@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::control::peer;
-use super::{PATIENCE, reports_at};
+use super::{DAEMON_TIMEOUT, reports_at};
 use crate::operate::pick;
 use crate::runtime::RuntimeDirectory;
 use crate::status::GroupReport;
@@ -32,13 +32,13 @@ pub(crate) struct RunningDaemons {
 
 impl RunningDaemon {
     /// Asks the daemon for the reports on its groups; none if it does not answer in time.
-    pub(crate) fn reports(&self, patience: Duration) -> Vec<GroupReport> {
-        reports_at(&self.socket, patience)
+    pub(crate) fn reports(&self, timeout: Duration) -> Vec<GroupReport> {
+        reports_at(&self.socket, timeout)
     }
 
     /// Asks the daemon for the trigger keys of its groups.
     pub(crate) fn groups(&self) -> Vec<String> {
-        let reports = self.reports(PATIENCE).into_iter();
+        let reports = self.reports(DAEMON_TIMEOUT).into_iter();
         reports.map(|report| report.group).collect()
     }
 
@@ -47,7 +47,7 @@ impl RunningDaemon {
         if names.is_empty() {
             return Vec::new();
         }
-        let reports = self.reports(PATIENCE);
+        let reports = self.reports(DAEMON_TIMEOUT);
         let keys = Vec::from_iter(reports.iter().map(|report| report.group.clone()));
         let is_known = |name: &&String| {
             pick::named(&keys, std::slice::from_ref(name)).is_ok()

@@ -13,13 +13,13 @@ use crate::cli::{self, FOLLOWER_FILES};
 use crate::config::options::{DCS_TYPE, MANAGE_VIP};
 use crate::config::{Config, Group, list_directory};
 use crate::operate::text::sentence;
-use crate::private_etcd::Look;
+use crate::private_etcd::Diagnosis;
 use crate::runtime::RuntimeDirectory;
 use crate::status::verdict::{Kind, Reason, State};
 use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 
 /// The directory that holds the config files of `vip-elector@.service`.
-const FILES: &str = "/etc/vip-elector";
+const CONFIG_DIRECTORY: &str = "/etc/vip-elector";
 
 /// A daemon that is expected to run on this host, but does not.
 pub(crate) struct StoppedDaemon {
@@ -36,12 +36,12 @@ pub(crate) struct StoppedDaemon {
 /// Returns an empty list if the environment specifies a runtime directory, since the command then
 /// targets a different daemon.
 pub(crate) fn installed_files() -> Vec<PathBuf> {
-    let folders = [FILES, FOLLOWER_FILES]
+    let directories = [CONFIG_DIRECTORY, FOLLOWER_FILES]
         .into_iter()
         .filter(|_| RuntimeDirectory::variable().is_none());
     let mut files = Vec::from_iter(
-        folders
-            .flat_map(|folder| list_directory(Path::new(folder)))
+        directories
+            .flat_map(|directory| list_directory(Path::new(directory)))
             .flatten(),
     );
     // The packaged template has these keys only in comments.
@@ -61,10 +61,10 @@ pub(crate) fn installed_files() -> Vec<PathBuf> {
 
 /// Starts checking this machine and the daemon's systemd unit for local faults. Returns `None`
 /// unless `config` uses the private etcd.
-pub(crate) fn look_at_machine(config: &Config) -> Option<Look> {
+pub(crate) fn start_machine_check(config: &Config) -> Option<Diagnosis> {
     let file = config.groups.first().map(|group| &group.file);
     let file =
-        file.filter(|file| config.directory.is_none() && file.parent() == Some(Path::new(FILES)));
+        file.filter(|file| config.directory.is_none() && file.parent() == Some(Path::new(CONFIG_DIRECTORY)));
     let unit = file.and_then(|file| unit_of(file));
     let members = config
         .access
@@ -77,11 +77,11 @@ pub(crate) fn look_at_machine(config: &Config) -> Option<Look> {
     config
         .wording()
         .is_private
-        .then(|| Look::begin(unit, members.collect()))
+        .then(|| Diagnosis::begin(unit, members.collect()))
 }
 
 /// Returns why no daemon runs on this host, and what to do, as far as systemd knows it.
-pub(crate) fn why_none_runs() -> String {
+pub(crate) fn why_no_daemon() -> String {
     let reasons: Vec<String> = units().iter().filter_map(why).collect();
     match reasons.as_slice() {
         [] => "vip-elector is not running on this host".to_owned(),
@@ -180,19 +180,19 @@ fn unit_of(file: &Path) -> Option<String> {
     Some(format!("vip-elector{kind}@{}", file.file_stem()?.to_str()?))
 }
 
-fn stopped(about: &Unit) -> Option<Reason> {
-    let why = why(about).filter(|_| about.is_enabled())?;
-    let unit = shell_word(about.get("Id"));
+fn stopped(unit_state: &Unit) -> Option<Reason> {
+    let why = why(unit_state).filter(|_| unit_state.is_enabled())?;
+    let unit = shell_word(unit_state.get("Id"));
     let remedy = format!("if the service is no longer needed: systemctl disable --now {unit}");
     Some(State::AtRisk.because(Kind::NoStandby, why, remedy))
 }
 
 /// Returns a hint with the `check-config` command for each of this host's systemd services, or
 /// `None` if there are none.
-pub(crate) fn how_to_check() -> Option<String> {
+pub(crate) fn check_config_hint() -> Option<String> {
     let units = units();
-    let commands = units.iter().filter_map(|about| {
-        let (unit, check) = (loaded(about)?, check(about)?);
+    let commands = units.iter().filter_map(|unit_state| {
+        let (unit, check) = (loaded(unit_state)?, check(unit_state)?);
         Some(format!(
             "{unit} is started with flags, so check it with: {check}"
         ))
@@ -206,35 +206,35 @@ fn units() -> Vec<Unit> {
 }
 
 /// Returns the name of a unit that is installed.
-fn loaded(about: &Unit) -> Option<&str> {
-    (about.get("LoadState") == "loaded").then(|| about.get("Id"))
+fn loaded(unit_state: &Unit) -> Option<&str> {
+    (unit_state.get("LoadState") == "loaded").then(|| unit_state.get("Id"))
 }
 
-fn failed_start(about: &Unit) -> Option<String> {
+fn failed_start(unit_state: &Unit) -> Option<String> {
     // `StatusText` is the daemon's last status message. It explains the failure only if the daemon
     // exited with an error code.
-    let said = Some(about.get("StatusText"));
-    let said = said.filter(|text| !text.is_empty() && about.get("Result") == "exit-code")?;
+    let status_text = Some(unit_state.get("StatusText"));
+    let status_text = status_text.filter(|text| !text.is_empty() && unit_state.get("Result") == "exit-code")?;
     Some(format!(
         "{} could not start: {}",
-        loaded(about)?,
-        sentence(said)
+        loaded(unit_state)?,
+        sentence(status_text)
     ))
 }
 
 /// Returns why a unit does not run.
-fn why(about: &Unit) -> Option<String> {
-    let runs = matches!(about.get("ActiveState"), "active" | "reloading");
-    let unit = loaded(about).filter(|_| !runs)?;
+fn why(unit_state: &Unit) -> Option<String> {
+    let runs = matches!(unit_state.get("ActiveState"), "active" | "reloading");
+    let unit = loaded(unit_state).filter(|_| !runs)?;
     let word = shell_word(unit);
-    match failed_start(about) {
+    match failed_start(unit_state) {
         Some(failure) => {
-            let check = check(about).unwrap_or_else(|| format!("systemctl status {word}"));
+            let check = check(unit_state).unwrap_or_else(|| format!("systemctl status {word}"));
             Some(format!(
                 "{failure}; the service starts automatically once that is fixed. To list all errors: {check}"
             ))
         }
-        None if about.get("ActiveState") == "activating" => Some(format!(
+        None if unit_state.get("ActiveState") == "activating" => Some(format!(
             "{unit} is starting; if it hangs, see `systemctl status {word}`"
         )),
         // The package installs this unit on every host, so do not report it as stopped unless its
@@ -248,20 +248,20 @@ fn why(about: &Unit) -> Option<String> {
 
 /// Returns the `check-config` command for a unit's config files. Most of the unit's other flags are
 /// omitted, because they may contain secrets.
-fn check(about: &Unit) -> Option<String> {
+fn check(unit_state: &Unit) -> Option<String> {
     // Skip `$VARIABLE` arguments, which only systemd can expand.
-    let words = about.command_line()?.filter(|word| !word.starts_with('$'));
+    let words = unit_state.command_line()?.filter(|word| !word.starts_with('$'));
     let flags = cli::parse(words.map(Into::into)).ok()?.flags;
     let word = |path: &PathBuf| shell_word(&path.to_string_lossy());
     let files = flags.vip_manager_config.iter();
     let files = files.map(|path| format!(" --vip-manager-config={}", word(path)));
-    let folder = flags.config_dir.iter();
-    let folder = folder.map(|path| format!(" --config-dir={}", word(path)));
+    let directory = flags.config_dir.iter();
+    let directory = directory.map(|path| format!(" --config-dir={}", word(path)));
     let manages = flags.get(MANAGE_VIP.name).into_iter();
     let manages = manages.map(|value| format!(" --manage-vip={value}"));
     let store = flags.get(DCS_TYPE.name).into_iter();
     let store = store.map(|value| format!(" --dcs-type={value}"));
-    let flags: String = files.chain(folder).chain(manages).chain(store).collect();
+    let flags: String = files.chain(directory).chain(manages).chain(store).collect();
     (!flags.is_empty()).then(|| format!("vip-elector check-config{flags}"))
 }
 
@@ -278,14 +278,14 @@ mod tests {
 
     #[test]
     fn failed_unit_is_reported_with_error_and_check_config_command() {
-        let said = why(FAILED).unwrap();
+        let status_text = why(FAILED).unwrap();
         assert!(
-            said.contains("(/etc/vip/a.yml line 3) is no address"),
-            "{said}"
+            status_text.contains("(/etc/vip/a.yml line 3) is no address"),
+            "{status_text}"
         );
         assert!(
-            said.ends_with(": vip-elector check-config --config-dir=/etc/vip"),
-            "{said}"
+            status_text.ends_with(": vip-elector check-config --config-dir=/etc/vip"),
+            "{status_text}"
         );
     }
 
@@ -309,9 +309,9 @@ mod tests {
             .replace("vip-elector.service", "vip-elector@a.service")
             .replace("exit-code", "success")
             .replace("activating", "inactive");
-        let said = why(&stopped).unwrap();
+        let status_text = why(&stopped).unwrap();
         assert_eq!(
-            said,
+            status_text,
             "vip-elector@a.service is not running; run `systemctl start vip-elector@a.service`"
         );
         assert_eq!(why(&stopped.replace("inactive", "active")), None);

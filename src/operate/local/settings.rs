@@ -21,10 +21,10 @@ use nix::unistd::geteuid;
 use thiserror::Error;
 use vip_store::text::shell_word;
 
-use super::PATIENCE;
+use super::DAEMON_TIMEOUT;
 use super::control::directories;
 use super::daemons::{RunningDaemon, running};
-use super::service::{self, StoppedDaemon, installed_files, why_none_runs};
+use super::service::{self, StoppedDaemon, installed_files, why_no_daemon};
 use crate::cli::{self, Cli, Command};
 use crate::config::options::TRIGGER_KEY;
 use crate::config::process_environment;
@@ -35,7 +35,7 @@ use crate::status::GroupReport;
 use crate::status::verdict::Reason;
 
 /// How many daemons are listed at most.
-const LISTED: usize = 20;
+const MAX_LISTED_DAEMONS: usize = 20;
 
 /// The settings of a command.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ pub(crate) enum SettingsError {
     },
     /// No daemon is running, and there is not exactly one installed config file to fall back on.
     #[error("{0}; name a file with --config, or a group with --trigger-key{1}")]
-    NoneRuns(String, String),
+    NoDaemon(String, String),
     /// Several daemons match the command. Contains one line per daemon.
     #[error("several vip-elector daemons run on this host; select one:{0}")]
     Several(String),
@@ -71,7 +71,7 @@ pub(crate) enum SettingsError {
     DifferentDaemons(String),
     /// `--daemon` was combined with another flag that selects the group.
     #[error("--daemon cannot be combined with a config file or --trigger-key; omit one of them")]
-    NotNeeded,
+    ConflictingSelection,
     /// The running daemon's flags cannot be parsed, probably because a different version has been
     /// installed since it started.
     #[error(
@@ -112,7 +112,7 @@ impl Settings {
     /// config file can be selected.
     pub(crate) fn of(typed: &[OsString], cli: Cli) -> Result<Self, SettingsError> {
         match names_a_group(&cli) {
-            true if cli.daemon.is_some() => return Err(SettingsError::NotNeeded),
+            true if cli.daemon.is_some() => return Err(SettingsError::ConflictingSelection),
             true => return Ok(Self { cli, daemon: None }),
             false => {}
         }
@@ -134,13 +134,13 @@ impl Settings {
 
     /// Falls back to this host's only installed config file, and warns that no daemon is running.
     fn of_installed_file(cli: Cli) -> Result<Self, SettingsError> {
-        let (why, files) = (why_none_runs(), installed_files());
+        let (why, files) = (why_no_daemon(), installed_files());
         let [file] = files.as_slice() else {
             let lines = files
                 .iter()
-                .take(LISTED)
+                .take(MAX_LISTED_DAEMONS)
                 .map(|file| format!("\n  --config={}", shell_word(&file.to_string_lossy())));
-            return Err(SettingsError::NoneRuns(why, lines.collect()));
+            return Err(SettingsError::NoDaemon(why, lines.collect()));
         };
         warn(&format!("{why}; using {}", file.display()));
         Ok(Self::of_file(cli, file.clone()))
@@ -236,7 +236,7 @@ impl Settings {
     /// list if there is no such daemon.
     pub(crate) fn reports(&self) -> Vec<GroupReport> {
         let daemon = self.daemon.as_ref();
-        daemon.map_or_else(Vec::new, |(daemon, _)| daemon.reports(PATIENCE))
+        daemon.map_or_else(Vec::new, |(daemon, _)| daemon.reports(DAEMON_TIMEOUT))
     }
 
     /// Returns the user and the group of the daemon whose settings these are.
@@ -264,7 +264,7 @@ impl Settings {
     /// # Errors
     ///
     /// Fails if the kernel refuses to change this process's credentials.
-    pub(crate) fn reading<T>(&self, read: impl FnOnce() -> T) -> Result<T, privileges::Error> {
+    pub(crate) fn with_permissions<T>(&self, read: impl FnOnce() -> T) -> Result<T, privileges::Error> {
         match &self.daemon {
             Some((_, startup)) => startup.rights.during(read),
             None => Ok(read()),
@@ -275,7 +275,7 @@ impl Settings {
 pub(crate) fn not_root(cli: &Cli) -> SettingsError {
     if geteuid().is_root() {
         let why = "cannot read the daemon's command line and environment, even as root (common in containers)";
-        return SettingsError::NoneRuns(why.to_owned(), String::new());
+        return SettingsError::NoDaemon(why.to_owned(), String::new());
     }
     let command = cli
         .command
@@ -356,7 +356,7 @@ fn listed(daemons: &[RunningDaemon]) -> String {
         };
         format!("\n  --daemon={first}{more}  (process {})", daemon.pid)
     };
-    daemons.iter().take(LISTED).map(line).collect()
+    daemons.iter().take(MAX_LISTED_DAEMONS).map(line).collect()
 }
 
 impl Startup {

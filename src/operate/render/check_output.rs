@@ -10,7 +10,7 @@ use super::layout::Layout;
 use crate::status::since::Since;
 
 /// How many characters of a check's output are shown without `--verbose`.
-const SHOWN: usize = 80;
+const MAX_OUTPUT_CHARS: usize = 80;
 
 /// A status message, split around the health check output that it quotes.
 struct Quote<'a> {
@@ -60,7 +60,7 @@ pub(super) fn shorten_output(sentence: &str, layout: Layout) -> String {
         Some(quote) => [
             quote.state,
             quote.separator,
-            &cut(quote.output, SHOWN),
+            &cut(quote.output, MAX_OUTPUT_CHARS),
             quote.rest,
         ]
         .concat(),
@@ -99,7 +99,7 @@ impl ShownOutputs {
     /// Returns the message without its output; `None` if that output has not been shown.
     fn without_repeat(&self, quote: &Quote<'_>) -> Option<String> {
         // An output without quotation marks extends to the end of the line, so it may include a time.
-        let (output, time) = match quote.output.rfind(Since::Aside.words()) {
+        let (output, time) = match quote.output.rfind(Since::Parenthetical.separator()) {
             Some(start) if quote.rest.is_empty() => quote.output.split_at(start),
             Some(_) | None => (quote.output, ""),
         };
@@ -130,11 +130,11 @@ mod tests {
         let failed = Explanation::from(Failed {
             why: "health-command exited with status 1".to_owned(),
             code: Some(1),
-            said: "é\"".repeat(SHOWN),
+            last_line: "é\"".repeat(MAX_OUTPUT_CHARS),
         });
         let sentence = format!("{failed}; see scripts.conf");
         let short = shorten_output(&sentence, PLAIN);
-        assert_eq!(short.matches('é').count(), SHOWN / 2);
+        assert_eq!(short.matches('é').count(), MAX_OUTPUT_CHARS / 2);
         assert!(short.ends_with("…\"; see scripts.conf"), "{short}");
         assert_eq!(
             before_output(&sentence),

@@ -9,7 +9,7 @@ use crate::cli::style::Style;
 use crate::status::since::Since;
 
 /// The minimum width at which text is word-wrapped. Below this, wrapping is left to the terminal.
-const NARROWEST: usize = 24;
+const MIN_WRAP_WIDTH: usize = 24;
 
 /// How a report is shown.
 #[derive(Clone, Copy, Debug)]
@@ -75,7 +75,7 @@ impl Layout {
     }
 
     /// Word-wraps the lines that exceed the layout's width, and indents their continuation lines.
-    pub(crate) fn fit(&self, text: &str) -> String {
+    pub(crate) fn wrap_lines(&self, text: &str) -> String {
         let Some(width) = self.width else {
             return text.to_owned();
         };
@@ -88,7 +88,7 @@ impl Layout {
             }
             let indent = line.len() - line.trim_start_matches(' ').len();
             let gap = " ".repeat(indent + 2);
-            let parts = broken(&line[indent..], width.saturating_sub(gap.len()));
+            let parts = wrap(&line[indent..], width.saturating_sub(gap.len()));
             for (number, part) in parts.iter().enumerate() {
                 fitting += if number == 0 { &gap[..indent] } else { &gap };
                 fitting += part;
@@ -101,7 +101,7 @@ impl Layout {
     /// Breaks a text into lines for the column that begins at `start`.
     pub(crate) fn column(&self, start: usize, text: &str) -> Vec<String> {
         match self.width {
-            Some(width) => broken(text, width.saturating_sub(start)),
+            Some(width) => wrap(text, width.saturating_sub(start)),
             None => vec![text.to_owned()],
         }
     }
@@ -122,8 +122,8 @@ fn split_at_time(text: &str) -> Option<(&str, &str, &str)> {
 
 /// Word-wraps `text` into lines of at most `width` characters, not counting colour codes. A longer
 /// word gets its own line. Always returns at least one line.
-fn broken(text: &str, width: usize) -> Vec<String> {
-    if width < NARROWEST || visible(text) <= width {
+fn wrap(text: &str, width: usize) -> Vec<String> {
+    if width < MIN_WRAP_WIDTH || visible(text) <= width {
         return vec![text.to_owned()];
     }
     let mut lines = vec![String::new()];
@@ -201,12 +201,12 @@ mod tests {
     fn long_lines_wrap_with_hanging_indent() {
         let text =
             "  the check says that \x1b[31mthe database\x1b[0m is not there, start it\n\nshort\n";
-        let fitted = layout(30).fit(text);
+        let fitted = layout(30).wrap_lines(text);
         assert_eq!(
             fitted,
             "  the check says that \x1b[31mthe\n    database\x1b[0m is not there,\n    start it\n\nshort\n"
         );
-        assert_eq!(layout(10).fit(text), text, "too narrow to be of use");
-        assert_eq!(Layout::from(Style::Plain).fit(text), text);
+        assert_eq!(layout(10).wrap_lines(text), text, "too narrow to be of use");
+        assert_eq!(Layout::from(Style::Plain).wrap_lines(text), text);
     }
 }

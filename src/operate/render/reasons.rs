@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
-use crate::operate::NAMED;
+use crate::operate::MAX_LISTED_GROUPS;
 use crate::operate::pick::listed;
 use crate::operate::text::groups;
 
@@ -73,7 +73,7 @@ impl<'a, R: Reason> Reasons<'a, R> {
     pub(crate) fn show(&self) -> String {
         let shown = self.groups.iter().take(MAX_REASONS);
         let mut text: String = shown
-            .map(|(reason, groups)| format!("  {reason}\n    {}\n", listed(groups, NAMED)))
+            .map(|(reason, groups)| format!("  {reason}\n    {}\n", listed(groups, MAX_LISTED_GROUPS)))
             .collect();
         let more = self.groups.iter().skip(MAX_REASONS);
         let more: usize = more.map(|(_, groups)| groups.len()).sum();

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use super::check_output::{ShownOutputs, before_output, shorten_output};
 use super::forecast::forecasts;
 use super::layout::Layout;
-use super::table::{self, colour, refused_reloads, unseen};
+use super::table::{self, colour, refused_reloads, read_errors};
 use crate::cli::style::Colour;
-use crate::operate::group::remarks::why_not_here;
-use crate::operate::group::view::{GroupView, HostRole, Lock, Survey};
+use crate::operate::group::remarks::why_not_leader;
+use crate::operate::group::view::{GroupView, HostRole, Lock, GroupsReport};
 use crate::operate::text::{one_line, sentence};
 use crate::status::since::Since;
 use crate::status::verdict::{Kind, Reason};
@@ -22,7 +22,7 @@ use crate::wording;
 const TRANSITIONS: usize = 5;
 
 /// Formats the `status` report for groups in election mode.
-pub fn show(survey: &Survey, layout: impl Into<Layout>) -> String {
+pub fn show(survey: &GroupsReport, layout: impl Into<Layout>) -> String {
     let mut report = Report::new(layout.into());
     report.add_groups(&survey.groups, false);
     report.finish()
@@ -114,7 +114,7 @@ impl Report {
         self.add_paragraph(&outputs.omit_repeats(&moves(view, layout)));
         if has_store {
             self.add_paragraph(&indented(forecasts(view)));
-            self.add_paragraph(&unseen(std::slice::from_ref(view), layout));
+            self.add_paragraph(&read_errors(std::slice::from_ref(view), layout));
         }
         if layout.verbose {
             self.add_paragraph(&outputs.omit_repeats(&transitions(view, layout)));
@@ -222,7 +222,7 @@ fn notes(view: &GroupView, has_table: bool, layout: Layout) -> String {
         .iter()
         .filter(|note| !note.is(Kind::NoStandby));
     let repeated =
-        why_not_here(view).filter(|why| has_table && !layout.verbose && is_in_table(view, why));
+        why_not_leader(view).filter(|why| has_table && !layout.verbose && is_in_table(view, why));
     let remarks = view.remarks.iter();
     let remarks = remarks
         .filter(|remark| !view.faults.contains(remark) && Some(*remark) != repeated.as_ref());

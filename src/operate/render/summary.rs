@@ -2,22 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use vip_store::admin::Note;
+use vip_store::admin::Attribution;
 
 use super::check_output::shorten_output;
 use super::layout::Layout;
 use super::reasons::{Quoted, Reasons};
-use super::table::{aligned, colour, refused_reloads, unseen};
+use super::table::{aligned, colour, refused_reloads, read_errors};
 use crate::cli::style::Colour;
 use crate::operate::group::balance;
-use crate::operate::group::remarks::TAKES_NO_PART;
-use crate::operate::group::survey::drained;
+use crate::operate::group::remarks::NOT_IN_GROUP;
+use crate::operate::group::build_view::drained;
 use crate::operate::group::view::{GroupView, HostRole, HostView, Lock};
 use crate::operate::text::groups as group_count;
 use crate::status::verdict::State;
 
 /// How many groups are shown one by one. If there are more, they are summarized.
-pub(crate) const FEW: usize = 8;
+pub(crate) const MAX_DETAILED_GROUPS: usize = 8;
 
 const HEADINGS: [&str; 5] = ["HOST", "LEADS", "STANDBY", "UNFIT", ""];
 
@@ -28,7 +28,7 @@ struct HostSummary<'a> {
     /// The number of groups in which the host could take over.
     ready: usize,
     /// The number of groups in which the host is a witness.
-    vouches: usize,
+    witness_groups: usize,
     here: bool,
     /// Whether the host is drained in any group.
     drained: bool,
@@ -41,7 +41,7 @@ struct HostSummary<'a> {
 /// Returns the summary of many groups. `drains` are the hosts that are drained in all their groups.
 pub(crate) fn summarize(
     groups: &[GroupView],
-    drains: &BTreeMap<String, Note>,
+    drains: &BTreeMap<String, Attribution>,
     layout: impl Into<Layout>,
 ) -> String {
     let layout = layout.into();
@@ -71,13 +71,13 @@ pub(crate) fn summarize(
     }
     let unchecked = groups.iter().flat_map(|group| &group.verdict.unchecked);
     let unchecked = BTreeSet::from_iter(unchecked.filter(|_| layout.verbose));
-    for what in unchecked.into_iter().take(FEW) {
+    for what in unchecked.into_iter().take(MAX_DETAILED_GROUPS) {
         text += &format!("\n  not checked: {what}\n");
     }
     if let Some(advice) = balance::advice(groups) {
         text += &format!("\n  {advice}\n");
     }
-    text + &refused_reloads(groups, layout) + &unseen(groups, layout)
+    text + &refused_reloads(groups, layout) + &read_errors(groups, layout)
 }
 
 fn headline(groups: &[GroupView], layout: Layout) -> String {
@@ -120,7 +120,7 @@ fn hosts(groups: &[GroupView]) -> BTreeMap<&str, HostSummary<'_>> {
         }
         match (host.role, host.fit) {
             (HostRole::Leader, _) => summary.leads += 1,
-            (HostRole::Witness, true) => summary.vouches += 1,
+            (HostRole::Witness, true) => summary.witness_groups += 1,
             (HostRole::Candidate, true) => summary.ready += 1,
             (_, _) => {
                 summary.why_not.get_or_insert(&host.health);
@@ -133,8 +133,8 @@ fn hosts(groups: &[GroupView]) -> BTreeMap<&str, HostSummary<'_>> {
 impl HostSummary<'_> {
     /// Returns whether the host is unavailable in every group, so that a single reason can be shown
     /// for all of them.
-    fn is_out(&self) -> bool {
-        self.leads + self.ready + self.vouches == 0
+    fn is_unavailable(&self) -> bool {
+        self.leads + self.ready + self.witness_groups == 0
     }
 }
 
@@ -145,13 +145,13 @@ fn row(
     layout: Layout,
 ) -> ([String; 5], Option<Colour>) {
     let here = if host.here { " (this host)" } else { "" };
-    let not_ready = groups.saturating_sub(host.leads + host.ready + host.vouches);
-    let note = match host.why_not.filter(|_| host.is_out()).or(host.failing) {
+    let not_ready = groups.saturating_sub(host.leads + host.ready + host.witness_groups);
+    let note = match host.why_not.filter(|_| host.is_unavailable()).or(host.failing) {
         Some(why) => layout.with_ages(&shorten_output(why, layout)),
-        None if host.vouches > 0 => format!("witness in {}", group_count(host.vouches)),
+        None if host.witness_groups > 0 => format!("witness in {}", group_count(host.witness_groups)),
         None => String::new(),
     };
-    let colour = match (host.is_out(), host.drained) {
+    let colour = match (host.is_unavailable(), host.drained) {
         (true, true) => Some(Colour::Yellow),
         (true, false) => Some(Colour::Red),
         (false, _) => None,
@@ -178,8 +178,8 @@ fn problems<'a>(
             );
         }
     }
-    let is_out = |name: &str| hosts.get(name).is_some_and(HostSummary::is_out);
-    let is_new = |host: &&HostView| !host.fit && !is_out(&host.host);
+    let is_unavailable = |name: &str| hosts.get(name).is_some_and(HostSummary::is_unavailable);
+    let is_new = |host: &&HostView| !host.fit && !is_unavailable(&host.host);
     let expected = hosts
         .iter()
         .filter(|(_, host)| 2 * (host.leads + host.ready) > groups.len());
@@ -203,7 +203,7 @@ fn problems<'a>(
                     "the daemon has not loaded this group, because its last reload failed"
                 }
                 true => "the daemon has not loaded this group; run `vip-elector reload`",
-                false => TAKES_NO_PART,
+                false => NOT_IN_GROUP,
             };
             problems.add(&group.group, Quoted(format!("{host}: {why}")));
         }

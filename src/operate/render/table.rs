@@ -12,7 +12,7 @@ use crate::status::since::Since;
 use crate::status::verdict::State;
 
 /// The maximum number of distinct read errors to print.
-const UNSEEN: usize = 5;
+const MAX_READ_ERRORS: usize = 5;
 
 /// Returns the table of a group's hosts.
 pub(super) fn hosts(view: &GroupView, layout: Layout) -> String {
@@ -55,7 +55,7 @@ pub(crate) fn refused_reloads(groups: &[GroupView], layout: Layout) -> String {
         format!(
             "\n  {} the daemon still uses its previous configuration{}{}: {}\n",
             layout.style.paint(Colour::Red, "not reloaded:"),
-            Since::Aside.words(),
+            Since::Parenthetical.separator(),
             one_line(&refused.at),
             sentence(&refused.why)
         )
@@ -64,13 +64,13 @@ pub(crate) fn refused_reloads(groups: &[GroupView], layout: Layout) -> String {
 }
 
 /// Formats the errors from reading these groups, without duplicates.
-pub(crate) fn unseen(groups: &[GroupView], layout: Layout) -> String {
+pub(crate) fn read_errors(groups: &[GroupView], layout: Layout) -> String {
     let reasons: BTreeSet<&String> = groups.iter().flat_map(|group| &group.unseen).collect();
     let line = |why| {
         let label = layout.style.paint(Colour::Yellow, "incomplete report:");
         format!("\n  {label} {why}\n")
     };
-    reasons.into_iter().take(UNSEEN).map(line).collect()
+    reasons.into_iter().take(MAX_READ_ERRORS).map(line).collect()
 }
 
 pub(crate) const fn colour(state: State) -> Colour {

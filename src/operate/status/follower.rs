@@ -9,26 +9,26 @@ use crate::config::Group;
 use crate::daemon::checks;
 use crate::follow::{Cluster, NOT_IN_V3, Source};
 use crate::operate::group::view::{GroupView, HostRole, HostView, Lock};
-use crate::operate::group::{alone, last_move};
+use crate::operate::group::{local_only, last_move};
 use crate::operate::local;
 use crate::operate::text::sentence;
 use crate::peers::own::has_address;
 use crate::runtime::RuntimeDirectory;
-use crate::status::verdict::{Facts, Patroni, judge};
+use crate::status::verdict::{VerdictFacts, Patroni, evaluate};
 use crate::status::{GroupReport, Role};
 
 /// Queries Patroni, the store and the local daemon, and returns the group's view.
-pub(crate) async fn look(
+pub(crate) async fn read_view(
     source: &Source,
     group: &Group,
     directories: &[RuntimeDirectory],
 ) -> GroupView {
-    let asking = async {
+    let reads = async {
         let cluster = source.cluster().await;
         let (seen, patroni) = tokio::join!(source.read(&cluster), source.check_members(&cluster));
         (cluster, seen, patroni)
     };
-    let ((cluster, seen, patroni), servers) = tokio::join!(asking, checks::servers(source.store()));
+    let ((cluster, seen, patroni), servers) = tokio::join!(reads, checks::servers(source.store()));
     let daemon = local::report(directories, group.name());
     let mut view = view(group, &cluster, &seen, daemon);
     let has_address = view.addresses.iter().copied().any(has_address);
@@ -54,12 +54,12 @@ pub(crate) async fn look(
                 .to_owned(),
         );
     }
-    view.verdict = judge(&Facts {
+    view.verdict = evaluate(&VerdictFacts {
         leader: view.leader.as_deref(),
-        silent_store: seen.as_ref().err().map(|failure| failure.message.as_str()),
+        store_error: seen.as_ref().err().map(|failure| failure.message.as_str()),
         patroni: Some(&patroni),
         servers: Some(&servers.map_err(|failure| failure.message)),
-        ..Facts::of(view.daemon.as_ref())
+        ..VerdictFacts::of(view.daemon.as_ref())
     });
     let reasons = view.verdict.reasons.iter();
     view.faults = reasons.map(ToString::to_string).collect();
@@ -73,7 +73,7 @@ fn view(
     seen: &Result<Seen, Failure>,
     daemon: Option<GroupReport>,
 ) -> GroupView {
-    let mut view = alone::view(group.name(), "", daemon);
+    let mut view = local_only::view(group.name(), "", daemon);
     let daemon = view.daemon.as_ref();
     (view.lock, view.leader) = match seen {
         Ok(Seen::Own { .. }) => (
@@ -127,9 +127,9 @@ fn view(
             ..HostView::new(name, role, fit, sentence(health))
         }
     });
-    let on_word = daemon.is_some_and(|daemon| daemon.on_voters_since.is_some());
+    let relies_on_peers = daemon.is_some_and(|daemon| daemon.on_voters_since.is_some());
     let remarks = [
-        on_word.then(|| "this host keeps the VIP without the store, because its Patroni is the leader and the other members agree or have promised to wait".to_owned()),
+        relies_on_peers.then(|| "this host keeps the VIP without the store, because its Patroni is the leader and the other members agree or have promised to wait".to_owned()),
         cluster.is_elsewhere().then(|| format!("Patroni has a leader, but its keys are not in the store: {NOT_IN_V3}")),
         cluster.other_name().map(|name| format!("this host's Patroni member is named {name}; set trigger-value to that name")),
     ];

@@ -9,20 +9,20 @@ use vip_store::text::{printable, shell_word};
 use crate::config::{Config, Group, HookKind};
 use crate::operate::failover::is_unanswered;
 use crate::operate::group::view::{GroupView, HostRole, Lock};
-use crate::private_etcd::Trouble;
+use crate::private_etcd::EtcdProblem;
 use crate::status::mistakes::list;
 use crate::status::verdict::Kind;
 use crate::status::{GroupReport, Role};
 use crate::system::keepalived;
-use crate::vip::by_hand;
+use crate::vip::manual;
 
-const CONDITION: &str = "
+const MANUAL_VIP_INSTRUCTIONS: &str = "
   If the other machines cannot be brought back, you can add the VIP here
   manually. First check that every other host is powered off and cannot start
   by itself. A broken cable or switch port looks the same from here, and an
   unreachable leader keeps the VIP for up to 10 minutes. Then run:
 ";
-const WAY_BACK: &str = "
+const UNDO_INSTRUCTIONS: &str = "
   To undo: run the commands below BEFORE you power on another host, or two
   hosts may have the VIP. The VIP is then down until most machines are up, so
   power on a witness first (it never takes the VIP). If the previous leader
@@ -31,16 +31,16 @@ const WAY_BACK: &str = "
 
 /// Adds this machine's local faults and any manually assigned VIPs to the group's verdict in
 /// `view`.
-pub(super) async fn amend(view: &mut GroupView, config: &Config, troubles: &[Trouble]) {
-    let is_store_silent = view.lock == Lock::Unknown;
-    let mut troubles = troubles.to_vec();
-    troubles.retain(|trouble| view.verdict.agrees_with(trouble, view.daemon.is_some()));
-    let hand_made = hand_made(view).await;
+pub(super) async fn amend(view: &mut GroupView, config: &Config, problems: &[EtcdProblem]) {
+    let is_store_unreachable = view.lock == Lock::Unknown;
+    let mut problems = problems.to_vec();
+    problems.retain(|trouble| view.verdict.agrees_with(trouble, view.daemon.is_some()));
+    let manual_vips = manual_vips(view).await;
     let mut amended = 0;
-    if !hand_made.is_empty() {
+    if !manual_vips.is_empty() {
         let is_healthy = view.daemon.as_ref().is_none_or(passes_checks);
         view.verdict
-            .add_hand_made(&list(&hand_made), view.leader.as_deref(), is_healthy);
+            .add_manual_vip(&list(&manual_vips), view.leader.as_deref(), is_healthy);
     } else if may_be_last(view, config)
         && let Some(first) = view.verdict.reasons.first_mut()
         && first.postponed.is_none()
@@ -49,15 +49,15 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, troubles: &[Tro
         amended = 1;
     }
     for reason in view.verdict.reasons.iter_mut().skip(amended) {
-        if is_store_silent && reason.is(Kind::CutOff) && reason.postponed.is_none() {
+        if is_store_unreachable && reason.is(Kind::CutOff) && reason.postponed.is_none() {
             reason.remedy = format!(
                 "unless all other machines on that network are powered off, {}",
                 reason.remedy
             );
         }
     }
-    view.verdict.explain_by(&troubles, is_store_silent);
-    if !is_store_silent {
+    view.verdict.explain_by(&problems, is_store_unreachable);
+    if !is_store_unreachable {
         return;
     }
     for host in view
@@ -71,23 +71,23 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, troubles: &[Tro
 
 /// Returns instructions for assigning the group's VIPs manually on this host, or for undoing that.
 /// Returns `None` if this host must not serve them. `config` must include the VIPs and routes.
-pub(super) async fn way_to_serve(view: &mut GroupView, config: &Config) -> Option<String> {
+pub(super) async fn manual_vip_instructions(view: &mut GroupView, config: &Config) -> Option<String> {
     let group = config
         .groups
         .iter()
         .find(|group| group.name() == view.group && !group.vips.is_empty())?;
-    let serves = !hand_made(view).await.is_empty();
+    let serves = !manual_vips(view).await.is_empty();
     // Probe the VIPs here, because a daemon with no reachable neighbour cannot report whether
     // another machine answers for them.
     if !(serves || may_be_last(view, config) && is_unanswered(&group.vips).await) {
         return None;
     }
-    // Drop the "cut off" warning: the `CONDITION` text that is printed with the commands already
+    // Drop the "cut off" warning: the `MANUAL_VIP_INSTRUCTIONS` text that is printed with the commands already
     // covers that case.
     view.verdict
         .reasons
         .retain(|reason| !reason.is(Kind::CutOff));
-    let mut commands = by_hand::commands(group, config.address_options.is_source)
+    let mut commands = manual::commands(group, config.address_options.is_source)
         .await
         .ok()?;
     let hooks = &config.hooks;
@@ -103,10 +103,10 @@ pub(super) async fn way_to_serve(view: &mut GroupView, config: &Config) -> Optio
     );
     let block =
         |lines: &[String]| String::from_iter(lines.iter().map(|line| format!("    sudo {line}\n")));
-    let back = format!("{WAY_BACK}{}", block(&commands.remove));
+    let back = format!("{UNDO_INSTRUCTIONS}{}", block(&commands.remove));
     Some(match serves {
         true => back,
-        false => format!("{CONDITION}{}{back}", block(&commands.add)),
+        false => format!("{MANUAL_VIP_INSTRUCTIONS}{}{back}", block(&commands.add)),
     })
 }
 
@@ -137,7 +137,7 @@ fn passes_checks(daemon: &GroupReport) -> bool {
             .is_some_and(|report| report.passes_checks)
 }
 
-async fn hand_made(view: &GroupView) -> Vec<IpAddr> {
+async fn manual_vips(view: &GroupView) -> Vec<IpAddr> {
     // Do not search on a leader: old kernels cannot tag the daemon's VIPs, so they would appear to
     // be manually assigned.
     if view
@@ -147,7 +147,7 @@ async fn hand_made(view: &GroupView) -> Vec<IpAddr> {
     {
         return Vec::new();
     }
-    let present = by_hand::present(&view.addresses).await.ok();
+    let present = manual::present(&view.addresses).await.ok();
     let present = present.filter(|_| !may_be_keepalived(view));
     // Normally a VIP is attributed to a running keepalived or vip-manager. Not while the store is
     // down: keepalived may only be running virtual servers, and the undo instructions must still be

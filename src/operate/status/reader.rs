@@ -12,13 +12,13 @@ use super::{follower, machine};
 use crate::config::{Config, Problems};
 use crate::daemon::store::{AccessError, AdminClient};
 use crate::follow::Source as Patroni;
-use crate::operate::group::alone;
+use crate::operate::group::local_only;
 use crate::operate::group::find::keep_named;
 use crate::operate::group::inspect::{HostDrains, Inspector};
 use crate::operate::group::view::{GroupView, HostRole, Lock};
-use crate::operate::local::in_force::GroupsInForce;
+use crate::operate::local::active_groups::ActiveGroups;
 use crate::operate::{
-    Error, NAME_ITS_KEY, Settings, active_groups, local, look_at_machine, runtime,
+    Error, TRIGGER_KEY_HINT, Settings, active_groups, local, start_machine_check, runtime,
 };
 use crate::status::verdict::servers::is_refused;
 use crate::status::verdict::{State, Verdict};
@@ -54,7 +54,7 @@ struct StoreSource {
     /// The source of Patroni's leader; `Some` only in Patroni mode.
     patroni: Option<Patroni>,
     config: Config,
-    active: GroupsInForce,
+    active: ActiveGroups,
     /// Whether the configuration is that of this host's daemon, and has no health check.
     lacks_health_check: bool,
 }
@@ -78,7 +78,7 @@ pub(super) struct Reading {
     /// Whether the operator named a host, so that `groups` holds the groups led by that host.
     pub(super) is_of_host: bool,
     /// Whether each group has a leader, and none is down.
-    pub(super) is_well: bool,
+    pub(super) is_ok: bool,
     /// The error message, if the configuration could not be read and only the daemon was queried.
     pub(super) unreadable_configuration: Option<String>,
     /// How to serve the VIPs manually, or to stop doing so. Usually empty.
@@ -88,7 +88,7 @@ pub(super) struct Reading {
 }
 
 impl<'a> StatusReader<'a> {
-    /// Creates a reader for `config`. `mistakes` lists the errors in config files that were
+    /// Creates a reader for `config`. `config_errors` lists the errors in config files that were
     /// skipped, and `has_daemon` is true if `config` belongs to this host's running daemon.
     ///
     /// # Errors
@@ -97,7 +97,7 @@ impl<'a> StatusReader<'a> {
     pub(crate) fn new(
         client: Result<AdminClient, AccessError>,
         config: Config,
-        mistakes: Option<&Problems>,
+        config_errors: Option<&Problems>,
         names: &'a [String],
         has_daemon: bool,
     ) -> Result<Self, Error> {
@@ -106,7 +106,7 @@ impl<'a> StatusReader<'a> {
         let store = StoreSource {
             patroni: Patroni::of(&config, client.clone()),
             inspector: Inspector::new(client),
-            active: active_groups(&config, mistakes, has_daemon),
+            active: active_groups(&config, config_errors, has_daemon),
             lacks_health_check: has_daemon && config.lacks_health_check(),
             config,
         };
@@ -184,14 +184,14 @@ impl<'a> StatusReader<'a> {
         wording::choose(wording);
         let is_follower = store.is_some_and(|store| store.patroni.is_some());
         let config = store.map(|store| &store.config).filter(|_| !is_follower);
-        let machine = config.and_then(|config| Some((config, look_at_machine(config)?)));
+        let machine = config.and_then(|config| Some((config, start_machine_check(config)?)));
         let (mut groups, drains, mut failure, unreadable_configuration) = match &self.source {
             Source::Store(store) => {
                 let (groups, drains, failure) = store.read(purpose).await;
                 (groups, drains, failure, None)
             }
             Source::Daemon(settings, why) => {
-                let groups = ask_daemon(settings, why);
+                let groups = views_from_daemon(settings, why);
                 (groups, HostDrains::default(), None, Some(why.clone()))
             }
         };
@@ -215,7 +215,7 @@ impl<'a> StatusReader<'a> {
             for view in &mut groups {
                 machine::amend(view, config, &troubles).await;
                 if purpose == Purpose::Text {
-                    commands.extend(machine::way_to_serve(view, config).await);
+                    commands.extend(machine::manual_vip_instructions(view, config).await);
                 }
             }
             // With the private etcd, the verdict already explains the store failure, so do not
@@ -229,7 +229,7 @@ impl<'a> StatusReader<'a> {
             wording,
             is_follower,
             is_of_host: matches!(found, Ok(true)),
-            is_well,
+            is_ok: is_well,
             unreadable_configuration,
             commands,
             error: found
@@ -256,7 +256,7 @@ impl<'a> StatusReader<'a> {
         let of_store = failure.map(|failure| failure.message.as_str());
         let causes = of_store
             .into_iter()
-            .chain(self.lacks_groups().then_some(NAME_ITS_KEY));
+            .chain(self.lacks_groups().then_some(TRIGGER_KEY_HINT));
         causes.fold(Error::NoSuchGroup(why), Error::and)
     }
 }
@@ -266,27 +266,27 @@ impl StoreSource {
     /// reports, together with the error.
     async fn read(&self, purpose: Purpose) -> (Vec<GroupView>, HostDrains, Option<Failure>) {
         let (groups, directories) = (&self.active.groups, &self.inspector.directories);
-        let asking = async {
+        let reads = async {
             let Some((patroni, group)) = self.patroni.as_ref().zip(groups.first()) else {
-                return self.inspector.judge_all(groups).await;
+                return self.inspector.read_views_with_servers(groups).await;
             };
-            let view = follower::look(patroni, group, directories).await;
+            let view = follower::read_view(patroni, group, directories).await;
             Ok((vec![view], HostDrains::default()))
         };
-        let answer = match purpose {
-            Purpose::Check(limit) => timeout(limit, asking).await.unwrap_or_else(|_| {
+        let result = match purpose {
+            Purpose::Check(limit) => timeout(limit, reads).await.unwrap_or_else(|_| {
                 let store = wording::store().name;
                 let why = format!("no response from {store} within {limit:?}");
                 Err(Failure::new(FailureKind::Unavailable, why))
             }),
-            Purpose::Json | Purpose::Text => asking.await,
+            Purpose::Json | Purpose::Text => reads.await,
         };
-        let failure = answer.as_ref().err().cloned();
-        let (mut views, drains) = answer.unwrap_or_else(|failure| {
+        let failure = result.as_ref().err().cloned();
+        let (mut views, drains) = result.unwrap_or_else(|failure| {
             let keys = Vec::from_iter(groups.iter().map(|group| group.name()));
             let mut reports = local::reports(directories, &keys);
             let view = |key| {
-                let mut view = alone::view(key, &failure.message, reports.remove(key));
+                let mut view = local_only::view(key, &failure.message, reports.remove(key));
                 if is_refused(failure.kind, &failure.causes) {
                     view.verdict.explain_refusal();
                 }
@@ -308,9 +308,9 @@ impl StoreSource {
 
 /// Builds the group views from the daemon's reports alone. `why` explains why the daemon's
 /// configuration cannot be read.
-fn ask_daemon(settings: &Settings, why: &str) -> Vec<GroupView> {
+fn views_from_daemon(settings: &Settings, why: &str) -> Vec<GroupView> {
     let views = settings.reports().into_iter().map(|report| {
-        let mut view = alone::view(&report.group.clone(), why, Some(report));
+        let mut view = local_only::view(&report.group.clone(), why, Some(report));
         add_addresses(&mut view, &[]);
         view
     });

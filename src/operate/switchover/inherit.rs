@@ -10,10 +10,10 @@ use std::sync::Arc;
 use vip_store::admin::Admin;
 
 use crate::config::Group;
-use crate::operate::group::inspect::PATIENCE;
+use crate::operate::group::inspect::REQUEST_TIMEOUT;
 use crate::operate::group::view::GroupView;
-use crate::operate::wait::{self, LIMIT, UNTIL_READY, interruptible};
-use crate::operate::{Error, NAMED, Operator, listed};
+use crate::operate::wait::{self, HANDOVER_TIMEOUT, READY_TIMEOUT, interruptible};
+use crate::operate::{Error, MAX_LISTED_GROUPS, Operator, listed};
 use crate::status::Role;
 use crate::status::reported::{Reported, Statement};
 
@@ -28,9 +28,9 @@ impl<S: Admin> Operator<'_, S> {
         }
         let names = listed(
             &Vec::from_iter(groups.iter().map(|group| group.name())),
-            NAMED,
+            MAX_LISTED_GROUPS,
         );
-        self.say(&format!("{names}: another program holds the VIP on {to}; leave it running for a few more seconds while {to} prepares to take over"));
+        self.print_line(&format!("{names}: another program holds the VIP on {to}; leave it running for a few more seconds while {to} prepares to take over"));
         let mut requests = Vec::new();
         let preparing = async {
             for group in &groups {
@@ -42,12 +42,12 @@ impl<S: Admin> Operator<'_, S> {
             for (group, index) in groups.iter().zip(requests) {
                 let _ = self
                     .store()
-                    .withdraw_switchover(group.name(), index, PATIENCE)
+                    .withdraw_switchover(group.name(), index, REQUEST_TIMEOUT)
                     .await;
             }
             return Err(error);
         }
-        self.say(&format!(
+        self.print_line(&format!(
             "{names}: {to} is ready. Now stop keepalived (or whichever program added the VIP) on all other hosts first, then on {to}"
         ));
         Ok(true)
@@ -67,7 +67,7 @@ impl<S: Admin> Operator<'_, S> {
                 .filter(|view| is_own && view.leader.is_none() && is_starting(view))
                 .count()
         };
-        let views = self.views_when(groups, UNTIL_READY, starting).await?;
+        let views = self.views_when(groups, READY_TIMEOUT, starting).await?;
         let is_held = |view: &GroupView| view.leader.is_none() && why(view, to).is_inheritable();
         let held = groups.iter().zip(views).filter(|(_, view)| is_held(view));
         Ok(held.map(|(group, _)| Arc::clone(group)).collect())
@@ -77,18 +77,18 @@ impl<S: Admin> Operator<'_, S> {
     /// another host is deleted first, because there is no leader to consume it.
     async fn name_first_leader(&self, group: &Group, to: &str) -> Result<u64, Error> {
         let (store, name) = (self.store(), group.name());
-        let entries = wait::read(async || store.read_entries(name, PATIENCE).await);
+        let entries = wait::read(async || store.read_entries(name, REQUEST_TIMEOUT).await);
         match entries.await?.read.request {
             Some(earlier) if earlier.to.as_deref() == Some(to) => return Ok(earlier.index),
             Some(earlier) => {
                 store
-                    .withdraw_switchover(name, earlier.index, PATIENCE)
+                    .withdraw_switchover(name, earlier.index, REQUEST_TIMEOUT)
                     .await?
             }
             None => {}
         }
         Ok(store
-            .ask_for_switchover(name, Some(to), self.place.who, PATIENCE)
+            .request_switchover(name, Some(to), self.context.who, REQUEST_TIMEOUT)
             .await?)
     }
 
@@ -96,7 +96,7 @@ impl<S: Admin> Operator<'_, S> {
         let waits = groups
             .iter()
             .map(|group| group.session.ttl * 2 + group.session.lock_delay);
-        let patience = waits.max().unwrap_or_default() + LIMIT;
+        let timeout = waits.max().unwrap_or_default() + HANDOVER_TIMEOUT;
         let waits = |view: &&GroupView| {
             !why(view, to).has(Reported::Prepared) && view.leader.as_deref() != Some(to)
         };
@@ -108,7 +108,7 @@ impl<S: Admin> Operator<'_, S> {
                 .take_while(|view| view.leader.is_none())
                 .count()
         };
-        let views = self.views_when(groups, patience, open).await?;
+        let views = self.views_when(groups, timeout, open).await?;
         views.iter().find(waits).map_or(Ok(()), |view| {
             let (group, why) = (&view.group, view.remarks.join("; "));
             Err(Error::Refused(format!(

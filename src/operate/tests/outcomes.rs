@@ -19,7 +19,7 @@ enum Daemons {
     Follow,
     /// The leader deletes the switchover request without handing over.
     Refuse,
-    AreDeaf,
+    IgnoreRequests,
     /// The standby receives the lock, and then loses it when its session ends.
     LoseSuccessor,
     /// At the start, web1 is already drained and web2 leads.
@@ -89,16 +89,16 @@ impl Store {
             (Daemons::GainOneGroup, _) if group == "vip/2" => (Some("web1"), &["web1", "web2"]),
             (Daemons::HaveFollowed, 0) | (Daemons::AreWitness, _) => (Some("web2"), &["web2"]),
             (Daemons::HaveFollowed, _) => (Some("web2"), &["web1", "web2"]),
-            (Daemons::AreDeaf | Daemons::Refuse, _) | (_, 0) => (Some("web1"), &["web1", "web2"]),
+            (Daemons::IgnoreRequests | Daemons::Refuse, _) | (_, 0) => (Some("web1"), &["web1", "web2"]),
             (Daemons::Follow | Daemons::GainOneGroup, _) | (Daemons::LoseSuccessor, 1..10) => {
                 (Some("web2"), &["web2"])
             }
             (Daemons::LoseSuccessor, _) => (None, &[]),
         };
-        if steps > 0 && self.daemons != Daemons::AreDeaf {
+        if steps > 0 && self.daemons != Daemons::IgnoreRequests {
             self.requests.borrow_mut().clear();
         }
-        let mut read = usual().below;
+        let mut read = usual().entries;
         read.candidates = candidates.iter().map(|host| candidate(host, 0)).collect();
         read.witnesses =
             Vec::from_iter((self.daemons == Daemons::AreWitness).then(|| candidate("web1", 0)));
@@ -120,7 +120,7 @@ impl Store {
                 registered: Vec::new(),
                 since: BTreeMap::new(),
                 led_since: None,
-                notes: BTreeMap::new(),
+                attributions: BTreeMap::new(),
                 last_move: Some(vip_store::history::Move {
                     at: "2026-11-22T12:00:00Z".to_owned(),
                     from: None,
@@ -158,7 +158,7 @@ impl Admin for Store {
         self.answer(groups.iter().map(|group| self.state(group)).collect())
     }
 
-    async fn read_host_drains(&self, _: Duration) -> Result<BTreeMap<String, Note>, Failure> {
+    async fn read_host_drains(&self, _: Duration) -> Result<BTreeMap<String, Attribution>, Failure> {
         self.answer(BTreeMap::new())
     }
 
@@ -195,7 +195,7 @@ impl Admin for Store {
         self.answer(Vec::new())
     }
 
-    async fn ask_for_switchovers(
+    async fn request_switchovers(
         &self,
         orders: &[(&str, Option<&str>)],
         _: &str,
@@ -219,21 +219,21 @@ impl Admin for Store {
         &self,
         _: &str,
         _: &str,
-        _: &Note,
+        _: &Attribution,
         _: &[&str],
         _: Duration,
     ) -> Result<(), Failure> {
         self.write(true)
     }
 
-    async fn drain_each(&self, _: &[&str], _: &str, _: &Note, _: Duration) -> Result<(), Failure> {
+    async fn drain_each(&self, _: &[&str], _: &str, _: &Attribution, _: Duration) -> Result<(), Failure> {
         self.write(true)
     }
 
     async fn drain_everywhere(
         &self,
         _: &str,
-        _: &Note,
+        _: &Attribution,
         _: &[&str],
         _: Duration,
     ) -> Result<(), Failure> {
@@ -292,7 +292,7 @@ impl Admin for Store {
         unimplemented!()
     }
 
-    async fn set_mark(
+    async fn write_or_delete(
         &self,
         _: &str,
         _: &str,
@@ -386,12 +386,12 @@ async fn play(
             directories: Vec::new(),
         },
         groups: &config.groups,
-        place: &place,
+        context: &place,
     };
     let began = Instant::now();
-    SAID.set(Some(String::new()));
-    let is_well = matches!(operator.carry_out(command).await, Ok(true));
-    let said = SAID.take().unwrap();
+    PRINTED.set(Some(String::new()));
+    let is_well = matches!(operator.execute(command).await, Ok(true));
+    let printed = PRINTED.take().unwrap();
     let names_web2 = [
         "web2 leads now, after",
         "web2 has taken over 3 groups",
@@ -401,13 +401,13 @@ async fn play(
         && operator.store().written_at.get().is_some()
         && outage != Outage::AfterWrite;
     assert!(
-        daemons != Daemons::AreDeaf || !said.contains("is drained"),
-        "a failed drain claims success: {said}"
+        daemons != Daemons::IgnoreRequests || !printed.contains("is drained"),
+        "a failed drain claims success: {printed}"
     );
     assert_eq!(
-        names_web2.iter().any(|words| said.contains(words)),
+        names_web2.iter().any(|words| printed.contains(words)),
         has_moved,
-        "{said}"
+        "{printed}"
     );
     let store = operator.store();
     assert!(
@@ -427,14 +427,14 @@ async fn command_result_does_not_depend_on_number_of_groups_or_one_failed_read()
     };
     for (command, daemons, succeeds, seconds) in [
         (drain.clone(), Daemons::Follow, true, 0..1),
-        (drain.clone(), Daemons::AreDeaf, false, 15..18),
+        (drain.clone(), Daemons::IgnoreRequests, false, 15..18),
         (drain, Daemons::LoseSuccessor, false, 1..2),
         (resume.clone(), Daemons::HaveFollowed, true, 0..1),
         (resume.clone(), Daemons::AreWitness, true, 0..1),
         (resume, Daemons::Follow, true, 0..1),
         (to("web2"), Daemons::Follow, true, 0..1),
         (to("web2"), Daemons::Refuse, false, 0..1),
-        (to("web2"), Daemons::AreDeaf, false, 15..17),
+        (to("web2"), Daemons::IgnoreRequests, false, 15..17),
         (to("web2"), Daemons::LoseSuccessor, false, 1..2),
         (to("web9"), Daemons::Follow, false, 0..1),
     ] {

@@ -8,9 +8,9 @@ fn impossible_switchover_or_drain_is_refused_with_reason() {
     let none_fit = seen(
         "desk",
         GroupData {
-            below: GroupRead {
+            entries: GroupRead {
                 candidates: vec![candidate("web1", 0)],
-                ..usual().below
+                ..usual().entries
             },
             ..usual()
         },
@@ -51,20 +51,20 @@ fn impossible_switchover_or_drain_is_refused_with_reason() {
         refuse::drain(std::slice::from_ref(&view), "web9"),
     );
     insta::assert_snapshot!("refused", text);
-    assert!(refuse::leaves_nobody(&none_fit, "web1"));
-    assert!(!refuse::leaves_nobody(&view, "web1"));
-    assert!(!refuse::leaves_nobody(&none_fit, "web2"));
+    assert!(refuse::leaves_no_leader(&none_fit, "web1"));
+    assert!(!refuse::leaves_no_leader(&view, "web1"));
+    assert!(!refuse::leaves_no_leader(&none_fit, "web2"));
 }
 
 #[test]
 fn switchover_refusal_is_temporary_if_target_is_not_yet_candidate() {
     let mut early = usual();
-    early.below.candidates.retain(|one| one.value != "web2");
+    early.entries.candidates.retain(|one| one.value != "web2");
     let view = seen("desk", early);
     assert!(refuse::switchover(&view, KEY, Some("web2")).is_err());
-    assert!(refuse::is_passing(&view, Some("web2")));
-    assert!(!refuse::is_passing(&view, Some("web1")), "it leads");
-    assert!(!refuse::is_passing(&view, Some("web9")), "no such host");
+    assert!(refuse::is_temporary(&view, Some("web2")));
+    assert!(!refuse::is_temporary(&view, Some("web1")), "it leads");
+    assert!(!refuse::is_temporary(&view, Some("web9")), "no such host");
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn healthy_leader_and_candidate_have_no_reason_for_being_unready() {
     let why = |host| refuse::why_not_ready(&view, host);
     assert_eq!((why("web1"), why("web2")), (None, None));
     assert!(why("web3").unwrap().starts_with("drained by"));
-    assert_eq!(why("web9").as_deref(), Some(group::remarks::TAKES_NO_PART));
+    assert_eq!(why("web9").as_deref(), Some(group::remarks::NOT_IN_GROUP));
 }
 
 #[test]
@@ -92,8 +92,8 @@ fn drain_needs_confirmation_if_only_unhealthy_hosts_remain() {
     let group = |priorities: &[i32], drained: &[&str]| {
         let hosts = ["web1", "web2", "web5"].into_iter().zip(priorities);
         let mut group = usual();
-        group.below.candidates = hosts.map(|(name, rank)| candidate(name, *rank)).collect();
-        group.below.drained = drained.iter().map(|name| (*name).to_owned()).collect();
+        group.entries.candidates = hosts.map(|(name, rank)| candidate(name, *rank)).collect();
+        group.entries.drained = drained.iter().map(|name| (*name).to_owned()).collect();
         seen("desk", group)
     };
     for (priorities, drained, host, needs_consent) in [
@@ -105,7 +105,7 @@ fn drain_needs_confirmation_if_only_unhealthy_hosts_remain() {
         (&[0, FAILING, 0], &[], "web5", false),
         (&[0, FAILING, 0], &["web5"], "web1", true),
         (&[0, FAILING, 0], &["web1"], "web5", true),
-        // With no other host at all, a different check applies (`leaves_nobody`).
+        // With no other host at all, a different check applies (`leaves_no_leader`).
         (&[0], &[], "web1", false),
     ] {
         let view = group(priorities, drained);
@@ -119,7 +119,7 @@ fn drain_needs_confirmation_if_only_unhealthy_hosts_remain() {
     // The healthy host must be chosen as the replacement. Concurrent drains of web1 and web5 then
     // depend on each other, and one is refused.
     assert_eq!(
-        refuse::stand_in(&group(&[0, FAILING, 0], &[]), "web1"),
+        refuse::expected_successor(&group(&[0, FAILING, 0], &[]), "web1"),
         Some("web5")
     );
 }

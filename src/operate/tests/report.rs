@@ -11,7 +11,7 @@ fn after_failed_check() -> GroupData {
     let page = format!("<html>{}</html>", "<p>Service Unavailable</p>".repeat(7));
     let health = format!("check 'vip-http' is critical: {page}");
     let mut group = usual();
-    group.below.candidates.truncate(1);
+    group.entries.candidates.truncate(1);
     group.checks.insert(
         "n2".to_owned(),
         critical("n2").map(|check| Check {
@@ -65,7 +65,7 @@ fn last_move_shows_check_output_after_host_has_recovered() {
 #[test]
 fn status_details_are_shown_only_with_verbose() {
     let groups = vec![seen("web2", after_failed_check())];
-    let survey = Survey { groups };
+    let survey = GroupsReport { groups };
     let (plain, verbose) = (show(&survey, PLAIN), show(&survey, Style::Plain));
     for detail in [
         "recent role changes on this host",
@@ -92,7 +92,7 @@ fn remedy_shared_by_several_problems_is_printed_once() {
     second.group = "vip/api".to_owned();
     second.verdict.reasons.truncate(1);
     let groups = vec![first, second];
-    let text = show(&Survey { groups }, PLAIN);
+    let text = show(&GroupsReport { groups }, PLAIN);
     assert!(text.starts_with("at risk (3 reasons below)\n"), "{text}");
     let together =
         "  at risk: one\n  at risk: three\n    -> plug it in\n  at risk: two\n    -> reboot\n";
@@ -110,7 +110,7 @@ fn missing_health_check_is_reported_only_if_no_host_in_group_has_one() {
         for (host, checks) in checks {
             let report = format!(r#"{{"settings": {{"checks": [{checks}]}}}}"#);
             group
-                .below
+                .entries
                 .reports
                 .push(((*host).to_owned(), report.into_bytes().into()));
         }
@@ -140,12 +140,12 @@ fn concurrent_status_readers_each_use_consul_or_etcd_terms_of_their_own_store() 
 #[test]
 fn host_without_reported_reason_gets_no_guessed_cause() {
     let mut group = usual();
-    group.below.candidates.retain(|entry| entry.value != "web2");
+    group.entries.candidates.retain(|entry| entry.value != "web2");
     let known = ["web1", "web2"].map(|host| vip_core::election::candidate::KnownHost {
         value: host.to_owned(),
         index: 1,
     });
-    group.below.known = known.into();
+    group.entries.known = known.into();
     let health = |group: &GroupData| {
         let view = seen("desk", group.clone());
         view.host("web2").unwrap().health.clone()
@@ -189,7 +189,7 @@ fn verbose_status_prints_each_check_output_once() {
         ..daemon("web2", Own::Standby, Some(&why))
     });
     let groups = vec![seen("web2", group)];
-    let text = show(&Survey { groups }, Style::Plain);
+    let text = show(&GroupsReport { groups }, Style::Plain);
     for output in ["disk full", "timeout"] {
         assert_eq!(text.matches(output).count(), 1, "{text}");
     }

@@ -18,7 +18,7 @@ fn status_predicts_takeover_time_after_leader_death() {
         hosts: hosts.into(),
     };
     let mut group = usual();
-    group.below.voters = Some(VotersRead {
+    group.entries.voters = Some(VotersRead {
         index: 41,
         voters,
         since: None,
@@ -68,7 +68,7 @@ fn status_predicts_takeover_time_after_leader_death() {
     });
     let standby = lines("web2", &group);
     let mut last = group.clone();
-    last.below.candidates.clear();
+    last.entries.candidates.clear();
     last.daemon = Some(leader(false, 3000, None));
     let last = shown("web1", last);
     assert!(

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Datagram counters for all groups together, since the socket was opened.
 #[derive(Debug, Default)]
 pub struct Counts {
-    pub(super) heard: AtomicU64,
+    pub(super) received: AtomicU64,
     pub(super) refused: AtomicU64,
     pub(super) overrun: AtomicU64,
     pub(super) sent: AtomicU64,
@@ -14,8 +14,8 @@ pub struct Counts {
 
 impl Counts {
     /// Returns how many datagrams had a valid signature, excluding lists of client connections.
-    pub fn heard(&self) -> u64 {
-        self.heard.load(Ordering::Relaxed)
+    pub fn received(&self) -> u64 {
+        self.received.load(Ordering::Relaxed)
     }
 
     /// Returns how many datagrams were malformed, forged, or for another host.

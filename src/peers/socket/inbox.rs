@@ -15,9 +15,9 @@ use vip_core::election::time::Timestamp;
 use super::audiences::Audiences;
 use super::inboxes::{InboxState, LatestHeartbeat};
 use super::listeners::Listeners;
-use super::{LONGEST_SPARSE_BEAT, PeerSocket, Question, REMEMBERED, Repeat};
+use super::{LONGEST_SPARSE_BEAT, PeerSocket, SentQuery, REMEMBERED, Repeat};
 use crate::peers::wire::Key;
-use crate::peers::{Heard, News};
+use crate::peers::{Received, PeerUpdate};
 
 /// For how many intervals the socket keeps repeating the heartbeat of a group that normally sends
 /// one every interval.
@@ -25,7 +25,7 @@ const PROMPT_REPEATS: u32 = 5;
 
 /// How many sent and answered `Question` datagrams are remembered for deduplication: one per
 /// candidate and witness. With fewer, every group would query every host separately.
-const QUESTIONS: usize = 2 * GroupRead::MAX_CANDIDATES;
+const MAX_QUERIES: usize = 2 * GroupRead::MAX_CANDIDATES;
 
 /// A group's access to the other hosts: receives their datagrams, and sends its own.
 #[derive(Debug)]
@@ -73,12 +73,12 @@ impl Inbox {
     /// Returns this leader's newest heartbeat, unless it was already delivered. For a group that
     /// skips heartbeats, it must also be a quarter of the heartbeat timeout newer than the last,
     /// unless `at_once` is set.
-    fn take_heartbeat(&mut self, leader: &SessionId, at_once: bool) -> Option<Heard> {
+    fn take_heartbeat(&mut self, leader: &SessionId, at_once: bool) -> Option<Received> {
         let beats = lock(&self.heartbeats);
-        let Heard {
-            at: came_at, said, ..
-        } = &beats.get(leader)?.heard;
-        let Message::Heartbeat { patience, question } = said.message else {
+        let Received {
+            at: came_at, datagram: said, ..
+        } = &beats.get(leader)?.received;
+        let Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question } = said.message else {
             return None;
         };
         let at_once = at_once || self.inside.is_prompt;
@@ -89,26 +89,26 @@ impl Inbox {
             return None;
         }
         self.last = Some((leader.clone(), said.sequence, *came_at));
-        let mut heard = beats.get(leader)?.heard.clone();
+        let mut received = beats.get(leader)?.received.clone();
         drop(beats);
         // The socket has already replied to this heartbeat, so clear its request ID. A second
         // promise not to take the lock would delay a takeover.
         if lock(&self.inside.proxy).has_answered(question) {
-            heard.said.message = Message::Heartbeat {
-                patience,
-                question: 0,
+            received.datagram.message = Message::Heartbeat {
+                heartbeat_timeout: patience,
+                vouch_request: 0,
             };
         }
-        Some(heard)
+        Some(received)
     }
 
     /// Asks a peer whether it still hears a leader. If another group has just sent the same query,
     /// its reply is shared instead.
-    fn ask(&self, now: Timestamp, interval: Duration, contact: &Contact, question: &Datagram) {
+    fn send_query(&self, now: Timestamp, interval: Duration, contact: &Contact, question: &Datagram) {
         let leader = question.leader.clone();
-        *lock(&self.inside.asked) = Some((leader.clone(), question.sequence));
+        *lock(&self.inside.last_query) = Some((leader.clone(), question.sequence));
         let route = (contact.address, contact.secret, leader);
-        let mut questions = lock(&self.socket.questions);
+        let mut questions = lock(&self.socket.queries);
         questions.retain(|one| now.since(one.at) < REMEMBERED);
         let known = questions
             .iter()
@@ -116,23 +116,23 @@ impl Inbox {
             .find(|one| one.route == route && now.since(one.at) < interval);
         match known {
             Some(known) => {
-                if let Some(heard) = &known.answer
-                    && let Message::Heard { ago, .. } = heard.said.message
+                if let Some(received) = &known.answer
+                    && let Message::LeaderHeard { ago, .. } = received.datagram.message
                 {
-                    self.inside.answer(heard, ago + now.since(heard.at));
+                    self.inside.answer(received, ago + now.since(received.at));
                 }
             }
             None => {
-                if questions.len() >= QUESTIONS {
+                if questions.len() >= MAX_QUERIES {
                     questions.pop_front();
                 }
-                questions.push_back(Question {
+                questions.push_back(SentQuery {
                     route,
                     sequence: question.sequence,
                     at: now,
                     answer: None,
                 });
-                self.socket.say(contact, question);
+                self.socket.send_datagram(contact, question);
             }
         }
     }
@@ -145,11 +145,11 @@ impl Inbox {
         if answered.contains(&one) {
             return;
         }
-        if answered.len() >= QUESTIONS {
+        if answered.len() >= MAX_QUERIES {
             answered.pop_front();
         }
         answered.push_back(one);
-        self.socket.say(contact, answer);
+        self.socket.send_datagram(contact, answer);
     }
 
     /// Returns the hosts that receive this group's heartbeats. The result stays up to date.
@@ -161,20 +161,20 @@ impl Inbox {
     pub fn send(&mut self, contact: &Contact, datagram: &Datagram) {
         let now = clock::now();
         if let Message::Heartbeat { .. } = datagram.message {
-            self.listeners.hears(now, &datagram.from, contact);
+            self.listeners.record_heartbeat(now, &datagram.from, contact);
             if !std::mem::replace(&mut self.has_led, true) {
                 lock(&self.socket.led).insert(self.inside.group);
             }
         }
         let Some(interval) = self.interval else {
-            return self.socket.say(contact, datagram);
+            return self.socket.send_datagram(contact, datagram);
         };
         match datagram.message {
             Message::Heartbeat { .. } => {}
-            Message::Question => return self.ask(now, interval, contact, datagram),
-            Message::Heard { question, .. } => return self.answer(contact, question, datagram),
-            Message::Given { .. } | Message::GivingWay { .. } | Message::Asked { .. } => {
-                return self.socket.say(contact, datagram);
+            Message::LeaderQuery => return self.send_query(now, interval, contact, datagram),
+            Message::LeaderHeard { vouch_request: question, .. } => return self.answer(contact, question, datagram),
+            Message::HandedOver { .. } | Message::SteppingDown { .. } | Message::ProbeReport { .. } => {
+                return self.socket.send_datagram(contact, datagram);
             }
         }
         let route = (contact.address, contact.secret, datagram.from.clone());
@@ -188,72 +188,72 @@ impl Inbox {
         // A group whose lease has expired sends heartbeats that request no reply. They must not
         // replace those of the session's other groups, which need replies.
         let asks =
-            |said: &Datagram| matches!(said.message, Message::Heartbeat { question: 1.., .. });
-        if !asks(datagram) && repeats.get(&route).is_some_and(|repeat| asks(&repeat.said)) {
+            |said: &Datagram| matches!(said.message, Message::Heartbeat { vouch_request: 1.., .. });
+        if !asks(datagram) && repeats.get(&route).is_some_and(|repeat| asks(&repeat.datagram)) {
             return;
         }
         let first = !repeats.contains_key(&route);
         let repeat = repeats.entry(route).or_insert_with(|| Repeat {
             contact: *contact,
-            said: datagram.clone(),
+            datagram: datagram.clone(),
             interval,
             sent_at: now,
             until,
-            patience_until: now,
+            timeout_kept_until: now,
         });
         repeat.until = repeat.until.max(until);
         repeat.update(now, datagram.clone());
         // Another group may have sent the same a moment ago.
         if first || now.since(repeat.sent_at) >= interval / 2 {
             repeat.sent_at = now;
-            self.socket.say(contact, &repeat.said);
+            self.socket.send_datagram(contact, &repeat.datagram);
         }
     }
 
     /// Waits for the next update from other hosts. Only heartbeats from `leader` are delivered.
     /// Cancel safe.
-    pub async fn news(&mut self, leader: Option<SessionId>) -> News {
+    pub async fn next_update(&mut self, leader: Option<SessionId>) -> PeerUpdate {
         self.listen_to(leader.as_ref());
         loop {
             let vouches = std::mem::take(&mut *lock(&self.inside.vouches));
             if !vouches.is_empty() {
-                return News::Vouched(vouches.into_values().collect());
+                return PeerUpdate::Vouched(vouches.into_values().collect());
             }
             if self.inside.misses_leader.swap(false, Ordering::Relaxed) {
-                return News::Silence;
+                return PeerUpdate::Silence;
             }
-            let heard = lock(&self.inside.queue).pop_front();
-            if let Some(heard) = heard {
+            let received = lock(&self.inside.queue).pop_front();
+            if let Some(received) = received {
                 // Deliver the newest heartbeat before a `Question`, so that the group's reply
                 // reports the true time since the leader was last heard.
-                if heard.said.message == Message::Question
-                    && let Some(beat) = self.take_heartbeat(&heard.said.leader, true)
+                if received.datagram.message == Message::LeaderQuery
+                    && let Some(beat) = self.take_heartbeat(&received.datagram.leader, true)
                 {
-                    lock(&self.inside.queue).push_front(heard);
-                    return News::Heard(beat);
+                    lock(&self.inside.queue).push_front(received);
+                    return PeerUpdate::Received(beat);
                 }
-                return News::Heard(heard);
+                return PeerUpdate::Received(received);
             }
             let beat = leader
                 .as_ref()
                 .and_then(|leader| self.take_heartbeat(leader, false));
             if let Some(beat) = beat {
-                return News::Heard(beat);
+                return PeerUpdate::Received(beat);
             }
             self.inside.wakeup.notified().await;
         }
     }
 
-    /// Returns whether [`news`](Self::news) will report when this leader's heartbeats stop. It will
+    /// Returns whether [`next_update`](Self::next_update) will report when this leader's heartbeats stop. It will
     /// not if the group is woken for every heartbeat.
     pub fn reports_silence_of(&self, leader: &SessionId) -> bool {
-        let sleeps = !self.inside.is_prompt || lock(&self.inside.proxy).is_given();
+        let sleeps = !self.inside.is_prompt || lock(&self.inside.proxy).is_delegated();
         let beats = lock(&self.heartbeats);
         // A leader whose heartbeats request no reply may need replacing although they still arrive,
         // so the group must monitor it itself.
         let counts = |beat: &LatestHeartbeat| {
-            let message = beat.heard.said.message;
-            !self.inside.is_prompt || !matches!(message, Message::Heartbeat { question: 0, .. })
+            let message = beat.received.datagram.message;
+            !self.inside.is_prompt || !matches!(message, Message::Heartbeat { vouch_request: 0, .. })
         };
         sleeps
             && beats
@@ -267,7 +267,7 @@ impl Inbox {
     }
 
     /// Returns the newest heartbeat of this leader, if the group was not woken for it.
-    pub fn unheard(&mut self, leader: &SessionId) -> Option<Heard> {
+    pub fn unheard(&mut self, leader: &SessionId) -> Option<Received> {
         self.take_heartbeat(leader, true)
     }
 }

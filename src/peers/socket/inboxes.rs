@@ -14,12 +14,12 @@ use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 
 use super::audiences::Audiences;
-use super::proxy::Proxy;
-use crate::peers::Heard;
+use super::delegation::Proxy;
+use crate::peers::Received;
 use crate::peers::wire::Key;
 
 /// How many datagrams an inbox holds. A full one drops the oldest, which is the least useful.
-const ROOM: usize = 64;
+const CAPACITY: usize = 64;
 
 /// How many leaders' heartbeats are kept beyond one per group, for new leaders that a group has not
 /// yet seen in the store.
@@ -28,7 +28,7 @@ const SPARE_LEADERS: usize = 64;
 /// For how long the last heartbeat of a leader is kept.
 const HEARTBEAT_RETENTION: Duration = Duration::from_secs(60);
 
-/// In a process with many groups, an incoming `Question` goes to one group in this many. All have
+/// In a process with many groups, an incoming `LeaderQuery` goes to one group in this many. All have
 /// the same heartbeat data, but some may not know the sender, so the selection rotates.
 const ASKED: u64 = 16;
 
@@ -52,7 +52,7 @@ pub(super) struct SharedInboxes {
 
 #[derive(Debug)]
 pub(super) struct LatestHeartbeat {
-    pub(super) heard: Heard,
+    pub(super) received: Received,
     /// When the groups were last woken for a heartbeat of this leader.
     pub(super) woken_at: Timestamp,
     /// Whether the groups have been notified that the leader's next heartbeat is overdue.
@@ -67,15 +67,15 @@ pub(super) struct InboxState {
     pub(super) is_prompt: bool,
     /// Whether the group is woken by replies to its own heartbeats.
     pub(super) is_woken_by_answers: bool,
-    pub(super) queue: Mutex<VecDeque<Heard>>,
+    pub(super) queue: Mutex<VecDeque<Received>>,
     pub(super) wakeup: Notify,
     /// The newest heartbeat reply from each voter, keyed by the voter's secret.
     pub(super) vouches: Mutex<BTreeMap<Secret, VoterAnswer>>,
     pub(super) proxy: Mutex<Proxy>,
     /// Set when the leader's heartbeats are overdue, and cleared once the group has been notified.
     pub(super) misses_leader: AtomicBool,
-    /// The leader and sequence number of the last `Question` that this group sent.
-    pub(super) asked: Mutex<Option<(SessionId, u64)>>,
+    /// The leader and sequence number of the last `LeaderQuery` that this group sent.
+    pub(super) last_query: Mutex<Option<(SessionId, u64)>>,
 }
 
 impl SharedInboxes {
@@ -93,10 +93,10 @@ impl SharedInboxes {
 
     /// Stores a shared heartbeat, and wakes the groups that must process it. Returns the groups on
     /// whose behalf the socket must reply, each with its `is_prompt` flag.
-    pub(super) fn put_heartbeat(&mut self, heard: Heard) -> Vec<(GroupId, bool)> {
-        let (leader, message, at) = (heard.said.leader.clone(), heard.said.message, heard.at);
-        let is_for_all = self.beat(heard).filter(|all| *all || self.has_prompt);
-        let (Some(is_for_all), Message::Heartbeat { question, .. }) = (is_for_all, message) else {
+    pub(super) fn put_heartbeat(&mut self, received: Received) -> Vec<(GroupId, bool)> {
+        let (leader, message, at) = (received.datagram.leader.clone(), received.datagram.message, received.at);
+        let is_for_all = self.beat(received).filter(|all| *all || self.has_prompt);
+        let (Some(is_for_all), Message::Heartbeat { vouch_request: question, .. }) = (is_for_all, message) else {
             return Vec::new();
         };
         let mut asleep = Vec::new();
@@ -113,33 +113,33 @@ impl SharedInboxes {
 
     /// Puts a datagram into the inboxes that it is for, unless it is a heartbeat that the groups share. Returns how
     /// many older ones were dropped to make room.
-    pub(super) fn put(&self, heard: &Heard) -> u64 {
-        let put = |inside: Arc<InboxState>| inside.put(heard.clone());
+    pub(super) fn put(&self, received: &Received) -> u64 {
+        let put = |inside: Arc<InboxState>| inside.put(received.clone());
         if self.interval.is_none() {
             return self.open().map(put).sum();
         }
-        match heard.said.message {
+        match received.datagram.message {
             Message::Heartbeat { .. } => 0,
             // No group here follows that leader, so it is this process's own session, and the
             // sender is a standby that cannot reach its VIP.
-            Message::Question if self.listening_to(&heard.said.leader).next().is_none() => {
+            Message::LeaderQuery if self.listening_to(&received.datagram.leader).next().is_none() => {
                 self.open().filter(|inside| inside.is_prompt).map(put).sum()
             }
-            Message::Question => {
-                let turn = heard.said.sequence;
+            Message::LeaderQuery => {
+                let turn = received.datagram.sequence;
                 let is_asked = |inside: &Arc<InboxState>| {
                     let has_turn = inside.group.0.wrapping_add(turn).is_multiple_of(ASKED);
                     inside.is_prompt || has_turn
                 };
-                self.listening_to(&heard.said.leader)
+                self.listening_to(&received.datagram.leader)
                     .filter(is_asked)
                     .map(put)
                     .sum()
             }
-            Message::Given { group }
-            | Message::GivingWay { group }
-            | Message::Asked { group, .. } => self.of(group).map(put).next().unwrap_or_default(),
-            Message::Heard { ago, .. } => self.open().map(|inside| inside.answer(heard, ago)).sum(),
+            Message::HandedOver { group }
+            | Message::SteppingDown { group }
+            | Message::ProbeReport { group, .. } => self.of(group).map(put).next().unwrap_or_default(),
+            Message::LeaderHeard { ago, .. } => self.open().map(|inside| inside.answer(received, ago)).sum(),
         }
     }
 
@@ -176,17 +176,17 @@ impl SharedInboxes {
 
     /// Notifies the groups of each leader whose heartbeats are overdue. Returns the next deadline,
     /// or `None` if no heartbeats are expected.
-    pub(super) fn look_for_silence(&self, now: Timestamp) -> Option<Timestamp> {
+    pub(super) fn check_heartbeat_timeouts(&self, now: Timestamp) -> Option<Timestamp> {
         let interval = self.interval?;
         let mut next = None;
         for (leader, beat) in lock(&self.heartbeats)
             .iter_mut()
             .filter(|(_, beat)| !beat.is_missed)
         {
-            let Message::Heartbeat { patience, .. } = beat.heard.said.message else {
+            let Message::Heartbeat { heartbeat_timeout: patience, .. } = beat.received.datagram.message else {
                 continue;
             };
-            let at = doubted_at(beat.heard.at, patience, interval);
+            let at = doubted_at(beat.received.at, patience, interval);
             if now < at {
                 next = Some(next.map_or(at, |next: Timestamp| next.min(at)));
                 continue;
@@ -202,14 +202,14 @@ impl SharedInboxes {
 
     /// Stores a leader's newest heartbeat. Returns whether all of its groups should be woken, or
     /// `None` for a duplicate or older heartbeat.
-    fn beat(&mut self, heard: Heard) -> Option<bool> {
-        let (now, said) = (heard.at, &heard.said);
-        let Message::Heartbeat { patience, question } = said.message else {
+    fn beat(&mut self, received: Received) -> Option<bool> {
+        let (now, said) = (received.at, &received.datagram);
+        let Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question } = said.message else {
             return None;
         };
         let mut beats = lock(&self.heartbeats);
         let Some(beat) = beats.get_mut(&said.leader) else {
-            beats.retain(|_, beat| now.since(beat.heard.at) <= HEARTBEAT_RETENTION);
+            beats.retain(|_, beat| now.since(beat.received.at) <= HEARTBEAT_RETENTION);
             if beats.len() >= self.inboxes.len() + SPARE_LEADERS {
                 let audiences = lock(&self.audiences);
                 beats.retain(|leader, _| audiences.has(leader));
@@ -217,17 +217,17 @@ impl SharedInboxes {
             beats.insert(
                 said.leader.clone(),
                 LatestHeartbeat {
-                    heard,
+                    received,
                     woken_at: now,
                     is_missed: false,
                 },
             );
             return Some(true);
         };
-        if said.sequence <= beat.heard.said.sequence {
+        if said.sequence <= beat.received.datagram.sequence {
             return None;
         }
-        beat.heard = heard;
+        beat.received = received;
         beat.is_missed = false;
         // A heartbeat that requests no reply wakes no group; each fetches the newest one before it
         // times out.
@@ -250,32 +250,32 @@ impl InboxState {
             vouches: Mutex::default(),
             proxy: Mutex::default(),
             misses_leader: AtomicBool::new(false),
-            asked: Mutex::default(),
+            last_query: Mutex::default(),
         }
     }
 
     /// Adds a datagram. Returns how many older ones were dropped to make room.
-    pub(super) fn put(&self, heard: Heard) -> u64 {
+    pub(super) fn put(&self, received: Received) -> u64 {
         let mut queue = lock(&self.queue);
-        let full = queue.len() >= ROOM;
+        let full = queue.len() >= CAPACITY;
         if full {
             queue.pop_front();
         }
-        queue.push_back(heard);
+        queue.push_back(received);
         drop(queue);
         self.wakeup.notify_one();
         u64::from(full)
     }
 
-    /// Delivers the reply to a shared `Question`, if this group's last query was about the same
+    /// Delivers the reply to a shared `LeaderQuery`, if this group's last query was about the same
     /// leader. Returns how many older datagrams were dropped to make room.
-    pub(super) fn answer(&self, heard: &Heard, ago: Duration) -> u64 {
-        let asked = lock(&self.asked).clone();
-        let Some((_, question)) = asked.filter(|(leader, _)| *leader == heard.said.leader) else {
+    pub(super) fn answer(&self, received: &Received, ago: Duration) -> u64 {
+        let last_query = lock(&self.last_query).clone();
+        let Some((_, question)) = last_query.filter(|(leader, _)| *leader == received.datagram.leader) else {
             return 0;
         };
-        let mut own = heard.clone();
-        own.said.message = Message::Heard { question, ago };
+        let mut own = received.clone();
+        own.datagram.message = Message::LeaderHeard { vouch_request: question, ago };
         self.put(own)
     }
 }
@@ -306,15 +306,15 @@ mod tests {
         (inboxes, groups)
     }
 
-    fn heartbeat(of: u64) -> Heard {
+    fn heartbeat(of: u64) -> Received {
         let message = Message::Heartbeat {
-            patience: Duration::from_millis(400),
-            question: 1,
+            heartbeat_timeout: Duration::from_millis(400),
+            vouch_request: 1,
         };
-        Heard {
+        Received {
             at: Timestamp::ZERO,
             from: ([192, 0, 2, 1], 8547).into(),
-            said: Datagram {
+            datagram: Datagram {
                 from: leader(of),
                 leader: leader(of),
                 sequence: 1,

@@ -43,7 +43,7 @@ impl Listeners {
     }
 
     /// Records that a heartbeat is sent.
-    pub(super) fn hears(&self, now: Timestamp, leader: &SessionId, contact: &Contact) {
+    pub(super) fn record_heartbeat(&self, now: Timestamp, leader: &SessionId, contact: &Contact) {
         let mut inside = lock(&self.inside);
         if inside.leader.as_ref() != Some(leader) {
             inside.leader = Some(leader.clone());
@@ -82,7 +82,7 @@ impl Listeners {
 
     /// Sends one part of a list of client connections to `host`. It is dropped if it cannot be sent
     /// at once. Any thread may call this.
-    pub(crate) fn tell(&self, host: &Contact, part: &UnsignedPart) {
+    pub(crate) fn send_list_part(&self, host: &Contact, part: &UnsignedPart) {
         let bytes = part.sign(&Key::new(&host.secret));
         self.socket.send(host.address, &bytes);
     }

@@ -11,37 +11,37 @@ use super::{PAUSE, PeerSocket};
 
 /// For how many intervals one group's shorter heartbeat timeout overrides the longer ones of the
 /// groups that share its heartbeats.
-const PATIENCE_KEPT: u32 = 3;
+const TIMEOUT_KEPT_INTERVALS: u32 = 3;
 
 /// A heartbeat that is sent repeatedly.
 #[derive(Debug)]
 pub(super) struct Repeat {
     pub(super) contact: Contact,
-    pub(super) said: Datagram,
+    pub(super) datagram: Datagram,
     pub(super) interval: Duration,
     pub(super) sent_at: Timestamp,
     pub(super) until: Timestamp,
-    /// The heartbeat timeout in `said` is not raised before this time, because the group that set
+    /// The heartbeat timeout in `datagram` is not raised before this time, because the group that set
     /// it may still need it.
-    pub(super) patience_until: Timestamp,
+    pub(super) timeout_kept_until: Timestamp,
 }
 
 impl Repeat {
-    /// Replaces the repeated heartbeat with `said`, but keeps the shortest heartbeat timeout that
+    /// Replaces the repeated heartbeat with `datagram`, but keeps the shortest heartbeat timeout that
     /// any group has recently sent. A stopping voter keeps replying until no group has a short
     /// lease, and infers that from the timeout.
-    pub(super) fn update(&mut self, now: Timestamp, mut said: Datagram) {
-        let message = (self.said.message, &mut said.message);
-        if let (Message::Heartbeat { patience: last, .. }, Message::Heartbeat { patience, .. }) =
+    pub(super) fn update(&mut self, now: Timestamp, mut datagram: Datagram) {
+        let message = (self.datagram.message, &mut datagram.message);
+        if let (Message::Heartbeat { heartbeat_timeout: last, .. }, Message::Heartbeat { heartbeat_timeout: patience, .. }) =
             message
             && last < *patience
-            && now < self.patience_until
+            && now < self.timeout_kept_until
         {
             *patience = last;
         } else {
-            self.patience_until = now + self.interval * PATIENCE_KEPT;
+            self.timeout_kept_until = now + self.interval * TIMEOUT_KEPT_INTERVALS;
         }
-        self.said = said;
+        self.datagram = datagram;
     }
 }
 
@@ -54,13 +54,13 @@ impl PeerSocket {
         for repeat in repeats.values_mut() {
             if repeat.sent_at + repeat.interval <= now {
                 repeat.sent_at = now;
-                repeat.said.sequence = now.sequence();
-                if let Message::Heartbeat { question, .. } = &mut repeat.said.message
+                repeat.datagram.sequence = now.sequence();
+                if let Message::Heartbeat { vouch_request: question, .. } = &mut repeat.datagram.message
                     && *question != 0
                 {
                     *question = now.sequence();
                 }
-                self.say(&repeat.contact, &repeat.said);
+                self.send_datagram(&repeat.contact, &repeat.datagram);
             }
             next = next.min(repeat.sent_at + repeat.interval);
         }

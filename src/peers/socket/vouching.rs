@@ -41,55 +41,55 @@ pub(super) struct Vouching {
     mask: u64,
     /// The hosts from which heartbeat replies were requested, and until when their replies are
     /// accepted.
-    asked: Mutex<BTreeMap<SecretId, (Key, Secret, Timestamp)>>,
+    requested: Mutex<BTreeMap<SecretId, (Key, Secret, Timestamp)>>,
     /// The groups whose heartbeat replies are waiting to be sent in a batch.
     gathering: Mutex<BTreeMap<Occasion, Vec<GroupId>>>,
     /// Whether the store's raft leader runs on this host.
-    beside_store_leader: Arc<AtomicBool>,
+    hosts_raft_leader: Arc<AtomicBool>,
 }
 
 impl Default for Vouching {
     fn default() -> Self {
         Self {
             mask: RandomState::new().build_hasher().finish(),
-            asked: Mutex::default(),
+            requested: Mutex::default(),
             gathering: Mutex::default(),
-            beside_store_leader: Arc::default(),
+            hosts_raft_leader: Arc::default(),
         }
     }
 }
 
 impl Vouching {
-    /// Returns the signing key for a host's secret. It reuses the key cached in `asked` if
+    /// Returns the signing key for a host's secret. It reuses the key cached in `requested` if
     /// possible, since deriving one is slower than signing.
     pub(super) fn key_of(&self, secret: &Secret) -> Key {
-        let asked = lock(&self.asked);
-        let known = asked.values().find(|(_, of, _)| of == secret);
+        let requested = lock(&self.requested);
+        let known = requested.values().find(|(_, of, _)| of == secret);
         known.map_or_else(|| Key::new(secret), |(key, ..)| key.clone())
     }
 
     /// For a heartbeat that requests a reply, returns a copy with its request ID masked, and starts
     /// accepting replies from the receiver. Returns `None` for other datagrams.
-    pub(super) fn ask(&self, to: Secret, key: &Key, datagram: &Datagram) -> Option<Datagram> {
-        let Message::Heartbeat { patience, question } = datagram.message else {
+    pub(super) fn prepare_request(&self, to: Secret, key: &Key, datagram: &Datagram) -> Option<Datagram> {
+        let Message::Heartbeat { heartbeat_timeout: patience, vouch_request: request_id } = datagram.message else {
             return None;
         };
-        if question == 0 {
+        if request_id == 0 {
             return None;
         }
         let now = clock::now();
-        let mut asked = lock(&self.asked);
+        let mut requested = lock(&self.requested);
         let until = now + ACCEPTED;
-        match asked.get_mut(&key.id()) {
+        match requested.get_mut(&key.id()) {
             Some(known) => known.2 = until,
             None => {
-                asked.retain(|_, (_, _, until)| now < *until);
-                asked.insert(key.id(), (key.clone(), to, until));
+                requested.retain(|_, (_, _, until)| now < *until);
+                requested.insert(key.id(), (key.clone(), to, until));
             }
         }
-        let question = question ^ self.mask;
+        let request_id = request_id ^ self.mask;
         Some(Datagram {
-            message: Message::Heartbeat { patience, question },
+            message: Message::Heartbeat { heartbeat_timeout: patience, vouch_request: request_id },
             ..datagram.clone()
         })
     }
@@ -97,26 +97,26 @@ impl Vouching {
     /// Verifies a heartbeat reply, and returns the sender's secret with the content. Returns `None`
     /// if no reply was requested from that host, or the signature is wrong.
     pub(super) fn open(&self, sealed: &Unverified<'_>) -> Option<(Secret, Vouch)> {
-        let asked = lock(&self.asked);
-        let (key, by, _) = asked.get(&sealed.by())?;
-        let said = sealed.open(key)?;
-        let question = said.question ^ self.mask;
-        Some((*by, Vouch { question, ..said }))
+        let requested = lock(&self.requested);
+        let (key, by, _) = requested.get(&sealed.by())?;
+        let vouch_reply = sealed.open(key)?;
+        let request_id = vouch_reply.request_id ^ self.mask;
+        Some((*by, Vouch { request_id, ..vouch_reply }))
     }
 }
 
 /// Delivers a voter's heartbeat reply to the groups that it names. A request ID from the future is
 /// forged, and the group ignores it.
-pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, said: &Vouch) {
+pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, vouch_reply: &Vouch) {
     let answer = VoterAnswer {
         by,
-        question: said.question,
-        voter: said.voter,
+        vouch_request: vouch_reply.request_id,
+        voter: vouch_reply.voter,
     };
-    for inside in said.groups.iter().flat_map(|group| inboxes.of(*group)) {
+    for inside in vouch_reply.groups.iter().flat_map(|group| inboxes.of(*group)) {
         let mut vouches = lock(&inside.vouches);
         let newest = vouches.entry(by).or_insert(answer);
-        if newest.question < answer.question {
+        if newest.vouch_request < answer.vouch_request {
             *newest = answer;
         }
         drop(vouches);
@@ -129,14 +129,14 @@ pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, said: &Vouch) {
 
 impl PeerSocket {
     /// Records whether the store's raft leader runs on this host.
-    pub fn set_beside_store_leader(&self, is_there: bool) {
-        let beside = &self.vouching.beside_store_leader;
+    pub fn set_hosts_raft_leader(&self, is_there: bool) {
+        let beside = &self.vouching.hosts_raft_leader;
         beside.store(is_there, Ordering::Relaxed);
     }
 
     /// Returns the shared flag that shows whether the store's raft leader runs on this host.
-    pub(crate) fn beside_store_leader(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.vouching.beside_store_leader)
+    pub(crate) fn hosts_raft_leader(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.vouching.hosts_raft_leader)
     }
 
     /// Replies to a heartbeat on behalf of `groups`. Each group's flag is whether it replies to
@@ -145,30 +145,30 @@ impl PeerSocket {
         &self,
         key: &Key,
         to: SocketAddr,
-        question: u64,
+        request_id: u64,
         groups: &[(GroupId, bool)],
     ) {
         for is_prompt in [true, false] {
             let alike = groups.iter().filter(|(_, prompt)| *prompt == is_prompt);
             let alike: Vec<GroupId> = alike.map(|(group, _)| *group).collect();
-            self.vouch(key, to, question, &alike, is_prompt);
+            self.vouch(key, to, request_id, &alike, is_prompt);
         }
     }
 
-    fn vouch(&self, key: &Key, to: SocketAddr, question: u64, groups: &[GroupId], is_prompt: bool) {
-        let beside_store_leader = self.vouching.beside_store_leader.load(Ordering::Relaxed);
-        let voter = match (beside_store_leader, is_prompt) {
-            (true, _) => VoterKind::BesideStoreLeader,
+    fn vouch(&self, key: &Key, to: SocketAddr, request_id: u64, groups: &[GroupId], is_prompt: bool) {
+        let hosts_raft_leader = self.vouching.hosts_raft_leader.load(Ordering::Relaxed);
+        let voter = match (hosts_raft_leader, is_prompt) {
+            (true, _) => VoterKind::RunsStoreLeader,
             (false, false) => VoterKind::Seldom,
             (false, true) => VoterKind::Prompt,
         };
         for groups in groups.chunks(MAX_GROUPS) {
-            let said = Vouch {
-                question,
+            let vouch_reply = Vouch {
+                request_id,
                 voter,
                 groups: groups.to_vec(),
             };
-            self.send(to, &said.sign(key));
+            self.send(to, &vouch_reply.sign(key));
         }
     }
 }
@@ -177,8 +177,8 @@ impl Inbox {
     /// Lets the socket reply to the leader's heartbeats on the group's behalf. The group is not
     /// woken for heartbeats until it calls [`take_proxy_back`](Self::take_proxy_back). This has no
     /// effect on a group that does not share its secret.
-    pub fn give_proxy(&self) {
-        lock(&self.inside.proxy).give();
+    pub fn delegate_vouching(&self) {
+        lock(&self.inside.proxy).delegate();
     }
 
     /// Stops the socket from replying to heartbeats on the group's behalf. Returns whether it has
@@ -196,23 +196,23 @@ impl Inbox {
 
     /// Makes every later [`vouch`](Self::vouch) warn the leader that this host may not reply to
     /// every heartbeat.
-    pub(crate) const fn give_notice(&mut self) {
+    pub(crate) const fn announce_stop(&mut self) {
         self.is_leaving = true;
     }
 
     /// Replies to the heartbeat from `to` with a promise not to take the lock. `question` is the
     /// heartbeat's request ID. Replies of groups that share a secret are batched.
-    pub fn vouch(&self, to: SocketAddr, question: u64) {
+    pub fn vouch(&self, to: SocketAddr, request_id: u64) {
         let (group, is_prompt) = (self.inside.group, self.inside.is_prompt && !self.is_leaving);
         if self.interval.is_none() {
             return self
                 .socket
-                .vouch(&self.key, to, question, &[group], is_prompt);
+                .vouch(&self.key, to, request_id, &[group], is_prompt);
         }
-        if lock(&self.inside.proxy).has_answered(question) {
+        if lock(&self.inside.proxy).has_answered(request_id) {
             return;
         }
-        let place = (to, question, is_prompt);
+        let place = (to, request_id, is_prompt);
         let mut gathering = lock(&self.socket.vouching.gathering);
         let groups = gathering.entry(place).or_default();
         groups.push(group);
@@ -224,7 +224,7 @@ impl Inbox {
             tokio::time::sleep(GATHER).await;
             let groups = lock(&socket.vouching.gathering).remove(&place);
             let groups = groups.unwrap_or_default();
-            socket.vouch(&key, to, question, &groups, is_prompt);
+            socket.vouch(&key, to, request_id, &groups, is_prompt);
         });
     }
 }

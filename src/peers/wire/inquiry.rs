@@ -42,7 +42,7 @@ impl Inquiry {
     }
 
     /// Encodes the request.
-    pub fn question(self) -> [u8; LENGTH] {
+    pub fn encode_request(self) -> [u8; LENGTH] {
         self.write(QUESTION)
     }
 
@@ -72,14 +72,14 @@ mod tests {
             group: GroupId(1),
             nonce: 2,
         };
-        let question = inquiry.question();
+        let encode_request = inquiry.encode_request();
         assert_eq!(
-            &question,
+            &encode_request,
             b"vipe\x01\x09\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02"
         );
-        assert_eq!(Inquiry::parse(&question), Some(inquiry));
+        assert_eq!(Inquiry::parse(&encode_request), Some(inquiry));
         assert_eq!(Inquiry::parse(&inquiry.answer()), None);
-        assert_eq!(Inquiry::parse(&question[..LENGTH - 1]), None);
-        assert_eq!(Inquiry::parse(&[&question[..], &[0]].concat()), None);
+        assert_eq!(Inquiry::parse(&encode_request[..LENGTH - 1]), None);
+        assert_eq!(Inquiry::parse(&[&encode_request[..], &[0]].concat()), None);
     }
 }

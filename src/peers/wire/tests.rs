@@ -13,8 +13,8 @@ fn heartbeat() -> Datagram {
         leader: SessionId::new(LEADER),
         sequence: 0x0102_0304_0506_0708,
         message: Message::Heartbeat {
-            patience: Duration::from_millis(1500),
-            question: 0,
+            heartbeat_timeout: Duration::from_millis(1500),
+            vouch_request: 0,
         },
     }
 }
@@ -54,12 +54,12 @@ fn datagram_layout_matches_documentation() {
     assert_eq!(read(&bytes, &OURS), Some(heartbeat()));
 }
 
-/// `Asked` needs a kind of its own, because early releases know only the kinds 1 to 4 and drop all
+/// `ProbeReport` needs a kind of its own, because early releases know only the kinds 1 to 4 and drop all
 /// others.
 #[test]
 fn asked_message_is_encoded_as_kind_7() {
     let asked = Datagram {
-        message: Message::Asked {
+        message: Message::ProbeReport {
             group: GroupId(9),
             silence: Duration::from_millis(5_000),
         },
@@ -203,18 +203,18 @@ fn any_message() -> impl Strategy<Value = Message> {
     let time = || any::<u32>().prop_map(|ms| Duration::from_millis(ms.into()));
     prop_oneof![
         time().prop_map(|patience| Message::Heartbeat {
-            patience,
-            question: 0
+            heartbeat_timeout,
+            vouch_request: 0
         }),
-        Just(Message::Question),
-        (any::<u64>(), time()).prop_map(|(question, ago)| Message::Heard { question, ago }),
-        any::<u64>().prop_map(|group| Message::Given {
+        Just(Message::LeaderQuery),
+        (any::<u64>(), time()).prop_map(|(question, ago)| Message::LeaderHeard { vouch_request, ago }),
+        any::<u64>().prop_map(|group| Message::HandedOver {
             group: GroupId(group)
         }),
-        any::<u64>().prop_map(|group| Message::GivingWay {
+        any::<u64>().prop_map(|group| Message::SteppingDown {
             group: GroupId(group)
         }),
-        (any::<u64>(), time()).prop_map(|(group, silence)| Message::Asked {
+        (any::<u64>(), time()).prop_map(|(group, silence)| Message::ProbeReport {
             group: GroupId(group),
             silence
         }),

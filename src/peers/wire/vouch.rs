@@ -29,7 +29,7 @@ const GROUP: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Vouch {
     /// The request ID, echoed from the leader's heartbeat.
-    pub question: u64,
+    pub request_id: u64,
     /// How reliably the leader can expect this host to reply.
     pub voter: VoterKind,
     /// The groups that the promise applies to, at most [`MAX_GROUPS`].
@@ -45,10 +45,10 @@ impl Vouch {
         bytes.extend(key.id.0);
         bytes.push(match self.voter {
             VoterKind::Seldom => 0,
-            VoterKind::BesideStoreLeader => 1,
+            VoterKind::RunsStoreLeader => 1,
             VoterKind::Prompt => 2,
         });
-        bytes.extend(self.question.to_be_bytes());
+        bytes.extend(self.request_id.to_be_bytes());
         for group in self.groups.iter().take(MAX_GROUPS) {
             bytes.extend(group.0.to_be_bytes());
         }
@@ -80,18 +80,18 @@ impl<'a> Unverified<'a> {
     pub fn open(&self, key: &Key) -> Option<Vouch> {
         let mut rest = self.0.open(key)?;
         let voter = match take(&mut rest)? {
-            [1] => VoterKind::BesideStoreLeader,
+            [1] => VoterKind::RunsStoreLeader,
             [2] => VoterKind::Prompt,
             // This is 0, or a kind that a later version has added.
             [_] => VoterKind::Seldom,
         };
-        let question = u64::from_be_bytes(take(&mut rest)?);
+        let request_id = u64::from_be_bytes(take(&mut rest)?);
         let mut groups = Vec::with_capacity(rest.len() / GROUP);
         while let Some(group) = take(&mut rest) {
             groups.push(GroupId(u64::from_be_bytes(group)));
         }
         Some(Vouch {
-            question,
+            request_id,
             voter,
             groups,
         })
@@ -109,20 +109,20 @@ mod tests {
         let (ours, theirs) = (Key::new(&Secret([1; 32])), Key::new(&Secret([2; 32])));
         let kinds = [
             VoterKind::Seldom,
-            VoterKind::BesideStoreLeader,
+            VoterKind::RunsStoreLeader,
             VoterKind::Prompt,
         ];
         for (groups, voter) in [0, 1, MAX_GROUPS].into_iter().zip(kinds) {
-            let said = Vouch {
-                question: 0x0102_0304_0506_0708,
+            let vouch_reply = Vouch {
+                request_id: 0x0102_0304_0506_0708,
                 voter,
                 groups: (0..groups as u64).map(GroupId).collect(),
             };
-            let bytes = said.sign(&ours);
+            let bytes = vouch_reply.sign(&ours);
             assert!(bytes.len() <= 1200, "{}", bytes.len());
             let sealed = Unverified::parse(&bytes).unwrap();
             assert_eq!(sealed.by(), ours.id());
-            assert_eq!(sealed.open(&ours), Some(said));
+            assert_eq!(sealed.open(&ours), Some(vouch_reply));
             assert_eq!(sealed.open(&theirs), None);
             for place in 0..bytes.len() {
                 let mut changed = bytes.clone();

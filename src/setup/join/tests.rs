@@ -118,7 +118,7 @@ async fn join_file_from_0_7_writes_same_tombstones_and_sequence_numbers() {
             .retain(|group| is_back || group.name != "api");
         let server = serve_one_request(&mut join);
         let etcd = Etcd::new(&join).unwrap();
-        marks::write(&join, &etcd, 0).await.unwrap();
+        tombstones::write(&join, &etcd, 0).await.unwrap();
         let mut now = BTreeMap::new();
         collect_puts(&server.join().unwrap(), &mut now);
 
@@ -161,8 +161,8 @@ fn serve_one_request(join: &mut JoinFile) -> thread::JoinHandle<Value> {
             .find_map(|line| line.strip_prefix("content-length: "));
         let mut body = vec![0; length.unwrap().parse().unwrap()];
         stream.read_exact(&mut body).unwrap();
-        let answer = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
-        stream.get_mut().write_all(answer).unwrap();
+        let response = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
+        stream.get_mut().write_all(response).unwrap();
         serde_json::from_slice(&body).unwrap()
     })
 }

@@ -77,7 +77,7 @@ impl<'a> Scripts<'a> {
             match &Vec::from_iter(of(key).map(|check| check.value.as_str()))[..] {
                 [] => {}
                 [value] => self.set(key, *value),
-                _ if key == COMMAND => self.set(key, in_a_row(of(key))),
+                _ if key == COMMAND => self.set(key, chained_command(of(key))),
                 all => self.set(key, all),
             }
         }
@@ -102,9 +102,9 @@ impl<'a> Scripts<'a> {
 
     fn interface(&self, part: &Directive, line: &'a Directive, own: &[&str]) -> Option<Check<'a>> {
         let name = line.value(0)?;
-        let mut weight = Weight::default().unless_in(line, 1);
+        let mut weight = Weight::default().overridden_by(line, 1);
         if own.contains(&name) {
-            line.leave("a host never leads while the interface of a VIP is down");
+            line.skip_with_note("a host never leads while the interface of a VIP is down");
             return None;
         }
         weight.is_set &= !self.syncs_without_weights(part);
@@ -142,7 +142,7 @@ impl<'a> Scripts<'a> {
                 ));
                 block
                     .all("user")
-                    .for_each(|user| user.leave("no script is run"));
+                    .for_each(|user| user.skip_with_note("no script is run"));
                 (key, value)
             }
             None => {
@@ -228,13 +228,13 @@ impl<'a> Scripts<'a> {
             return None;
         }
         let Some((block, inner)) = block.and_then(|block| Some((block, block.last(what)?))) else {
-            line.lose(&format!("there is no `{kind} {name}` with a {what}, so this line checks nothing; correct the name to enable the check"));
+            line.skip_with_warning(&format!("there is no `{kind} {name}` with a {what}, so this line checks nothing; correct the name to enable the check"));
             return None;
         };
         let default = block
             .last("weight")
-            .map(|own| Weight::default().unless_in(own, 0));
-        Some((block, inner, default.unwrap_or_default().unless_in(line, 1)))
+            .map(|own| Weight::default().overridden_by(own, 0));
+        Some((block, inner, default.unwrap_or_default().overridden_by(line, 1)))
     }
 
     /// Returns whether keepalived applies the check's weight; `None` if the weight makes keepalived
@@ -244,7 +244,7 @@ impl<'a> Scripts<'a> {
             return Some(weight.is_set && !self.has_owner());
         }
         if weight.is_set && (priority(part) == OWNER || self.syncs_without_weights(part)) {
-            line.lose("keepalived also ignores a weighted check at priority 255 or in a sync group; remove the weight to enable the check");
+            line.skip_with_warning("keepalived also ignores a weighted check at priority 255 or in a sync group; remove the weight to enable the check");
             return None;
         }
         Some(weight.is_set)
@@ -271,7 +271,7 @@ impl<'a> Scripts<'a> {
 
 /// Combines several check commands into one shell command. All run even if one fails, because many
 /// scripts also restart their service. The last line of output names a failed check.
-fn in_a_row<'a>(checks: impl Iterator<Item = &'a Check<'a>>) -> String {
+fn chained_command<'a>(checks: impl Iterator<Item = &'a Check<'a>>) -> String {
     let each =
         checks.map(|check| format!("{} || bad={}; ", check.value, quoted(check.line.word(0))));
     format!(
@@ -333,7 +333,7 @@ impl Check<'_> {
 impl Weight {
     /// Returns the `weight N [reverse]` that starts at word `at` of `line`, or `self` if there is
     /// none.
-    fn unless_in(self, line: &Directive, at: usize) -> Self {
+    fn overridden_by(self, line: &Directive, at: usize) -> Self {
         if line.word(at) != "weight" {
             return self;
         }

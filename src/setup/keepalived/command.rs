@@ -148,7 +148,7 @@ pub(super) fn has_password(command: &str) -> bool {
         ("curl", "-u"),
     ];
     let lower = command.to_lowercase();
-    let marks = [
+    let markers = [
         "password=",
         "passwd=",
         "pass=",
@@ -160,7 +160,7 @@ pub(super) fn has_password(command: &str) -> bool {
         "-token ",
         "authorization:",
     ];
-    marks.iter().any(|mark| lower.contains(mark))
+    markers.iter().any(|marker| lower.contains(marker))
         || (lower.contains("curl ") && lower.contains("--user "))
         || flags.iter().any(|(program, flag)| {
             command.contains(program) && words.iter().any(|word| word.starts_with(flag))

@@ -70,7 +70,7 @@ impl Directive {
     pub(super) fn last(&self, name: &'static str) -> Option<&Self> {
         let mut all = self.all(name);
         let last = all.next_back();
-        all.for_each(|line| line.leave("a later line overrides it"));
+        all.for_each(|line| line.skip_with_note("a later line overrides it"));
         last
     }
 
@@ -136,13 +136,13 @@ impl Directive {
     }
 
     /// Drops the directive with a warning, because its effect is lost. `why` explains the reason.
-    pub(super) fn lose(&self, why: &str) {
+    pub(super) fn skip_with_warning(&self, why: &str) {
         self.take(usize::MAX)
             .warn(Difference::Lost, &format!("not imported: {why}"));
     }
 
     /// Drops the directive with a note, because it is not needed. `why` explains the reason.
-    pub(super) fn leave(&self, why: &str) {
+    pub(super) fn skip_with_note(&self, why: &str) {
         self.take(usize::MAX).note(&format!("not imported: {why}"));
     }
 
@@ -169,16 +169,16 @@ impl Directive {
             .iter()
             .any(|start| self.word(0).starts_with(start));
         for line in &self.block {
-            line.account_for_the_rest();
+            line.report_unused_words();
             let name = if is_list { self.name() } else { line.name() };
-            let place = printable(&format!("{}:{}: {name:.40}", line.file, line.line));
+            let location = printable(&format!("{}:{}: {name:.40}", line.file, line.line));
             notes.extend(
                 line.notes
                     .take()
                     .into_iter()
                     .map(|(difference, text)| Note {
                         difference,
-                        place: place.clone(),
+                        location: location.clone(),
                         text: printable(&text),
                     }),
             );
@@ -186,7 +186,7 @@ impl Directive {
                 line.problems
                     .take()
                     .iter()
-                    .map(|why| format!("{place}: {}", printable(why))),
+                    .map(|why| format!("{location}: {}", printable(why))),
             );
             if line.taken.get() > 0 {
                 line.collect(notes, problems);
@@ -196,7 +196,7 @@ impl Directive {
 
     /// Adds a note or warning for any words that were not converted. An unknown directive is
     /// reported as lost functionality.
-    fn account_for_the_rest(&self) {
+    fn report_unused_words(&self) {
         let (name, advice) = (self.name(), self.advice());
         match self.taken.get() {
             0 if is_placeholder(self.word(0)) => self.refuse_placeholder(self.word(0).split('=').next().unwrap_or_default()),
@@ -233,7 +233,7 @@ impl Directive {
             "track_file" | "track_bfd" => {
                 "the VIP stays on a host even if this check fails; replace the check with a `health-command`"
             }
-            name => advice(name)?.once_left_out,
+            name => advice(name)?.import_note,
         })
     }
 }

@@ -36,18 +36,18 @@ pub(in crate::setup) struct Note {
     /// The kind of behaviour change; `None` for a merely informational note.
     pub(in crate::setup) difference: Option<Difference>,
     /// The note's location, as `FILE:LINE: directive`.
-    pub(super) place: String,
+    pub(super) location: String,
     pub(in crate::setup) text: String,
 }
 
 /// Splits notes into behaviour changes (deduplicated, most serious first) and all others.
-pub(in crate::setup) fn apart<'a>(
+pub(in crate::setup) fn split_differences<'a>(
     notes: impl IntoIterator<Item = &'a Note>,
 ) -> (Vec<&'a Note>, Vec<&'a Note>) {
-    let mut said = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     let (mut changes, rest): (Vec<&Note>, _) = notes
         .into_iter()
-        .partition(|note| note.difference.is_some() && said.insert(&note.text));
+        .partition(|note| note.difference.is_some() && seen.insert(&note.text));
     changes.sort_by_key(|note| note.difference);
     (changes, rest)
 }
@@ -57,6 +57,6 @@ impl fmt::Display for Note {
         if let Some(difference) = self.difference {
             write!(f, "[{}] ", difference.name())?;
         }
-        write!(f, "{}: {}", self.place, self.text)
+        write!(f, "{}: {}", self.location, self.text)
     }
 }

@@ -12,20 +12,20 @@ use super::directive::{Directive, printable};
 use super::notes::Difference;
 
 /// The maximum total input size in bytes, including all included files and expanded variables.
-pub(super) const MOST_BYTES: usize = 1024 * 1024;
-const MOST_DIRECTIVES: usize = 20_000;
+pub(super) const MAX_BYTES: usize = 1024 * 1024;
+const MAX_DIRECTIVES: usize = 20_000;
 /// The maximum line length, which is four times keepalived's own limit.
-const LONGEST_LINE: usize = 4096;
+const MAX_LINE_LENGTH: usize = 4096;
 /// The maximum nesting depth of blocks, and of includes and variable expansions.
-const DEEPEST: usize = 16;
+const MAX_DEPTH: usize = 16;
 
 /// Filesystem access for the `include` directive.
 pub(super) trait Files {
-    /// Returns a file's content, which may be truncated if it exceeds [`MOST_BYTES`].
+    /// Returns a file's content, which may be truncated if it exceeds [`MAX_BYTES`].
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
     /// Returns the sorted paths that match a glob `pattern`. A pattern without wildcards is
     /// returned even if the file does not exist.
-    fn find(&mut self, folder: &Path, pattern: &str) -> io::Result<Vec<PathBuf>>;
+    fn find(&mut self, directory: &Path, pattern: &str) -> io::Result<Vec<PathBuf>>;
 }
 
 /// The host for which `@host` conditionals are evaluated. Host names are truncated at the first
@@ -81,18 +81,18 @@ pub(super) fn parse(
 }
 
 /// A file name and line number.
-type Place = (Rc<str>, usize);
+type Location = (Rc<str>, usize);
 
 #[derive(Default)]
 struct Parser<'a> {
     host: Host,
     files: Option<&'a mut dyn Files>,
     variables: BTreeMap<String, String>,
-    at: Place,
+    at: Location,
     /// The block being parsed. `outer` is the stack of enclosing blocks, each with the location
     /// where its child block was opened.
     current: Directive,
-    outer: Vec<(Directive, Place)>,
+    outer: Vec<(Directive, Location)>,
     /// Placeholder directives that carry the notes for `@host` and `include` lines, which produce
     /// no directive themselves.
     remarks: Vec<Directive>,
@@ -104,7 +104,7 @@ impl Parser<'_> {
     fn file(&mut self, path: &Path, bytes: &[u8], depth: usize) -> Result<(), String> {
         let name = Rc::<str>::from(path.to_string_lossy());
         self.at = (name.clone(), 1);
-        self.spend(bytes.len(), depth)?;
+        self.check_limits(bytes.len(), depth)?;
         let text = decode(bytes).unwrap_or_else(|| String::from_utf8_lossy(bytes));
         if text.contains('\0') {
             return Err("not a text file".to_owned());
@@ -124,9 +124,9 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn line(&mut self, line: &str, folder: &Path, depth: usize) -> Result<(), String> {
-        self.spend(0, depth)?;
-        if line.len() > LONGEST_LINE {
+    fn line(&mut self, line: &str, directory: &Path, depth: usize) -> Result<(), String> {
+        self.check_limits(0, depth)?;
+        if line.len() > MAX_LINE_LENGTH {
             return Err("the line is too long for a keepalived.conf".to_owned());
         }
         let line = line.trim();
@@ -136,20 +136,20 @@ impl Parser<'_> {
             .filter(|name| !name.contains(['@', '$']))
         {
             let named = name.trim_start_matches('^');
-            let counts = (named == self.host.name) != name.starts_with('^');
+            let applies = (named == self.host.name) != name.starts_with('^');
             if !self.host.site.is_empty() && !self.host.site.iter().any(|host| host == named) {
                 let text = format!(
                     "no --host is named {named}; if this line is for one of the hosts, use that name in --host"
                 );
                 self.remark(first)?.warn(Difference::Lost, &text);
             }
-            let what = if counts { "imported" } else { "not imported" };
+            let what = if applies { "imported" } else { "not imported" };
             let text = format!(
                 "{what}, because this host is {}; import the file on each host",
                 self.host.name
             );
             self.remark(first)?.note(&text);
-            return self.line(if counts { rest } else { "" }, folder, depth + 1);
+            return self.line(if applies { rest } else { "" }, directory, depth + 1);
         }
         if let Some((name, value)) = line.strip_prefix('$').and_then(|rest| rest.split_once('='))
             && !name.is_empty()
@@ -159,14 +159,14 @@ impl Parser<'_> {
                 .insert(name.to_owned(), value.trim().to_owned());
             return Ok(());
         }
-        if let Some(text) = self.expanded(line, folder)? {
+        if let Some(text) = self.expanded(line, directory)? {
             return text
                 .lines()
-                .try_for_each(|line| self.line(line, folder, depth + 1));
+                .try_for_each(|line| self.line(line, directory, depth + 1));
         }
         match first.strip_prefix("include") {
             Some("" | "r" | "m" | "w" | "b" | "a") => {
-                self.include(rest.trim().trim_matches('"'), folder, depth)
+                self.include(rest.trim().trim_matches('"'), directory, depth)
             }
             _ if line.starts_with('~') => {
                 Err("`~SEQ` and `~LST` are not supported; expand them manually".to_owned())
@@ -176,7 +176,7 @@ impl Parser<'_> {
     }
 
     /// Expands the variables in `line`. Returns `None` if that changes nothing.
-    fn expanded(&mut self, line: &str, folder: &Path) -> Result<Option<String>, String> {
+    fn expanded(&mut self, line: &str, directory: &Path) -> Result<Option<String>, String> {
         let mut parts = line.split('$');
         let mut text = parts.next().unwrap_or_default().to_owned();
         for part in parts {
@@ -185,24 +185,24 @@ impl Parser<'_> {
                 None => Some(part.split_at(part.find([' ', '\t', ',', ')']).unwrap_or(part.len()))),
             };
             let value = variable.and_then(|(name, rest)| match name {
-                "_PWD" if folder.is_absolute() && !self.host.is_elsewhere => {
-                    Some(format!("{}{rest}", folder.display()))
+                "_PWD" if directory.is_absolute() && !self.host.is_elsewhere => {
+                    Some(format!("{}{rest}", directory.display()))
                 }
                 _ => Some(format!("{}{rest}", self.variables.get(name)?)),
             });
-            self.spend(value.as_ref().map_or(0, String::len), 0)?;
+            self.check_limits(value.as_ref().map_or(0, String::len), 0)?;
             text += &value.unwrap_or_else(|| format!("${part}"));
         }
         Ok((text != line).then_some(text))
     }
 
-    fn include(&mut self, pattern: &str, folder: &Path, depth: usize) -> Result<(), String> {
+    fn include(&mut self, pattern: &str, directory: &Path, depth: usize) -> Result<(), String> {
         if pattern.contains(['{', '$']) {
             return Err(format!(
                 "include: `{pattern}` contains a placeholder or braces; list the file names explicitly"
             ));
         }
-        let paths = self.files()?.find(folder, pattern);
+        let paths = self.files()?.find(directory, pattern);
         let paths =
             paths.map_err(|error| format!("include: cannot search for {pattern}: {error}"))?;
         if self.host.is_elsewhere && (paths.is_empty() || pattern.starts_with('/')) {
@@ -243,7 +243,7 @@ impl Parser<'_> {
                     .ok_or("this `{` follows no directive")?;
                 self.outer
                     .push((mem::replace(&mut self.current, inner), self.at.clone()));
-                self.spend(0, self.outer.len())?;
+                self.check_limits(0, self.outer.len())?;
             } else if rest.starts_with('}') {
                 let (outer, _) = self
                     .outer
@@ -265,18 +265,18 @@ impl Parser<'_> {
 
     fn directive(&mut self, words: Vec<String>) -> Result<Directive, String> {
         self.directives += 1;
-        self.spend(0, 0)?;
+        self.check_limits(0, 0)?;
         let (file, line) = self.at.clone();
         Ok(Directive::new(file, line, self.directives, words))
     }
 
-    fn spend(&mut self, bytes: usize, depth: usize) -> Result<(), String> {
+    fn check_limits(&mut self, bytes: usize, depth: usize) -> Result<(), String> {
         self.bytes += bytes;
-        if depth > DEEPEST {
+        if depth > MAX_DEPTH {
             Err("nested too deeply; look for a missing `}`, or a file or variable that contains itself".to_owned())
-        } else if self.bytes > MOST_BYTES || self.directives > MOST_DIRECTIVES {
+        } else if self.bytes > MAX_BYTES || self.directives > MAX_DIRECTIVES {
             Err(format!(
-                "too large: the limit is 1 MiB and {MOST_DIRECTIVES} directives, after expanding includes and variables"
+                "too large: the limit is 1 MiB and {MAX_DIRECTIVES} directives, after expanding includes and variables"
             ))
         } else {
             Ok(())
@@ -360,7 +360,7 @@ pub(super) fn word(rest: &mut &str, is_line: bool) -> Option<String> {
                 other => other,
             }),
             (Some('\''), None) if is_line && !letters.as_str().contains('\'') => word.push('\''),
-            (Some(mark @ ('"' | '\'')), None) => quote = Some(mark),
+            (Some(quote_char @ ('"' | '\'')), None) => quote = Some(quote_char),
             (letter, _) if letter == quote => quote = None,
             (Some(letter), _) => word.push(letter),
         }

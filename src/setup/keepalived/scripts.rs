@@ -46,7 +46,7 @@ impl Scripts<'_> {
                 for name in [name, "notify"] {
                     let mut lines = part.all(name);
                     let Some(line) = lines.next() else { continue };
-                    lines.for_each(|line| line.leave("only the first such line applies"));
+                    lines.for_each(|line| line.skip_with_note("only the first such line applies"));
                     let Some(mut words) = arguments(line) else {
                         continue;
                     };

@@ -12,19 +12,19 @@ use super::notes::Difference;
 use super::scripts::{Inspect, OWNER, Scripts, priority};
 
 /// The maximum number of instances, which equals the number of VRRP router IDs in a network.
-const MOST_INSTANCES: usize = 255;
+const MAX_INSTANCES: usize = 255;
 /// The maximum total number of list items, such as VIPs, routes and checks. Each may require a
 /// search of the file or a run of the config loader.
-const MOST_ITEMS: usize = 2000;
+const MAX_ITEMS: usize = 2000;
 
 /// A callback that returns the config loader's errors for a group.
-type Objections<'a> = &'a dyn Fn(&Group) -> Vec<String>;
+type Validator<'a> = &'a dyn Fn(&Group) -> Vec<String>;
 
 /// Converts a parsed `keepalived.conf` into groups. The result is valid only if `root.report()`
 /// then returns no problem.
 pub(super) fn groups(
     root: &Directive,
-    objections: Objections<'_>,
+    objections: Validator<'_>,
     inspect: Inspect<'_>,
 ) -> Vec<Group> {
     let mut free = Vec::from_iter(root.all("vrrp_instance").map(|instance| instance.take(2)));
@@ -36,8 +36,8 @@ pub(super) fn groups(
             let lines = part.block.iter().flat_map(|line| &line.block);
             lines.map(move |_| part)
         });
-    if let Some(part) = items.nth(MOST_ITEMS).or(free.get(MOST_INSTANCES).copied()) {
-        part.refuse(&format!("the limit is {MOST_INSTANCES} instances, with {MOST_ITEMS} list entries in total; split the file"));
+    if let Some(part) = items.nth(MAX_ITEMS).or(free.get(MAX_INSTANCES).copied()) {
+        part.refuse(&format!("the limit is {MAX_INSTANCES} instances, with {MAX_ITEMS} list entries in total; split the file"));
         return Vec::new();
     }
     let mut sets = Vec::new();
@@ -47,14 +47,14 @@ pub(super) fn groups(
             for name in (0..line.words.len()).filter_map(|at| line.value(at)) {
                 match free.iter().position(|instance| instance.word(1) == name) {
                     Some(at) => parts.push(free.remove(at)),
-                    None => line.leave(&format!(
+                    None => line.skip_with_note(&format!(
                         "{name} is not an instance, or is already in a sync group"
                     )),
                 }
             }
         }
         if parts.is_empty() {
-            sync.leave("the sync group has no instance");
+            sync.skip_with_note("the sync group has no instance");
         } else {
             sets.push([parts, vec![sync]].concat());
         }
@@ -86,7 +86,7 @@ struct Translation<'a> {
     defined: BTreeMap<(&'a str, &'a str), &'a Directive>,
     inspect: Inspect<'a>,
     globals: Vec<&'a Directive>,
-    objections: Objections<'a>,
+    objections: Validator<'a>,
     is_alone: bool,
     names: BTreeSet<String>,
     addresses: BTreeSet<(IpAddr, &'a str)>,
@@ -208,7 +208,7 @@ impl<'a> Translation<'a> {
                 interfaces.push(interface);
             }
             if let Some(named) = named.filter(|line| !interfaces.contains(&line.word(1))) {
-                named.lose("no VIP is on this interface; use `peer-listen` to send heartbeats over it, and `health-interface` to track it");
+                named.skip_with_warning("no VIP is on this interface; use `peer-listen` to send heartbeats over it, and `health-interface` to track it");
             }
         }
         if !further.is_empty() {
@@ -270,7 +270,7 @@ impl<'a> Translation<'a> {
         let (state, priority) = (instance.last("state"), priority(instance));
         let mut options = vec![("priority", priority.into())];
         state.inspect(|line| {
-            line.leave("the first healthy host becomes the leader, and `priority` decides which host is next")
+            line.skip_with_note("the first healthy host becomes the leader, and `priority` decides which host is next")
         });
         let is_master = state
             .and_then(|line| line.value(1))
@@ -289,12 +289,12 @@ impl<'a> Translation<'a> {
             None => self.global("vrrp_strict").is_some(),
         };
         if let Some(delay) = delay.take_if(|_| is_master || is_strict || !preempts) {
-            delay.leave("keepalived ignores it with `state MASTER`, `vrrp_strict` or `nopreempt`");
+            delay.skip_with_note("keepalived ignores it with `state MASTER`, `vrrp_strict` or `nopreempt`");
         }
         // Map preemption to `reclaim-after`, where the returning host decides, as in keepalived.
         // With vip-elector's `preempt`, the current leader would decide.
         if preempts {
-            stays.inspect(|line| line.leave("keepalived ignores it with `state MASTER` or priority 255; to disable preemption, remove `reclaim-after`"));
+            stays.inspect(|line| line.skip_with_note("keepalived ignores it with `state MASTER` or priority 255; to disable preemption, remove `reclaim-after`"));
             options.push((
                 "reclaim-after",
                 duration(delay.and_then(Directive::time).unwrap_or(0)).into(),
@@ -329,7 +329,7 @@ impl<'a> Translation<'a> {
             options: vec![(key.to_owned(), value.into())],
             ..Group::default()
         });
-        objections.iter().for_each(|why| line.lose(why));
+        objections.iter().for_each(|why| line.skip_with_warning(why));
         objections.is_empty()
     }
 }

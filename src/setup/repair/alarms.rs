@@ -5,13 +5,13 @@ use anyhow::{Context, bail, ensure};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::proof::Proof;
+use super::write_test::QuorumCheck;
 use crate::setup::etcd::{Etcd, cause};
 use crate::setup::files::{ETCD, SETTINGS};
-use crate::setup::membership::{Answer, Member};
+use crate::setup::membership::{PeerResponse, Member};
 use crate::setup::retry::retry;
 use crate::setup::site::JoinFile;
-use crate::setup::{member, say, try_again};
+use crate::setup::{member, print_line, with_rerun_advice};
 
 #[derive(Deserialize)]
 pub(super) struct Alarm {
@@ -25,10 +25,10 @@ pub(super) struct Alarm {
 
 /// Returns etcd's active alarms. Requires a quorum.
 pub(super) async fn list(etcd: &Etcd<'_>) -> anyhow::Result<Vec<Alarm>> {
-    let answer = etcd
+    let response = etcd
         .post("maintenance/alarm", json!({"action": "GET"}))
         .await?;
-    Ok(Option::deserialize(&answer["alarms"])?.unwrap_or_default())
+    Ok(Option::deserialize(&response["alarms"])?.unwrap_or_default())
 }
 
 /// Returns whether etcd has raised a `CORRUPT` alarm for this machine's member. Fails if such an
@@ -64,21 +64,21 @@ pub(super) fn is_corrupt_here(
 /// writes again. Fails unless all of them are running, which replacing the member requires.
 pub(super) async fn end_corruption(etcd: &Etcd<'_>, alarms: &[Alarm]) -> anyhow::Result<()> {
     ensure!(
-        etcd.survey()
+        etcd.query_member_lists()
             .await
             .iter()
-            .all(|answer| matches!(answer, Answer::Members(_))),
+            .all(|response| matches!(response, PeerResponse::Members(_))),
         "etcd has found damaged data here, and replacing it needs all other machines; power them on, then rerun this command"
     );
     // Move the data aside before clearing the alarm, so that the corrupt member never serves
     // clients again, even if this repair is interrupted.
-    member::stop_for_good()?;
+    member::stop_and_set_data_aside()?;
     retry(async || disarm(etcd, alarms).await).await
 }
 
 /// If etcd's database has reached its quota, compacts and defragments it, and clears the alarm. No
 /// key is deleted.
-pub(super) async fn make_room(
+pub(super) async fn reclaim_space(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     alarms: &[Alarm],
@@ -86,7 +86,7 @@ pub(super) async fn make_room(
     if alarms.is_empty() {
         return Ok(());
     }
-    say("etcd's database is full; compacting it");
+    print_line("etcd's database is full; compacting it");
     // Defragment one member at a time, because a member does not respond while it is being
     // defragmented.
     for machine in &join.site.machines {
@@ -100,23 +100,23 @@ pub(super) async fn make_room(
                 .await
         };
         if let Err(error) = shrunk.await {
-            say(format!(
+            print_line(format!(
                 "warning: cannot shrink the database on {}: {}",
                 machine.name,
                 cause(&error)
             ));
         }
     }
-    disarm(etcd, alarms).await.map_err(try_again)?;
+    disarm(etcd, alarms).await.map_err(with_rerun_advice)?;
     // Make a test write, which raises the alarm again if the database is still full.
-    let _ = Proof::ask(join, etcd).await;
+    let _ = QuorumCheck::run(join, etcd).await;
     ensure!(
         list(etcd).await?.is_empty(),
         "etcd's database is still full, perhaps because another program stores keys in it; on \
          one machine at a time, double ETCD_QUOTA_BACKEND_BYTES in {SETTINGS} and run `sudo \
          systemctl restart {ETCD}`, then rerun this command"
     );
-    say("etcd accepts writes again");
+    print_line("etcd accepts writes again");
     Ok(())
 }
 

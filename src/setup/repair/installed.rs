@@ -21,8 +21,8 @@ pub(super) async fn read() -> anyhow::Result<(JoinFile, Vec<Member>)> {
     let mut join = from_files()?;
     certificates::check(&join)?;
     let etcd = Etcd::new(&join)?;
-    let ask = async |machine| etcd.members(&join.site.peer_url(machine)).await;
-    let lists = join_all(join.others().map(ask)).await;
+    let request = async |machine| etcd.members(&join.site.peer_url(machine)).await;
+    let lists = join_all(join.others().map(request)).await;
     let members = Vec::from_iter(lists.into_iter().flatten().flatten());
     // Prefer etcd's member list to the configured endpoints, which may have been edited or may
     // predate a renumbering.

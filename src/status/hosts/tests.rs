@@ -75,7 +75,7 @@ fn host_role_changes_are_recorded_in_order() {
     let host = hosts.host("b").unwrap();
     assert_eq!(
         (host.part, host.since, host.already),
-        (Part::Leads, at(4), false)
+        (HostState::Leads, at(4), false)
     );
 }
 
@@ -104,11 +104,11 @@ fn transient_role_changes_are_omitted_from_history() {
 #[test]
 fn unchanged_entries_and_leader_are_not_reported_as_changes() {
     let mut hosts = Hosts::default();
-    assert!(hosts.is_news(&entries(&[], &[])), "the first read");
+    assert!(hosts.has_changed(&entries(&[], &[])), "the first read");
     hosts.read(at(1), &entries(&["b", "a"], &["c"]), unknown);
-    assert!(!hosts.is_news(&entries(&["a", "b"], &["c"])));
-    assert!(hosts.is_news(&entries(&["a"], &["c"])));
-    assert!(hosts.is_news(&entries(&["a", "b"], &["b", "c"])));
+    assert!(!hosts.has_changed(&entries(&["a", "b"], &["c"])));
+    assert!(hosts.has_changed(&entries(&["a"], &["c"])));
+    assert!(hosts.has_changed(&entries(&["a", "b"], &["b", "c"])));
     assert!(
         hosts.is_new_leader(None),
         "nobody leads, which was not known"
@@ -129,8 +129,8 @@ fn host_history_stays_bounded_under_constant_changes() {
         assert!(!hosts.is_new_leader(Some(&long)));
         hosts.lead(at(second), None, false, |_| Some(long.clone()));
     }
-    assert_eq!(hosts.changes().count(), CHANGES);
-    assert!(hosts.all().len() <= HOSTS);
+    assert_eq!(hosts.changes().count(), MAX_CHANGES);
+    assert!(hosts.all().len() <= MAX_HOSTS);
     let whys: Vec<_> = hosts.changes().filter_map(|one| one.why.as_ref()).collect();
     assert!(whys.iter().all(|why| why.len() == MAX_REASON));
     assert!(
@@ -138,6 +138,6 @@ fn host_history_stays_bounded_under_constant_changes() {
         "they share it"
     );
     hosts.read(at(10_000), &entries(&[], &[]), unknown);
-    hosts.read(at(10_000) + GONE, &entries(&["new"], &[]), unknown);
+    hosts.read(at(10_000) + FORGET_AFTER, &entries(&["new"], &[]), unknown);
     assert_eq!(hosts.all().len(), 1, "who left a day ago is forgotten");
 }

@@ -150,7 +150,7 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
     each.gauge(
         "vip_elector_on_voters",
         "Whether this leader is relying on its voters because the store is unreachable.",
-        |group| u8::from(group.stands_on_voters()),
+        |group| u8::from(group.relies_on_voters()),
     );
     each.gauge(
         "vip_elector_lock_delay_seconds",

@@ -8,16 +8,16 @@ use super::counters;
 use super::page::Page;
 use super::{BLOCKERS, blocker_name};
 use crate::status::Role;
-use crate::status::board::View;
+use crate::status::registry::View;
 use crate::status::readiness::is_ready;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
 
 /// Describes a gauge that counts the groups that meet a condition: its name, its help text, and the
 /// condition.
-type Question = (&'static str, &'static str, fn(&Snapshot, Timestamp) -> bool);
+type GroupGauge = (&'static str, &'static str, fn(&Snapshot, Timestamp) -> bool);
 
-const QUESTIONS: [Question; 10] = [
+const GROUP_GAUGES: [GroupGauge; 10] = [
     (
         "vip_elector_groups_ready",
         "Groups in which this host is the leader or a standby.",
@@ -56,7 +56,7 @@ const QUESTIONS: [Question; 10] = [
     (
         "vip_elector_groups_on_voters",
         "Groups in which this leader is relying on its voters because the store is unreachable.",
-        |group, _| group.stands_on_voters(),
+        |group, _| group.relies_on_voters(),
     ),
     (
         "vip_elector_groups_unanswered",
@@ -95,7 +95,7 @@ fn election(page: &mut Page, groups: &[Snapshot], now: Timestamp) {
         let count = groups.iter().filter(|group| group.role == role).count();
         page.sample([("role", role.name())], count);
     }
-    for (name, help, is) in QUESTIONS {
+    for (name, help, is) in GROUP_GAUGES {
         page.gauge(name, help);
         let count = groups.iter().filter(|group| is(group, now)).count();
         page.sample([], count);

@@ -102,6 +102,6 @@ impl Snapshot {
 
     /// Returns the other machine that uses `address`, if that keeps this leader from adding it.
     pub(in crate::status) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
-        lock(&self.others).rival_for(address)
+        lock(&self.others).conflicting_host_for(address)
     }
 }

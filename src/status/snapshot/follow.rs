@@ -13,7 +13,7 @@ use super::Snapshot;
 use super::update::differ;
 use crate::status::Role;
 use crate::status::change::Cause;
-use crate::status::hosts::Part;
+use crate::status::hosts::HostState;
 
 /// The state that a daemon in Patroni mode publishes after each run of its event loop.
 pub(crate) struct Following {
@@ -27,8 +27,8 @@ pub(crate) struct Following {
     /// Whether another host leads.
     pub(crate) replaced: bool,
     pub(crate) chosen: Option<Seen>,
-    /// Patroni's members by name. A member is `Part::Ready` if its vip-elector daemon replies.
-    pub(crate) members: BTreeMap<String, Part>,
+    /// Patroni's members by name. A member is `HostState::Ready` if its vip-elector daemon replies.
+    pub(crate) members: BTreeMap<String, HostState>,
 }
 
 impl Snapshot {
@@ -37,7 +37,7 @@ impl Snapshot {
     pub(crate) fn follow(&mut self, at: SystemTime, now: Timestamp, state: Following) -> bool {
         let (before, role) = self.replace_status(at, state.status);
         let why_not = (role != Role::Leader).then(|| state.why.1.clone());
-        let is_news =
+        let has_changed =
             differ(&before, &self.status) || state.held != self.held || why_not != self.why_not;
         let is_still_unhealthy =
             state.why.0 == Cause::Unhealthy && matches!(before.health, Health::Bad(_));
@@ -52,11 +52,11 @@ impl Snapshot {
         self.set_held(state.held);
         (self.replaced, self.loop_ran_at) = (state.replaced, now);
         (self.about.value, self.chosen) = (state.name, state.chosen);
-        let ready = state.members.values().filter(|part| **part == Part::Ready);
+        let ready = state.members.values().filter(|part| **part == HostState::Ready);
         self.candidates = (!state.members.is_empty()).then(|| ready.count());
         let leader = self.leader().map(str::to_owned);
         self.moves.follow(at, leader.as_deref());
-        self.sight.follow(at, leader.as_deref(), &state.members);
-        is_news
+        self.observed_hosts.follow(at, leader.as_deref(), &state.members);
+        has_changed
     }
 }

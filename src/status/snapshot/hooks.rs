@@ -12,11 +12,11 @@ use crate::status::verdict::{Kind, Reason};
 
 /// The remedy for a failed hook. Restarting the daemon reruns the hook for its role, without moving
 /// the VIP.
-const MEND: &str = "check `journalctl -u 'vip-elector*'` on that host, fix the hook, and run \
+const FIX_HOOK: &str = "check `journalctl -u 'vip-elector*'` on that host, fix the hook, and run \
     `vip-elector-renew` (restarts the daemon without dropping the VIP)";
 
 impl Snapshot {
-    pub(super) fn judge_hooks(
+    pub(super) fn evaluate_hooks(
         &self,
         checks: &Checks,
         reasons: &mut Vec<Reason>,
@@ -46,7 +46,7 @@ impl Snapshot {
                 (true, Some(Failed { .. }), _) => (
                     Unknown,
                     "has failed, so the service may not work".to_owned(),
-                    MEND,
+                    FIX_HOOK,
                 ),
                 (false, _, Some(why)) => (
                     AtRisk,
@@ -56,7 +56,7 @@ impl Snapshot {
                 (false, Some(Failed { .. }), None) => (
                     AtRisk,
                     "failed when this host was last the leader".to_owned(),
-                    MEND,
+                    FIX_HOOK,
                 ),
                 (false, Some(Running) | None, None) => {
                     unchecked.push(format!(

@@ -19,7 +19,7 @@ use crate::wording;
 /// How long a VIP conflict is reported after the other machine's last claim, unless that machine is
 /// found to be gone. Two holders respond to each other at least once a minute, and a quiet one is
 /// probed as often.
-const CONFLICT_LASTS: Duration = Duration::from_secs(150);
+const CONFLICT_MAX_AGE: Duration = Duration::from_secs(150);
 
 impl GroupReport {
     /// Returns whether the store has refused to register the daemon's liveness check.
@@ -63,19 +63,19 @@ impl Snapshot {
             cut_off: self.status.cut_off,
             mismatch: self.status.mismatch.as_ref().map(mistakes::describe),
             voters: self.voters().map(<[String]>::to_vec),
-            silent_hosts: self.status.silent_hosts.clone(),
-            no_voters: match &self.status.backing {
-                Some(VoterSupport::Nobody(why)) => Some(wording::of_core(why)),
+            silent_hosts: self.status.unreachable_hosts.clone(),
+            no_voters: match &self.status.voter_support {
+                Some(VoterSupport::NoVoters(why)) => Some(wording::of_core(why)),
                 Some(VoterSupport::Voters { .. }) | None => None,
             },
             on_voters_since: self
-                .stands_on_voters()
+                .relies_on_voters()
                 .then(|| rfc3339(self.on_voters_since)),
             lock_delay_ms: takeover
                 .as_ref()
                 .map(|takeover| millis(takeover.lock_delay)),
             not_quick: match takeover {
-                Some(takeover) => takeover.not_quick,
+                Some(takeover) => takeover.slow_reason,
                 None => self.about.obstacles.no_fence.borrow().clone(),
             },
             beside_raft_leader: self.lease().is_some()
@@ -102,7 +102,7 @@ impl Snapshot {
             transitions: self.transitions.iter().cloned().collect(),
             trouble: self
                 .status
-                .trouble
+                .problem
                 .as_ref()
                 .map(|trouble| trouble.message.clone()),
             lost: lost
@@ -128,7 +128,7 @@ impl Snapshot {
 
     /// Returns the names of the hosts that are known, sorted.
     fn hosts(&self) -> Vec<String> {
-        let seen = self.sight.hosts().all().iter();
+        let seen = self.observed_hosts.hosts().all().iter();
         let seen = seen.map(|host| &*host.name);
         let all: BTreeSet<&str> = seen.chain([self.about.value.as_str()]).collect();
         all.into_iter().map(str::to_owned).collect()
@@ -150,7 +150,7 @@ impl Snapshot {
     /// Returns the other machine, if any, that has recently claimed a VIP that this host holds.
     pub(in crate::status) fn conflict(&self, now: Timestamp) -> Option<AddressConflict> {
         let last = lock(&self.about.address_counters.last_conflict).clone()?;
-        let is_recent = now.since(last.heard) < CONFLICT_LASTS;
+        let is_recent = now.since(last.received_at) < CONFLICT_MAX_AGE;
         (is_recent && self.held).then(|| AddressConflict {
             address: last.address,
             mac: last.mac,
@@ -169,7 +169,7 @@ impl Snapshot {
             address: self.about.vips.first()?.address,
             is_one_of_several: self.about.vips.len() > 1,
             silent: standbys.map(|standbys| standbys.silent),
-            asking: standbys.map(|standbys| standbys.asking),
+            asking: standbys.map(|standbys| standbys.probing),
             since: rfc3339(self.unanswered_since),
         })
     }

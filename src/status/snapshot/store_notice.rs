@@ -1,7 +1,7 @@
 //! Pure: lets a leader that cannot reach the store notify the other hosts directly.
 //!
 //! Such a leader cannot write its report, and the store keeps showing its lock for up to twice the
-//! TTL. So it sends a [`Message::Asked`] datagram about its own session. The election ignores that
+//! TTL. So it sends a [`Message::ProbeReport`] datagram about its own session. The election ignores that
 //! datagram, also in version 0.8; only the verdict uses it.
 
 use std::time::Duration;
@@ -22,8 +22,8 @@ impl Snapshot {
     /// If this host leads and cannot reach the store, returns the datagram that reports this, and
     /// the hosts to send it to.
     pub(crate) fn store_notice(&self, group: GroupId) -> Option<(Datagram, Vec<Contact>)> {
-        let trouble = self.lease().and(self.status.trouble.as_ref());
-        trouble.filter(|trouble| trouble.kind == FailureKind::Unavailable)?;
+        let problem = self.lease().and(self.status.problem.as_ref());
+        problem.filter(|problem| problem.kind == FailureKind::Unavailable)?;
         let (own, entries) = (self.status.session.as_ref()?, self.entries.as_ref()?);
         let hosts = entries.candidates.iter().chain(&entries.witnesses);
         let others = hosts.filter(|host| host.session != *own);
@@ -32,14 +32,14 @@ impl Snapshot {
             from: own.clone(),
             leader: own.clone(),
             sequence: self.loop_ran_at.sequence(),
-            message: Message::Asked { group, silence },
+            message: Message::ProbeReport { group, silence },
         };
         Some((notice, others.filter_map(|host| host.contact).collect()))
     }
 
     /// Records `datagram` if it is a leader's notification that it cannot reach the store.
     pub(super) fn record_store_notice(&mut self, now: Timestamp, datagram: &Datagram) {
-        if datagram.from == datagram.leader && matches!(datagram.message, Message::Asked { .. }) {
+        if datagram.from == datagram.leader && matches!(datagram.message, Message::ProbeReport { .. }) {
             self.last_store_notice = Some((datagram.leader.clone(), now));
         }
     }
@@ -50,7 +50,7 @@ impl Snapshot {
         let (session, at) = self.last_store_notice.as_ref()?;
         let leader = self.status.holder.as_ref()?;
         let applies = leader.session == *session && now < *at + NOTICE_INTERVAL * 3;
-        (applies && self.status.trouble.is_none()).then(|| {
+        (applies && self.status.problem.is_none()).then(|| {
             let (leader, store) = (&leader.value, wording::store().title);
             let what = format!("the leader {leader} cannot reach {store}");
             let remedy = format!("run `vip-elector status` on {leader} to see why");

@@ -10,11 +10,11 @@ use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{Ending, Phase, Status};
+use vip_core::election::status::{StepDownReason, Phase, Status};
 use vip_core::election::target::Blocker;
 use vip_core::election::time::Timestamp;
 
-use super::{Snapshot, is_unanswered, stands_on_voters};
+use super::{Snapshot, is_unanswered, relies_on_voters};
 use crate::status::change::{self, Cause};
 use crate::status::counters::Timed;
 use crate::status::roster::Roster;
@@ -30,7 +30,7 @@ pub struct EventSummary {
     holder: Option<(SessionId, u64)>,
     /// Whether the event changed something that the election's status does not cover, such as the
     /// VIP's state or a host's report.
-    is_news: bool,
+    has_changed: bool,
     /// Whether the event was a read of the group's keys in which a host's role has changed.
     has_host_changed: bool,
 }
@@ -43,11 +43,11 @@ impl Snapshot {
         let mut summary = EventSummary::default();
         if let Some(Event::Completed { result, .. }) = event {
             self.record_response(result, &mut summary);
-        } else if let Some(Event::Heard { said, .. }) = event {
+        } else if let Some(Event::Received { received: said, .. }) = event {
             self.record_store_notice(now, said);
         } else if let Some(Event::Vip(report)) = event {
             let seen = (report.held, report.blocker == Some(Blocker::Foreign));
-            summary.is_news = (self.held, self.has_foreign_address) != seen;
+            summary.has_changed = (self.held, self.has_foreign_address) != seen;
             self.has_foreign_address = seen.1;
             self.set_held(report.held);
         }
@@ -57,18 +57,18 @@ impl Snapshot {
     fn record_response(&mut self, result: &Result<Answer, Failure>, summary: &mut EventSummary) {
         match result {
             Ok(Answer::Lock(read)) => {
-                self.sight.see_lock(&read.state);
+                self.observed_hosts.record_lock(&read.state);
                 self.moves.see_lock(&read.state);
                 if self.lock.as_ref() != Some(&read.state) {
-                    (self.lock, summary.is_news) = (Some(read.state.clone()), true);
+                    (self.lock, summary.has_changed) = (Some(read.state.clone()), true);
                 }
                 if let LockState::Held { by, index, .. } = &read.state {
                     summary.holder = Some((by.clone(), *index));
                 }
             }
             Ok(Answer::Group(group)) => {
-                summary.has_host_changed = self.sight.see_entries(group);
-                summary.is_news = self.record_entries(group);
+                summary.has_host_changed = self.observed_hosts.record_entries(group);
+                summary.has_changed = self.record_entries(group);
             }
             Ok(Answer::Created(_) | Answer::Found(_) | Answer::LockDelay(_) | Answer::Done) => {}
             Err(failure) => self.counters.errors.count(failure.kind),
@@ -95,8 +95,8 @@ impl Snapshot {
     pub fn record_duration(&mut self, timed: Timed, took: Duration) {
         match (timed, &self.status.phase) {
             (Timed::Renewal, _) => self.counters.renewals.observe(took),
-            (Timed::Proof, Phase::Leading(_)) => self.counters.confirms.observe(took),
-            (Timed::Proof, _) => {}
+            (Timed::Confirmation, Phase::Leading(_)) => self.counters.confirms.observe(took),
+            (Timed::Confirmation, _) => {}
         }
     }
 
@@ -112,13 +112,13 @@ impl Snapshot {
         if role != self.role {
             let (cause, reason) = change::why(&before, &self.status);
             if self.role == Role::Leader {
-                let has_expired = self.status.ending == Some(Ending::LeaseExpired);
+                let has_expired = self.status.step_down_reason == Some(StepDownReason::LeaseExpired);
                 self.expired_leases = self.expired_leases.wrapping_add(has_expired.into());
                 step_down_reason = Some(reason.clone());
             }
             self.change_role(at, role, (cause, reason));
         }
-        if !self.stands_on_voters() {
+        if !self.relies_on_voters() {
             self.confirmed_at = self.loop_ran_at;
         }
         // Compare host names rather than sessions, because the lock's holder may be this host's own
@@ -128,18 +128,18 @@ impl Snapshot {
             || self.status.handed_to.is_some();
         self.replaced = (self.replaced || another) && role != Role::Leader;
         let reasons = NotLeading::of(&before).zip(self.reason());
-        if !reasons.is_some_and(|(was, is)| is.is_still(&was)) {
+        if !reasons.is_some_and(|(was, is)| is.is_same_as(&was)) {
             self.why_since = at;
         }
         let has_new_term = self.update_term(event.holder);
         let has_host_changed = self.update_hosts(at, event.has_host_changed, step_down_reason);
-        event.is_news || has_new_term || has_host_changed || differ(&before, &self.status)
+        event.has_changed || has_new_term || has_host_changed || differ(&before, &self.status)
     }
 
     /// Stores the new status. Returns the previous status, and the role that the new one implies.
     pub(super) fn replace_status(&mut self, at: SystemTime, status: Status) -> (Status, Role) {
         let before = replace(&mut self.status, status);
-        if !stands_on_voters(&before) {
+        if !relies_on_voters(&before) {
             self.on_voters_since = at;
         }
         if !is_unanswered(&before) {
@@ -187,13 +187,13 @@ impl Snapshot {
     /// Records the roles of the group's hosts. Returns whether any has changed.
     fn update_hosts(&mut self, at: SystemTime, has_read: bool, ended: Option<String>) -> bool {
         let own = &self.about.value;
-        if !has_read && !self.sight.is_new_leader(self.leader(), own) {
+        if !has_read && !self.observed_hosts.is_new_leader(self.leader(), own) {
             return false;
         }
         let why = ended.or_else(|| self.obstacle());
         let leader = self.leader().map(str::to_owned);
         let entries = self.entries.as_deref().filter(|_| has_read);
-        self.sight.look(at, entries, leader.as_deref(), (own, why));
+        self.observed_hosts.update(at, entries, leader.as_deref(), (own, why));
         true
     }
 }

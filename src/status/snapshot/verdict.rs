@@ -20,7 +20,7 @@ use vip_store::text::shell_word;
 
 use super::Snapshot;
 use crate::status::checks::Checks;
-use crate::status::leader::{Asker, who_leads};
+use crate::status::leader::{Viewer, current_leader};
 use crate::status::mistakes::{IF_SAME_NAME, IF_WITHHELD, list, withheld};
 use crate::status::reported::Statement;
 use crate::status::verdict::State::{AtRisk, Down};
@@ -28,14 +28,14 @@ use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::is_refused;
 use crate::status::verdict::store::keep_running;
 use crate::status::verdict::stray_vip;
-use crate::status::verdict::{self, Election, Facts, HostReport, Kind, Patroni, Reason, State};
+use crate::status::verdict::{self, Election, VerdictFacts, HostReport, Kind, Patroni, Reason, State};
 use crate::status::{GroupReport, Role};
 use crate::wording;
 
 impl Snapshot {
     /// Returns the group's report for `/status`, including its verdict.
     pub fn report(&self, now: Timestamp) -> GroupReport {
-        self.judged(now, &self.checks, BTreeMap::new())
+        self.report_with_verdict(now, &self.checks, BTreeMap::new())
     }
 
     pub(in crate::status) fn state(&self, now: Timestamp) -> State {
@@ -44,7 +44,7 @@ impl Snapshot {
 
     /// Like [`report`](Self::report), but with the given check results. `unfit` maps other hosts to
     /// the reasons why they cannot lead.
-    pub(crate) fn judged(
+    pub(crate) fn report_with_verdict(
         &self,
         now: Timestamp,
         checks: &Checks,
@@ -65,25 +65,25 @@ impl Snapshot {
         let ttl = self.about.terms.ttl();
         let patroni = checks.patroni.as_ref().map(|checked| self.patroni(checked));
         let is_chosen = matches!(self.chosen, Some(Seen::Own { .. }));
-        let trouble = self.status.trouble.as_ref().filter(|trouble| {
-            trouble.kind == FailureKind::Unavailable
-                || is_refusal(trouble)
+        let problem = self.status.problem.as_ref().filter(|problem| {
+            problem.kind == FailureKind::Unavailable
+                || is_refusal(problem)
                 || matches!(
-                    trouble.doing,
+                    problem.operation,
                     StoreOperation::Reading | StoreOperation::Watching
                 )
         });
-        let facts = Facts {
+        let facts = VerdictFacts {
             leader: if is_chosen {
                 Some(&report.value)
             } else {
                 patroni
                     .as_ref()
                     .and_then(|patroni| patroni.replica(self.chosen.as_ref()))
-                    .or(who_leads(Asker::Daemon, self.lock.as_ref(), Some(&report)))
+                    .or(current_leader(Viewer::Daemon, self.lock.as_ref(), Some(&report)))
             },
-            silent_store: trouble
-                .map(|trouble| &trouble.message)
+            store_error: problem
+                .map(|problem| &problem.message)
                 .or(self.without_entries())
                 .map(String::as_str),
             election: election.map(|(lock, entries)| Election {
@@ -98,9 +98,9 @@ impl Snapshot {
                 .servers
                 .as_ref()
                 .filter(|_| checks.knows_servers(now)),
-            ..Facts::of(Some(&report))
+            ..VerdictFacts::of(Some(&report))
         };
-        let mut verdict = verdict::judge(&facts);
+        let mut verdict = verdict::evaluate(&facts);
         // Clear the fields that are not serialized, so that the verdict equals what a client reads
         // from the JSON.
         verdict.replaces_leader = false;
@@ -177,7 +177,7 @@ impl Snapshot {
     pub(crate) fn is_counterpart(&self, host: &str) -> bool {
         let is_standby =
             self.role == Role::Leader && self.ready.iter().any(|(name, _)| name == host);
-        self.status.trouble.is_none() && (is_standby || self.leader() == Some(host))
+        self.status.problem.is_none() && (is_standby || self.leader() == Some(host))
     }
 
     /// Returns this host's serialized report if it should be written to the store, because the
@@ -247,8 +247,8 @@ impl Snapshot {
     fn own_report(&self, now: Timestamp, checks: &Checks) -> GroupReport {
         let mut report = self.plain_report(now);
         let machine = checks.machine.map(|id| id.to_string());
-        let namesake = machine.as_deref().and_then(|own| self.namesake(own));
-        report.twin = report.twin.or_else(|| Some(namesake?.contact?.address));
+        let same_name_entry = machine.as_deref().and_then(|own| self.same_name_entry(own));
+        report.twin = report.twin.or_else(|| Some(same_name_entry?.contact?.address));
         let (host, leads) = (&report.value, self.role == Role::Leader);
         let mut reasons = self.of_host(now, checks);
         let unlisted = checks.unlisted.iter().map(|server| {
@@ -258,14 +258,14 @@ impl Snapshot {
             )
         });
         let mut unchecked = Vec::from_iter(unlisted.chain(checks.unchecked.iter().cloned()));
-        self.judge_hooks(checks, &mut reasons, &mut unchecked);
+        self.evaluate_hooks(checks, &mut reasons, &mut unchecked);
         if leads && !reasons.iter().any(|reason| reason.is(Kind::Route)) {
             let refused = lock(&self.about.address_counters.refused_routes);
             let remedy = "fix `routes`, or that host's network configuration";
             let reason = |what| AtRisk.because(Kind::Route, what, remedy);
             reasons.extend(refused.values().map(reason));
         }
-        if namesake.is_some() && report.twin.is_none() {
+        if same_name_entry.is_some() && report.twin.is_none() {
             let what = "another machine uses the same name";
             reasons.push(AtRisk.because(Kind::SameName, what, IF_SAME_NAME));
         }
@@ -299,7 +299,7 @@ impl Snapshot {
             settings: checks.settings.get(&report.group).cloned(),
             server: checks.own_server.clone(),
             links: checks.links.clone(),
-            lasting: checks.lasting.clone(),
+            lasting: checks.persistent_codes.clone(),
             server_faults: checks
                 .server_faults
                 .clone()
@@ -366,7 +366,7 @@ impl Snapshot {
     ///
     /// The election detects duplicate names by the hosts' heartbeat addresses. But a host has none
     /// if its file was copied with the other host's `peer-listen`, so this compares machine IDs.
-    fn namesake(&self, own_machine: &str) -> Option<&Candidate> {
+    fn same_name_entry(&self, own_machine: &str) -> Option<&Candidate> {
         let (entries, name) = (self.entries.as_deref()?, &self.about.value);
         let mut live = entries.candidates.iter().chain(&entries.witnesses);
         live.find(|entry| {
@@ -430,10 +430,10 @@ impl Snapshot {
 
     /// Returns the problems that this daemon has in accessing the store.
     fn of_store(&self, now: Timestamp, checks: &Checks) -> Vec<Reason> {
-        let (store, trouble) = (wording::store(), self.status.trouble.as_ref());
-        let refusal = trouble
-            .filter(|trouble| is_refusal(trouble))
-            .map(|trouble| &trouble.message);
+        let (store, problem) = (wording::store(), self.status.problem.as_ref());
+        let refusal = problem
+            .filter(|problem| is_refusal(problem))
+            .map(|problem| &problem.message);
         let refusal = refusal
             .or(self.without_entries())
             .or(self.failed.as_ref())
@@ -446,14 +446,14 @@ impl Snapshot {
                 );
                 AtRisk.because(Kind::StoreTrouble, why, remedy)
             });
-        let silence = trouble
-            .filter(|trouble| trouble.kind == FailureKind::Unavailable && !is_refusal(trouble))
-            .map(|trouble| &trouble.message);
+        let silence = problem
+            .filter(|problem| problem.kind == FailureKind::Unavailable && !is_refusal(problem))
+            .map(|problem| &problem.message);
         let left = UNLISTED_WAIT.saturating_sub(now.since(self.confirmed_at));
         let minutes = left.as_secs().div_ceil(60);
         let silence = match self
             .voters()
-            .filter(|_| self.stands_on_voters() && checks.patroni.is_none())
+            .filter(|_| self.relies_on_voters() && checks.patroni.is_none())
         {
             Some([]) => Some(format!(
                 "the leader has no voters and releases the VIP within {minutes} min; if it fails \
@@ -479,6 +479,6 @@ impl Snapshot {
     }
 }
 
-fn is_refusal(trouble: &StoreProblem) -> bool {
-    is_refused(trouble.kind, &trouble.causes)
+fn is_refusal(problem: &StoreProblem) -> bool {
+    is_refused(problem.kind, &problem.causes)
 }

@@ -30,13 +30,13 @@ impl Snapshot {
     /// another host simply leads.
     pub(in crate::status) fn obstacle(&self) -> Option<String> {
         let reason = || self.reason().filter(NotLeading::is_an_obstacle);
-        let said = |why: NotLeading<'_>| {
+        let describe = |why: NotLeading<'_>| {
             why.for_other_hosts()
                 .map(|why| why.text)
                 .or_else(|| self.why())
                 .unwrap_or_default()
         };
-        self.failed.clone().or_else(|| reason().map(said))
+        self.failed.clone().or_else(|| reason().map(describe))
     }
 
     /// Returns how much longer this host waits out the previous leader's lock-delay before it tries
@@ -79,9 +79,9 @@ impl Snapshot {
     pub(super) fn why_codes(&self) -> Vec<String> {
         let reason = self.reason();
         let mut states = reason.map(|reason| reason.states()).unwrap_or_default();
-        let is_unheard = matches!(
-            self.status.backing,
-            Some(VoterSupport::Nobody(NoVotersReason::NobodyAnswers))
+        let has_no_replies = matches!(
+            self.status.voter_support,
+            Some(VoterSupport::NoVoters(NoVotersReason::NoHostReplies))
         );
         states.extend((self.status.health == Health::Drained).then_some(Reported::Drained));
         states.extend(
@@ -89,7 +89,7 @@ impl Snapshot {
                 .filter(|_| self.is_beside_keepalived)
                 .map(|_| Reported::Keepalived),
         );
-        states.extend(is_unheard.then_some(Reported::Unheard));
+        states.extend(has_no_replies.then_some(Reported::NoHostReplies));
         states.iter().map(|state| state.code().to_owned()).collect()
     }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use serde_json::{Value, json};
 use vip_core::election::call::{Answer, OpId};
 use vip_core::election::health::Health;
-use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::lease::{Lease, LeaseParams};
 use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::machine::Event;
 use vip_core::election::session::SessionId;
@@ -119,7 +119,7 @@ impl Site {
                         .insert(key, serde_json::from_slice(&report).unwrap());
                 }
                 let verdict = snapshot
-                    .judged(NOW, checks, BTreeMap::new())
+                    .report_with_verdict(NOW, checks, BTreeMap::new())
                     .verdict
                     .unwrap();
                 let reasons = verdict.reasons.into_iter().chain(verdict.notes);
@@ -153,7 +153,7 @@ impl Daemon {
             group: "k".to_owned(),
             value: host.to_owned(),
             priority: 0,
-            terms: LeaseTerms::managed(Duration::from_secs(3), Duration::from_secs(10)),
+            terms: LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10)),
             vips: vec![Vip {
                 address: VIP,
                 prefix: 24,

@@ -12,7 +12,7 @@ use super::kind::Kind;
 use super::value::Reason;
 use super::value::State::{AtRisk, Ready};
 use crate::config::duration::Go;
-use crate::config::{Config, Group, Origin, Problems, Stray, WarningKind};
+use crate::config::{Config, Group, Origin, Problems, DirectoryWarning, WarningKind};
 
 const CHECK_ID: &str = "check-id";
 
@@ -127,7 +127,7 @@ pub(crate) fn checks_of_address(config: &Config) -> Vec<Reason> {
 /// first problem, but quotes no values.
 pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
     let first = problems.0.first()?;
-    let place = match &first.origin {
+    let location = match &first.origin {
         origin @ (Origin::Key { .. } | Origin::File(_)) => origin.to_string(),
         Origin::Flag(_)
         | Origin::Environment(_)
@@ -136,13 +136,13 @@ pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
         | Origin::Default
         | Origin::Scale => first.setting.clone(),
     };
-    let place = match problems.repeated_file() {
-        Some(other) => format!("{place} duplicates {other}"),
-        None => place,
+    let location = match problems.repeated_file() {
+        Some(other) => format!("{location} duplicates {other}"),
+        None => location,
     };
     Some(AtRisk.because(
         Kind::BrokenFile,
-        format!("the configuration is invalid, so the daemon would fail to restart: {place}"),
+        format!("the configuration is invalid, so the daemon would fail to restart: {location}"),
         format!("run `sudo vip-elector doctor` on that host, fix the reported error, and reload; {TO_EACH}"),
     ))
 }
@@ -152,18 +152,18 @@ pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
 /// refused.
 pub(crate) fn edited_file(
     file: &Path,
-    in_force: &Config,
+    active: &Config,
     next: &Config,
     unit: Option<&str>,
     was_refused: bool,
 ) -> Reason {
-    let command = match (in_force.restart_for(next).is_empty(), unit) {
+    let command = match (active.restart_for(next).is_empty(), unit) {
         (true, _) if was_refused => {
             "the reload was refused, so first fix the error that `vip-elector status` shows"
                 .to_owned()
         }
         (true, _) => {
-            let group = in_force
+            let group = active
                 .groups
                 .first()
                 .map(|group| shell_word(group.name()));
@@ -189,9 +189,9 @@ pub(crate) fn edited_file(
 /// Returns a note about the first local configuration file, if any, that the daemon does not read.
 pub(crate) fn unread_files(config: &Config) -> Vec<Reason> {
     let unread = config
-        .strays
+        .directory_warnings
         .iter()
-        .find(|stray| matches!(stray, Stray::Unread(_)));
+        .find(|stray| matches!(stray, DirectoryWarning::UnusedOverride(_)));
     let remedy = "rename the file to match the VIP's configuration file and reload, or delete it";
     Vec::from_iter(unread.map(|stray| Ready.because(Kind::UnreadFile, stray.to_string(), remedy)))
 }

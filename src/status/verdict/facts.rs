@@ -21,7 +21,7 @@ use crate::status::{GroupReport, Role};
 use crate::wording::{self, Wording};
 
 #[derive(Clone)]
-pub(crate) struct Facts<'a> {
+pub(crate) struct VerdictFacts<'a> {
     pub(crate) leader: Option<&'a str>,
     /// The name of this host.
     pub(crate) own: Option<&'a str>,
@@ -29,7 +29,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) daemon: Option<&'a GroupReport>,
     /// The error, if the group could not be read from the store. Information about other hosts may
     /// then be stale.
-    pub(crate) silent_store: Option<&'a str>,
+    pub(crate) store_error: Option<&'a str>,
     /// The group's state in the store. `None` in Patroni mode, and until it has been read.
     pub(crate) election: Option<Election<'a>>,
     pub(crate) patroni: Option<&'a Patroni>,
@@ -43,7 +43,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) found: &'a [Reason],
     /// Whether a host whose Consul check fails is indistinguishable from one that is off, because
     /// it has no session and no liveness check.
-    pub(crate) hides_illness: bool,
+    pub(crate) hides_failing_check: bool,
 }
 
 /// A group's lock and entries, as read from the store.
@@ -148,7 +148,7 @@ pub struct HostReport {
 
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;
 
-impl<'a> Facts<'a> {
+impl<'a> VerdictFacts<'a> {
     /// Creates the facts from the report of this host's daemon and this process's store type. The
     /// caller adds what it has read from the store.
     pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
@@ -157,14 +157,14 @@ impl<'a> Facts<'a> {
             leader: daemon.and_then(|daemon| daemon.leader.as_deref()),
             own: daemon.map(|daemon| daemon.value.as_str()),
             daemon,
-            silent_store: None,
+            store_error: None,
             election: None,
             patroni: None,
             servers: None,
             store: wording::store(),
             endpoints: wording::endpoints(),
             found: &[],
-            hides_illness: daemon.is_some_and(GroupReport::lacks_liveness_check)
+            hides_failing_check: daemon.is_some_and(GroupReport::lacks_liveness_check)
                 && settings.is_some_and(Settings::has_check_id),
         }
     }
@@ -174,7 +174,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns whether this host's probes show that another host of the group answers for the VIP.
-    pub(super) fn vip_answers(&self) -> bool {
+    pub(super) fn vip_responds(&self) -> bool {
         self.own_report().is_some_and(|own| own.address_answers)
     }
 
@@ -219,11 +219,11 @@ impl<'a> Facts<'a> {
     /// identified by this host's name if its IP address is no longer on this host.
     pub(super) fn running(&self, reports: &Reports<'_>) -> Running<'a> {
         let live = self.election.into_iter().flat_map(Election::live);
-        let heard = live.filter_map(|entry| self.server_on(&entry.value, reports));
+        let running = live.filter_map(|entry| self.server_on(&entry.value, reports));
         let own = self.own_report().and_then(|own| own.server.as_deref());
         Running {
             own: own.or(self.own),
-            heard: heard.map(|server| server.name.as_str()).collect(),
+            with_session: running.map(|server| server.name.as_str()).collect(),
             new: self.newcomers(),
         }
     }
@@ -256,8 +256,8 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns advice on how to make a failing Consul check distinguishable from a dead host; see
-    /// [`hides_illness`](Self::hides_illness).
-    pub(crate) fn how_to_see_illness(&self) -> String {
+    /// [`hides_failing_check`](Self::hides_failing_check).
+    pub(crate) fn failing_check_advice(&self) -> String {
         let grant = self.store.grant_liveness;
         format!("telling the two apart needs the liveness check: {grant}")
     }
@@ -315,7 +315,7 @@ impl HostReport {
             .unwrap_or("its health check fails")
     }
 
-    pub(super) fn tried_links(&self) -> Option<(&str, &Links)> {
+    pub(super) fn probed_links(&self) -> Option<(&str, &Links)> {
         Some((self.server.as_deref()?, &self.links)).filter(|_| !self.links.is_empty())
     }
 

@@ -4,14 +4,14 @@
 use vip_base::calendar::whole_seconds;
 
 use super::kind::Kind;
-use super::patience::is_new;
+use super::repair_delay::is_new;
 use super::removed;
 use super::value::State::{AtRisk, Down, Unknown};
 use super::value::{Reason, State};
 use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED};
 use crate::status::since::Since;
 use crate::status::takeover::OPEN_THE_PORT;
-use crate::status::{GroupReport, Role, twin_words};
+use crate::status::{GroupReport, Role, describe_twin};
 use crate::wording::Wording;
 
 const NOT_UP: &str = "check the leader's log, or move the VIP with `vip-elector switchover`";
@@ -45,7 +45,7 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         reasons.push(state.because(kind, format!("{host}: {what}"), remedy))
     };
     if let Some(conflict) = &daemon.conflict {
-        let (what, remedy) = conflict.words(&daemon.group);
+        let (what, remedy) = conflict.describe(&daemon.group);
         add(Down, Kind::TwoHolders, &what, &remedy);
     }
     let report = daemon.host_report.as_ref();
@@ -89,14 +89,14 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         add(Down, Kind::NoAddress, why, remedy);
     }
     if let Some(unanswered) = daemon.unanswered.as_ref().filter(|_| !withholds) {
-        let (what, remedy) = unanswered.words();
-        let what = Since::Aside.time(&what, &whole_seconds(&unanswered.since));
+        let (what, remedy) = unanswered.describe();
+        let what = Since::Parenthetical.time(&what, &whole_seconds(&unanswered.since));
         let answers_none = unanswered.silent == unanswered.asking;
         let state = if answers_none { Down } else { AtRisk };
         add(state, Kind::Unanswered, &what, remedy);
     }
     if let Some(twin) = daemon.twin {
-        let (what, remedy) = twin_words(host, twin);
+        let (what, remedy) = describe_twin(host, twin);
         add(AtRisk, Kind::SameName, &what, remedy);
     }
     if let Some(mismatch) = &daemon.mismatch {

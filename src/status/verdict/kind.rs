@@ -11,7 +11,7 @@ pub(super) struct Rules {
     pub(super) waits: bool,
     /// The kind under which this one's duration is tracked, if not its own. One fault may appear
     /// under several codes in succession.
-    pub(super) lasts_as: Option<Kind>,
+    pub(super) shares_timer_with: Option<Kind>,
     /// The kinds that are mere symptoms of this one, and are hidden while it is present.
     pub(super) hides: &'static [Kind],
 }
@@ -55,12 +55,12 @@ kinds! {
     KeyOverwritten => code("key-overwritten"),
     LacksCheck => code("lacks-check"),
     NewAddress => code("new-address").hides(&[OtherAddress]),
-    NoAddress => code("no-address").lasts_as(StoreQuorum),
+    NoAddress => code("no-address").shares_timer_with(StoreQuorum),
     NoFollower => code("no-follower"),
-    NoLeader => code("no-leader").lasts_as(NoStandby).hides(&[Unanswered]),
+    NoLeader => code("no-leader").shares_timer_with(NoStandby).hides(&[Unanswered]),
     NoStandby => code("no-standby"),
     NoVipManager => code("no-vip-manager"),
-    NoWitness => code("no-witness").lasts_as(NoStandby),
+    NoWitness => code("no-witness").shares_timer_with(NoStandby),
     NotChecked => code("not-checked"),
     OneEndpoint => code("one-endpoint").waits(),
     OtherAddress => code("other-address"),
@@ -72,7 +72,7 @@ kinds! {
     SameName => code("same-name"),
     StoreFull => code("store-full"),
     StoreQuorum => code("store-quorum"),
-    StoreSilent => code("store-silent").waits().lasts_as(StoreQuorum),
+    StoreSilent => code("store-silent").waits().shares_timer_with(StoreQuorum),
     StoreTrouble => code("store-trouble"),
     TwoHolders => code("two-holders"),
     UnreadFile => code("unread-file"),
@@ -130,7 +130,7 @@ const fn code(code: &'static str) -> Rules {
     Rules {
         code,
         waits: false,
-        lasts_as: None,
+        shares_timer_with: None,
         hides: &[],
     }
 }
@@ -141,8 +141,8 @@ impl Rules {
         self
     }
 
-    const fn lasts_as(mut self, kind: Kind) -> Self {
-        self.lasts_as = Some(kind);
+    const fn shares_timer_with(mut self, kind: Kind) -> Self {
+        self.shares_timer_with = Some(kind);
         self
     }
 

@@ -4,10 +4,10 @@ use vip_core::election::lock::{FORCED, LockState, VACANT};
 use vip_core::vip::leader_watch::Answerer;
 use vip_store::text::shorten;
 
-use super::facts::{Election, Facts};
+use super::facts::{Election, VerdictFacts};
 use super::kind::Kind;
 use super::network::WAIT as ASK_AGAIN;
-use super::patience::is_new;
+use super::repair_delay::is_new;
 use super::standbys::absent;
 use super::value::Reason;
 use super::value::State::{AtRisk, Down, Unknown};
@@ -23,7 +23,7 @@ fn down(what: &str, remedy: &str) -> Reason {
 }
 
 pub(super) fn without_session(store: &Wording, leader: &str) -> Reason {
-    let (before, after) = store.bring_back;
+    let (before, after) = store.restore_access;
     AtRisk.because(
         Kind::StoreSilent,
         format!("{leader} is still the leader, but has lost its session in the store"),
@@ -41,7 +41,7 @@ pub(crate) fn lost_leader(state: &LockState) -> Option<&str> {
 }
 
 /// Returns advice on ending the wait of up to 10 minutes for a lost leader.
-fn way_out(state: &LockState) -> String {
+fn how_to_end_wait(state: &LockState) -> String {
     let name = lost_leader(state).map(|name| format!(" ({})", shorten(name.as_bytes())));
     format!(
         "to end the wait, bring the previous leader{} back, or power it off first and then run \
@@ -52,7 +52,7 @@ fn way_out(state: &LockState) -> String {
 
 /// Returns the reason for a group without a leader. It is `Down` only if this host has no sign that
 /// any machine answers for the VIP.
-pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
+pub(super) fn no_leader(facts: &VerdictFacts<'_>, election: Election<'_>) -> Reason {
     let daemon = facts.daemon;
     // The machine that has answered may be a leader that uses another key or another store.
     if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
@@ -68,7 +68,7 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
     let mut foreign = election
         .unfit
         .iter()
-        .filter(|(_, why)| why.is_inheritable() && !why.has(Reported::Pausing));
+        .filter(|(_, why)| why.is_inheritable() && !why.has(Reported::HoldDown));
     // Do not advise bringing the previous leader back while the VIP has been added manually on
     // another host.
     if let LockState::Abandoned { list: Some(_), .. } = election.lock
@@ -89,8 +89,8 @@ pub(super) fn nobody(facts: &Facts<'_>, election: Election<'_>) -> Reason {
 /// Returns the reason for the long wait after a leader has lost its session, during which it may
 /// still serve with its voters' support. The state depends on whether the VIP replies to the
 /// daemon's probes.
-fn long_wait(facts: &Facts<'_>, lock: &LockState, what: &str, remedy: &str) -> Reason {
-    if facts.vip_answers() {
+fn long_wait(facts: &VerdictFacts<'_>, lock: &LockState, what: &str, remedy: &str) -> Reason {
+    if facts.vip_responds() {
         return without_session(
             facts.store,
             lost_leader(lock).unwrap_or("the previous leader"),
@@ -99,7 +99,7 @@ fn long_wait(facts: &Facts<'_>, lock: &LockState, what: &str, remedy: &str) -> R
     // A reply from an unknown machine is inconclusive, because it may come from a gateway with
     // proxy ARP.
     let network = facts.own_report().and_then(|own| own.network.as_ref());
-    let is_answered = network.is_some_and(|network| network.answered_by != Answerer::Nobody);
+    let is_answered = network.is_some_and(|network| network.answered_by != Answerer::NoMachine);
     // Also report `Down` once the wait has lasted without any reply, because a daemon that cannot
     // probe, or is isolated, never gets a definite result.
     let is_down = facts.daemon.is_some_and(|daemon| {
@@ -110,7 +110,7 @@ fn long_wait(facts: &Facts<'_>, lock: &LockState, what: &str, remedy: &str) -> R
 }
 
 /// Explains from the state of the lock why the group has no leader.
-fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
+fn of_lock(facts: &VerdictFacts<'_>, election: Election<'_>) -> Reason {
     let (daemon, state) = (facts.daemon, election.lock);
     let wait = daemon.and_then(|daemon| daemon.unlisted_wait_left_ms);
     if let Some(left) = wait.filter(|_| state.holder().is_none()) {
@@ -119,11 +119,11 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
              waits about {} s more, unless one of that leader's voters frees the lock",
             left / 1000
         );
-        return long_wait(facts, state, &what, &way_out(state));
+        return long_wait(facts, state, &what, &how_to_end_wait(state));
     }
     let why = match state {
         LockState::NotALock { found, .. } => {
-            let remedy = facts.store.aim(&found.message, &facts.endpoints);
+            let remedy = facts.store.with_endpoints(&found.message, &facts.endpoints);
             return down("no leader: the trigger key is unusable", &remedy);
         }
         LockState::Released { .. } => "the lock is free",
@@ -133,9 +133,9 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
             if daemon.is_some_and(|daemon| daemon.lock_delay_left_ms.is_some()) {
                 return down(&guarded(state), WAIT);
             }
-            let way_out = way_out(state);
+            let how_to_end_wait = how_to_end_wait(state);
             let remedy =
-                format!("if all its voters are down, the other hosts wait 10 minutes; {way_out}");
+                format!("if all its voters are down, the other hosts wait 10 minutes; {how_to_end_wait}");
             return long_wait(facts, state, &guarded(state), &remedy);
         }
         LockState::Abandoned { value, .. } if value == FORCED => {
@@ -167,7 +167,7 @@ fn of_lock(facts: &Facts<'_>, election: Election<'_>) -> Reason {
 
 /// Returns the reason for a group without a leader, with a remedy that depends on whether any host
 /// could take over. `why` describes what happened to the lock.
-fn next_leader(facts: &Facts<'_>, election: Election<'_>, why: &str) -> Reason {
+fn next_leader(facts: &VerdictFacts<'_>, election: Election<'_>, why: &str) -> Reason {
     let (daemon, state) = (facts.daemon, election.lock);
     if !election.entries.candidates.is_empty() {
         let is_first = matches!(state, LockState::Abandoned { value, .. } if value == VACANT);

@@ -4,7 +4,7 @@
 use super::kind::Kind;
 use super::value::State::{AtRisk, Down, Unknown};
 use super::value::{Reason, Verdict};
-use crate::private_etcd::{Effect, Trouble};
+use crate::private_etcd::{Effect, EtcdProblem};
 
 const IF_REFUSED: &str =
     "give this command the daemon's credentials; `sudo vip-elector doctor` shows what is missing";
@@ -16,7 +16,7 @@ impl From<Effect> for Kind {
             Effect::MemberDown => Self::MemberDown,
             Effect::DaemonDown => Self::DaemonDown,
             Effect::DiskFills => Self::DiskFills,
-            Effect::Refused | Effect::Later => Self::FailsLater,
+            Effect::Refused | Effect::Latent => Self::FailsLater,
         }
     }
 }
@@ -25,7 +25,7 @@ impl Verdict {
     /// Returns whether a locally found problem is consistent with the verdict. It may not be: an
     /// etcd member that crashed a moment ago may be back, and a daemon may be running outside its
     /// systemd unit.
-    pub(crate) fn agrees_with(&self, trouble: &Trouble, has_daemon: bool) -> bool {
+    pub(crate) fn agrees_with(&self, trouble: &EtcdProblem, has_daemon: bool) -> bool {
         let of_store = [Kind::StoreQuorum, Kind::StoreSilent, Kind::StoreTrouble];
         let mut all = self.reasons_and_notes();
         match trouble.effect {
@@ -33,13 +33,13 @@ impl Verdict {
                 matches!(self.state, Down | Unknown) || all.any(|reason| reason.is_any(&of_store))
             }
             Effect::DaemonDown => !has_daemon,
-            Effect::LockedOut | Effect::Refused | Effect::DiskFills | Effect::Later => true,
+            Effect::LockedOut | Effect::Refused | Effect::DiskFills | Effect::Latent => true,
         }
     }
 
     /// Adds this machine's problems to the verdict, ahead of their consequences, and hides their
     /// symptoms.
-    pub(crate) fn explain_by(&mut self, troubles: &[Trouble], is_store_silent: bool) {
+    pub(crate) fn explain_by(&mut self, troubles: &[EtcdProblem], is_store_silent: bool) {
         // Keep an `Unknown` state, because `AtRisk` would imply that the VIP is served.
         let is_unknown = self.state == Unknown;
         let risk = if is_unknown { Unknown } else { AtRisk };
@@ -50,7 +50,7 @@ impl Verdict {
         let (mut causes, mut later) = (Vec::new(), Vec::new());
         for trouble in troubles {
             let (kind, what, remedy) = (Kind::from(trouble.effect), &trouble.what, &trouble.remedy);
-            if trouble.effect.is_later() {
+            if trouble.effect.is_latent() {
                 later.push(risk.because(kind, what, remedy));
             } else {
                 let replaced = self
@@ -70,7 +70,7 @@ impl Verdict {
 
     /// Adds the finding that `addresses` were added on this host manually. `leader` is the other
     /// host, if any, that holds them as leader.
-    pub(crate) fn add_hand_made(
+    pub(crate) fn add_manual_vip(
         &mut self,
         addresses: &str,
         leader: Option<&str>,

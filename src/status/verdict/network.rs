@@ -90,7 +90,7 @@ impl NetworkReport {
 
 /// Adds to the verdict the network checks between a standby and its leader that are pending or
 /// inconclusive. Checks that have failed are reported by the hosts themselves.
-pub(super) fn judge(
+pub(super) fn evaluate(
     (standby, of_standby): (&str, &NetworkReport),
     (leader, of_leader): (&str, Option<&NetworkReport>),
     verdict: &mut Verdict,
@@ -99,7 +99,7 @@ pub(super) fn judge(
         return verdict.push(awaits_answer(standby));
     }
     verdict.unchecked.extend(match of_standby.answered_by {
-        Answerer::Nobody => Some(format!("whether {standby} can reach the VIP")),
+        Answerer::NoMachine => Some(format!("whether {standby} can reach the VIP")),
         Answerer::Anybody => Some(format!(
             "whether the responses from the VIP come from {leader}"
         )),
@@ -110,21 +110,21 @@ pub(super) fn judge(
             .is_health_port
             .then(|| "firewall rules that block only the VIP (service-port is not set)".to_owned()),
     );
-    let ways = [
+    let directions = [
         of_standby.passes_to(leader),
         of_leader.and_then(|report| report.passes_to(standby)),
     ];
     // Treat a failed probe of the standby's port as pending, because the standby itself reports
     // that once it has read the leader's report.
     let is_pending = of_leader.is_some_and(|report| !report.passes.contains_key(standby))
-        || of_standby.listens && ways == [Some(true), Some(false)] && !of_standby.is_closed;
+        || of_standby.listens && directions == [Some(true), Some(false)] && !of_standby.is_closed;
     if of_standby.service_port.is_none() {
         let what = "firewalls (neither health-port nor service-port is set)";
         verdict.unchecked.push(what.to_owned());
     } else if is_pending {
         let what = format!("{leader} has not reached the service port on {standby} yet");
         verdict.push(Unknown.because(Kind::NotChecked, what, WAIT));
-    } else if ways != [Some(true); 2] {
+    } else if directions != [Some(true); 2] {
         let what = format!("the firewalls of {leader} and {standby}");
         verdict.unchecked.push(what);
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::facts::{Facts, Patroni};
+use super::facts::{VerdictFacts, Patroni};
 use super::kind::Kind;
 use super::value::State::{AtRisk, Down, Unknown};
 use super::value::{Reason, Verdict};
@@ -13,8 +13,8 @@ const START: &str = "run `systemctl enable --now vip-elector-follow@NAME` on tha
 
 /// Adds the problems of a Patroni cluster to `verdict`. Returns the estimated failover time, or
 /// `None` if no member is known to be able to take over.
-pub(super) fn judge(
-    facts: &Facts<'_>,
+pub(super) fn evaluate(
+    facts: &VerdictFacts<'_>,
     patroni: &Patroni,
     verdict: &mut Verdict,
 ) -> Option<Duration> {
@@ -29,7 +29,7 @@ pub(super) fn judge(
             true => "no member matches the trigger key",
             false => "Patroni has no leader",
         };
-        let is_held = facts.leads_here() || facts.vip_answers();
+        let is_held = facts.leads_here() || facts.vip_responds();
         let state = if is_held { AtRisk } else { Down };
         let remedy = "run `patronictl list`; if the cluster is healthy, check trigger-key";
         verdict.push(state.because(Kind::NoLeader, what, remedy));
@@ -93,7 +93,7 @@ fn no_follower(is_chosen: bool, has_address: bool) -> Reason {
 
 /// Adds the reasons about other members' daemons that do not reply, and about this host's daemon.
 /// `own` is this host's member name.
-fn add_followers(facts: &Facts<'_>, daemon: &GroupReport, own: &str, reasons: &mut Vec<Reason>) {
+fn add_followers(facts: &VerdictFacts<'_>, daemon: &GroupReport, own: &str, reasons: &mut Vec<Reason>) {
     let is_chosen = facts.leader == Some(own);
     // Replace the generic "closed port" reason: a daemon that does not reply is more likely stopped
     // than firewalled.

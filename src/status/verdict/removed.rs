@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use vip_core::election::machine::removed::is_removed;
 use vip_store::text::shell_word;
 
-use super::facts::{Election, Facts};
+use super::facts::{Election, VerdictFacts};
 use super::kind::Kind;
 use super::value::{Reason, State};
 use crate::status::GroupReport;
@@ -34,7 +34,7 @@ pub(super) fn of_host(store: &Wording, daemon: &GroupReport) -> Option<Reason> {
 
 /// Returns the reason for a leaderless group whose VIPs were all removed. It must be the verdict's
 /// only reason, because any other would advise bringing the group back.
-pub(super) fn of_group(facts: &Facts<'_>, election: Election<'_>) -> Option<Reason> {
+pub(super) fn of_group(facts: &VerdictFacts<'_>, election: Election<'_>) -> Option<Reason> {
     let daemon = facts.daemon?;
     let all = Vec::from_iter(daemon.addresses.iter().map(|vip| vip.address));
     let is_gone = !all.is_empty()

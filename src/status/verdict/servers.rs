@@ -44,26 +44,26 @@ impl ServerFaults {
         });
         let mut silent = Vec::from_iter(silent.map(|server| server.name.clone()));
         silent.sort();
-        let has_lasted = |name: &&String| daemon.is_none_or(|daemon| daemon.doubts(name));
+        let has_lasted = |name: &&String| daemon.is_none_or(|daemon| daemon.has_fault(name));
         Self {
             voters: health.servers.voters.len(),
             silent,
             leaderless: health.leaderless.clone(),
             slow: health.slow.iter().filter(has_lasted).cloned().collect(),
-            deaf: health.deaf.clone(),
+            deaf: health.disconnected.clone(),
             links_unchecked: health.links_unchecked.clone(),
             worst_link: None,
         }
     }
 
-    /// Merges in the link states that the daemons on the servers' machines have probed (`tried`).
+    /// Merges in the link states that the daemons on the servers' machines have probed (`probed`).
     ///
     /// For a probed link, the store's own report of a broken link is used only if both ends agree,
     /// because one late request failure makes an etcd member consider a healthy peer lost.
     pub(super) fn with_links(
         mut self,
         health: &StoreHealth,
-        tried: &BTreeMap<&str, &Links>,
+        probed: &BTreeMap<&str, &Links>,
     ) -> Self {
         let up = health
             .servers
@@ -76,8 +76,8 @@ impl ServerFaults {
             for &other in &up[..place] {
                 // Trust the store if both ends report a lost peer, even if the port is open: the
                 // servers may be rejecting each other's certificates.
-                let are_deaf = health.deaf.contains(one) && health.deaf.contains(other);
-                let link = links::between(one, other, tried).max(are_deaf.then_some(Link::Closed));
+                let both_lost_peer = health.disconnected.contains(one) && health.disconnected.contains(other);
+                let link = links::between(one, other, probed).max(both_lost_peer.then_some(Link::Closed));
                 self.worst_link = self.worst_link.max(link);
                 match link {
                     Some(Link::Closed | Link::Stuck | Link::Unreached) => {
@@ -93,16 +93,16 @@ impl ServerFaults {
                 }
             }
         }
-        broken.extend(health.deaf.iter().filter(|name| untried.contains(name)));
+        broken.extend(health.disconnected.iter().filter(|name| untried.contains(name)));
         self.deaf = broken.into_iter().cloned().collect();
         self.links_unchecked
-            .take_if(|_| untried.is_empty() && !tried.is_empty());
+            .take_if(|_| untried.is_empty() && !probed.is_empty());
         self
     }
 
     /// Returns the faults for the case that none of the servers in `silent` responds. `why` is the
     /// error message.
-    pub(crate) fn of_silence(silent: Vec<String>, why: String) -> Self {
+    pub(crate) fn all_unreachable(silent: Vec<String>, why: String) -> Self {
         Self {
             voters: silent.len(),
             silent,
@@ -112,7 +112,7 @@ impl ServerFaults {
     }
 
     /// Returns whether the server `name` is slow, unreachable or without a raft leader.
-    pub(crate) fn doubts(&self, name: &String) -> bool {
+    pub(crate) fn has_fault(&self, name: &String) -> bool {
         [&self.silent, &self.leaderless, &self.slow]
             .iter()
             .any(|names| names.contains(name))
@@ -124,15 +124,15 @@ impl ServerFaults {
     }
 
     /// Returns whether the store would keep its quorum without the machines of the `lost` servers.
-    /// A server in an unknown state is assumed to be up if `if_unseen` is true.
+    /// A server in an unknown state is assumed to be up if `if_unknown` is true.
     pub(super) fn leave_quorum(
         &self,
         servers: &Servers,
         lost: &[&Server],
-        if_unseen: bool,
+        if_unknown: bool,
     ) -> bool {
         let left = servers.voters.iter().filter(|server| {
-            server.is_up.unwrap_or(if_unseen)
+            server.is_up.unwrap_or(if_unknown)
                 && !self.slow.contains(&server.name)
                 && !lost.iter().any(|lost| server.shares_machine_with(lost))
         });
@@ -161,7 +161,7 @@ impl ServerFaults {
         Some(if !silent.is_empty() {
             (
                 format!("is down on {silent}"),
-                running.revive(store, &self.silent, " and "),
+                running.recovery_advice(store, &self.silent, " and "),
             )
         } else if !leaderless.is_empty() {
             (
@@ -172,7 +172,7 @@ impl ServerFaults {
                         .iter()
                         .all(|name| Some(&**name) != running.own)
                 {
-                    true => format!("{}; if that finds nothing, {connect}", store.revive_server),
+                    true => format!("{}; if that finds nothing, {connect}", store.start_server),
                     false => format!("{connect}; if the port is open, check the servers' logs"),
                 },
             )
@@ -216,7 +216,7 @@ impl ServerFaults {
 pub(super) struct Running<'a> {
     pub(super) own: Option<&'a str>,
     /// The servers on machines whose vip-elector daemon has a session.
-    pub(super) heard: Vec<&'a str>,
+    pub(super) with_session: Vec<&'a str>,
     /// The servers on machines that may not have run `join` yet.
     pub(super) new: Vec<&'a Server>,
 }
@@ -224,12 +224,12 @@ pub(super) struct Running<'a> {
 impl Running<'_> {
     /// Returns the remedy for the unreachable servers in `silent`. `and` is the separator between
     /// the names of machines that may be off.
-    pub(super) fn revive(&self, store: &Wording, silent: &[String], and: &str) -> String {
+    pub(super) fn recovery_advice(&self, store: &Wording, silent: &[String], and: &str) -> String {
         let names = silent.iter().map(String::as_str);
         let (own, others): (Vec<_>, Vec<_>) = names.partition(|name| Some(*name) == self.own);
-        let (heard, off): (Vec<_>, Vec<_>) = others
+        let (with_session, off): (Vec<_>, Vec<_>) = others
             .into_iter()
-            .partition(|name| self.heard.contains(name));
+            .partition(|name| self.with_session.contains(name));
         let is_new = |name: &&str| self.new.iter().any(|new| new.name == *name);
         let first = match off.iter().any(is_new) {
             true => {
@@ -237,17 +237,17 @@ impl Running<'_> {
             }
             false => "",
         };
-        let off = (!off.is_empty()).then(|| format!("{first}{}", switch_on(store, &off.join(and))));
-        let heard = heard
+        let off = (!off.is_empty()).then(|| format!("{first}{}", power_on_advice(store, &off.join(and))));
+        let with_session = with_session
             .iter()
-            .map(|name| format!("{name} is up, so {}", store.revive_server));
+            .map(|name| format!("{name} is up, so {}", store.start_server));
         let own = own.iter().map(|name| {
             format!(
                 "{name} is this machine, so check the {} log here",
                 store.title
             )
         });
-        Vec::from_iter(off.into_iter().chain(heard).chain(own)).join("; ")
+        Vec::from_iter(off.into_iter().chain(with_session).chain(own)).join("; ")
     }
 }
 
@@ -261,9 +261,9 @@ pub(crate) fn is_refused(kind: FailureKind, causes: &[Cause]) -> bool {
 }
 
 /// Returns the remedy for unreachable servers whose machines may be off.
-pub(super) fn switch_on(store: &Wording, names: &str) -> String {
+pub(super) fn power_on_advice(store: &Wording, names: &str) -> String {
     format!(
         "power on {names}; if already on, check the network, or {}",
-        store.revive_server
+        store.start_server
     )
 }

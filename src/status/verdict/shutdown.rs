@@ -62,15 +62,15 @@ pub(crate) fn relies_on<'a>(
         HostReport::stored(entries, &entry.value)
             .filter(|report| report.session == entry.session.as_str())
     }));
-    let tried = reports
+    let probed = reports
         .iter()
         .chain(daemon)
-        .filter_map(HostReport::tried_links);
+        .filter_map(HostReport::probed_links);
     let faults = ServerFaults::of(
         health,
         daemon.and_then(|report| report.server_faults.as_ref()),
     )
-    .with_links(health, &tried.collect());
+    .with_links(health, &probed.collect());
     if faults.leave_quorum(servers, &lost, false) {
         return Ok(staying);
     }
@@ -80,11 +80,11 @@ pub(crate) fn relies_on<'a>(
     let drained = drained
         .first()
         .filter(|_| faults.leave_quorum(servers, &[own], true));
-    let heard = live.filter_map(|entry| server_of(&entry.value));
+    let with_session = live.filter_map(|entry| server_of(&entry.value));
     let running = Running {
         own: daemon.and_then(|report| report.server.as_deref()),
         new: Vec::new(),
-        heard: heard.map(|server| server.name.as_str()).collect(),
+        with_session: with_session.map(|server| server.name.as_str()).collect(),
     };
     let remedy = match (
         drained,

@@ -8,11 +8,11 @@ use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
 use vip_core::vip::leader_watch::Answerer;
 use vip_store::text::shell_word;
 
-use super::facts::{Election, Facts, HostReport, Reports};
-use super::first::lacking;
+use super::facts::{Election, VerdictFacts, HostReport, Reports};
+use super::setup_hints::lacking;
 use super::kind::Kind;
 use super::network::{self, NetworkReport};
-use super::patience::postpone;
+use super::repair_delay::postpone;
 use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Reason, State, Verdict};
 use crate::status::mistakes::{IF_MISMATCHED, list};
@@ -20,16 +20,16 @@ use crate::status::reported::Reported;
 
 /// The time that the failover estimate allows for taking the lock, adding the VIP and announcing
 /// it.
-const TAKING: Duration = Duration::from_millis(500);
+const TAKEOVER_ALLOWANCE: Duration = Duration::from_millis(500);
 
 /// The time that the failover estimate allows for detecting that the leader's heartbeats have
 /// stopped.
-const NOTICING: Duration = Duration::from_millis(1500);
+const DETECTION_ALLOWANCE: Duration = Duration::from_millis(1500);
 
 /// Adds the problems of the leader's standbys and voters to `verdict`. Returns the estimated
 /// failover time, or `None` if there is no standby.
-pub(super) fn judge(
-    facts: &Facts<'_>,
+pub(super) fn evaluate(
+    facts: &VerdictFacts<'_>,
     election: Election<'_>,
     leader: &str,
     reports: &Reports<'_>,
@@ -58,7 +58,7 @@ pub(super) fn judge(
     for Candidate { value: standby, .. } in standbys.clone() {
         let is_reporting = reports.contains_key(standby.as_str());
         if let Some(report) = network_of(standby) {
-            network::judge((standby, report), (leader, network_of(leader)), verdict);
+            network::evaluate((standby, report), (leader, network_of(leader)), verdict);
         } else if is_reporting && !vips.is_empty() {
             // The standby does not manage the VIP itself, so it runs no network checks.
             let what = format!("port, firewall and hooks of {standby}");
@@ -69,7 +69,7 @@ pub(super) fn judge(
             verdict.push(network::awaits_answer(standby));
         }
     }
-    weigh_own_silence(facts, leader, reports, verdict);
+    downgrade_local_probe_failure(facts, leader, reports, verdict);
     let standby = standbys.min_by_key(|standby| is_demoted(standby.priority));
     add_failing(entries, leader, standby, reports, verdict);
     verdict.notes.extend(warnings(reports));
@@ -81,14 +81,14 @@ pub(super) fn judge(
     verdict.reasons.extend(other_addresses(entries));
     add_reports(facts, election, leader, reports, verdict);
     let lock_delay = own.unwrap_or(standby?).lock_delay;
-    judge_vouching(facts, election, leader, reports, verdict);
+    evaluate_vouching(facts, election, leader, reports, verdict);
     Some(failover_time(
         facts, election, leader, lock_delay, reports, verdict,
     ))
 }
 
 /// Returns the reason for a leader without a standby, with the remedy for the first `absent` host.
-fn no_standby(facts: &Facts<'_>, leader: &str, mut absent: Vec<Reason>) -> Reason {
+fn no_standby(facts: &VerdictFacts<'_>, leader: &str, mut absent: Vec<Reason>) -> Reason {
     absent.extend(lacking(facts));
     let why = String::from_iter(absent.iter().map(|reason| format!("; {}", reason.what)));
     let what = format!("there is no standby to take over from {leader}{why}");
@@ -107,7 +107,7 @@ fn no_standby(facts: &Facts<'_>, leader: &str, mut absent: Vec<Reason>) -> Reaso
 /// Returns the worst-case failover time. If that relies on assumed raft timers, says so in
 /// `verdict.unchecked`.
 fn failover_time(
-    facts: &Facts<'_>,
+    facts: &VerdictFacts<'_>,
     election: Election<'_>,
     leader: &str,
     lock_delay: Duration,
@@ -121,16 +121,16 @@ fn failover_time(
         // second round in case of a split vote.
         Some(list) if list.is_direct && store.has_known_timers => {
             let round = store.election / 2;
-            return list.lock_delay.max(round) + round + TAKING;
+            return list.lock_delay.max(round) + round + TAKEOVER_ALLOWANCE;
         }
         // Assume the long lock-delay, because a single late reply from a voter disables fast
         // takeover.
-        Some(list) if list.is_direct => NOTICING + lock_delay.max(list.lock_delay),
+        Some(list) if list.is_direct => DETECTION_ALLOWANCE + lock_delay.max(list.lock_delay),
         Some(list) => election.ttl + list.lock_delay,
         None => election.ttl + lock_delay,
     };
     if store.has_known_timers {
-        return store.election + wait + TAKING;
+        return store.election + wait + TAKEOVER_ALLOWANCE;
     }
     let report = reports.get(leader);
     let is_beside_raft_leader = match report.filter(|own| own.leads && own.server.is_some()) {
@@ -140,20 +140,20 @@ fn failover_time(
     // Leave out the raft election only if the leader has voters and does not run the raft leader.
     // Without voters, the loss of the raft leader on any machine takes the VIP down.
     if list.is_some() && !is_beside_raft_leader {
-        return wait + TAKING;
+        return wait + TAKEOVER_ALLOWANCE;
     }
     verdict.unchecked.push(format!(
         "{}'s raft timers (the estimate includes {} s for a raft leader election)",
         store.title,
         store.election.as_secs()
     ));
-    store.election + wait + TAKING
+    store.election + wait + TAKEOVER_ALLOWANCE
 }
 
 /// Downgrades this standby's unanswered probes of the VIP from `Down` to `AtRisk`, if another
 /// standby gets replies to the same kind of probe.
-fn weigh_own_silence(
-    facts: &Facts<'_>,
+fn downgrade_local_probe_failure(
+    facts: &VerdictFacts<'_>,
     leader: &str,
     reports: &Reports<'_>,
     verdict: &mut Verdict,
@@ -225,7 +225,7 @@ fn is_fit(election: Election<'_>, host: &Candidate) -> bool {
 /// Returns a note, with a remedy, for each host of the group that cannot lead. Drained hosts come
 /// first, because a single command brings them back.
 pub(super) fn absent(
-    facts: &Facts<'_>,
+    facts: &VerdictFacts<'_>,
     election: Election<'_>,
     leader: &str,
 ) -> impl Iterator<Item = Reason> {
@@ -245,7 +245,7 @@ pub(super) fn absent(
 }
 
 /// Returns a note that explains why `host` cannot lead.
-fn why_absent(facts: &Facts<'_>, election: Election<'_>, host: &String) -> Reason {
+fn why_absent(facts: &VerdictFacts<'_>, election: Election<'_>, host: &String) -> Reason {
     let (entries, word, why) = (election.entries, shell_word(host), election.unfit.get(host));
     let note =
         |what: &str, remedy: &str| Ready.because(Kind::NoStandby, format!("{host} {what}"), remedy);
@@ -266,8 +266,8 @@ fn why_absent(facts: &Facts<'_>, election: Election<'_>, host: &String) -> Reaso
     } else if facts.own == Some(host) {
         let remedy = "start vip-elector on this host, or check its log";
         note("is missing", remedy)
-    } else if facts.hides_illness {
-        let how = facts.how_to_see_illness();
+    } else if facts.hides_failing_check {
+        let how = facts.failing_check_advice();
         let remedy = format!("run `vip-elector status` on {host}; from other hosts, {how}");
         note("is failing its health check, or is missing", &remedy)
     } else if server.is_some_and(|server| server.is_up == Some(true)) {
@@ -286,7 +286,7 @@ fn why_absent(facts: &Facts<'_>, election: Election<'_>, host: &String) -> Reaso
 /// Adds the problems that the other hosts' daemons have reported. A fault on any one standby is a
 /// risk, because that standby may be the one that takes over.
 fn add_reports(
-    facts: &Facts<'_>,
+    facts: &VerdictFacts<'_>,
     election: Election<'_>,
     leader: &str,
     reports: &Reports<'_>,
@@ -323,8 +323,8 @@ fn add_reports(
     }
 }
 
-fn judge_vouching(
-    facts: &Facts<'_>,
+fn evaluate_vouching(
+    facts: &VerdictFacts<'_>,
     election: Election<'_>,
     leader: &str,
     reports: &Reports<'_>,
@@ -336,9 +336,9 @@ fn judge_vouching(
     if election.live().any(|entry| entry.machine.is_none()) {
         return;
     }
-    let (others, deaf): (Vec<_>, Vec<_>) =
+    let (others, without_port): (Vec<_>, Vec<_>) =
         election.live().partition(|entry| entry.contact.is_some());
-    for host in deaf {
+    for host in without_port {
         let what = format!("{} could not open its UDP port for heartbeats", host.value);
         let remedy = "free the port on that host (`ss -ulnp` shows which process uses it), or set \
             peer-listen";

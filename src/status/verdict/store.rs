@@ -3,10 +3,10 @@
 
 use vip_store::servers::{Server, StoreHealth};
 
-use super::facts::{Facts, HostReport, Reports};
+use super::facts::{VerdictFacts, HostReport, Reports};
 use super::kind::Kind;
-use super::patience::postpone;
-use super::servers::{Running, ServerFaults, switch_on};
+use super::repair_delay::postpone;
+use super::servers::{Running, ServerFaults, power_on_advice};
 use super::value::State::{AtRisk, Down, Ready, Unknown};
 use super::value::{Reason, Verdict};
 use crate::status::Role;
@@ -23,23 +23,23 @@ pub(crate) fn keep_running(store: &Wording) -> String {
 
 /// Adds the reasons for a group that cannot be read from the store; `why` is the error. Only the
 /// local daemon can then tell whether the VIP is served.
-pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) {
+pub(super) fn evaluate_unreachable(facts: &VerdictFacts<'_>, why: &str, verdict: &mut Verdict) {
     let store = facts.store.title;
-    let is_held = facts.leads_here() || facts.vip_answers();
+    let is_held = facts.leads_here() || facts.vip_responds();
     let is_starting = facts.daemon.is_some_and(|own| own.role == Role::Joining);
     let remedy = match facts.store.is_private {
         true if is_starting => {
-            switch_on(facts.store, "another machine")
+            power_on_advice(facts.store, "another machine")
                 + "; on a new site, run `join` on the other hosts"
         }
-        true => switch_on(facts.store, "another machine"),
+        true => power_on_advice(facts.store, "another machine"),
         false => format!(
             "check that this host can reach {store}, and that a majority of its servers are running"
         ),
     } + "; do not stop any vip-elector meanwhile";
     let silence = facts.daemon.and_then(|daemon| daemon.unanswered.as_ref());
     if let Some(silence) = silence.filter(|_| !is_held) {
-        let (cause, remedy) = cause_of_silence(facts).unwrap_or((why.to_owned(), remedy));
+        let (cause, remedy) = outage_cause(facts).unwrap_or((why.to_owned(), remedy));
         let vip = silence.address;
         let what = format!("{vip} is not responding, and no host can take over: {cause}");
         let reason = Down.because(Kind::Stranded, what, remedy);
@@ -48,15 +48,15 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
     }
     if !is_held {
         let what = format!("cannot tell whether any host has the VIP: {why}");
-        verdict.doubt(Kind::StoreSilent, &what, &remedy);
+        verdict.mark_unknown(Kind::StoreSilent, &what, &remedy);
     } else if !verdict.has(Kind::StoreSilent) && !verdict.has(Kind::StoreTrouble) {
         let what = format!("no host can take over without {store}: {why}");
         let reason = AtRisk.because(Kind::StoreSilent, what, keep_running(facts.store));
         verdict.reasons.insert(0, reason.if_lost(facts.leader));
     }
-    let is_silence = |reason: &Reason| reason.is(Kind::StoreSilent);
-    if let Some((cause, remedy)) = cause_of_silence(facts)
-        && let Some(place) = verdict.reasons.iter().position(is_silence)
+    let is_outage = |reason: &Reason| reason.is(Kind::StoreSilent);
+    if let Some((cause, remedy)) = outage_cause(facts)
+        && let Some(place) = verdict.reasons.iter().position(is_outage)
     {
         let mut reason = verdict.reasons.remove(place);
         (reason.what, reason.remedy) = (format!("{cause}; {}", reason.what), remedy);
@@ -68,7 +68,7 @@ pub(super) fn judge_silent(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) 
 /// Returns whether the lock is the only evidence of a leader, which may well not hold the VIP. A
 /// store that is too slow to renew leases and accept reports can still serve a read that has a long
 /// timeout.
-pub(super) fn shows_only_lock(facts: &Facts<'_>, reports: &Reports<'_>) -> bool {
+pub(super) fn shows_only_lock(facts: &VerdictFacts<'_>, reports: &Reports<'_>) -> bool {
     let cannot_commit = facts.store_health().is_some_and(|health| {
         !ServerFaults::of(health, None).leave_quorum(&health.servers, &[], true)
     });
@@ -77,17 +77,17 @@ pub(super) fn shows_only_lock(facts: &Facts<'_>, reports: &Reports<'_>) -> bool 
         .iter()
         .any(|own| own.is(Kind::StoreSilent));
     let leader = facts.leader.and_then(|leader| reports.get(leader));
-    let is_served = facts.leads_here() || facts.vip_answers();
+    let is_served = facts.leads_here() || facts.vip_responds();
     (cannot_commit || is_late || leader.is_some_and(|report| !report.leads)) && !is_served
 }
 
 /// Returns the cause and remedy of a store outage, if the state of the store's servers explains it.
-pub(super) fn cause_of_silence(facts: &Facts<'_>) -> Option<(String, String)> {
+pub(super) fn outage_cause(facts: &VerdictFacts<'_>) -> Option<(String, String)> {
     let (store, faults) = (facts.store, faults(facts)?);
     // Do not infer from other hosts' entries that their machines are running, because the entries
     // may be stale.
     let running = Running {
-        heard: Vec::new(),
+        with_session: Vec::new(),
         ..facts.running(&Reports::new())
     };
     let (fault, mut remedy) = faults.explain(store, None, &running)?;
@@ -97,13 +97,13 @@ pub(super) fn cause_of_silence(facts: &Facts<'_>) -> Option<(String, String)> {
         return None;
     }
     if silent == faults.voters.div_ceil(2) {
-        remedy = running.revive(store, &faults.silent, " or ");
+        remedy = running.recovery_advice(store, &faults.silent, " or ");
     }
     remedy += "; do not stop any vip-elector meanwhile";
     Some((format!("{} {fault}", store.title), remedy))
 }
 
-fn faults(facts: &Facts<'_>) -> Option<ServerFaults> {
+fn faults(facts: &VerdictFacts<'_>) -> Option<ServerFaults> {
     let daemon = facts
         .own_report()
         .and_then(|own| own.server_faults.as_ref());
@@ -115,7 +115,7 @@ fn faults(facts: &Facts<'_>) -> Option<ServerFaults> {
 
 /// Adds the store's problems to `verdict`. Returns whether the store would still accept writes if
 /// the leader's host failed.
-pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verdict) -> bool {
+pub(super) fn evaluate(facts: &VerdictFacts<'_>, reports: &Reports<'_>, verdict: &mut Verdict) -> bool {
     let (store, title) = (facts.store, facts.store.title);
     let health = match facts.servers {
         Some(Ok(health)) if !health.servers.voters.is_empty() => health,
@@ -123,17 +123,17 @@ pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verd
         Some(Err(why)) => return not_checked(facts, why, verdict),
         None => return not_checked(facts, "they have not been queried recently", verdict),
     };
-    let tried = reports.values().filter_map(HostReport::tried_links);
+    let probed = reports.values().filter_map(HostReport::probed_links);
     let faults = faults(facts)
         .unwrap_or_default()
-        .with_links(health, &tried.collect());
-    let has_quorum = judge_quorum(facts, health, &faults, reports, verdict);
+        .with_links(health, &probed.collect());
+    let has_quorum = evaluate_quorum(facts, health, &faults, reports, verdict);
     let alarm = health.servers.alarms.iter().flatten().next();
     if let Some(alarm) = alarm {
         let what = format!("{title} rejects writes ({alarm}), so no other host can take over");
         let remedy = format!(
             "do not stop or restart any vip-elector; {}",
-            store.make_room
+            store.clear_alarm
         );
         let reason = AtRisk.because(Kind::StoreFull, what, remedy);
         verdict.reasons.insert(0, reason.if_lost(facts.leader));
@@ -154,8 +154,8 @@ pub(super) fn judge(facts: &Facts<'_>, reports: &Reports<'_>, verdict: &mut Verd
 
 /// Adds any risk to the store's quorum to `verdict`. Returns whether the quorum would survive the
 /// failure of the leader's host.
-fn judge_quorum(
-    facts: &Facts<'_>,
+fn evaluate_quorum(
+    facts: &VerdictFacts<'_>,
     health: &StoreHealth,
     faults: &ServerFaults,
     reports: &Reports<'_>,
@@ -207,7 +207,7 @@ fn judge_quorum(
 
 /// Records that the store's servers could not be checked. Returns whether the group can be ready
 /// anyway, which is so in Patroni mode, where the daemon has permissions only for Patroni's keys.
-fn not_checked(facts: &Facts<'_>, why: &str, verdict: &mut Verdict) -> bool {
+fn not_checked(facts: &VerdictFacts<'_>, why: &str, verdict: &mut Verdict) -> bool {
     let title = facts.store.title;
     let what = format!("whether the store's quorum would survive a server failure: {why}");
     if facts.patroni.is_some() {

@@ -106,7 +106,7 @@ impl Site {
             is_leaving: false,
             list,
         };
-        judge(&Facts {
+        evaluate(&VerdictFacts {
             leader: Some("a"),
             election: Some(Election {
                 lock,
@@ -117,7 +117,7 @@ impl Site {
             }),
             servers: Some(&Ok(health)),
             store,
-            ..Facts::of(None)
+            ..VerdictFacts::of(None)
         })
     }
 }
@@ -251,11 +251,11 @@ fn outdated_host_report_makes_verdict_unknown() {
 
 #[test]
 fn verdict_is_unknown_without_data() {
-    assert_eq!(judge(&Facts::of(None)).state, Unknown);
+    assert_eq!(evaluate(&VerdictFacts::of(None)).state, Unknown);
     assert_only(
-        &judge(&Facts {
-            silent_store: Some("refused"),
-            ..Facts::of(None)
+        &evaluate(&VerdictFacts {
+            store_error: Some("refused"),
+            ..VerdictFacts::of(None)
         }),
         Unknown,
         Kind::StoreSilent,
@@ -296,7 +296,7 @@ fn certificate_expiry_warning_scales_with_lifetime() {
             name: "client".to_owned(),
             validity,
         }
-        .judge(&CONSUL, hour(life - left))
+        .expiry_warning(&CONSUL, hour(life - left))
         .is_some()
     };
     assert!(!warns(24, 3) && warns(24, 1) && warns(24, 0));
@@ -438,7 +438,7 @@ fn reason_codes_of_versions_0_7_and_0_8_are_unchanged() {
 #[test]
 fn remedy_for_manually_added_vip_suggests_forced_failover_if_old_leader_is_awaited() {
     for list in [None, Some(ListNumber(NonZero::<u32>::MIN))] {
-        let mut verdict = judge(&Facts {
+        let mut verdict = evaluate(&VerdictFacts {
             election: Some(Election {
                 lock: &LockState::Abandoned {
                     value: "a".to_owned(),
@@ -450,9 +450,9 @@ fn remedy_for_manually_added_vip_suggests_forced_failover_if_old_leader_is_await
                 ttl: Duration::from_secs(10),
                 at: 1000,
             }),
-            ..Facts::of(None)
+            ..VerdictFacts::of(None)
         });
-        verdict.add_hand_made("192.0.2.9", None, true);
+        verdict.add_manual_vip("192.0.2.9", None, true);
         let remedy = &verdict.reasons[0].remedy;
         assert_eq!(
             remedy.contains("failover --force"),
@@ -465,7 +465,7 @@ fn remedy_for_manually_added_vip_suggests_forced_failover_if_old_leader_is_await
 #[test]
 fn leaderless_group_is_unknown_while_another_host_has_manually_added_vip() {
     let why = crate::status::reported::Statement::read("", &["foreign-address".to_owned()]);
-    let verdict = judge(&Facts {
+    let verdict = evaluate(&VerdictFacts {
         election: Some(Election {
             lock: &LockState::Abandoned {
                 value: "a".to_owned(),
@@ -477,7 +477,7 @@ fn leaderless_group_is_unknown_while_another_host_has_manually_added_vip() {
             ttl: Duration::from_secs(10),
             at: 1000,
         }),
-        ..Facts::of(None)
+        ..VerdictFacts::of(None)
     });
     assert_only(&verdict, Unknown, Kind::NoLeader, None);
 }
@@ -505,7 +505,7 @@ fn vip_is_not_down_while_another_standby_gets_probe_replies() {
             is_leaving: false,
             list: None,
         };
-        let verdict = judge(&Facts {
+        let verdict = evaluate(&VerdictFacts {
             leader: Some("a"),
             election: Some(Election {
                 lock,
@@ -515,7 +515,7 @@ fn vip_is_not_down_while_another_standby_gets_probe_replies() {
                 at: 1000,
             }),
             found: &[Down.because(Kind::NoAddress, "it does not answer", "")],
-            ..Facts::of(Some(&daemon))
+            ..VerdictFacts::of(Some(&daemon))
         });
         assert_eq!(verdict.state == Down, is_down, "{verdict:?}");
     }
@@ -550,9 +550,9 @@ fn remedies_suggest_init_and_join_only_for_private_etcd() {
             second_host.contains("the same configuration file"),
             !is_private
         );
-        let verdict = judge(&Facts {
+        let verdict = evaluate(&VerdictFacts {
             store,
-            ..Facts::of(Some(&outdated))
+            ..VerdictFacts::of(Some(&outdated))
         });
         let newer_file = remedy(verdict, Kind::Removed);
         assert_eq!(
@@ -567,7 +567,7 @@ fn remedies_suggest_init_and_join_only_for_private_etcd() {
 fn monitoring_line_mentions_manually_added_vip_even_if_another_group_is_worse() {
     let down = Verdict::of(State::Down.because(Kind::NoLeader, "nobody leads", "switch on lb1"));
     let mut served = down.clone();
-    served.add_hand_made("192.0.2.10", None, true);
+    served.add_manual_vip("192.0.2.10", None, true);
     let (line, status) = check_line(&[("vip".to_owned(), served), ("api".to_owned(), down)]);
     assert!(
         status == 2 && line.contains("BEFORE another host"),

@@ -223,7 +223,7 @@ impl Verdict {
 
     /// Adds, as the first reason, why it is unknown whether the VIP is served. Existing `AtRisk`
     /// reasons become `Unknown`.
-    pub(super) fn doubt(&mut self, kind: Kind, what: &str, remedy: &str) {
+    pub(super) fn mark_unknown(&mut self, kind: Kind, what: &str, remedy: &str) {
         self.drop_risks();
         self.reasons.retain(|reason| !reason.is(kind));
         self.reasons
@@ -248,15 +248,15 @@ impl Verdict {
     /// Sorts and deduplicates the reasons, and derives the verdict's state from them. `takeover` is
     /// the estimated failover time, or `None` if a failover would fail, which rules out `Ready`.
     pub(crate) fn conclude(mut self, takeover: Option<Duration>) -> Self {
-        let doubts_service =
+        let is_service_unknown =
             |reason: &Reason| reason.state == State::Unknown && reason.is_any(OF_SERVICE);
-        if self.reasons.iter().any(doubts_service) {
+        if self.reasons.iter().any(is_service_unknown) {
             // List an unreachable store first. The last running machine of a site reaches no
             // neighbour either, although its own network port works.
             let is_cause =
                 |reason: &Reason| reason.state == State::Unknown && reason.is(Kind::StoreSilent);
             self.reasons
-                .sort_by_key(|reason| (!is_cause(reason), !doubts_service(reason)));
+                .sort_by_key(|reason| (!is_cause(reason), !is_service_unknown(reason)));
             self.drop_risks();
         }
         // Hide the advice to continue rolling out a new VIP until that VIP is known to be free.

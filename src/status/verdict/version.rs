@@ -3,7 +3,7 @@
 //! Such a host is only reported. If the newer hosts refused to lead alongside it, the VIP would go
 //! to the host with the known faults.
 
-use super::facts::Facts;
+use super::facts::VerdictFacts;
 use super::kind::Kind;
 use super::value::{Reason, State};
 
@@ -15,7 +15,7 @@ const OLDEST_SUPPORTED: [u32; 2] = [0, 8];
 /// The store has a host's version only while a session holds its candidate or witness entry. The
 /// version of a drained or unfit host, or of one in Patroni mode, is visible only to a command on
 /// that host.
-pub(super) fn unsupported_hosts(facts: &Facts<'_>) -> Vec<Reason> {
+pub(super) fn unsupported_hosts(facts: &VerdictFacts<'_>) -> Vec<Reason> {
     // Skip this daemon's own entry: after adopting a session, it may still show the previous
     // process's version.
     let own_session = facts.daemon.and_then(|daemon| daemon.session.as_deref());

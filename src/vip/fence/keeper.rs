@@ -26,22 +26,22 @@ pub(super) enum Change {
     Release(IpAddr),
     Restore,
     /// Signals the sender once all earlier requests have been processed.
-    Tell(oneshot::Sender<()>),
+    Flush(oneshot::Sender<()>),
 }
 
 pub(super) struct Keeper<K> {
     pub(super) kernel: Arc<K>,
     pub(super) leases: Arc<Mutex<Leases>>,
-    pub(super) trouble: watch::Sender<Option<String>>,
+    pub(super) problem: watch::Sender<Option<String>>,
     /// When to retry restoring the fence; `None` unless the last attempt failed.
     pub(super) restore_at: Option<Instant>,
 }
 
-/// Reports on `trouble` that the fence is missing. Returns true unless that was already reported.
-pub(super) fn report_missing(trouble: &watch::Sender<Option<String>>) -> bool {
-    trouble.send_if_modified(|trouble| {
-        let is_news = trouble.is_none();
-        trouble.get_or_insert_with(|| format!("{REMOVED}; restoring it"));
+/// Reports on `problem` that the fence is missing. Returns true unless that was already reported.
+pub(super) fn report_missing(problem: &watch::Sender<Option<String>>) -> bool {
+    problem.send_if_modified(|problem| {
+        let is_news = problem.is_none();
+        problem.get_or_insert_with(|| format!("{REMOVED}; restoring it"));
         is_news
     })
 }
@@ -86,22 +86,22 @@ impl<K: KernelFence> Keeper<K> {
                     );
                 }
             }
-            Change::Restore if self.trouble.borrow().is_none() => {}
+            Change::Restore if self.problem.borrow().is_none() => {}
             Change::Restore => self.restore(),
-            Change::Tell(done) => drop(done.send(())),
+            Change::Flush(done) => drop(done.send(())),
         }
     }
 
     /// Restores the fence after another program has removed it. Until that succeeds, the kernel
     /// does not mute expired VIPs, so only this process can remove them in time.
     fn restore(&mut self) {
-        report_missing(&self.trouble);
+        report_missing(&self.problem);
         let restored = self.kernel.restore(&[]).and_then(|()| self.hold_all());
         self.restore_at = restored.is_err().then(|| Instant::now() + RETRY_PAUSE);
         let had_failed = std::mem::replace(&mut lock(&self.leases).has_failed, restored.is_err());
         let Err(error) = restored else {
             self.keep_exempt_out();
-            self.trouble.send_replace(None);
+            self.problem.send_replace(None);
             return info!(
                 "restored the nftables table vip-elector, which another program had removed"
             );
@@ -118,7 +118,7 @@ impl<K: KernelFence> Keeper<K> {
                 "another program removed the nftables table vip-elector, and it cannot be restored"
             );
         }
-        self.trouble
+        self.problem
             .send_replace(Some(format!("{REMOVED}, and it cannot be restored: {why}")));
     }
 

@@ -32,7 +32,7 @@ pub(super) struct FencedLease {
     pub(super) is_pinned: bool,
     /// The deadline last written to the nftables set `live`. `None` until a renewal has succeeded;
     /// after that, zero if the latest renewal failed.
-    pub(super) given: Option<Timestamp>,
+    pub(super) renewed_until: Option<Timestamp>,
     /// A lease that ends before this time needs no refresh of the VIP's kernel lifetime.
     pub(super) covered_until: Timestamp,
     /// How often the VIP was muted and then got a new lease.
@@ -59,7 +59,7 @@ impl Leases {
             end: Timestamp::ZERO,
             stage: Stage::Outside,
             is_pinned: false,
-            given: None,
+            renewed_until: None,
             covered_until: Timestamp::ZERO,
             revivals: 0,
         })

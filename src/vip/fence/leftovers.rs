@@ -26,7 +26,7 @@ pub(crate) async fn find() -> Result<Vec<Leftover>, Error> {
             is_up: tables.count(address) > 0,
         }))
     };
-    Netlink::open()?.look(read).await
+    Netlink::open()?.read_fresh(read).await
 }
 
 /// Returns all VIPs in the fence, muted or not. Returns an empty set on an error.

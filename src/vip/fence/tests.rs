@@ -115,7 +115,7 @@ fn address() -> IpAddr {
 /// Removes a VIP from the fence, as a group does when it stops.
 async fn release(fence: &AddressFence<Kernel>, address: IpAddr) {
     fence.exempt(address);
-    fence.hand_back(&[address]).await;
+    fence.untrack(&[address]).await;
 }
 
 /// The test runs all its tasks on one thread, as the daemon does for all groups.
@@ -187,25 +187,25 @@ async fn failure_to_restore_nftables_rules_is_reported_until_retry_succeeds() {
     let (kernel, fence) = open();
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();
-    let mut trouble = fence.trouble();
-    assert_eq!(*trouble.borrow(), None);
+    let mut problem = fence.problem();
+    assert_eq!(*problem.borrow(), None);
     let is_final =
-        |told: &Option<String>| told.as_ref().is_some_and(|told| told.contains("cannot"));
+        |message: &Option<String>| message.as_ref().is_some_and(|message| message.contains("cannot"));
     kernel.0.is_forbidden.store(true, Ordering::Relaxed);
     kernel.0.removed.notify_one();
-    let told = timeout(WAIT_TIMEOUT, trouble.wait_for(is_final)).await;
-    let told = told.unwrap().unwrap().clone().unwrap();
+    let message = timeout(WAIT_TIMEOUT, problem.wait_for(is_final)).await;
+    let message = message.unwrap().unwrap().clone().unwrap();
     assert!(
-        told.ends_with("cannot be restored: another program owns a table of that name"),
-        "{told}"
+        message.ends_with("cannot be restored: another program owns a table of that name"),
+        "{message}"
     );
     // Try a second VIP, which is not in the fence yet.
     let next = "192.0.2.10".parse().unwrap();
     assert!(fence.mute_at(&eth0(), next, end).await.is_err());
-    let prolonged = fence.prolong(&eth0(), next, end);
+    let prolonged = fence.extend_lease(&eth0(), next, end);
     prolonged.expect("a leader that is well keeps its address");
     kernel.0.is_forbidden.store(false, Ordering::Relaxed);
-    let back = timeout(WAIT_TIMEOUT, trouble.wait_for(Option::is_none)).await;
+    let back = timeout(WAIT_TIMEOUT, problem.wait_for(Option::is_none)).await;
     back.unwrap().unwrap();
     assert_eq!(
         kernel.made(),
@@ -246,13 +246,13 @@ async fn exempt_vip_stays_unblocked_when_nftables_rules_are_restored() {
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), fenced_again, end).await.unwrap();
     kernel.0.made.lock().unwrap().clear();
-    let mut trouble = fence.trouble();
+    let mut problem = fence.problem();
     kernel.0.removed.notify_one();
-    timeout(WAIT_TIMEOUT, trouble.changed())
+    timeout(WAIT_TIMEOUT, problem.changed())
         .await
         .unwrap()
         .unwrap();
-    fence.hand_back(&[]).await;
+    fence.untrack(&[]).await;
     let expected = ["restore", "hold 192.0.2.11", "release 192.0.2.9"];
     assert_eq!(kernel.made(), expected);
 }
@@ -262,11 +262,11 @@ async fn extending_fence_deadline_does_not_block_while_kernel_is_busy() {
     let (kernel, fence) = open();
     kernel.set_busy(true);
     fence
-        .prolong(&eth0(), address(), clock::now() + WAIT_TIMEOUT)
+        .extend_lease(&eth0(), address(), clock::now() + WAIT_TIMEOUT)
         .unwrap();
     assert!(!fence.is_pinned(address()));
     kernel.set_busy(false);
-    fence.hand_back(&[]).await;
+    fence.untrack(&[]).await;
     assert!(fence.is_pinned(address()));
 }
 
@@ -275,8 +275,8 @@ async fn outdated_extension_does_not_override_newer_fence_deadline() {
     let (_, fence) = open();
     let end = clock::now() + WAIT_TIMEOUT;
     fence.mute_at(&eth0(), address(), end).await.unwrap();
-    fence.order(address(), Timestamp::ZERO);
-    let _ = fence.prolong(&eth0(), address(), end);
+    fence.set_deadline(address(), Timestamp::ZERO);
+    let _ = fence.extend_lease(&eth0(), address(), end);
     assert!(fence.has_ended(address()));
 }
 

@@ -23,7 +23,7 @@ pub(super) struct Request {
 
 /// A lifetime that was set in the kernel at or after `at`.
 #[derive(Clone, Copy)]
-pub(super) struct Given {
+pub(super) struct AppliedLifetime {
     pub(super) lifetime: Lifetime,
     /// Whether `address-lifetime` was applied, so the lifetime must be shortened if the fence is
     /// lost.
@@ -32,7 +32,7 @@ pub(super) struct Given {
 }
 
 impl Request {
-    pub(super) fn grant(self) -> Result<Given, String> {
+    pub(super) fn grant(self) -> Result<AppliedLifetime, String> {
         let least = self.chosen().unwrap_or_default().as_secs();
         let lifetime = match self.lifetime {
             KernelLifetime::Unlimited => Some(Lifetime::unlimited()),
@@ -44,7 +44,7 @@ impl Request {
             // Without a fence, only expiry can stop the VIP, so use the shortest possible lifetime.
             KernelLifetime::MutedAt(_) => Lifetime::seconds(1),
         };
-        Ok(Given {
+        Ok(AppliedLifetime {
             lifetime: lifetime
                 .ok_or("the lease expired while the nftables fence was being renewed")?,
             needs_fence: self.chosen().is_some(),
@@ -54,7 +54,7 @@ impl Request {
 
     /// Returns whether the existing lifetime `given` satisfies this request, so no refresh is
     /// needed.
-    pub(super) fn is_met_by(self, given: Given) -> bool {
+    pub(super) fn is_met_by(self, given: AppliedLifetime) -> bool {
         let end = match self.lifetime {
             KernelLifetime::MutedAt(end) => end,
             KernelLifetime::Seconds(seconds) if given.needs_fence => {
@@ -69,7 +69,7 @@ impl Request {
 
     /// Returns the time before which a future lease must end for `given` to need no refresh,
     /// assuming leases as long as this one.
-    pub(super) fn covered_until(self, given: Given) -> Timestamp {
+    pub(super) fn covered_until(self, given: AppliedLifetime) -> Timestamp {
         let KernelLifetime::MutedAt(end) = self.lifetime else {
             return Timestamp::ZERO;
         };
@@ -80,7 +80,7 @@ impl Request {
     /// Returns when a lifetime set by `address-lifetime` is next refreshed. Refreshes fall on
     /// multiples of half that lifetime since boot, so all VIPs are refreshed together, and programs
     /// that watch addresses are woken rarely.
-    fn due(self, given: Given) -> Option<Timestamp> {
+    fn due(self, given: AppliedLifetime) -> Option<Timestamp> {
         let half = self.chosen()? / 2;
         let passed = given
             .at
@@ -95,7 +95,7 @@ impl Request {
     }
 }
 
-impl Given {
+impl AppliedLifetime {
     /// Returns the time until which the kernel is certain to keep the VIP.
     fn end(self) -> Timestamp {
         let seconds = self.lifetime.as_secs().unwrap_or_default();

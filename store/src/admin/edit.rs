@@ -1,6 +1,6 @@
 //! Pure: describes writes to keys other than the lock, such as drains and switchover requests.
 
-use crate::admin::Note;
+use crate::admin::Attribution;
 
 /// A write or deletion of one key. Each store translates it into a transaction.
 #[derive(Clone, Debug)]
@@ -45,7 +45,7 @@ impl<'a> Edit<'a> {
         scope: &'a str,
         key_of: impl Fn(&str) -> String,
         host: &str,
-        note: &Note,
+        note: &Attribution,
         stand_ins: &[&str],
     ) -> Self {
         Self {

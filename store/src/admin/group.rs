@@ -37,9 +37,9 @@ pub struct TriggerKey {
 #[derive(Clone, Debug)]
 pub struct RegularKey {
     /// What shows that the key is not a lock, such as `flags 0` or `without a lease`.
-    pub mark: String,
+    pub difference: String,
     /// What a lock would have instead, such as Consul's lock flag.
-    pub lock_mark: String,
+    pub expected_for_lock: String,
     /// The shell command that deletes the key.
     pub delete: String,
 }
@@ -52,7 +52,7 @@ pub enum Ownership {
     /// The key seems to belong to another program.
     Foreign {
         /// A message that names the other program and the evidence.
-        whose: String,
+        foreign_owner: String,
         /// Advice on what the operator should do instead of using this key.
         instead: &'static str,
     },
@@ -77,14 +77,14 @@ pub struct GroupEntries {
     pub led_since: Option<String>,
     /// The author and time of each drain, by trigger value. A drain whose content cannot be parsed
     /// is missing here, but is still listed in `read`.
-    pub notes: BTreeMap<String, Note>,
+    pub attributions: BTreeMap<String, Attribution>,
     /// The most recent change of leader in the group's history.
     pub last_move: Option<Move>,
 }
 
 /// Who has drained a host or asked for a switchover, and when.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Note {
+pub struct Attribution {
     /// The user and the host that ran the command.
     #[serde(default)]
     pub by: String,
@@ -108,15 +108,15 @@ impl GroupEntries {
             registered,
             since,
             led_since: list.into_values().next(),
-            notes: each(&keys, &entries::drain_key(group, ""), Note::parse),
+            attributions: each(&keys, &entries::drain_key(group, ""), Attribution::parse),
             last_move: history.and_then(|mut history| history.moves.pop()),
             read: entries::read(group, index, keys).0,
         }
     }
 }
 
-impl Note {
-    /// Returns a `Note` with the author `by` and the current time.
+impl Attribution {
+    /// Returns a `Attribution` with the author `by` and the current time.
     pub fn now(by: &str) -> Self {
         Self {
             by: by.to_owned(),
@@ -200,14 +200,14 @@ mod tests {
             key("web/drain/noted", r#"{"by":"ada"}"#, None),
             key("vip-elector/drain/bare", "?", None),
         ];
-        let everywhere = Note::of_host_drains(&keys);
-        assert_eq!(everywhere, [("bare".to_owned(), Note::default())].into());
+        let everywhere = Attribution::of_host_drains(&keys);
+        assert_eq!(everywhere, [("bare".to_owned(), Attribution::default())].into());
         let entries = GroupEntries::parse("web", 2, keys);
         assert_eq!(
             entries.registered,
             [("odd".to_owned(), SessionId::new("s"))]
         );
         assert_eq!(entries.read.drained, ["bare", "noted"]);
-        assert_eq!(Vec::from_iter(entries.notes.keys()), ["noted"]);
+        assert_eq!(Vec::from_iter(entries.attributions.keys()), ["noted"]);
     }
 }

@@ -94,8 +94,8 @@ impl Instance {
     /// Converts this record into the host's reason for not leading; `None` if the service ID does
     /// not have vip-elector's format.
     pub fn into_reason(self) -> Option<HostReason> {
-        let (group, host) = place(&self.id)?;
-        let (why, codes) = self.not_leading.map(|said| (said.why, said.codes)).unzip();
+        let (group, host) = key_and_value(&self.id)?;
+        let (why, codes) = self.not_leading.map(|reason| (reason.why, reason.codes)).unzip();
         Some(HostReason {
             host: host.to_owned(),
             group: group.to_owned(),
@@ -127,7 +127,7 @@ impl Instance {
 }
 
 /// Parses a service ID into its trigger key and trigger value.
-fn place(id: &str) -> Option<(&str, &str)> {
+fn key_and_value(id: &str) -> Option<(&str, &str)> {
     let rest = id.strip_prefix(LIVENESS_SERVICE)?.strip_prefix('/')?;
     let (group, host) = rest.rsplit_once('/')?;
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -141,9 +141,9 @@ mod tests {
 
     #[test]
     fn service_id_is_parsed_into_group_and_host() {
-        assert_eq!(place("vip-elector/a/b/web1"), Some(("a/b", "web1")));
-        assert_eq!(place("vip-elector/a/b#2/web1"), Some(("a/b", "web1")));
-        assert_eq!(place("vip-elector/a#b/web1"), Some(("a#b", "web1")));
-        assert_eq!(place("postgres"), None);
+        assert_eq!(key_and_value("vip-elector/a/b/web1"), Some(("a/b", "web1")));
+        assert_eq!(key_and_value("vip-elector/a/b#2/web1"), Some(("a/b", "web1")));
+        assert_eq!(key_and_value("vip-elector/a#b/web1"), Some(("a#b", "web1")));
+        assert_eq!(key_and_value("postgres"), None);
     }
 }

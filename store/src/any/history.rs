@@ -6,7 +6,7 @@ use vip_core::election::call::Failure;
 use vip_core::sharing::OPERATIONS;
 
 use super::AnyAdmin;
-use crate::admin::Note;
+use crate::admin::Attribution;
 use crate::entries::{drain_key, host_drain_key, requester_key};
 use crate::etcd::lock::index_at;
 use crate::follow::Key;
@@ -34,21 +34,21 @@ impl AnyAdmin {
 
     /// Appends a host's events to the histories of up to [`OPERATIONS`] groups.
     ///
-    /// Each item of `news` is a trigger key, a trigger value and the events. `groups` is the number
+    /// Each item of `updates` is a trigger key, a trigger value and the events. `groups` is the number
     /// of groups in the process, which limits the size of each history. A result is `Changed` if
     /// another host has written that history concurrently.
     pub async fn add_to_histories(
         &self,
-        news: &[(&str, &str, &[Event])],
+        updates: &[(&str, &str, &[Event])],
         groups: usize,
     ) -> Vec<Result<History, Failure>> {
-        let mut drainers = self.drainers(news).await.into_iter();
-        let mut switchovers = self.switchover_requesters(news).await.into_iter();
+        let mut drainers = self.drainers(updates).await.into_iter();
+        let mut switchovers = self.switchover_requesters(updates).await.into_iter();
         let found = self
-            .look_up(news.iter().map(|(group, ..)| key(group)).collect())
+            .look_up(updates.iter().map(|(group, ..)| key(group)).collect())
             .await;
         let (mut results, mut places, mut writes) = (Vec::new(), Vec::new(), Vec::new());
-        for (place, (&(group, host, events), found)) in news.iter().zip(found).enumerate() {
+        for (place, (&(group, host, events), found)) in updates.iter().zip(found).enumerate() {
             let requesters = Requesters {
                 drain: drainers.next().flatten(),
                 switchover: switchovers.next().flatten(),
@@ -90,10 +90,10 @@ impl AnyAdmin {
         results
     }
 
-    /// Returns the user who drained the host, for each item of `news`. Returns an empty list if no
+    /// Returns the user who drained the host, for each item of `updates`. Returns an empty list if no
     /// event is a drain.
-    async fn drainers(&self, news: &[(&str, &str, &[Event])]) -> Vec<Option<String>> {
-        let Some((_, drained, _)) = news
+    async fn drainers(&self, updates: &[(&str, &str, &[Event])]) -> Vec<Option<String>> {
+        let Some((_, drained, _)) = updates
             .iter()
             .find(|(.., events)| events.contains(&Event::Drained))
         else {
@@ -105,11 +105,11 @@ impl AnyAdmin {
             .await
             .pop()
             .and_then(by);
-        let keys = news
+        let keys = updates
             .iter()
             .map(|(group, host, _)| drain_key(group, host))
             .collect();
-        let each = self.look_up(keys).await.into_iter().zip(news);
+        let each = self.look_up(keys).await.into_iter().zip(updates);
         each.map(|(found, (_, host, _))| {
             by(found).or(everywhere.clone().filter(|_| host == drained))
         })
@@ -120,13 +120,13 @@ impl AnyAdmin {
     /// list if no event is a switchover.
     async fn switchover_requesters(
         &self,
-        news: &[(&str, &str, &[Event])],
+        updates: &[(&str, &str, &[Event])],
     ) -> Vec<Option<(u64, String)>> {
-        let mut events = news.iter().flat_map(|(.., events)| *events);
+        let mut events = updates.iter().flat_map(|(.., events)| *events);
         if !events.any(|event| matches!(event, Event::Switchover(_))) {
             return Vec::new();
         }
-        let keys = news.iter().map(|(group, ..)| requester_key(group));
+        let keys = updates.iter().map(|(group, ..)| requester_key(group));
         let requester = |found: Result<Option<Key>, Failure>| {
             let key = found.ok()??;
             let index = match self {
@@ -147,8 +147,8 @@ impl AnyAdmin {
     }
 }
 
-/// Returns the author stored in a key that contains a [`Note`].
+/// Returns the author stored in a key that contains a [`Attribution`].
 fn author(key: &Key) -> Option<String> {
-    let note: Note = serde_json::from_slice(&key.value).ok()?;
+    let note: Attribution = serde_json::from_slice(&key.value).ok()?;
     Some(note.by).filter(|by| !by.is_empty())
 }

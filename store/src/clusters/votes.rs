@@ -107,7 +107,7 @@ impl Votes {
             // A partitioned server repeats its old server list, which must not replace a newer one.
             return;
         }
-        if !self.counts(self.0[number].vote.as_ref()) {
+        if !self.is_trusted(self.0[number].vote.as_ref()) {
             self.0[number].vote = Some(cluster.clone());
         }
         self.0[number].named = Some(cluster.clone());
@@ -150,7 +150,7 @@ impl Votes {
 
     /// Returns whether the endpoint is known to belong to the chosen cluster.
     pub(super) fn is_ours(&self, number: usize) -> bool {
-        self.counts(self.0[number].named.as_ref())
+        self.is_trusted(self.0[number].named.as_ref())
     }
 
     /// Returns an error message if the endpoint has reported a cluster that is not the chosen one.
@@ -186,7 +186,7 @@ impl Votes {
         )
     }
 
-    fn counts(&self, cluster: Option<&Cluster>) -> bool {
+    fn is_trusted(&self, cluster: Option<&Cluster>) -> bool {
         cluster
             .zip(self.chosen())
             .is_some_and(|(cluster, chosen)| cluster.is(chosen))

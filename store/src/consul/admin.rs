@@ -9,7 +9,7 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::lock::{LockRead, LockState};
 
 use crate::admin::{
-    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, LIVENESS_SERVICE, Note,
+    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, LIVENESS_SERVICE, Attribution,
     Ownership, RegularKey, Session, TriggerKey,
 };
 use crate::consul::client::Client;
@@ -23,7 +23,7 @@ use crate::explanation::unavailable;
 use crate::owner::patroni_siblings;
 use crate::servers::{Servers, StoreHealth};
 
-const UNSHOWN: &str = "Consul's response does not include the request";
+const REQUEST_MISSING: &str = "Consul's response does not include the request";
 
 impl Admin for Client {
     async fn read_lock(
@@ -88,10 +88,10 @@ impl Admin for Client {
         Ok(group_entries(group, read.await?))
     }
 
-    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Note>, Failure> {
+    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Attribution>, Failure> {
         let now = Duration::ZERO;
         let read = self.watch_prefix(HOST_DRAINS, 0, now, Consistency::Default, timeout);
-        Ok(Note::of_host_drains(&read.await?.into_entries()))
+        Ok(Attribution::of_host_drains(&read.await?.into_entries()))
     }
 
     async fn ownership(
@@ -106,8 +106,8 @@ impl Admin for Client {
             .pop()
             .flatten()
         {
-            let (whose, instead) = owner.words(group);
-            return Ok(Ownership::Foreign { whose, instead });
+            let (whose, instead) = owner.owner_and_advice(group);
+            return Ok(Ownership::Foreign { foreign_owner: whose, instead });
         }
         let siblings = Vec::from_iter(patroni_siblings(group).into_iter().flatten());
         for sibling in &siblings {
@@ -184,7 +184,7 @@ impl Admin for Client {
             Some((_, entry)) => Ok(entry.modify_index),
             // A missing index is an error only when creating a switchover request; no caller uses
             // the index of other edits.
-            None if edit.index == Some(0) => Err(unavailable(doing, UNSHOWN)),
+            None if edit.index == Some(0) => Err(unavailable(doing, REQUEST_MISSING)),
             None => Ok(0),
         });
         indexes.collect()
@@ -230,8 +230,8 @@ pub fn trigger_key(key: &str, entry: Option<&Entry>) -> TriggerKey {
         lock: lock::state(key, entry),
         value: String::from_utf8_lossy(value.unwrap_or_default()).into_owned(),
         regular: regular.map(|entry| RegularKey {
-            mark: format!("flags {}", entry.flags),
-            lock_mark: format!("flags {LOCK_FLAG}"),
+            difference: format!("flags {}", entry.flags),
+            expected_for_lock: format!("flags {LOCK_FLAG}"),
             delete: lock::delete_command(key),
         }),
     }

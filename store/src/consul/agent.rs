@@ -14,7 +14,7 @@ use crate::text as name;
 
 /// The extra response size allowed for an agent's list of checks, in bytes. Each check has up to 4
 /// KiB of output.
-const ROOM_FOR_CHECKS: usize = 3 * 1024 * 1024;
+const CAPACITY_FOR_CHECKS: usize = 3 * 1024 * 1024;
 
 /// The check types whose state comes from a program's exit status. For these, `warning` means exit
 /// status 1, which is how most programs report failure.
@@ -73,7 +73,7 @@ impl Client {
     ) -> Result<(Vec<Check>, Scripts), Failure> {
         let doing = "list the agent's checks".to_owned();
         let mut request = Request::get(Operation::ReadChecks, "agent/checks", doing);
-        request.extra_bytes = ROOM_FOR_CHECKS;
+        request.extra_bytes = CAPACITY_FOR_CHECKS;
         // Treat this like a blocking query, so that a slow response does not make other requests
         // switch to another endpoint.
         request.waits = true;

@@ -8,21 +8,21 @@ use vip_core::election::call::{Answer, Call, Change};
 
 use crate::consul::binding::{ConsulGroup, change};
 use crate::consul::client::Client;
-use crate::consul::watches::FolderWatches;
+use crate::consul::watches::PrefixWatches;
 use crate::{Backend, Group, Outcome};
 
 /// The Consul client and the key watches that all groups of a process share.
 #[derive(Clone)]
 pub struct ConsulBackend {
     client: Client,
-    watches: Arc<FolderWatches>,
+    watches: Arc<PrefixWatches>,
 }
 
 impl ConsulBackend {
     /// Returns a backend without groups.
     pub fn new(client: Client) -> Self {
         Self {
-            watches: Arc::new(FolderWatches::new(client.clone())),
+            watches: Arc::new(PrefixWatches::new(client.clone())),
             client,
         }
     }

@@ -250,7 +250,7 @@ impl Client {
     ) -> Option<Arc<Transport>> {
         let now = self.transport();
         if now.has_secrets_of(denied) && now.token_file().is_some() {
-            self.token_reloads().ask(deadline.left()).await;
+            self.token_reloads().trigger(deadline.left()).await;
         }
         let now = self.transport();
         (!now.has_secrets_of(denied)).then_some(now)

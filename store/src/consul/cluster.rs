@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use futures_util::FutureExt;
 use tokio::time::timeout_at;
 
-use crate::clusters::{Cluster, PACE};
+use crate::clusters::{Cluster, QUERY_INTERVAL};
 use crate::consul::exchange::send_to_endpoint;
 use crate::consul::request::{Operation, Request};
 use crate::consul::transport::Transport;
@@ -17,7 +17,7 @@ use crate::explanation::Explanation;
 /// another cluster or the check has timed out.
 pub(super) async fn refusal(way: &Transport, at: usize, deadline: Deadline) -> Option<Explanation> {
     let clusters = way.clusters()?;
-    clusters.ask(|at| ask_for_servers(way.clone(), at).map(drop).boxed());
+    clusters.spawn_queries(|at| fetch_servers(way.clone(), at).map(drop).boxed());
     match timeout_at(deadline.at, clusters.first_answers(at)).await {
         Ok(()) => clusters.refusal(at),
         Err(_) => Some("the endpoints have not yet reported which cluster they belong to".into()),
@@ -26,15 +26,15 @@ pub(super) async fn refusal(way: &Transport, at: usize, deadline: Deadline) -> O
 
 /// Fetches and records the raft peers of the endpoint with index `at`. The request needs neither an
 /// ACL permission nor a raft leader.
-async fn ask_for_servers(way: Transport, at: usize) -> Option<()> {
+async fn fetch_servers(way: Transport, at: usize) -> Option<()> {
     let doing = "list Consul's servers".to_owned();
     let request = Request::get(Operation::ReadChecks, "status/peers", doing).query("stale", "");
     let reply = send_to_endpoint(
         &way,
         &way.endpoints()[at],
         &request,
-        PACE,
-        Deadline::within(PACE),
+        QUERY_INTERVAL,
+        Deadline::within(QUERY_INTERVAL),
     );
     let servers: BTreeSet<String> = reply.await.ok()?.json().ok()?;
     // A server that has not joined a cluster yet returns an empty list.

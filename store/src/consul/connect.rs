@@ -62,7 +62,7 @@ pub(super) enum NotOpened {
 }
 
 /// Returns why the connection attempt was aborted, if `error` was caused by `bounded`.
-pub(super) fn given_up(error: &reqwest::Error) -> Option<&NotOpened> {
+pub(super) fn abort_reason(error: &reqwest::Error) -> Option<&NotOpened> {
     let mut causes = successors(error.source(), |&cause| cause.source());
     causes.find_map(|cause| cause.downcast_ref())
 }

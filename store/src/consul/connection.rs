@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use vip_core::election::call::Failure;
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 
-use crate::connection::{BindingSettings, Connection, HostDrains, ProvenLock, Published};
+use crate::connection::{BindingSettings, Connection, HostDrains, LockToConfirm, Published};
 use crate::consul::backend::ConsulBackend;
 use crate::consul::binding::ConsulGroup;
 use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
-use crate::consul::owner::SharedLooks;
+use crate::consul::owner::SharedChecks;
 use crate::consul::transport::Transport;
-use crate::consul::{head_start, token};
+use crate::consul::{preread, token};
 use crate::entries::HOST_DRAINS;
 use crate::hub::{GroupClient, Hub};
 use crate::owner::Guarded;
@@ -25,7 +25,7 @@ use crate::owner::Guarded;
 pub struct ConsulConnection {
     client: Client,
     hub: Hub<ConsulBackend>,
-    owner_looks: Arc<SharedLooks>,
+    owner_checks: Arc<SharedChecks>,
 }
 
 impl ConsulConnection {
@@ -33,7 +33,7 @@ impl ConsulConnection {
     pub fn new(client: Client) -> Self {
         Self {
             hub: Hub::new(ConsulBackend::new(client.clone())),
-            owner_looks: SharedLooks::new(client.clone()),
+            owner_checks: SharedChecks::new(client.clone()),
             client,
         }
     }
@@ -45,7 +45,7 @@ impl ConsulConnection {
 }
 
 impl Connection for ConsulConnection {
-    const LOCKS_PER_PROOF: usize = head_start::LOCKS;
+    const LOCKS_PER_CONFIRMATION: usize = preread::LOCKS;
 
     type Group = Guarded<GroupClient<ConsulBackend>>;
     type Access = Transport;
@@ -58,11 +58,11 @@ impl Connection for ConsulConnection {
     ) -> Self::Group {
         let key = settings.key.clone();
         let binding = ConsulGroup::new(self.client.clone(), settings, published);
-        Guarded::new(self.hub.enter(binding, previous), &key, &self.owner_looks)
+        Guarded::new(self.hub.enter(binding, previous), &key, &self.owner_checks)
     }
 
-    async fn prove_abandoned(&self, locks: &[ProvenLock]) {
-        head_start::prove(&self.client, locks).await;
+    async fn prove_abandoned(&self, locks: &[LockToConfirm]) {
+        preread::prove(&self.client, locks).await;
     }
 
     async fn watch_host_drains(

@@ -93,7 +93,7 @@ impl Endpoint {
 
     /// Returns the connections for a request.
     pub(super) fn connections(&self, request: &Request) -> Connections {
-        match request.lists_folder() {
+        match request.lists_shared_prefix() {
             true => self.for_folders.connections(),
             false => self.usual.connections(),
         }

@@ -28,50 +28,50 @@ pub(super) fn classify(
     let Some(kind) = kind_of(request.operation, status, body) else {
         return Ok(());
     };
-    let words = shorten(body);
-    let words = words.trim_end_matches('.');
-    let said = if words.is_empty() {
+    let error_text = shorten(body);
+    let error_text = error_text.trim_end_matches('.');
+    let quoted = if error_text.is_empty() {
         format!("{endpoint} answered {status}")
     } else {
-        format!("{endpoint} answered {}: {words}", status.as_u16())
+        format!("{endpoint} answered {}: {error_text}", status.as_u16())
     };
     Err(refusal(
         request,
         status,
         kind,
         &String::from_utf8_lossy(body),
-        &said,
+        &quoted,
     ))
 }
 
-/// Returns the failure for an error answer, with its causes and a hint. `words` is Consul's own
-/// text, and `said` the part of the message that quotes it.
+/// Returns the failure for an error answer, with its causes and a hint. `error_text` is Consul's own
+/// text, and `quoted` the part of the message that quotes it.
 fn refusal(
     request: &Request,
     status: StatusCode,
     kind: FailureKind,
-    words: &str,
-    said: &str,
+    error_text: &str,
+    quoted: &str,
 ) -> Failure {
-    let mut why = Explanation::foreign(words.to_owned());
-    why.causes.extend(causes_in(words));
+    let mut why = Explanation::foreign(error_text.to_owned());
+    why.causes.extend(causes_in(error_text));
     let hint = hint(request, status, kind, &why.causes);
     let summarize = |cause| summary(cause, hint.as_deref());
     let short = why.causes.iter().find_map(summarize);
     why.causes.extend(short);
     why.text = match hint {
-        _ if words.contains("Client sent an HTTP request to an HTTPS server") => {
+        _ if error_text.contains("Client sent an HTTP request to an HTTPS server") => {
             why.causes.push(Cause::TlsSuspected);
-            format!("{said}; this port uses TLS, so start the endpoint with https://")
+            format!("{quoted}; this port uses TLS, so start the endpoint with https://")
         }
-        Some(hint) => format!("{said}; {hint}"),
-        None => said.to_owned(),
+        Some(hint) => format!("{quoted}; {hint}"),
+        None => quoted.to_owned(),
     };
     explanation::failure(kind, &request.doing, why)
 }
 
 /// Returns the causes that Consul's error text names.
-fn causes_in(words: &str) -> impl Iterator<Item = Cause> {
+fn causes_in(error_text: &str) -> impl Iterator<Item = Cause> {
     let phrases = [
         ("Permission denied", Cause::NoPermission),
         ("ACL not found", Cause::UnknownToken),
@@ -81,14 +81,14 @@ fn causes_in(words: &str) -> impl Iterator<Item = Cause> {
     ];
     phrases
         .into_iter()
-        .filter_map(|(phrase, cause)| words.contains(phrase).then_some(cause))
-        .chain(refused_check(words))
-        .chain(ttl_range(words))
+        .filter_map(|(phrase, cause)| error_text.contains(phrase).then_some(cause))
+        .chain(refused_check(error_text))
+        .chain(ttl_range(error_text))
 }
 
 /// Parses `must be between [10s=24h0m0s]`.
-fn ttl_range(words: &str) -> Option<Cause> {
-    let (_, rest) = words.split_once("must be between [")?;
+fn ttl_range(error_text: &str) -> Option<Cause> {
+    let (_, rest) = error_text.split_once("must be between [")?;
     let (least, most) = rest.split_once(']')?.0.split_once('=')?;
     Some(Cause::TtlOutOfRange(least.to_owned(), most.to_owned()))
 }
@@ -99,7 +99,7 @@ fn kind_of(operation: Operation, status: StatusCode, body: &[u8]) -> Option<Fail
         return None;
     }
     let body = String::from_utf8_lossy(body);
-    let says = |words: &str| body.contains(words);
+    let body_has = |error_text: &str| body.contains(error_text);
     match operation {
         // A missing key and a rolled-back transaction are valid responses, which the caller
         // interprets.
@@ -111,15 +111,15 @@ fn kind_of(operation: Operation, status: StatusCode, body: &[u8]) -> Option<Fail
         }
         // Consul 1.7 with ACLs returns this error for a missing session; later versions report
         // success.
-        Operation::DestroySession | Operation::DeposeSession if says("Unknown session") => {
+        Operation::DestroySession | Operation::DeposeSession if body_has("Unknown session") => {
             return None;
         }
         // Consul after 1.11, and 1.8 with ACLs, return this error for a missing service. Without
         // ACLs, 1.8 reports success.
-        Operation::RemoveService if says("Unknown service") => return None,
+        Operation::RemoveService if body_has("Unknown service") => return None,
         // Both mean that there is no such check. The first text comes from Consul with ACLs or
         // after 1.11, the second one from older versions without ACLs.
-        Operation::PassCheck if says("Unknown check") || says("does not have associated TTL") => {
+        Operation::PassCheck if body_has("Unknown check") || body_has("does not have associated TTL") => {
             return Some(FailureKind::CheckMissing);
         }
         Operation::RenewSession if status == StatusCode::NOT_FOUND => {
@@ -145,13 +145,13 @@ fn kind_of(operation: Operation, status: StatusCode, body: &[u8]) -> Option<Fail
     let forbidden = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&status);
     Some(if forbidden || denies(&body) {
         FailureKind::Denied
-    } else if creating && says("is in critical state") {
+    } else if creating && body_has("is in critical state") {
         FailureKind::CheckCritical
-    } else if creating && (says("Missing check ") || says(NO_NODE)) {
+    } else if creating && (body_has("Missing check ") || body_has(NO_NODE)) {
         // Treat a missing node like a missing check, since the agent will register either one at
         // its next sync.
         FailureKind::CheckMissing
-    } else if (creating && says("Invalid Session TTL")) || (status.is_client_error() && !busy) {
+    } else if (creating && body_has("Invalid Session TTL")) || (status.is_client_error() && !busy) {
         FailureKind::Refused
     } else {
         FailureKind::Unavailable
@@ -161,8 +161,8 @@ fn kind_of(operation: Operation, status: StatusCode, body: &[u8]) -> Option<Fail
 /// Consul's error message for creating a session on a node that it does not know.
 const NO_NODE: &str = "Missing node registration";
 
-pub(super) fn denies(words: &str) -> bool {
-    words.contains("Permission denied") || words.contains("ACL not found")
+pub(super) fn denies(error_text: &str) -> bool {
+    error_text.contains("Permission denied") || error_text.contains("ACL not found")
 }
 
 fn hint(
@@ -214,7 +214,7 @@ fn hint(
 /// If there are several errors, the most informative one wins: an invalid session over the state of
 /// the lock, and the state of the lock over a changed key.
 pub(super) fn sort_rollback(request: &Request, reasons: &[String]) -> Failure {
-    let kinds: Vec<FailureKind> = reasons.iter().map(|said| kind_of_rollback(said)).collect();
+    let kinds: Vec<FailureKind> = reasons.iter().map(|quoted| kind_of_rollback(quoted)).collect();
     let kind = [
         FailureKind::Denied,
         FailureKind::Refused,
@@ -226,21 +226,21 @@ pub(super) fn sort_rollback(request: &Request, reasons: &[String]) -> Failure {
     .into_iter()
     .find(|kind| kinds.contains(kind))
     .unwrap_or(FailureKind::Unavailable);
-    let words = shorten(reasons.join("; ").as_bytes());
-    let said = format!("Consul rolled back the transaction: {words}");
-    refusal(request, StatusCode::CONFLICT, kind, &words, &said)
+    let error_text = shorten(reasons.join("; ").as_bytes());
+    let quoted = format!("Consul rolled back the transaction: {error_text}");
+    refusal(request, StatusCode::CONFLICT, kind, &error_text, &quoted)
 }
 
 /// Classifies the error of one transaction operation. Only matches the start and the end of the
 /// message, because the key name in the middle may contain any text.
-fn kind_of_rollback(said: &str) -> FailureKind {
-    if said.starts_with("Permission denied") || said.starts_with("ACL not found") {
+fn kind_of_rollback(quoted: &str) -> FailureKind {
+    if quoted.starts_with("Permission denied") || quoted.starts_with("ACL not found") {
         FailureKind::Denied
-    } else if said.starts_with("invalid session ") {
+    } else if quoted.starts_with("invalid session ") {
         FailureKind::SessionGone
-    } else if said.ends_with("due to lock delay") {
+    } else if quoted.ends_with("due to lock delay") {
         FailureKind::LockDelayed
-    } else if said.ends_with("lock is already held") {
+    } else if quoted.ends_with("lock is already held") {
         FailureKind::Held
     } else if [
         "failed index check",
@@ -252,9 +252,9 @@ fn kind_of_rollback(said: &str) -> FailureKind {
         "failed to delete key",
     ]
     .iter()
-    .any(|start| said.starts_with(start))
-        || said.ends_with(" exists")
-        || said.ends_with(" doesn't exist")
+    .any(|start| quoted.starts_with(start))
+        || quoted.ends_with(" exists")
+        || quoted.ends_with(" doesn't exist")
     {
         FailureKind::Changed
     } else {
@@ -272,10 +272,10 @@ pub(super) fn denied(request: &Request, why: &str) -> Failure {
 /// Explains why a connection failed, as far as the chain of causes shows it, and what to do about
 /// it.
 pub(super) fn explain(error: &(dyn Error + 'static)) -> String {
-    let said = innermost(error);
+    let quoted = innermost(error);
     match root_cause(error).downcast_ref().and_then(about_socket) {
-        Some(advice) => format!("{said}; {advice}"),
-        None => said,
+        Some(advice) => format!("{quoted}; {advice}"),
+        None => quoted,
     }
 }
 

@@ -113,7 +113,7 @@ pub(super) async fn send_to_endpoint(
         let Some(first) = addresses.first() else {
             let why = last
                 .into_iter()
-                .chain(host.trouble().map(Explanation::from));
+                .chain(host.problem().map(Explanation::from));
             return Err(AttemptError::NotConnected(explanation::join(why)));
         };
         let untried = addresses.iter().filter(|one| !tried.contains(one)).count();
@@ -128,7 +128,7 @@ pub(super) async fn send_to_endpoint(
             // After a connect timeout, only the first address has been tried.
             Err(AttemptError::ConnectTimeout(why)) => {
                 last = Some(why);
-                host.turn_from(*first);
+                host.rotate_from(*first);
                 tried.push(*first);
             }
             answer => {
@@ -154,7 +154,7 @@ async fn attempt(
             &request.doing,
             format!(
                 "no response from {endpoint} within {} ms",
-                deadline.given.as_millis()
+                deadline.original_timeout.as_millis()
             ),
         ))),
     }
@@ -183,7 +183,7 @@ async fn exchange(
         .await
         .map_err(|error| {
             let why = endpoint.failed(&error);
-            match connect::given_up(&error) {
+            match connect::abort_reason(&error) {
                 Some(NotOpened::TooSlow(_)) => AttemptError::ConnectTimeout(why),
                 Some(NotOpened::Moved) => AttemptError::NotConnected(why),
                 None if error.is_connect() => AttemptError::NotConnected(why),

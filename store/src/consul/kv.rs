@@ -17,7 +17,7 @@ use crate::consul::exchange::Reply;
 use crate::consul::request::{Operation, Request};
 use crate::deadline::Deadline;
 use crate::entries;
-use crate::folder::ListedKey;
+use crate::prefix_cache::ListedKey;
 use crate::text as name;
 
 /// Which server may answer a read
@@ -133,7 +133,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub(super) async fn watch_folder(
+    pub(super) async fn watch_shared_prefix(
         &self,
         folder: &str,
         index: u64,
@@ -143,7 +143,7 @@ impl Client {
     ) -> Result<Listing, Failure> {
         let request = below(folder, consistency)
             .blocking(index, WATCH_WAIT, timeout)
-            .with_room(room);
+            .with_capacity(room);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         Ok(Listing {
             index: reply.index(Some(index))?,
@@ -151,7 +151,7 @@ impl Client {
         })
     }
 
-    /// Like [`watch_folder`](Self::watch_folder), but returns only the index. It requests only key
+    /// Like [`watch_shared_prefix`](Self::watch_shared_prefix), but returns only the index. It requests only key
     /// names, which is much cheaper than a full listing for both Consul and this client.
     ///
     /// # Errors
@@ -172,7 +172,7 @@ impl Client {
             .query("separator", "/");
         let request = consistently(request, consistency)
             .blocking(index, WATCH_WAIT, timeout)
-            .with_room(room);
+            .with_capacity(room);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         reply.index(Some(index))
     }

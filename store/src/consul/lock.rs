@@ -88,7 +88,7 @@ pub(crate) fn delete_command(key: &str) -> String {
 fn not_a_lock(key: &str, flags: u64) -> NotALock {
     let delete = delete_command(key);
     NotALock {
-        mark: format!("Flags={flags}"),
+        difference: format!("Flags={flags}"),
         delete: delete.clone(),
         message: format!(
             "trigger-key pre-flight check failed: existing key at '{key}' is a regular KV entry \

@@ -41,7 +41,7 @@ pub struct OwnAgent {
     endpoints: BTreeMap<String, Endpoint>,
     node: Option<String>,
     /// The send time of the request that produced the last accepted response.
-    last_asked: Instant,
+    last_sent_at: Instant,
     /// The script checks in the last accepted response.
     scripts: Scripts,
 }
@@ -49,7 +49,7 @@ pub struct OwnAgent {
 #[derive(Default)]
 struct Endpoint {
     /// When the request in flight was sent; `None` if there is none.
-    asked: Option<Instant>,
+    in_flight_since: Option<Instant>,
     has_answered: bool,
     /// Whether the last request failed, or was answered by another node's agent.
     fails: bool,
@@ -63,18 +63,18 @@ impl OwnAgent {
             requests: JoinSet::new(),
             endpoints: BTreeMap::new(),
             node: None,
-            last_asked: Instant::now(),
+            last_sent_at: Instant::now(),
             scripts: Scripts::new(),
         }
     }
 
     /// Sends a request for the agent's checks, unless one is still in flight. Later endpoints are
     /// queried only while earlier ones fail.
-    pub fn ask(&mut self) {
+    pub fn request_checks(&mut self) {
         for client in self.client.clients_per_endpoint() {
             let endpoint = entry(&mut self.endpoints, &client);
-            if endpoint.asked.is_none() {
-                endpoint.asked = Some(Instant::now());
+            if endpoint.in_flight_since.is_none() {
+                endpoint.in_flight_since = Some(Instant::now());
                 self.requests.spawn(async move {
                     let result = client.checks_and_scripts(TIMEOUT).await;
                     (client, result)
@@ -89,11 +89,11 @@ impl OwnAgent {
     /// Waits for the next answer. Cancel safe.
     pub async fn answer(&mut self) -> Answer {
         while let Some(Ok((client, result))) = self.requests.join_next().await {
-            let asked = entry(&mut self.endpoints, &client).asked.take();
+            let in_flight_since = entry(&mut self.endpoints, &client).in_flight_since.take();
             let answer = self.accept(&client, result);
             entry(&mut self.endpoints, &client).fails = answer.is_none();
-            if let (Some(answer), Some(asked)) = (answer, asked) {
-                self.last_asked = asked;
+            if let (Some(answer), Some(in_flight_since)) = (answer, in_flight_since) {
+                self.last_sent_at = in_flight_since;
                 return answer;
             }
         }
@@ -129,7 +129,7 @@ impl OwnAgent {
         let interrupted_at = client.interrupted_at();
         Some(Answer {
             shown,
-            was_interrupted: interrupted_at.is_some_and(|at| at >= self.last_asked),
+            was_interrupted: interrupted_at.is_some_and(|at| at >= self.last_sent_at),
         })
     }
 

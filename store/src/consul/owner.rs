@@ -1,6 +1,6 @@
 //! Driver: finds out whether a trigger key belongs to another program.
 
-mod looks;
+mod batching;
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_core::sharing::OPERATIONS;
 
-pub(crate) use self::looks::SharedLooks;
+pub(crate) use self::batching::SharedChecks;
 use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
 use crate::consul::lock::is_lock;

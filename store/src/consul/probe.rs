@@ -239,13 +239,13 @@ impl Client {
         let doing = "read the agent's settings".to_owned();
         let request = Request::get(Operation::ReadAgent, "agent/self", doing);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
-        let told: Value = reply.json()?;
-        let node = text(&told["Config"]["NodeName"]);
-        let settings = &told["DebugConfig"];
+        let agent_info: Value = reply.json()?;
+        let node = text(&agent_info["Config"]["NodeName"]);
+        let settings = &agent_info["DebugConfig"];
         Ok(AgentSettings {
             node: name::node(node).map_err(|why| reply.invalid_answer(&why))?,
-            version: shorten(text(&told["Config"]["Version"]).as_bytes()),
-            server: told["Config"]["Server"] == true,
+            version: shorten(text(&agent_info["Config"]["Version"]).as_bytes()),
+            server: agent_info["Config"]["Server"] == true,
             leaves_on_terminate: settings["LeaveOnTerm"].as_bool(),
             checks: checks(settings),
         })

@@ -17,11 +17,11 @@ pub(super) struct ReloadRequests {
 }
 
 impl ReloadRequests {
-    /// Triggers a reload of the token file, and waits for it, but no longer than `patience` or
+    /// Triggers a reload of the token file, and waits for it, but no longer than `wait_limit` or
     /// twice `RELOAD_PAUSE`.
-    pub(super) async fn ask(&self, patience: Duration) {
+    pub(super) async fn trigger(&self, wait_limit: Duration) {
         let mut done = self.done.subscribe();
         self.wanted.notify_one();
-        let _ = timeout(patience.min(2 * RELOAD_PAUSE), done.changed()).await;
+        let _ = timeout(wait_limit.min(2 * RELOAD_PAUSE), done.changed()).await;
     }
 }

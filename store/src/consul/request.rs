@@ -110,7 +110,7 @@ impl Request {
     }
 
     /// Raises the response size limit by `bytes`.
-    pub(super) fn with_room(mut self, bytes: usize) -> Self {
+    pub(super) fn with_capacity(mut self, bytes: usize) -> Self {
         self.extra_bytes = bytes;
         self
     }
@@ -186,7 +186,7 @@ impl Request {
     }
 
     /// Returns whether this is a recursive listing of a key prefix that contains several groups.
-    pub(super) fn lists_folder(&self) -> bool {
+    pub(super) fn lists_shared_prefix(&self) -> bool {
         self.extra_bytes > 0 && self.query.iter().any(|(name, _)| *name == "recurse")
     }
 

@@ -164,19 +164,19 @@ impl WireInstance {
             (one.id == check || one.id == SERF_HEALTH) && one.status == CheckState::Critical
         };
         let mut meta = self.service.meta.unwrap_or_default();
-        let mut said = |name: &str| meta.remove(name).filter(|text| !text.is_empty());
+        let mut take_meta = |name: &str| meta.remove(name).filter(|text| !text.is_empty());
         Ok(Instance {
             alive: !self.checks.iter().any(critical),
             leads: self.service.tags.iter().flatten().any(|tag| tag == LEADER),
-            since: said("since"),
-            not_leading: said("why").map(|why| NotLeadingReason {
+            since: take_meta("since"),
+            not_leading: take_meta("why").map(|why| NotLeadingReason {
                 why,
-                codes: said("why-codes")
+                codes: take_meta("why-codes")
                     .unwrap_or_default()
                     .split_whitespace()
                     .map(str::to_owned)
                     .collect(),
-                since: said("why-since").unwrap_or_default(),
+                since: take_meta("why-since").unwrap_or_default(),
             }),
             node: name::node(self.node.node)?,
             id: self.service.id,

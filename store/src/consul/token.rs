@@ -24,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How many checks in a row must fail in the same way before there is a warning. A program that
 /// writes a file in place empties it first, and a check may see the empty file.
-const LOOKS_BEFORE_A_WARNING: u32 = 2;
+const FAILURES_BEFORE_WARNING: u32 = 2;
 
 /// Polls the token file forever, and updates the client's token. It also runs while no token file
 /// is configured, because a reload may add one. It can be aborted at any point without losing
@@ -34,7 +34,7 @@ pub(crate) async fn follow(client: Client) {
     let mut denied = false;
     loop {
         if let Some(file) = client.token_file() {
-            seen.look(file, denied, &client).await;
+            seen.check_file(file, denied, &client).await;
         }
         client.token_reloads().done.send_replace(());
         if denied {
@@ -52,13 +52,13 @@ pub(crate) async fn follow(client: Client) {
 struct TokenFileState {
     file: PathBuf,
     stamp: Option<Stamp>,
-    trouble: Option<(String, u32)>,
+    problem: Option<(String, u32)>,
 }
 
 impl TokenFileState {
     /// Checks the file, and replaces the token if it has changed. The file is read on a blocking
     /// thread, so that a slow disk cannot delay the renewal of the leader's lease.
-    async fn look(&mut self, file: PathBuf, denied: bool, client: &Client) {
+    async fn check_file(&mut self, file: PathBuf, denied: bool, client: &Client) {
         if self.file != file {
             *self = Self::default();
             self.file.clone_from(&file);
@@ -76,32 +76,32 @@ impl TokenFileState {
                     .token()
                     .is_some_and(|old| is_cut_off(&token, old.len())) =>
             {
-                self.complain("contains an incomplete token");
+                self.record_failure("contains an incomplete token");
             }
             Ok(Some((stamp, token))) => {
-                (self.stamp, self.trouble) = (Some(stamp), None);
+                (self.stamp, self.problem) = (Some(stamp), None);
                 match client.replace_token(&self.file, &token) {
                     Ok(true) => {
                         info!(file = %self.file.display(), "using the new Consul token")
                     }
                     Ok(false) => {}
-                    Err(error) => self.complain(&Chain(&error).to_string()),
+                    Err(error) => self.record_failure(&Chain(&error).to_string()),
                 }
             }
             Err(error) => {
                 self.stamp = None;
-                self.complain(&Chain(&error).to_string());
+                self.record_failure(&Chain(&error).to_string());
             }
         }
     }
 
-    fn complain(&mut self, error: &str) {
-        let times = match &self.trouble {
+    fn record_failure(&mut self, error: &str) {
+        let times = match &self.problem {
             Some((before, times)) if before == error => times.saturating_add(1),
             Some(_) | None => 1,
         };
-        self.trouble = Some((error.to_owned(), times));
-        if times == LOOKS_BEFORE_A_WARNING {
+        self.problem = Some((error.to_owned(), times));
+        if times == FAILURES_BEFORE_WARNING {
             let file = self.file.display();
             warn!(%file, "keeping the previous Consul token: the file {error}");
         }

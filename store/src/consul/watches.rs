@@ -31,7 +31,7 @@ use crate::consul::binding::ConsulGroup;
 use crate::consul::blocking::{WATCH_TIMEOUT, WATCH_WAIT};
 use crate::consul::client::Client;
 use crate::consul::kv::{Entry, KeyRead, Listing, PrefixRead};
-use crate::folder::{Folder as Keys, Source, Update};
+use crate::prefix_cache::{PrefixCache as Keys, Source, Update};
 
 /// The maximum number of blocking queries that a process keeps pending.
 const MAX_OPEN_READS: usize = 12;
@@ -41,17 +41,17 @@ const POLLS: usize = 2;
 const POLL_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long to wait for a stale listing to catch up with the raft leader's index: `SHOWN_WITHIN`,
-/// plus `SHOWN_FOR_EACH_GROUP` for each group. Progress is checked every `LOOK_PAUSE`.
+/// plus `SHOWN_FOR_EACH_GROUP` for each group. Progress is checked every `READ_PAUSE`.
 const SHOWN_WITHIN: Duration = Duration::from_millis(500);
 const SHOWN_FOR_EACH_GROUP: Duration = Duration::from_micros(500);
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+const READ_PAUSE: Duration = Duration::from_millis(50);
 
 /// A listing longer than this many bytes is parsed on a blocking thread, since it would otherwise
 /// stall the elections for many milliseconds.
 const LONG_LISTING: usize = 512 * 1024;
 
 /// The extra response size allowed for each group in a prefix listing, in bytes.
-const ROOM: usize = 16 * 1024;
+const CAPACITY_PER_GROUP: usize = 16 * 1024;
 
 /// What a group watches, with the index that it has already seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,15 +93,15 @@ impl Watch {
 }
 
 /// All watches of a process.
-pub(super) struct FolderWatches {
+pub(super) struct PrefixWatches {
     client: Client,
-    folders: Mutex<BTreeMap<String, Arc<Folder>>>,
+    folders: Mutex<BTreeMap<String, Arc<PrefixWatch>>>,
     open: Arc<Semaphore>,
     polls: Arc<Semaphore>,
 }
 
 /// The shared watch state of the groups whose trigger keys have the same parent prefix.
-struct Folder {
+struct PrefixWatch {
     /// The key prefix, with a trailing slash.
     name: String,
     keys: Mutex<Keys<Entry>>,
@@ -130,7 +130,7 @@ struct Failures {
     last: Option<Failure>,
 }
 
-impl FolderWatches {
+impl PrefixWatches {
     pub(super) fn new(client: Client) -> Self {
         Self {
             client,
@@ -143,11 +143,11 @@ impl FolderWatches {
     /// Adds a group by its trigger key. The shared blocking queries start once two groups have the
     /// same parent prefix.
     pub(super) fn enter(&self, key: &str) {
-        let Some(name) = folder_of(key) else { return };
+        let Some(name) = parent_prefix(key) else { return };
         let mut folders = lock(&self.folders);
         let folder = folders
             .entry(name.to_owned())
-            .or_insert_with(|| Arc::new(Folder::new(name)));
+            .or_insert_with(|| Arc::new(PrefixWatch::new(name)));
         lock(&folder.notifiers).entry(key.to_owned()).or_default();
         let groups = lock(&folder.keys).enter(key);
         folder.refresh.queue(key);
@@ -155,7 +155,7 @@ impl FolderWatches {
             for source in [Source::Any, Source::Leader] {
                 let stream = Stream {
                     client: self.client.clone(),
-                    folder: Arc::clone(folder),
+                    prefix_watch: Arc::clone(folder),
                     source,
                     open: Arc::clone(&self.open),
                     polls: Arc::clone(&self.polls),
@@ -166,7 +166,7 @@ impl FolderWatches {
     }
 
     pub(super) fn depart(&self, key: &str) {
-        let Some(name) = folder_of(key) else { return };
+        let Some(name) = parent_prefix(key) else { return };
         let mut folders = lock(&self.folders);
         let Some(folder) = folders.get(name) else {
             return;
@@ -192,11 +192,11 @@ impl FolderWatches {
             return Either::Left(binding.call(call, timeout).boxed());
         };
         let key = binding.key();
-        let shared = folder_of(key)
+        let shared = parent_prefix(key)
             .and_then(|name| lock(&self.folders).get(name).cloned())
             .filter(|folder| folder.is_shared());
         match (shared, watch) {
-            (None, _) => Either::Left(self.alone(binding, watch, timeout).boxed()),
+            (None, _) => Either::Left(self.watch_separately(binding, watch, timeout).boxed()),
             (Some(folder), Watch::Below(0)) => {
                 let fresh = async move {
                     folder.refresh_from_leader(&self.client, key).await?;
@@ -222,7 +222,7 @@ impl FolderWatches {
 
     /// Watches one group's keys with a blocking query of its own. If too many queries are pending,
     /// polls once a second instead.
-    async fn alone(
+    async fn watch_separately(
         &self,
         binding: &ConsulGroup,
         watch: Watch,
@@ -243,7 +243,7 @@ impl FolderWatches {
     }
 }
 
-impl Folder {
+impl PrefixWatch {
     fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -296,11 +296,11 @@ impl Folder {
             rung.as_mut().enable();
             {
                 let keys = lock(&self.keys);
-                let news = match watch {
+                let change = match watch {
                     Watch::Key(_, index) => keys.key_at(key) > index,
                     Watch::Below(index) => keys.below_at(key) > index,
                 };
-                if news || keys.falls() != falls {
+                if change || keys.falls() != falls {
                     return Ok(());
                 }
             }
@@ -373,7 +373,7 @@ impl Folder {
             if Instant::now() >= listed_at + *lock(&self.pause) * 2 {
                 return false;
             }
-            sleep(LOOK_PAUSE).await;
+            sleep(READ_PAUSE).await;
         }
         true
     }
@@ -382,8 +382,8 @@ impl Folder {
         u32::try_from(lock(&self.keys).groups()).unwrap_or(u32::MAX)
     }
 
-    fn room(&self) -> usize {
-        lock(&self.keys).groups() * ROOM
+    fn capacity(&self) -> usize {
+        lock(&self.keys).groups() * CAPACITY_PER_GROUP
     }
 
     fn failures(&self, source: Source) -> MutexGuard<'_, Failures> {
@@ -397,6 +397,6 @@ impl Folder {
 }
 
 /// Returns the key's parent prefix, including the last slash; `None` if the key has no slash.
-fn folder_of(key: &str) -> Option<&str> {
+fn parent_prefix(key: &str) -> Option<&str> {
     key.rfind('/').map(|slash| &key[..=slash])
 }

@@ -15,7 +15,7 @@ use super::lock::{LockNames, delete_command, index_at, revision_of};
 use super::seen::{Found, Keys};
 use super::txn::{Compare, NO_LEASE, Op, Txn};
 use crate::admin::{
-    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Note, Ownership, RegularKey,
+    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Attribution, Ownership, RegularKey,
     Session, TriggerKey,
 };
 use crate::entries::{HOST_DRAINS, voters_key};
@@ -39,8 +39,8 @@ impl Admin for Client {
                 .map(|entry| String::from_utf8_lossy(&entry.value).into_owned())
                 .unwrap_or_default(),
             regular: matches!(lock, LockState::NotALock { .. }).then(|| RegularKey {
-                mark: "without an etcd lease".to_owned(),
-                lock_mark: "with an etcd lease".to_owned(),
+                difference: "without an etcd lease".to_owned(),
+                expected_for_lock: "with an etcd lease".to_owned(),
                 delete: delete_command(group),
             }),
             lock,
@@ -94,11 +94,11 @@ impl Admin for Client {
         ))
     }
 
-    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Note>, Failure> {
+    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Attribution>, Failure> {
         let found = self
             .read(&Keys::Below(HOST_DRAINS.to_owned()), timeout)
             .await?;
-        Ok(Note::of_host_drains(&found.into_entries()))
+        Ok(Attribution::of_host_drains(&found.into_entries()))
     }
 
     async fn ownership(
@@ -110,8 +110,8 @@ impl Admin for Client {
         Ok(match self.has_patronis_siblings(group, timeout).await? {
             Some(false) => Ownership::Ours,
             Some(true) => {
-                let (whose, instead) = Owner::Patroni.words(group);
-                Ownership::Foreign { whose, instead }
+                let (whose, instead) = Owner::Patroni.owner_and_advice(group);
+                Ownership::Foreign { foreign_owner: whose, instead }
             }
             None => {
                 let siblings = patroni_siblings(group).into_iter().flatten();
@@ -162,7 +162,7 @@ impl Admin for Client {
         edits: &[Edit<'_>],
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
-        self.order_each(doing, edits.iter().map(txn).collect(), timeout)
+        self.transact_each(doing, edits.iter().map(txn).collect(), timeout)
             .await
     }
 
@@ -190,7 +190,7 @@ impl Admin for Client {
             Txn::new(free_at(&lock, *index), operations)
         });
         let done = self
-            .order_each(
+            .transact_each(
                 "end the wait for the previous leader",
                 forced.collect(),
                 timeout,
@@ -203,7 +203,7 @@ impl Admin for Client {
 impl Client {
     /// Executes the transactions in batches. Returns the index of each one's write, or `Changed` if
     /// its conditions do not hold.
-    async fn order_each(
+    async fn transact_each(
         &self,
         doing: &str,
         txns: Vec<Txn>,

@@ -50,7 +50,7 @@ impl Backend for Client {
             .iter()
             .map(|group| Keys::Lock(group.key().to_owned()));
         let found = self
-            .read_each(&Vec::from_iter(locks), Read::Proof, timeout)
+            .read_each(&Vec::from_iter(locks), Read::Confirmation, timeout)
             .await;
         let found = groups.iter().zip(found);
         let reads = found.map(|(group, found)| Ok(Answer::Lock(found?.lock(group.key()))));

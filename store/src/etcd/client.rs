@@ -14,7 +14,7 @@ use vip_base::lock::lock;
 use vip_base::runtime_thread::RuntimeThread;
 use vip_core::election::call::Failure;
 
-use super::error::{ENDING, Error, ErrorKind};
+use super::error::{SHUTTING_DOWN, Error, ErrorKind};
 use super::events::Events;
 use super::member::{Reply, decode};
 use super::seen::{Found, Keys, Seen};
@@ -113,7 +113,7 @@ impl Client {
                 Some(thread) => {
                     let mut one = JoinSet::new();
                     one.spawn_on(call, thread.runtime());
-                    let ended = || Err(Error::new(ErrorKind::Unanswered, ENDING));
+                    let ended = || Err(Error::new(ErrorKind::Unanswered, SHUTTING_DOWN));
                     one.join_next()
                         .await
                         .and_then(Result::ok)
@@ -129,7 +129,7 @@ impl Client {
     }
 
     /// Makes an idempotent call, which may be sent to several etcd members.
-    pub(super) async fn ask<A: Message + Default>(
+    pub(super) async fn call_idempotent<A: Message + Default>(
         &self,
         doing: &str,
         method: &'static str,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use vip_core::election::call::Failure;
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::sharing::OPERATIONS;
 
 use super::client::Client;
@@ -14,7 +14,7 @@ use super::group::EtcdGroup;
 use super::raft_leader::RaftLeader;
 use super::seen::Keys;
 use super::transport::Transport;
-use crate::connection::{BindingSettings, Connection, HostDrains, ProvenLock, Published};
+use crate::connection::{BindingSettings, Connection, HostDrains, LockToConfirm, Published};
 use crate::entries::HOST_DRAINS;
 use crate::hub::{GroupClient, Hub};
 use crate::owner::Guarded;
@@ -41,7 +41,7 @@ impl EtcdConnection {
 }
 
 impl Connection for EtcdConnection {
-    const LOCKS_PER_PROOF: usize = OPERATIONS;
+    const LOCKS_PER_CONFIRMATION: usize = OPERATIONS;
 
     type Group = Guarded<GroupClient<Client>>;
     type Access = Transport;
@@ -60,7 +60,7 @@ impl Connection for EtcdConnection {
     }
 
     /// Does nothing on etcd, so each group's lock-delay starts at its own first read.
-    async fn prove_abandoned(&self, _: &[ProvenLock]) {}
+    async fn prove_abandoned(&self, _: &[LockToConfirm]) {}
 
     async fn watch_host_drains(
         &self,

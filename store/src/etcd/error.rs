@@ -8,7 +8,7 @@ use crate::text::{innermost, shorten};
 use crate::tls::Certificates;
 
 /// The error message for a request whose task was cancelled, which happens only at shutdown.
-pub(super) const ENDING: &str = "the daemon is shutting down";
+pub(super) const SHUTTING_DOWN: &str = "the daemon is shutting down";
 
 const GIVE_USER: &str =
     "set a user with --etcd-user and --etcd-password-file (ETCDCTL_USER, ETCDCTL_PASSWORD)";
@@ -51,10 +51,10 @@ impl Error {
 
     /// Reads the status of a gRPC call (<https://grpc.io/docs/guides/status-codes/>). The codes of the same error differ
     /// between versions of etcd, so the text decides where it can.
-    pub(super) fn of_status(code: &[u8], said: &[u8]) -> Self {
-        let said = shorten(said);
-        let has = |words: &str| said.contains(words);
-        let mut why = Explanation::foreign(said.clone());
+    pub(super) fn of_status(code: &[u8], error_text: &[u8]) -> Self {
+        let error_text = shorten(error_text);
+        let has = |phrase: &str| error_text.contains(phrase);
+        let mut why = Explanation::foreign(error_text.clone());
         let (kind, advice) = match code {
             _ if has("user name is empty") => (ErrorKind::NoUser, GIVE_USER),
             _ if has("invalid auth token") || has("is old") => (ErrorKind::Token, ""),
@@ -91,16 +91,16 @@ impl Error {
         error: &reqwest::Error,
         certificates: Option<&Certificates>,
     ) -> Self {
-        let said = innermost(error);
+        let error_text = innermost(error);
         let is_away = ["timed out", "unreachable", "No route"]
             .iter()
-            .any(|words| said.contains(words));
-        let said = Explanation::foreign(said);
+            .any(|phrase| error_text.contains(phrase));
+        let error_text = Explanation::foreign(error_text);
         let why = match certificates {
-            Some(certificates) => certificates.failed(error).unwrap_or(said),
-            None if is_away || error.is_connect() => said,
+            Some(certificates) => certificates.failed(error).unwrap_or(error_text),
+            None if is_away || error.is_connect() => error_text,
             None => advised(
-                said,
+                error_text,
                 "if this port uses TLS, start the endpoint with https://",
             )
             .with(Cause::TlsSuspected),
@@ -138,10 +138,10 @@ impl Error {
     }
 }
 
-fn advised(said: Explanation, advice: &str) -> Explanation {
+fn advised(error_text: Explanation, advice: &str) -> Explanation {
     match advice {
-        "" => said,
-        _ => said.map(|said| format!("{said}; {advice}")),
+        "" => error_text,
+        _ => error_text.map(|error_text| format!("{error_text}; {advice}")),
     }
 }
 
@@ -151,20 +151,20 @@ mod tests {
 
     #[test]
     fn only_missing_permission_or_user_is_classified_as_denied() {
-        let kind = |said: &str| Error::of_status(b"3", said.as_bytes()).failure("").kind;
+        let kind = |error_text: &str| Error::of_status(b"3", error_text.as_bytes()).failure("").kind;
         assert_eq!(kind("etcdserver: permission denied"), FailureKind::Denied);
         assert_eq!(kind("etcdserver: user name is empty"), FailureKind::Denied);
-        for said in [
+        for error_text in [
             "authentication failed, invalid user ID or password",
             "invalid auth token",
         ] {
-            assert_eq!(kind(said), FailureKind::Unavailable);
+            assert_eq!(kind(error_text), FailureKind::Unavailable);
         }
     }
 
     #[test]
     fn grpc_errors_are_classified_by_code_and_text() {
-        for (code, said, cause) in [
+        for (code, error_text, cause) in [
             ("16", "etcdserver: invalid auth token", ErrorKind::Token),
             (
                 "3",
@@ -186,8 +186,8 @@ mod tests {
             ("14", "etcdserver: request timed out", ErrorKind::Unanswered),
             ("14", "etcdserver: leader changed", ErrorKind::Unanswered),
         ] {
-            let error = Error::of_status(code.as_bytes(), said.as_bytes());
-            assert_eq!(error.kind, cause, "{said}");
+            let error = Error::of_status(code.as_bytes(), error_text.as_bytes());
+            assert_eq!(error.kind, cause, "{error_text}");
         }
     }
 }

@@ -32,7 +32,7 @@ use super::wire;
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(10);
 
 /// The minimum interval between attempts to open a watch stream on the same connection.
-const PACE: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The watched key sets, each with a channel that holds the revision of its last event.
 type Sets = Mutex<BTreeMap<Keys, watch::Sender<u64>>>;
@@ -104,7 +104,7 @@ async fn follow(transport: &Transport, member: &Member, sets: &Sets) {
 /// at debug level: the other members deliver the same events, and reads report when all members
 /// fail.
 async fn use_one_stream(transport: &Transport, member: &Member, sets: &Sets) {
-    let next = Instant::now() + PACE;
+    let next = Instant::now() + RETRY_INTERVAL;
     if let Ok(Err(error)) = timeout(WATCH_WAIT, stream(transport, member, sets)).await {
         debug!(
             member = member.label,

@@ -14,7 +14,7 @@ use crate::follow::{Key, Reader};
 impl Reader for Client {
     async fn prove_key(&self, key: &str, timeout: Duration) -> Result<Option<Key>, Failure> {
         let found = self
-            .read_together(&[Keys::One(key.to_owned())], Read::Proof, timeout)
+            .read_together(&[Keys::One(key.to_owned())], Read::Confirmation, timeout)
             .await?;
         Ok(found
             .into_iter()

@@ -26,7 +26,7 @@ pub(super) enum Read {
     /// and 3.6.9, a member that was paused may answer a linearizable read with stale data
     /// (<https://github.com/etcd-io/etcd/issues/20418>), on which the leader's lease must not be
     /// based.
-    Proof,
+    Confirmation,
 }
 
 /// A description for error messages (the text after "cannot"), and the transaction that it
@@ -66,10 +66,10 @@ impl Client {
                 Read::Linearizable => Vec::new(),
                 // Force the read through the raft log: etcd logs any transaction with an operation
                 // other than a range read, even in a branch that is never taken.
-                Read::Proof => vec![wire::Txn::default().inside()],
+                Read::Confirmation => vec![wire::Txn::default().inside()],
             },
         };
-        let answer: wire::TxnAnswer = self.ask(&doing, wire::TXN, &request, timeout).await?;
+        let answer: wire::TxnAnswer = self.call_idempotent(&doing, wire::TXN, &request, timeout).await?;
         // Check that every range has a response, so that an incomplete response is not mistaken for
         // missing keys.
         let answers: Vec<_> = answer

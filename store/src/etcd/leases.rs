@@ -53,7 +53,7 @@ impl Client {
     pub async fn revoke(&self, id: LeaseId, timeout: Duration) -> Result<(), Failure> {
         let doing = format!("end session {}", session_of(id));
         match self
-            .ask(&doing, wire::REVOKE, &wire::Lease { id }, timeout)
+            .call_idempotent(&doing, wire::REVOKE, &wire::Lease { id }, timeout)
             .await
         {
             Err(failure) if failure.kind != FailureKind::SessionGone => Err(failure),
@@ -67,7 +67,7 @@ impl Client {
         let doing = format!("renew session {}", session_of(id));
         let request = wire::Lease { id };
         let answer: wire::LeaseAnswer = self
-            .ask(&doing, wire::KEEP_ALIVE, &request, timeout)
+            .call_idempotent(&doing, wire::KEEP_ALIVE, &request, timeout)
             .await?;
         match answer.ttl > 0 {
             true => Ok(()),
@@ -83,7 +83,7 @@ impl Client {
         let doing = format!("look up session {}", session_of(id));
         let request = wire::Lease { id };
         let answer: wire::LeaseAnswer = self
-            .ask(&doing, wire::TIME_TO_LIVE, &request, timeout)
+            .call_idempotent(&doing, wire::TIME_TO_LIVE, &request, timeout)
             .await?;
         Ok(answer.ttl >= 0)
     }

@@ -44,7 +44,7 @@ pub(super) struct Liveness {
     /// The etcd lease of the status key, and the record that was last written to the key.
     written: Mutex<Option<(LeaseId, Record)>>,
     /// The reason for not leading that was last published, and when it was written.
-    said: Mutex<(Option<NotLeadingReason>, Instant)>,
+    published: Mutex<(Option<NotLeadingReason>, Instant)>,
 }
 
 #[derive(Clone, Deserialize, Serialize)]
@@ -69,7 +69,7 @@ impl Liveness {
             sessions: Mutex::default(),
             reason_sources: Mutex::new(vec![Arc::clone(reason)]),
             written: Mutex::default(),
-            said: Mutex::new((None, Instant::now())),
+            published: Mutex::new((None, Instant::now())),
         })
     }
 
@@ -101,8 +101,8 @@ impl Liveness {
                 .into_iter()
                 .map(|session| client.keep_alive(session, timeout)),
         );
-        let (_, said) = join(kept, self.say(client, leads, Deadline::within(timeout))).await;
-        said.map_err(|mut failure| {
+        let (_, published) = join(kept, self.publish_reason(client, leads, Deadline::within(timeout))).await;
+        published.map_err(|mut failure| {
             if failure.kind == FailureKind::SessionGone {
                 failure.kind = FailureKind::CheckMissing;
             }
@@ -110,7 +110,7 @@ impl Liveness {
         })
     }
 
-    async fn say(
+    async fn publish_reason(
         &self,
         client: &Client,
         leads: Option<bool>,
@@ -148,10 +148,10 @@ impl Liveness {
             .map(|reason| (cut(&reason.why, MAX_REASON), reason.since))
             .unzip();
         let last = lock(&self.written).clone().map(|(_, record)| record);
-        let (said, at) = lock(&self.said).clone();
+        let (published, at) = lock(&self.published).clone();
         if leads.is_none()
             && last.is_some()
-            && !reason::is_due(said.as_ref(), at.elapsed(), reason.as_ref())
+            && !reason::is_due(published.as_ref(), at.elapsed(), reason.as_ref())
         {
             return Ok(());
         }
@@ -178,7 +178,7 @@ impl Liveness {
             .transact_alone((&doing, &txn), deadline.left())
             .await?;
         *lock(&self.written) = Some((lease, record));
-        *lock(&self.said) = (reason, Instant::now());
+        *lock(&self.published) = (reason, Instant::now());
         Ok(())
     }
 

@@ -23,7 +23,7 @@ use std::num::NonZero;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use vip_core::election::lock::{COUNTS_AGAIN, LEAVING, LockRead, LockState, NotALock, VACANT};
+use vip_core::election::lock::{REUSES_INDEXES, LEAVING, LockRead, LockState, NotALock, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
 
@@ -256,7 +256,7 @@ impl<'a> LockKeys<'a> {
     pub fn read(self, index: u64) -> LockRead {
         LockRead {
             index,
-            created: COUNTS_AGAIN,
+            created: REUSES_INDEXES,
             state: self.state(),
         }
     }
@@ -334,7 +334,7 @@ impl<'a> LockKeys<'a> {
 fn not_a_lock(key: &str) -> NotALock {
     let delete = delete_command(key);
     NotALock {
-        mark: "no lease".to_owned(),
+        difference: "no lease".to_owned(),
         message: format!(
             "trigger-key pre-flight check failed: existing key at '{key}' has no lease, so it is \
              not a lock key. If another program uses this key, choose a different trigger-key. \

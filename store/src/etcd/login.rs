@@ -13,7 +13,7 @@ use secrecy::{ExposeSecret, SecretString};
 use tokio::time::Instant;
 use vip_base::lock::lock;
 
-use super::error::{ENDING, Error, ErrorKind};
+use super::error::{SHUTTING_DOWN, Error, ErrorKind};
 use super::member::{Reply, decode};
 use super::wire;
 use crate::renewal::Renewable;
@@ -48,7 +48,7 @@ pub(super) struct Login {
 #[derive(Default)]
 struct State {
     token: Option<Token>,
-    under_way: Option<Attempt>,
+    in_flight: Option<Attempt>,
     refusal: Option<Refusal>,
 }
 
@@ -92,7 +92,7 @@ impl Login {
     }
 
     fn attempt(&self, state: &mut State, etcd: &impl Authenticate) -> Result<Attempt, Error> {
-        if let Some(attempt) = &state.under_way {
+        if let Some(attempt) = &state.in_flight {
             return Ok(attempt.clone());
         }
         let user = self.user.current();
@@ -118,9 +118,9 @@ impl Login {
         // Log in on a separate task, because a login may take longer than the timeout of the call
         // that needs it.
         let task = tokio::spawn(reply.map(move |reply| this.finish(user, token_of(reply))));
-        let ended = |_| Err(Error::new(ErrorKind::NoLogin, ENDING));
+        let ended = |_| Err(Error::new(ErrorKind::NoLogin, SHUTTING_DOWN));
         let attempt = task.map(move |done| done.unwrap_or_else(ended));
-        Ok(state.under_way.insert(attempt.boxed().shared()).clone())
+        Ok(state.in_flight.insert(attempt.boxed().shared()).clone())
     }
 
     fn finish(
@@ -129,7 +129,7 @@ impl Login {
         result: Result<Token, Error>,
     ) -> Result<Token, Error> {
         let mut state = lock(&self.state);
-        state.under_way = None;
+        state.in_flight = None;
         match result.clone() {
             Ok(token) => (state.token, state.refusal) = (Some(token), None),
             Err(error) if error.is_of_member() => {

@@ -13,7 +13,7 @@ use super::client::Client;
 use super::keys::Read;
 use super::lock::delete_command;
 use super::seen::Keys;
-use crate::owner::{Owner, OwnerLooks, patroni_siblings};
+use crate::owner::{Owner, OwnerChecks, patroni_siblings};
 
 impl Client {
     /// Returns whether Patroni's `initialize` and `config` keys exist next to `key`; `None` if this
@@ -39,7 +39,7 @@ impl Client {
     }
 }
 
-impl OwnerLooks for Client {
+impl OwnerChecks for Client {
     fn is_patronis(
         self: Arc<Self>,
         key: &str,

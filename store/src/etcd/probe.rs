@@ -20,7 +20,7 @@ use crate::text::shorten;
 
 /// The result of a status request to one endpoint, and its latency.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct StatusResult {
     pub label: String,
     pub took: Duration,
     pub status: Result<Status, Failure>,
@@ -38,7 +38,7 @@ pub struct Status {
 
 impl Client {
     /// Asks each endpoint for its status.
-    pub async fn statuses(&self, within: Duration) -> Vec<Asked> {
+    pub async fn statuses(&self, within: Duration) -> Vec<StatusResult> {
         let (transport, body) = (&self.transport(), &wire::frames([&wire::Empty {}]));
         let asked = transport.members().iter().map(|member| async move {
             let asked_at = Instant::now();
@@ -57,7 +57,7 @@ impl Client {
                 }
                 status => status.and_then(|reply| Status::decode(&reply.first)),
             };
-            Asked {
+            StatusResult {
                 label: member.label.clone(),
                 took,
                 status: status.map_err(|error| {
@@ -78,7 +78,7 @@ impl Client {
     }
 
     pub(super) async fn members(&self, timeout: Duration) -> Result<Vec<wire::Member>, Failure> {
-        let listed = self.ask(
+        let listed = self.call_idempotent(
             "list etcd's members",
             wire::MEMBERS,
             &wire::Empty {},
@@ -94,9 +94,9 @@ impl Client {
         say: impl Fn(u64, &str) -> String,
         timeout: Duration,
     ) -> Result<Vec<String>, Failure> {
-        let listed = self.ask("list etcd's alarms", wire::ALARMS, &wire::Empty {}, timeout);
+        let listed = self.call_idempotent("list etcd's alarms", wire::ALARMS, &wire::Empty {}, timeout);
         let wire::Alarms { alarms } = listed.await?;
-        let words = alarms.iter().map(|alarm| {
+        let descriptions = alarms.iter().map(|alarm| {
             let kind = match alarm.kind {
                 1 => "NOSPACE",
                 2 => "CORRUPT",
@@ -104,7 +104,7 @@ impl Client {
             };
             say(alarm.member, kind)
         });
-        Ok(words.collect())
+        Ok(descriptions.collect())
     }
 
     /// Reads a lock through the raft log, as the leader does to confirm it. The read waits for a
@@ -114,7 +114,7 @@ impl Client {
     /// See [`Failure`].
     pub async fn try_to_prove(&self, key: &str, timeout: Duration) -> Result<(), Failure> {
         let lock = [Keys::Lock(key.to_owned())];
-        self.read_together(&lock, Read::Proof, timeout)
+        self.read_together(&lock, Read::Confirmation, timeout)
             .await
             .map(drop)
     }
@@ -132,7 +132,7 @@ impl Client {
         let txn = Txn::new(never, vec![Op::Delete(key.to_owned())]);
         let request = wire::Txn::from(&txn);
         let doing = format!("write key '{key}'");
-        let tried = self.ask::<wire::Empty>(&doing, wire::TXN, &request, timeout);
+        let tried = self.call_idempotent::<wire::Empty>(&doing, wire::TXN, &request, timeout);
         tried.await.map(drop)
     }
 

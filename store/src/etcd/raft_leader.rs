@@ -50,7 +50,7 @@ impl RaftLeader {
         }
         self.forget();
         match client
-            .ask(DOING, wire::STATUS, &wire::Empty {}, deadline.left())
+            .call_idempotent(DOING, wire::STATUS, &wire::Empty {}, deadline.left())
             .await
         {
             Ok(wire::Status { leader, .. }) => address_of(client, leader, deadline).await,
@@ -105,7 +105,7 @@ impl RaftLeader {
 async fn term(client: &Client, deadline: Deadline) -> Result<u64, Failure> {
     let none = wire::Lease::default();
     let wire::AnyAnswer { header } = client
-        .ask(DOING, wire::TIME_TO_LIVE, &none, deadline.left())
+        .call_idempotent(DOING, wire::TIME_TO_LIVE, &none, deadline.left())
         .await?;
     Ok(header.map_or(0, |header| header.term))
 }

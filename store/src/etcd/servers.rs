@@ -57,8 +57,8 @@ pub(super) async fn health(
     let ips = endpoints
         .iter()
         .map(|member| Endpoint::Http(member.base.clone()).ip());
-    let heard = answers.iter().map(|(id, _)| id.is_some());
-    let left_behind = left_behind(&Vec::from_iter(ips.zip(heard)), &addresses.concat());
+    let responded = answers.iter().map(|(id, _)| id.is_some());
+    let left_behind = left_behind(&Vec::from_iter(ips.zip(responded)), &addresses.concat());
     let mut is_sure = unheard <= endpoints.len() - up.len() - left_behind;
     // Some member is not a configured endpoint. Infer its state from the peer connections in
     // another member's metrics.
@@ -112,7 +112,7 @@ pub(super) async fn health(
         raft_leader,
         leaderless,
         slow: names(&|id| was_timed(id, true)),
-        deaf: names(&|id| pages.get(&id).is_some_and(has_lost_a_peer)),
+        disconnected: names(&|id| pages.get(&id).is_some_and(has_lost_a_peer)),
         disks_unchecked: unseen("commit latency", &|id| {
             was_timed(id, true) || was_timed(id, false)
         }),

@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use vip_base::lock::lock;
 
-use super::error::{ENDING, Error, ErrorKind};
-use super::head_start::{self, HEAD_START, is_busy, silence_of};
+use super::error::{SHUTTING_DOWN, Error, ErrorKind};
+use super::hedging::{self, MIN_HEDGE_DELAY, is_busy, silence_of};
 use super::login::{Authenticate, Login};
 use super::member::{BuildError, Member, NOTHING, Reply};
 use super::wire;
@@ -130,7 +130,7 @@ impl Transport {
         let call = |member| async move {
             let sent = Instant::now();
             let reply = self.call_on(route, member, method, body).await?;
-            head_start::record_answer(member, sent.elapsed());
+            hedging::record_answer(member, sent.elapsed());
             if method == wire::TXN {
                 *lock(&member.answered_at) = Some(Instant::now());
             }
@@ -138,8 +138,8 @@ impl Transport {
         };
         match route {
             Route::Any => {
-                let head_start = head_start::of(&self.members()[self.preferred()]);
-                self.ask(deadline, head_start, call).await
+                let head_start = hedging::of(&self.members()[self.preferred()]);
+                self.send_hedged(deadline, head_start, call).await
             }
             Route::Once => {
                 self.prefer_one_that_answers(deadline).await;
@@ -157,10 +157,10 @@ impl Transport {
             return;
         }
         let turns = u32::try_from(members.len() + 1).unwrap_or(u32::MAX);
-        let deadline = Deadline::within((HEAD_START * turns).min(deadline.left() / 2));
+        let deadline = Deadline::within((MIN_HEDGE_DELAY * turns).min(deadline.left() / 2));
         // Ignore a failure: if all members are slow, the preferred one is as good as any.
         let _ = self
-            .ask(deadline, HEAD_START, |member| {
+            .send_hedged(deadline, MIN_HEDGE_DELAY, |member| {
                 self.call(member, wire::TXN, NOTHING)
             })
             .await;
@@ -169,11 +169,11 @@ impl Transport {
     /// Sends an idempotent request with hedging: tries a further member after each `head_start`,
     /// without cancelling the earlier attempts. Returns the first response, whose member becomes
     /// the preferred one.
-    async fn ask<'a, T, F: Future<Output = Result<T, Error>>>(
+    async fn send_hedged<'a, T, F: Future<Output = Result<T, Error>>>(
         &'a self,
         deadline: Deadline,
         head_start: Duration,
-        ask: impl Fn(&'a Member) -> F,
+        send_hedged: impl Fn(&'a Member) -> F,
     ) -> Result<T, Error> {
         let mut unasked = self.in_order();
         let (mut under_way, mut failed) = (FuturesUnordered::new(), Vec::new());
@@ -181,7 +181,7 @@ impl Transport {
         loop {
             if let Some((number, member)) = unasked.next() {
                 let was_first = last.replace(member).is_none();
-                under_way.push(ask(member).map(move |result| (number, was_first, result)));
+                under_way.push(send_hedged(member).map(move |result| (number, was_first, result)));
             }
             tokio::select! {
                 biased;
@@ -199,7 +199,7 @@ impl Transport {
                     // If the hedge delay exceeds the call's timeout, no second member is ever
                     // tried. So prefer the next one, or all calls would keep going to a dead
                     // member.
-                    if let Some((next, _)) = unasked.next().filter(|_| head_start >= deadline.given.max(HEAD_START * 2)) {
+                    if let Some((next, _)) = unasked.next().filter(|_| head_start >= deadline.original_timeout.max(MIN_HEDGE_DELAY * 2)) {
                         self.prefer(next);
                     }
                     return Err(self.unanswered(&failed, Some(deadline)));
@@ -226,7 +226,7 @@ impl Transport {
             let was_sent = error.kind != ErrorKind::Unreached;
             // The next member may be dead, so keep preferring this one if it is only busy, or if
             // the call's timeout was too short to judge it.
-            if !was_sent || deadline.given >= HEAD_START && !is_busy(member) {
+            if !was_sent || deadline.original_timeout >= MIN_HEDGE_DELAY && !is_busy(member) {
                 self.prefer((number + 1) % self.members().len());
             }
             failed.push((number, error));
@@ -277,7 +277,7 @@ impl Transport {
         body: &[u8],
     ) -> Result<Reply, Error> {
         let clusters = &self.0.clusters;
-        clusters.ask(|number| self.clone().ask_for_cluster(number).boxed());
+        clusters.spawn_queries(|number| self.clone().query_cluster(number).boxed());
         clusters.first_answers(member.number).await;
         if let Some(why) = clusters.refusal(member.number) {
             return Err(Error::new(ErrorKind::Unreached, why));
@@ -372,11 +372,11 @@ impl Transport {
                 () = answer.closed().then(|()| sleep(BACKGROUND_TIMEOUT)) => return,
             };
             if let Err(Ok(_late)) = answer.send(result) {
-                head_start::record_answer(member, sent.elapsed());
+                hedging::record_answer(member, sent.elapsed());
                 connections.served();
             }
         });
-        let ended = |_| Err(Error::new(ErrorKind::Unanswered, ENDING));
+        let ended = |_| Err(Error::new(ErrorKind::Unanswered, SHUTTING_DOWN));
         answered.await.unwrap_or_else(ended)
     }
 
@@ -385,7 +385,7 @@ impl Transport {
     ///
     /// The query is a watch, which needs no quorum, and returns the ID even if it is rejected. So
     /// no auth token is needed, which would be valid in only one cluster.
-    async fn ask_for_cluster(self, number: usize) {
+    async fn query_cluster(self, number: usize) {
         let (member, clusters) = (&self.members()[number], &self.0.clusters);
         if !clusters.is_ours(number) {
             let create = Some(wire::Range::key("vip-elector"));
@@ -410,14 +410,14 @@ impl Authenticate for Transport {
             // it. Send a previously rejected password to only one member.
             match is_repeated {
                 true => this.send(deadline, call).await,
-                false => this.ask(deadline, HEAD_START, call).await,
+                false => this.send_hedged(deadline, MIN_HEDGE_DELAY, call).await,
             }
         })
     }
 }
 
 fn silence(deadline: Deadline) -> String {
-    format!("no response within {} ms", deadline.given.as_millis())
+    format!("no response within {} ms", deadline.original_timeout.as_millis())
 }
 
 #[cfg(test)]
@@ -450,7 +450,7 @@ mod tests {
         };
         let answer = match is_change {
             true => transport.send(deadline, call).await,
-            false => transport.ask(deadline, HEAD_START, call).await,
+            false => transport.send_hedged(deadline, MIN_HEDGE_DELAY, call).await,
         };
         let is_passed_over = first != Some(ErrorKind::Denied);
         assert_eq!(transport.preferred(), usize::from(is_passed_over));
@@ -497,14 +497,14 @@ mod tests {
             let call = async |member: &Member| {
                 let digit = member.label.chars().last().unwrap();
                 for turn in (0..10).filter(|_| digit == '1') {
-                    sleep(HEAD_START / 2).await;
+                    sleep(MIN_HEDGE_DELAY / 2).await;
                     if turn < busy_for {
                         *lock(&member.answered_at) = Some(Instant::now());
                     }
                 }
                 Ok(digit)
             };
-            let answer = transport.ask(deadline, HEAD_START, call).await;
+            let answer = transport.send_hedged(deadline, MIN_HEDGE_DELAY, call).await;
             assert_eq!(answer.ok(), Some(expected));
         }
     }
@@ -518,7 +518,7 @@ mod tests {
                 digit => Ok(digit),
             };
             let deadline = Deadline::within(Duration::from_secs(timeout));
-            let answer = transport.ask(deadline, Duration::from_secs(2), call).await;
+            let answer = transport.send_hedged(deadline, Duration::from_secs(2), call).await;
             assert_eq!((answer.ok(), transport.preferred()), (expected, 1));
         }
     }
@@ -528,18 +528,18 @@ mod tests {
         let (transport, slow) = (three_members(), Duration::from_secs(2));
         let member = &transport.members()[0];
         for (took, expected) in [(slow, slow * 2), (Duration::ZERO, slow * 2)] {
-            head_start::record_answer(member, took);
-            assert_eq!(head_start::of(member), expected);
+            hedging::record_answer(member, took);
+            assert_eq!(hedging::of(member), expected);
         }
         // Even if a member stays slow, one call must periodically use the minimum hedge delay, so
         // that faster members get tried.
         sleep(BACKGROUND_TIMEOUT).await;
-        head_start::record_answer(member, slow);
+        hedging::record_answer(member, slow);
         assert_eq!(
-            [(); 2].map(|()| head_start::of(member)),
-            [HEAD_START, slow * 2]
+            [(); 2].map(|()| hedging::of(member)),
+            [MIN_HEDGE_DELAY, slow * 2]
         );
-        head_start::record_answer(member, Duration::ZERO);
-        assert_eq!(head_start::of(member), HEAD_START);
+        hedging::record_answer(member, Duration::ZERO);
+        assert_eq!(hedging::of(member), MIN_HEDGE_DELAY);
     }
 }

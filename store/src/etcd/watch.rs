@@ -9,7 +9,7 @@ use vip_base::lock::lock;
 use vip_core::election::call::Failure;
 
 use super::client::{Client, QueuedRead};
-use super::error::ENDING;
+use super::error::SHUTTING_DOWN;
 use super::keys::Read;
 use super::seen::{Found, Keys};
 use crate::deadline::Deadline;
@@ -35,19 +35,19 @@ impl Client {
         let waits = Deadline::within(wait.min(timeout.saturating_sub(SLACK)));
         loop {
             // Subscribe before reading, so that no change after the read is missed.
-            let mut news = lock(self.events()).subscribe(keys);
+            let mut updates = lock(self.events()).subscribe(keys);
             let found = self.read_with_others(keys, deadline).await?;
             if found.index != index || waits.left().is_zero() {
                 return Ok(found);
             }
             // Reopen outdated streams only if no event is pending. A configuration reload during
             // the read raises an event, so the keys are read again first.
-            if matches!(news.has_changed(), Ok(false))
+            if matches!(updates.has_changed(), Ok(false))
                 && let Some(streams) = lock(self.events()).renew(self.transport())
             {
                 self.spawn(streams);
             }
-            if timeout_at(waits.at, news.changed()).await.is_err() {
+            if timeout_at(waits.at, updates.changed()).await.is_err() {
                 return Ok(found);
             }
         }
@@ -68,7 +68,7 @@ impl Client {
                 answer,
             });
         }
-        let ended = |_| Err(unavailable("watch keys", ENDING));
+        let ended = |_| Err(unavailable("watch keys", SHUTTING_DOWN));
         answered.await.unwrap_or_else(ended)
     }
 

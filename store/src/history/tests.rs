@@ -4,12 +4,12 @@ fn time(second: u64) -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(1_800_000_000_123 + 1000 * second)
 }
 
-fn began(second: u64, after: Option<&str>, sign: Sign) -> Event {
+fn began(second: u64, after: Option<&str>, sign: PreviousEnd) -> Event {
     let after = after.map(|host| (host.to_owned(), time(second - 1)));
     Event::Began {
         at: time(second),
         after,
-        sign,
+        previous_end: sign,
     }
 }
 
@@ -21,7 +21,7 @@ fn ended(why: &str) -> Event {
 /// Each write is applied twice, to simulate a retry after a lost response.
 fn after(writes: &[(&str, &[Event])]) -> Vec<String> {
     let mut history = History::default();
-    history.add("a", &[began(1, None, Sign::Lost)], &Requesters::default());
+    history.add("a", &[began(1, None, PreviousEnd::Lost)], &Requesters::default());
     for (host, events) in writes.iter().flat_map(|write| [write, write]) {
         history.add(host, events, &Requesters::default());
         history = History::parse(&history.to_bytes(1)).unwrap();
@@ -39,7 +39,7 @@ fn after(writes: &[(&str, &[Event])]) -> Vec<String> {
 
 #[test]
 fn old_and_new_leader_can_write_history_in_either_order() {
-    let (old, new) = ([ended("ill")], [began(5, Some("a"), Sign::None)]);
+    let (old, new) = ([ended("ill")], [began(5, Some("a"), PreviousEnd::None)]);
     assert_eq!(after(&[("a", &old), ("b", &new)]), ["a>b ill"]);
     assert_eq!(after(&[("b", &new), ("a", &old)]), ["a>b ill"]);
 }
@@ -47,13 +47,13 @@ fn old_and_new_leader_can_write_history_in_either_order() {
 fn deposed(leader: &str, second: u64) -> Event {
     Event::Deposed {
         leader: leader.to_owned(),
-        silent_since: time(second),
+        unreachable_since: time(second),
     }
 }
 
 #[test]
 fn third_host_can_record_failover_cause_before_or_after_new_leader_writes() {
-    let (witness, new) = ([deposed("a", 4)], [began(5, Some("a"), Sign::Released)]);
+    let (witness, new) = ([deposed("a", 4)], [began(5, Some("a"), PreviousEnd::Released)]);
     assert_eq!(
         after(&[("c", &witness), ("b", &new)]),
         ["a>b a fell silent"]
@@ -67,10 +67,10 @@ fn third_host_can_record_failover_cause_before_or_after_new_leader_writes() {
 #[test]
 fn failover_cause_recorded_late_is_not_attached_to_the_next_move() {
     let writes: [(_, &[_]); 4] = [
-        ("a", &[began(5, Some("a"), Sign::Released)]),
+        ("a", &[began(5, Some("a"), PreviousEnd::Released)]),
         ("c", &[deposed("a", 4)]),
         ("a", &[ended("stopped")]),
-        ("b", &[began(9, Some("a"), Sign::None)]),
+        ("b", &[began(9, Some("a"), PreviousEnd::None)]),
     ];
     assert_eq!(after(&writes), ["a>a a fell silent", "a>b stopped"]);
 }
@@ -84,7 +84,7 @@ fn planned_move_is_not_blamed_on_earlier_heartbeat_loss() {
         let writes: [(_, &[_]); 3] = [
             ("c", &[deposed("a", 4)]),
             ("a", &[event]),
-            ("b", &[began(9, Some("a"), Sign::None)]),
+            ("b", &[began(9, Some("a"), PreviousEnd::None)]),
         ];
         assert_eq!(after(&writes), [cause]);
     }
@@ -111,8 +111,8 @@ fn move_is_failover_only_if_previous_leader_failed() {
 
 #[test]
 fn step_down_reason_is_not_attached_to_unrelated_move() {
-    let back = [ended("ill"), began(5, Some("old"), Sign::None)];
-    let next = [began(9, Some("a"), Sign::Silent)];
+    let back = [ended("ill"), began(5, Some("old"), PreviousEnd::None)];
+    let next = [began(9, Some("a"), PreviousEnd::Unreachable)];
     assert_eq!(
         after(&[("a", &back), ("b", &next)]),
         ["old>a ?", "a>b a fell silent"]
@@ -121,8 +121,8 @@ fn step_down_reason_is_not_attached_to_unrelated_move() {
 
 #[test]
 fn late_move_is_inserted_in_chronological_order() {
-    let late = [began(5, Some("a"), Sign::None), ended("cut off")];
-    let next = [began(9, Some("b"), Sign::Silent)];
+    let late = [began(5, Some("a"), PreviousEnd::None), ended("cut off")];
+    let next = [began(9, Some("b"), PreviousEnd::Unreachable)];
     assert_eq!(
         after(&[("c", &next), ("b", &late)]),
         ["a>b ?", "b>c b fell silent; cut off"]
@@ -131,7 +131,7 @@ fn late_move_is_inserted_in_chronological_order() {
 
 #[test]
 fn session_adoption_is_recorded_only_if_leader_changed() {
-    let adopted = [began(5, None, Sign::Adopted)];
+    let adopted = [began(5, None, PreviousEnd::Adopted)];
     assert_eq!(after(&[("a", &adopted), ("b", &adopted)]), ["a>b ?"]);
 }
 
@@ -141,7 +141,7 @@ fn history_shrinks_with_group_count_but_keeps_latest_move() {
     for (second, host) in (1..80).zip(["a", "b"].iter().cycle()) {
         history.add(
             host,
-            &[began(second, None, Sign::None), Event::Drained],
+            &[began(second, None, PreviousEnd::None), Event::Drained],
             &Requesters {
                 drain: Some("root@a".to_owned()),
                 switchover: None,
@@ -156,7 +156,7 @@ fn history_shrinks_with_group_count_but_keeps_latest_move() {
         let long = ended(&format!("{second}{}", "語".repeat(9000)));
         history.add(
             "a",
-            &[long, began(second, None, Sign::None)],
+            &[long, began(second, None, PreviousEnd::None)],
             &Requesters::default(),
         );
     }
@@ -217,7 +217,7 @@ fn history_attributes_switchover_only_to_user_who_made_that_request() {
     ] {
         let mut history = History::default();
         history.add("a", &[Event::Switchover(request)], &requesters);
-        history.add("b", &[began(5, Some("a"), Sign::None)], &requesters);
+        history.add("b", &[began(5, Some("a"), PreviousEnd::None)], &requesters);
         assert_eq!(history.moves[0].why(), cause);
     }
 }

@@ -24,10 +24,10 @@ use crate::deadline::Deadline;
 use crate::{Outcome, Store};
 
 /// The interval between checks of whether Patroni has started to use the trigger key.
-const LOOK_PACE: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The store-specific checks for whether a trigger key belongs to another program.
-pub(crate) trait OwnerLooks: Send + Sync + 'static {
+pub(crate) trait OwnerChecks: Send + Sync + 'static {
     /// Returns whether the key belongs to Patroni. The result must come from a request sent after
     /// this call began.
     fn is_patronis(
@@ -59,7 +59,7 @@ pub struct Guarded<S> {
 /// A trigger key, and what is known about which program it belongs to.
 struct Key {
     name: String,
-    looks: Arc<dyn OwnerLooks>,
+    checks: Arc<dyn OwnerChecks>,
     may_be_patronis: bool,
     /// Whether the group's first request is still to be answered.
     is_new: AtomicBool,
@@ -70,10 +70,10 @@ struct Key {
 }
 
 impl<S: Store> Guarded<S> {
-    pub(crate) fn new(store: S, key: &str, looks: &Arc<impl OwnerLooks>) -> Self {
+    pub(crate) fn new(store: S, key: &str, checks: &Arc<impl OwnerChecks>) -> Self {
         let key = Arc::new(Key {
             name: key.to_owned(),
-            looks: Arc::clone(looks) as _,
+            checks: Arc::clone(checks) as _,
             may_be_patronis: patroni_siblings(key).is_some(),
             is_new: AtomicBool::new(true),
             marked_holder: Mutex::default(),
@@ -85,13 +85,13 @@ impl<S: Store> Guarded<S> {
 
     async fn first_call(&self, call: Call, timeout: Duration) -> Outcome {
         let key = &self.key;
-        let (answer, looked) = join(self.pass_on(call, timeout), key.look(timeout)).await;
+        let (answer, looked) = join(self.pass_on(call, timeout), key.check_owner(timeout)).await;
         let mut answer = answer?;
         looked?;
         key.is_new.store(false, Ordering::Relaxed);
         if let (Answer::Lock(read), Some(owner)) = (&mut answer, key.owner.get()) {
             read.state =
-                owner.lock_state(&key.name, &read.state, key.looks.delete_command(&key.name));
+                owner.lock_state(&key.name, &read.state, key.checks.delete_command(&key.name));
         }
         Ok(answer)
     }
@@ -103,11 +103,11 @@ impl<S: Store> Guarded<S> {
         // and Patroni's leader key is missing during Patroni's failovers.
         if key.may_be_patronis && matches!(change, Change::MarkAbandoned { .. }) {
             let deadline = Deadline::within(timeout);
-            key.look(timeout).await?;
+            key.check_owner(timeout).await?;
             timeout = deadline.left();
         }
         match key.owner.get() {
-            Some(owner) if !takes_back(&change) => {
+            Some(owner) if !only_undoes(&change) => {
                 Err(Failure::new(FailureKind::Changed, owner.message(&key.name)))
             }
             Some(_) | None => self.store.call(Call::Change(change), timeout).await,
@@ -124,12 +124,12 @@ impl<S: Store> Guarded<S> {
             };
             let judged = async move {
                 if let Some(owner) = key
-                    .looks
+                    .checks
                     .foreign_holder(&key.name, &holder, timeout)
                     .await?
                 {
                     // Check for Patroni first, since that allows a more specific message.
-                    let _ = key.look(timeout).await;
+                    let _ = key.check_owner(timeout).await;
                     key.record(owner);
                 }
                 outcome
@@ -170,7 +170,7 @@ impl<S: Store> GuardedStore for Guarded<S> {
                     return owner.message(&key.name);
                 }
                 let again = match key.may_be_patronis {
-                    true => key.look_later().boxed(),
+                    true => key.check_later().boxed(),
                     false => pending().boxed(),
                 };
                 tokio::select! {
@@ -188,9 +188,9 @@ impl Key {
         matches!(call, Call::Read | Call::FindSession { .. }) && self.is_new.load(Ordering::Relaxed)
     }
 
-    async fn look(&self, timeout: Duration) -> Result<(), Failure> {
+    async fn check_owner(&self, timeout: Duration) -> Result<(), Failure> {
         if self.may_be_patronis
-            && Arc::clone(&self.looks)
+            && Arc::clone(&self.checks)
                 .is_patronis(&self.name, timeout)
                 .await?
         {
@@ -199,13 +199,13 @@ impl Key {
         Ok(())
     }
 
-    /// Waits for `LOOK_PACE`, then checks again whether the key is Patroni's, since Patroni may
+    /// Waits for `CHECK_INTERVAL`, then checks again whether the key is Patroni's, since Patroni may
     /// start while this host holds the key. Watching Patroni's missing keys would cost as many
     /// requests as polling, and more if other keys change.
-    async fn look_later(&self) {
-        sleep(LOOK_PACE).await;
+    async fn check_later(&self) {
+        sleep(CHECK_INTERVAL).await;
         // Ignore failures; the election already reports an unreachable store.
-        let _ = self.look(LOOK_PACE).await;
+        let _ = self.check_owner(CHECK_INTERVAL).await;
     }
 
     fn unknown_holder(&self, outcome: &Outcome) -> Option<SessionId> {
@@ -232,7 +232,7 @@ impl Key {
 /// Returns whether a change only undoes this daemon's own writes. Such changes stay allowed on
 /// another program's key, because a leftover trigger value would look like a permanent leader to
 /// that program.
-const fn takes_back(change: &Change) -> bool {
+const fn only_undoes(change: &Change) -> bool {
     match change {
         Change::Vacate(_)
         | Change::Release { .. }

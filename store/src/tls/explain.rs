@@ -19,7 +19,7 @@ pub enum Server {
 }
 
 /// The server's name and the related options, as they appear in error messages.
-struct Words {
+struct ServerNouns {
     name: &'static str,
     ca: &'static str,
     other_name: &'static str,
@@ -27,28 +27,28 @@ struct Words {
 }
 
 impl Server {
-    const fn words(self) -> Words {
+    const fn words(self) -> ServerNouns {
         match self {
-            Self::Consul => Words {
+            Self::Consul => ServerNouns {
                 name: "Consul",
                 ca: "--ca-file (CONSUL_CACERT)",
                 other_name: "set --tls-server-name (CONSUL_TLS_SERVER_NAME) to that name",
                 certificate: "--client-cert (CONSUL_CLIENT_CERT) and --client-key (CONSUL_CLIENT_KEY)",
             },
-            Self::Etcd => Words {
+            Self::Etcd => ServerNouns {
                 name: "etcd",
                 ca: "--etcd-ca-file (ETCDCTL_CACERT)",
                 other_name: "use that name in dcs-endpoints, or set it with --tls-server-name",
                 certificate: "--etcd-cert-file (ETCDCTL_CERT) and --etcd-key-file (ETCDCTL_KEY)",
             },
-            Self::Patroni => Words {
+            Self::Patroni => ServerNouns {
                 name: "Patroni",
                 ca: "patroni-ca-file",
                 other_name: "use that name in patroni-url or dcs-endpoints, and in Patroni's \
                      restapi.connect_address",
                 certificate: "patroni-cert-file and patroni-key-file",
             },
-            Self::HealthUrl => Words {
+            Self::HealthUrl => ServerNouns {
                 name: "the service",
                 ca: "--health-ca-file, or set --health-ssl-verify=false",
                 other_name: "use that name in --health-url, or set --health-ssl-verify=false",
@@ -57,23 +57,23 @@ impl Server {
         }
     }
 
-    /// Returns the error message `said` with advice added, or `None` if TLS is not the cause.
+    /// Returns the error message `error_text` with advice added, or `None` if TLS is not the cause.
     /// `has_ended` is whether the connection closed between the handshake and the response.
     pub(super) fn explain(
         self,
-        said: &str,
+        error_text: &str,
         has_ended: bool,
         has_certificate: bool,
     ) -> Option<Explanation> {
-        let Words {
+        let ServerNouns {
             name,
             ca,
             other_name,
             certificate,
         } = self.words();
-        let said = said.trim_start_matches("unexpected error: ");
-        let said = said.split(": Other(").next().unwrap_or(said);
-        let has = |words: &[&str]| words.iter().any(|word| said.contains(word));
+        let error_text = error_text.trim_start_matches("unexpected error: ");
+        let error_text = error_text.split(": Other(").next().unwrap_or(error_text);
+        let has = |words: &[&str]| words.iter().any(|word| error_text.contains(word));
         let is_alert = has(&["fatal alert"]);
         let refuses_us = match has_certificate {
             true => format!(
@@ -152,13 +152,13 @@ impl Server {
             && !has(&["timed out", "unreachable", "No route"])
         {
             // With TLS 1.3, a server refuses a client only after the handshake. Often the client just sees the connection end.
-            let said = said.split(": https://").next().unwrap_or(said);
-            let text = format!("{said}; if this persists, {refuses_us}");
+            let error_text = error_text.split(": https://").next().unwrap_or(error_text);
+            let text = format!("{error_text}; if this persists, {refuses_us}");
             return Some(Explanation::from(text).with(Cause::TlsSuspected));
         } else {
             return None;
         };
-        let text = format!("TLS: {said}; {remedy}");
+        let text = format!("TLS: {error_text}; {remedy}");
         let mut causes = vec![Cause::Tls { remedy }];
         causes.extend(has(&[UNFIT]).then_some(Cause::UnfitCa));
         Some(Explanation::new(text, causes))
@@ -205,15 +205,15 @@ mod tests {
             (AlertReceived(Alert::InternalError), "read Consul's log"),
         ] {
             let Explanation {
-                text: said, causes, ..
+                text: error_text, causes, ..
             } = Server::Consul
                 .explain(&error.to_string(), false, true)
                 .unwrap();
-            assert!(said.starts_with("TLS: ") && said.contains(remedy), "{said}");
+            assert!(error_text.starts_with("TLS: ") && error_text.contains(remedy), "{error_text}");
             assert!(
                 matches!(&causes[..], [Cause::Tls { remedy: found }] if found.contains(remedy))
             );
-            assert!(!said.contains("Other"), "{said}");
+            assert!(!error_text.contains("Other"), "{error_text}");
         }
     }
 

@@ -136,7 +136,7 @@ impl Trust {
         )
         .is_err()
         {
-            ask_openssl(&roots, leaf, &intermediates)
+            verify_with_openssl(&roots, leaf, &intermediates)
                 .map_err(|_| invalid("its chain cannot be read"))?
                 .map_err(|verdict| {
                     let signer = unfit.iter().find(|(_, ca)| has_signed(ca, &chain));
@@ -158,7 +158,7 @@ impl Trust {
     }
 }
 
-fn ask_openssl(
+fn verify_with_openssl(
     roots: &[&Authority],
     leaf: &[u8],
     intermediates: &[CertificateDer<'_>],

@@ -14,7 +14,7 @@ fn managed(more: &str) -> Host {
 /// group.
 fn refused(from: &Config, to: &Config) -> String {
     let process = from.restart_for(to).into_iter();
-    let group = from.groups[0].starts_over_for(&to.groups[0]).into_iter();
+    let group = from.groups[0].changes_needing_restart(&to.groups[0]).into_iter();
     let process = process.map(|change| format!("restart: {change}\n"));
     let group = group.map(|change| format!("starts over: {change}\n"));
     process.chain(group).collect()

@@ -11,14 +11,14 @@ use tokio::time::Instant;
 use vip_base::clock::Clock;
 use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind};
 use vip_core::election::candidate::Contact;
-use vip_core::election::lease::{Lease, LeaseTerms};
-use vip_core::election::note::SessionRecord;
+use vip_core::election::lease::{Lease, LeaseParams};
+use vip_core::election::session_record::SessionRecord;
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, OwnAddress, Step, VipState};
 use vip_elector::driver::SessionRecorder;
-use vip_elector::peers::{Heard, News, Peers};
+use vip_elector::peers::{Received, PeerUpdate, Peers};
 use vip_elector::vip::task::Kernel;
 use vip_store::Store;
 use vip_store::consul::kv::{Entry, KeyRead};
@@ -93,7 +93,7 @@ impl SessionRecorder for Freezing {
 
 pub(crate) fn lease_from_now(lock_delay: Duration, ttl: Duration) -> Lease {
     Lease::new(
-        LeaseTerms::managed(lock_delay, ttl),
+        LeaseParams::managed(lock_delay, ttl),
         PausedClock::new().now(),
     )
 }
@@ -352,7 +352,7 @@ impl Kernel for MemoryKernel {
         match step {
             Step::Add { .. } | Step::Refresh { .. } => state.0 = true,
             Step::Remove { .. } => state.0 = false,
-            Step::Announce | Step::Ask => {}
+            Step::Announce | Step::Probe => {}
         }
         state.1.push(format!("{step:?}"));
         Ok(())
@@ -380,21 +380,21 @@ impl Peers for Nobody {
 
     fn send(&mut self, _: &Contact, _: &Datagram) {}
 
-    async fn news(&mut self, _: Option<SessionId>) -> News {
+    async fn next_update(&mut self, _: Option<SessionId>) -> PeerUpdate {
         pending().await
     }
 
-    fn unheard(&mut self, _: &SessionId) -> Option<Heard> {
+    fn unheard(&mut self, _: &SessionId) -> Option<Received> {
         None
     }
 
-    fn give_proxy(&mut self) {}
+    fn delegate_vouching(&mut self) {}
 
     fn vouched_at(&self) -> Option<Timestamp> {
         None
     }
 
-    fn give_notice(&mut self) {}
+    fn announce_stop(&mut self) {}
 
     fn reports_silence_of(&self, _: &SessionId) -> bool {
         false
@@ -416,7 +416,7 @@ impl Peers for Nobody {
 
     fn set_rank(&mut self, _: u32, _: u32) {}
 
-    fn ask_neighbours(
+    fn probe_neighbours(
         &self,
         _: Option<IpAddr>,
         _: Duration,

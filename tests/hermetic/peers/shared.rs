@@ -30,7 +30,7 @@ async fn shared_heartbeat_is_sent_once_and_received_by_all_groups() {
     let task = tokio::spawn(theirs.deliver());
     let leader = heartbeat(1).leader;
     for hearer in &mut hearers {
-        let Heard { said, .. } = soon(heard(hearer, Some(leader.clone()))).await;
+        let Received { datagram, .. } = soon(heard(hearer, Some(leader.clone()))).await;
         assert_eq!(said, heartbeat(1));
         assert_eq!(hearer.unheard(&leader), None, "it was heard");
         assert_eq!(heard(hearer, None).now_or_never(), None);
@@ -40,18 +40,18 @@ async fn shared_heartbeat_is_sent_once_and_received_by_all_groups() {
     // that asks.
     let repeating = tokio::spawn(ours.clone().deliver());
     soon(async {
-        while counts.heard() < 3 {
+        while counts.received() < 3 {
             tokio::task::yield_now().await;
         }
     })
     .await;
     for hearer in &mut hearers {
-        let Heard { said, .. } = hearer.unheard(&leader).unwrap();
+        let Received { datagram, .. } = hearer.unheard(&leader).unwrap();
         assert!(said.sequence > 1);
     }
     soon(async {
         let mut last = 0;
-        while counts.heard() != std::mem::replace(&mut last, counts.heard()) {
+        while counts.received() != std::mem::replace(&mut last, counts.received()) {
             tokio::time::sleep(interval * 7).await;
         }
     })
@@ -76,8 +76,8 @@ async fn heartbeat_shared_by_groups_advertises_their_shortest_timeout() {
         [1, 2].map(|group| ours.post.open_shared(&secret, interval, GroupId(group)));
     let saying = |sequence, millis| Datagram {
         message: Message::Heartbeat {
-            patience: Duration::from_millis(millis),
-            question: 0,
+            heartbeat_timeout: Duration::from_millis(millis),
+            vouch_request: 0,
         },
         ..heartbeat(sequence)
     };
@@ -116,7 +116,7 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
         from: me.clone(),
         leader: leader.clone(),
         sequence,
-        message: Message::Question,
+        message: Message::LeaderQuery,
     };
     // Only half of the groups listen to that leader.
     for (number, letterbox) in asked.iter_mut().enumerate() {
@@ -130,17 +130,17 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
     }
     assert_eq!(our_counts.sent(), 1);
     for asked in &mut asked[50..] {
-        let Heard { said: heard, .. } = soon(heard(asked, Some(leader.clone()))).await;
+        let Received { datagram: heard, .. } = soon(heard(asked, Some(leader.clone()))).await;
         assert_eq!(heard, question(1_000));
     }
     for asked in &mut asked[..50] {
         assert_eq!(heard(asked, None).now_or_never(), None);
     }
-    assert_eq!(their_counts.heard(), 1);
+    assert_eq!(their_counts.received(), 1);
 
     let answer = |question| Datagram {
-        message: Message::Heard {
-            question,
+        message: Message::LeaderHeard {
+            vouch_request,
             ago: Duration::from_millis(7),
         },
         ..heartbeat(2)
@@ -154,15 +154,15 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
     }
     assert_eq!(their_counts.sent(), 2);
     for (number, asker) in (0..99).zip(&mut askers) {
-        let Heard { said: heard, .. } = soon(heard(asker, Some(leader.clone()))).await;
+        let Received { datagram: heard, .. } = soon(heard(asker, Some(leader.clone()))).await;
         assert_eq!(heard, answer(1_000 + number));
     }
     // A group that asks slightly later gets the cached reply, with its age increased accordingly.
     let late = &mut askers[99];
     assert_eq!(heard(late, Some(leader.clone())).now_or_never(), None);
     late.send(&them, &question(2_000));
-    let Heard { said: heard, .. } = soon(heard(late, Some(leader))).await;
-    let Message::Heard { question, ago } = heard.message else {
+    let Received { datagram: heard, .. } = soon(heard(late, Some(leader))).await;
+    let Message::LeaderHeard { vouch_request, ago } = heard.message else {
         panic!("{heard:?}")
     };
     assert_eq!(question, 2_000);
@@ -181,12 +181,12 @@ async fn handover_notification_reaches_only_its_own_group() {
         .map(|group| post.open_shared(&secret, Duration::from_secs(1), GroupId(group)))
         .collect();
     let given = Datagram {
-        message: Message::Given { group: GroupId(7) },
+        message: Message::HandedOver { group: GroupId(7) },
         ..heartbeat(1)
     };
     let task = tokio::spawn(post.clone().deliver());
     hearers[3].send(&contact, &given);
-    let Heard { said, .. } = soon(heard(&mut hearers[7], None)).await;
+    let Received { datagram, .. } = soon(heard(&mut hearers[7], None)).await;
     assert_eq!(said, given);
     for hearer in &mut hearers {
         assert_eq!(heard(hearer, None).now_or_never(), None);
@@ -207,17 +207,17 @@ async fn newest_heartbeat_is_delivered_before_query_about_leader() {
     let leader = heartbeat(1).leader;
     let task = tokio::spawn(post.clone().deliver());
     others[0].send(&contact, &heartbeat(1));
-    let Heard { said, .. } = soon(heard(&mut asked, Some(leader.clone()))).await;
+    let Received { datagram, .. } = soon(heard(&mut asked, Some(leader.clone()))).await;
     assert_eq!(said, heartbeat(1));
     // This heartbeat follows the last one too soon to wake the group.
     others[1].send(&contact, &heartbeat(2));
     let question = Datagram {
-        message: Message::Question,
+        message: Message::LeaderQuery,
         ..heartbeat(3)
     };
     others[2].send(&contact, &question);
     for expected in [heartbeat(2), question] {
-        let Heard { said, .. } = soon(heard(&mut asked, Some(leader.clone()))).await;
+        let Received { datagram, .. } = soon(heard(&mut asked, Some(leader.clone()))).await;
         assert_eq!(said, expected);
     }
     task.abort();
@@ -238,11 +238,11 @@ async fn queries_about_leader_wake_only_a_few_groups_in_rotation() {
     let task = tokio::spawn(post.clone().deliver());
     for (sequence, asked) in [(1, [15, 31]), (2, [14, 30])] {
         let question = Datagram {
-            message: Message::Question,
+            message: Message::LeaderQuery,
             ..heartbeat(sequence)
         };
         asker.send(&contact, &question);
-        let Heard { said, .. } = soon(heard(&mut crowd[asked[0]], listens_to.clone())).await;
+        let Received { datagram, .. } = soon(heard(&mut crowd[asked[0]], listens_to.clone())).await;
         assert_eq!(said, question);
         let others = crowd.iter_mut().enumerate().filter_map(|(number, one)| {
             heard(one, listens_to.clone())
@@ -265,15 +265,15 @@ async fn groups_of_large_process_are_not_woken_for_every_heartbeat() {
     let listens_to = Some(heartbeat(1).leader);
     for sequence in 1..=3 {
         let message = Message::Heartbeat {
-            patience: LIMIT,
-            question: 0,
+            heartbeat_timeout: LIMIT,
+            vouch_request: 0,
         };
         let sent = Datagram {
             message,
             ..heartbeat(sequence)
         };
         leader.send(&contact, &sent);
-        let Heard { said, .. } = soon(heard(&mut few, listens_to.clone())).await;
+        let Received { datagram, .. } = soon(heard(&mut few, listens_to.clone())).await;
         assert_eq!(said, sent);
         let woken = heard(&mut crowd, listens_to.clone()).now_or_never();
         assert_eq!(woken.is_some(), sequence == 1, "heartbeat {sequence}");
@@ -290,13 +290,13 @@ async fn group_of_large_process_is_notified_when_leader_heartbeats_stop() {
     let mut leader = Host::new().await.letterbox;
     let session = heartbeat(1).leader;
     assert!(!crowd.reports_silence_of(&session), "it was never heard");
-    assert_eq!(other.news(None).now_or_never(), None);
+    assert_eq!(other.next_update(None).now_or_never(), None);
     let began = clock::now();
     let task = tokio::spawn(post.clone().deliver());
     leader.send(&contact, &heartbeat(1));
-    let Heard { at, .. } = soon(heard(&mut crowd, Some(session.clone()))).await;
+    let Received { at, .. } = soon(heard(&mut crowd, Some(session.clone()))).await;
     assert!(crowd.reports_silence_of(&session));
-    assert_eq!(soon(crowd.news(Some(session.clone()))).await, News::Silence);
+    assert_eq!(soon(crowd.next_update(Some(session.clone()))).await, PeerUpdate::Silence);
     // The heartbeat timeout is 300 ms, and the silence is reported two intervals (100 ms) early, to
     // leave time for asking the other hosts.
     assert!(clock::now().since(at) >= Duration::from_millis(200));
@@ -306,9 +306,9 @@ async fn group_of_large_process_is_notified_when_leader_heartbeats_stop() {
     );
     assert!(
         other
-            .news(None)
+            .next_update(None)
             .now_or_never()
-            .is_none_or(|news| news != News::Silence)
+            .is_none_or(|news| news != PeerUpdate::Silence)
     );
     assert!(
         !crowd.has_listened_since(began),

@@ -8,8 +8,8 @@ use super::*;
 fn asking(sequence: u64, question: u64) -> Datagram {
     Datagram {
         message: Message::Heartbeat {
-            patience: Duration::from_millis(300),
-            question,
+            heartbeat_timeout: Duration::from_millis(300),
+            vouch_request: question,
         },
         ..heartbeat(sequence)
     }
@@ -18,22 +18,22 @@ fn asking(sequence: u64, question: u64) -> Datagram {
 #[tokio::test]
 async fn lease_promise_is_accepted_only_from_peer_that_was_asked() {
     let voter = Host::new().await;
-    voter.post.set_beside_store_leader(true);
+    voter.post.set_hosts_raft_leader(true);
     let (leader, mut leader_box, counts, _) = Host::new().await.deliver();
     let (voter, mut voter_box, _, _) = voter.deliver();
     let (_, stranger_box, _, _) = Host::new().await.deliver();
     leader_box.send(&voter, &asking(1, 7));
     let asked = soon(heard(&mut voter_box, None)).await;
-    let Message::Heartbeat { question, .. } = asked.said.message else {
+    let Message::Heartbeat { vouch_request, .. } = asked.datagram.message else {
         panic!("{asked:?}");
     };
     assert_ne!(question, 7, "a question must not be easy to guess");
     stranger_box.vouch(leader.address, question);
     refused(&counts, 1).await;
     voter_box.vouch(asked.from, question);
-    let vouched = soon(leader_box.news(None)).await;
+    let vouched = soon(leader_box.next_update(None)).await;
     assert!(
-        matches!(&vouched, News::Vouched(all) if *all == [VoterAnswer { by: voter.secret, question: 7, voter: VoterKind::BesideStoreLeader }]),
+        matches!(&vouched, PeerUpdate::Vouched(all) if *all == [VoterAnswer { by: voter.secret, vouch_request: 7, voter: VoterKind::RunsStoreLeader }]),
         "{vouched:?}"
     );
 }
@@ -59,7 +59,7 @@ async fn lease_promises_of_groups_sharing_a_secret_are_sent_in_one_datagram() {
     let contact = Contact { secret, ..voter };
     leaders[0].send(&contact, &asking(1, 7));
     let asked = soon(heard(&mut voters[0], Some(heartbeat(1).leader))).await;
-    let Message::Heartbeat { question, .. } = asked.said.message else {
+    let Message::Heartbeat { vouch_request, .. } = asked.datagram.message else {
         panic!("{asked:?}");
     };
     let before = voter_counts.sent();
@@ -70,7 +70,7 @@ async fn lease_promises_of_groups_sharing_a_secret_are_sent_in_one_datagram() {
         // Poll for the reply, because it does not wake a group in a process with many groups.
         let vouched = soon(async {
             loop {
-                if let Some(news) = leader.news(None).now_or_never() {
+                if let Some(news) = leader.next_update(None).now_or_never() {
                     return news;
                 }
                 tokio::task::yield_now().await;
@@ -78,7 +78,7 @@ async fn lease_promises_of_groups_sharing_a_secret_are_sent_in_one_datagram() {
         })
         .await;
         assert!(
-            matches!(&vouched, News::Vouched(all) if matches!(all[..], [VoterAnswer { question: 7, .. }])),
+            matches!(&vouched, PeerUpdate::Vouched(all) if matches!(all[..], [VoterAnswer { vouch_request: 7, .. }])),
             "{vouched:?}"
         );
     }
@@ -95,14 +95,14 @@ async fn socket_task_answers_lease_requests_for_group_until_group_takes_over_aga
     let counts = post.counts();
     tokio::spawn(post.deliver());
 
-    assert_eq!(voter.news(Some(session.clone())).now_or_never(), None);
-    voter.give_proxy();
+    assert_eq!(voter.next_update(Some(session.clone())).now_or_never(), None);
+    voter.delegate_vouching();
     assert!(!voter.take_proxy_back(), "nobody has asked");
-    voter.give_proxy();
+    voter.delegate_vouching();
     leader.send(&contact, &asking(1, 7));
-    let vouched = soon(leader.news(None)).await;
+    let vouched = soon(leader.next_update(None)).await;
     assert!(
-        matches!(&vouched, News::Vouched(all) if matches!(all[..], [VoterAnswer { question: 7, voter: VoterKind::Prompt, .. }])),
+        matches!(&vouched, PeerUpdate::Vouched(all) if matches!(all[..], [VoterAnswer { vouch_request: 7, voter: VoterKind::Prompt, .. }])),
         "{vouched:?}"
     );
     assert!(voter.reports_silence_of(&session));
@@ -110,14 +110,14 @@ async fn socket_task_answers_lease_requests_for_group_until_group_takes_over_aga
 
     // The group later sees the heartbeat without its request number, because replying a second time
     // would delay a takeover.
-    let Heard { said, .. } = voter.unheard(&session).unwrap();
+    let Received { datagram, .. } = voter.unheard(&session).unwrap();
     assert!(
-        matches!(said.message, Message::Heartbeat { question: 0, .. }),
+        matches!(said.message, Message::Heartbeat { vouch_request: 0, .. }),
         "{said:?}"
     );
     leader.send(&contact, &asking(2, 8));
     assert_eq!(
-        soon(heard(&mut voter, Some(session))).await.said.sequence,
+        soon(heard(&mut voter, Some(session))).await.datagram.sequence,
         2
     );
     tokio::time::sleep(Duration::from_millis(50)).await;

@@ -45,17 +45,17 @@ fn assert_kind(kind: &str, sample: &Value) {
     };
     match kind {
         "heartbeat" => assert_message(Message::Heartbeat {
-            patience: time(),
-            question: number("number"),
+            heartbeat_timeout: time(),
+            vouch_request: number("number"),
         }),
-        "question" => assert_message(Message::Question),
-        "heard" => assert_message(Message::Heard {
-            question: number("number"),
+        "question" => assert_message(Message::LeaderQuery),
+        "heard" => assert_message(Message::LeaderHeard {
+            vouch_request: number("number"),
             ago: time(),
         }),
-        "given" => assert_message(Message::Given { group }),
-        "giving-way" => assert_message(Message::GivingWay { group }),
-        "asked" => assert_message(Message::Asked {
+        "given" => assert_message(Message::HandedOver { group }),
+        "giving-way" => assert_message(Message::SteppingDown { group }),
+        "asked" => assert_message(Message::ProbeReport {
             group,
             silence: time(),
         }),
@@ -63,7 +63,7 @@ fn assert_kind(kind: &str, sample: &Value) {
         "list" => assert_list(sample, session("from"), number("sequence")),
         "inquiry" => {
             assert_eq!(Inquiry::parse(&bytes), Some(inquiry()));
-            assert_eq!(inquiry().question()[..], bytes);
+            assert_eq!(inquiry().encode_request()[..], bytes);
         }
         "inquiry-answer" => assert_eq!(inquiry().answer()[..], bytes),
         _ => panic!("no test reads {kind}"),
@@ -80,7 +80,7 @@ fn assert_datagram(sample: &Value, expected: &Datagram) {
 fn assert_vouch(sample: &Value, question: u64) {
     let (key, bytes) = signed(sample);
     let expected = vouch::Vouch {
-        question,
+        request_id: question,
         voter: VoterKind::Prompt,
         groups: vec![group_id(KEY)],
     };

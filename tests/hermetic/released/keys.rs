@@ -5,7 +5,7 @@ use std::time::Duration;
 use vip_core::election::candidate::{QUORUM_ENDS, is_demoted};
 use vip_core::election::lock::{FORCED, LockState};
 use vip_core::election::voters::Voters;
-use vip_store::admin::Note;
+use vip_store::admin::Attribution;
 
 use super::KEY;
 use super::consul::Consul;
@@ -137,7 +137,7 @@ fn drain_entries_of_earlier_releases_are_parsed() {
         assert_eq!(keys.group().drained, ["web2"]);
         let of_host = (release != V0_1).then(|| "vip-elector/drain/web5".to_owned());
         for key in of_host.into_iter().chain([format!("{KEY}/drain/web2")]) {
-            let note: Note = serde_json::from_str(&keys.text(&key)).unwrap();
+            let note: Attribution = serde_json::from_str(&keys.text(&key)).unwrap();
             assert_eq!(note.by, "root@vm");
         }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use vip_base::calendar;
 use vip_core::election::call::{Call, Change};
 use vip_core::election::lock::LockState;
-use vip_store::admin::{Admin, Note};
+use vip_store::admin::{Admin, Attribution};
 use vip_store::etcd::changes::Writer;
 use vip_store::etcd::lock::session_of;
 use vip_store::reason::NotLeadingReason;
@@ -118,7 +118,7 @@ async fn drains_known_hosts_and_reports_are_unchanged() {
         let client = &consul.client;
 
         let drains = [&format!("{KEY}/drain/web2"), "vip-elector/drain/web5"];
-        let [web2, web5]: [Note; 2] =
+        let [web2, web5]: [Attribution; 2] =
             drains.map(|key| serde_json::from_str(&keys.text(key)).unwrap());
         let _ = Admin::drain(client, KEY, "web2", &web2, &[], TIMEOUT).await;
         let _ = Admin::drain_everywhere(client, "web5", &web5, &[], TIMEOUT).await;
@@ -145,7 +145,7 @@ async fn drains_known_hosts_and_reports_are_unchanged() {
 #[tokio::test]
 async fn switchover_request_is_unchanged() {
     let consul = Consul::start("{}");
-    let _ = Admin::ask_for_switchover(&consul.client, KEY, Some("web3"), "ada@web1", TIMEOUT).await;
+    let _ = Admin::request_switchover(&consul.client, KEY, Some("web3"), "ada@web1", TIMEOUT).await;
     let key = format!("{KEY}/switchover");
     for keys in Keys::later(PREVIOUS, "switchover") {
         assert_eq!(consul.written(&key), keys.text(&key));

@@ -5,10 +5,10 @@ use std::time::Duration;
 use std::path::Path;
 use std::sync::Arc;
 
-use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::lease::{Lease, LeaseParams};
 use vip_core::election::status::Phase;
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::board::View;
+use vip_elector::status::registry::View;
 use vip_elector::status::snapshot::Snapshot;
 use vip_elector::status::totals::Totals;
 use vip_elector::status::{http, routes};
@@ -71,7 +71,7 @@ fn metrics_are_served_in_prometheus_and_openmetrics_formats() {
 #[test]
 fn fresh_short_lease_is_not_counted_as_expiring() {
     let mut group = leader("a");
-    let terms = LeaseTerms::managed(Duration::from_millis(500), group.about.terms.ttl());
+    let terms = LeaseParams::managed(Duration::from_millis(500), group.about.terms.ttl());
     then(&mut group, |status| {
         status.phase = Phase::Leading(Lease::new(terms, NOW))
     });

@@ -12,7 +12,7 @@ use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::status::{StoreOperation, StoreProblem, Unanswered};
 use vip_core::election::voters::{ListNumber, Voters, VotersRead};
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::board::{Board, GroupSnapshots};
+use vip_elector::status::registry::{StatusRegistry, GroupSnapshots};
 use vip_elector::status::counters::Conflict;
 use vip_elector::status::http::{Response, parse};
 use vip_elector::status::serve::respond;
@@ -22,32 +22,32 @@ use vip_store::servers::{Server, Servers};
 
 use super::*;
 
-fn board(groups: impl IntoIterator<Item = Snapshot>) -> Board {
+fn board(groups: impl IntoIterator<Item = Snapshot>) -> StatusRegistry {
     let groups = groups.into_iter().map(|group| watch::channel(group).1);
     let groups = GroupSnapshots {
         present: groups.collect(),
         gone: Arc::default(),
     };
     let metrics = watch::channel(MetricsDetail::Groups).1;
-    let board = Board::new(begin(), metrics, watch::channel(groups).1);
+    let board = StatusRegistry::new(begin(), metrics, watch::channel(groups).1);
     let voters = ["s1", "s2", "s3"].map(|name| Server {
         name: name.to_owned(),
         addresses: Vec::new(),
         is_up: Some(true),
     });
-    board.hear_of_servers(Ok(Servers {
+    board.record_servers(Ok(Servers {
         voters: voters.into(),
         alarms: Ok(Vec::new()),
     }));
     board
 }
 
-fn get(board: &Board, path: &str, accept: &str) -> Response {
+fn get(board: &StatusRegistry, path: &str, accept: &str) -> Response {
     let head = format!("GET {path} HTTP/1.1\r\nAccept: {accept}\r\n\r\n");
     respond(board, &parse(head.as_bytes()).unwrap().unwrap())
 }
 
-fn overview(board: &Board, query: &str) -> Value {
+fn overview(board: &StatusRegistry, query: &str) -> Value {
     let answer = get(board, &format!("/overview{query}"), "*/*");
     assert_eq!(answer.status.code(), "200");
     serde_json::from_str(&answer.body).unwrap()
@@ -156,7 +156,7 @@ fn overview_lists_all_hosts_of_group() {
         is_alive: true,
         why: Some("the disk is full".into()),
     };
-    board.words().hear(Some([said].into_iter().collect()));
+    board.host_reasons().update(Some([said].into_iter().collect()));
     let group = &overview(&board, "")["group"];
     assert_eq!(group["leader"], "web1");
     assert_eq!(group["addresses"][0], "192.0.2.1");
@@ -183,7 +183,7 @@ fn overview_describes_each_kind_of_problem() {
         address: [192, 0, 2, 10].into(),
         mac: "02:00:00:00:00:07".to_owned(),
         at: SystemTime::now(),
-        heard: clock::now(),
+        received_at: clock::now(),
     });
     let taken = overview(&board([taken]), "");
     let why = "web1: another machine (MAC 02:00:00:00:00:07) also claims 192.0.2.10";
@@ -191,7 +191,7 @@ fn overview_describes_each_kind_of_problem() {
     let mut unreached = led("a", &["web1", "web2"], &[]);
     then(&mut unreached, |status| {
         let (silent, asking) = (2, 2);
-        status.unanswered = Some(Unanswered { silent, asking });
+        status.unanswered = Some(Unanswered { silent, probing: asking });
     });
     let unreached = overview(&board([unreached]), "");
     let problem = &unreached["group"]["problems"][0];
@@ -210,8 +210,8 @@ fn overview_describes_each_kind_of_problem() {
     assert!(said.iter().any(|what| what.starts_with(why)), "{said:?}");
     let mut deaf = standby("a");
     then(&mut deaf, |status| {
-        status.trouble = Some(StoreProblem {
-            doing: StoreOperation::Standing,
+        status.problem = Some(StoreProblem {
+            operation: StoreOperation::Standing,
             kind: FailureKind::Unavailable,
             message: "no answer".into(),
             causes: Vec::new(),
@@ -255,7 +255,7 @@ fn lost_machine_is_reported_as_a_single_problem() {
         addresses: Vec::new(),
         is_up: Some(name != "web2"),
     });
-    board.hear_of_servers(Ok(Servers {
+    board.record_servers(Ok(Servers {
         voters: voters.into(),
         alarms: Ok(Vec::new()),
     }));
@@ -284,7 +284,7 @@ fn check_output_is_shown_once() {
     then(&mut group, |status| {
         (status.phase, status.candidate) = (Phase::Standby, false);
         status.health = Health::Bad(reason.into());
-        status.ending = Some(vip_core::election::status::Ending::Unhealthy(reason.into()));
+        status.step_down_reason = Some(vip_core::election::status::StepDownReason::Unhealthy(reason.into()));
     });
     hears(&mut group, Answer::Group(entries(&["web2"], &[])));
     group.show_moves(vec![Move {

@@ -6,7 +6,7 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{
-    Ending, Holder, LockDelay, Phase, Status, StoreOperation, StoreProblem,
+    StepDownReason, Holder, LockDelay, Phase, Status, StoreOperation, StoreProblem,
 };
 use vip_core::election::target::Blocker;
 use vip_elector::status::snapshot::{EventSummary, Snapshot};
@@ -38,7 +38,7 @@ fn standby_reports_reason_for_not_leading() {
     };
     assert_eq!(why(|_| ()), "no leader; trying to acquire the lock");
     assert_eq!(
-        why(|status| status.ending = Some(Ending::Unlocked)),
+        why(|status| status.step_down_reason = Some(StepDownReason::Unlocked)),
         "no leader; trying to acquire the lock again (stepped down earlier: the trigger key was \
          unlocked, either manually or when Consul ended the session)"
     );
@@ -153,8 +153,8 @@ fn reason_for_not_leading_shows_the_time_when_it_began() {
     when(blocked, down, Some(12), Some(down));
     fn trouble(status: &mut Status, kind: FailureKind, message: &str) {
         status.phase = Phase::Joining;
-        status.trouble = Some(StoreProblem {
-            doing: StoreOperation::Joining,
+        status.problem = Some(StoreProblem {
+            operation: StoreOperation::Joining,
             kind,
             message: message.into(),
             causes: Vec::new(),

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use vip_core::election::health::Health;
-use vip_core::election::status::{Ending, Feature, Phase};
+use vip_core::election::status::{StepDownReason, Feature, Phase};
 use vip_core::election::time::Timestamp;
 use vip_elector::status::Role;
-use vip_elector::status::board::View;
+use vip_elector::status::registry::View;
 use vip_elector::status::http::Status;
 
 use super::{NOW, ask, begin, group, leader, standby, then, view};
@@ -35,7 +35,7 @@ fn readyz_requires_candidacy_and_livez_requires_running_loop() {
     let mut candidate = leader("a");
     then(&mut candidate, |status| {
         status.phase = Phase::Standby;
-        status.ending = Some(Ending::LeaseExpired);
+        status.step_down_reason = Some(StepDownReason::LeaseExpired);
         status.candidate = true;
     });
     let mut barred = candidate.clone();
@@ -124,7 +124,7 @@ fn failed_group_is_live_but_not_ready_or_leader() {
     assert!(report.addresses.iter().all(|address| !address.held));
 
     let about = failed.about.clone();
-    failed.begin_again(about, begin(), later);
+    failed.restart(about, begin(), later);
     assert_eq!(failed.role, Role::Joining);
     assert_eq!(failed.failed(), None);
     assert_eq!(

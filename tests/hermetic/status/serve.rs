@@ -12,7 +12,7 @@ use vip_base::clock;
 use vip_core::election::lease::Lease;
 use vip_core::election::status::Phase;
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::board::{Board, GroupSnapshots};
+use vip_elector::status::registry::{StatusRegistry, GroupSnapshots};
 use vip_elector::status::serve;
 use vip_elector::status::socket::{SocketPath, StatusSocket};
 
@@ -42,12 +42,12 @@ impl Served {
             gone: Arc::default(),
         };
         let metrics = watch::channel(MetricsDetail::Groups).1;
-        let board = Board::new(begin(), metrics, watch::channel(groups).1);
+        let board = StatusRegistry::new(begin(), metrics, watch::channel(groups).1);
         let (listen, listened) = watch::channel(None);
         let mut tasks = tokio::task::JoinSet::new();
         std::fs::write(directory.path().join("sock"), "left by a crash").unwrap();
         let socket = StatusSocket::new(board.clone());
-        let first = socket.answer_at(&directory.path().join("sock")).unwrap();
+        let first = socket.serve_at(&directory.path().join("sock")).unwrap();
         tasks.spawn(serve::serve_tcp(listened, board));
         Self {
             directory,
@@ -126,7 +126,7 @@ async fn thousand_groups_share_one_socket_descriptor() {
     let path = |name: usize| served.directory.path().join(name.to_string());
     let before = open();
     let paths: Vec<_> = (0..1000)
-        .map(|name| served.socket.answer_at(&path(name)).unwrap())
+        .map(|name| served.socket.serve_at(&path(name)).unwrap())
         .collect();
     // Other tests of this process may open files, too.
     assert!(open() < before + 500, "{} after {before}", open());

@@ -16,7 +16,7 @@ mod stack;
 mod statistics;
 mod table;
 mod timeline;
-mod weight;
+mod idle_usage;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -300,7 +300,7 @@ fn measure(
     if arguments.weight {
         let time = Duration::from_secs(arguments.seconds);
         screen.note(&format!("measuring idle usage for {} s", time.as_secs()));
-        seen.weight = weight::measure(stack, programs, time)?;
+        seen.weight = idle_usage::measure(stack, programs, time)?;
     }
     Ok(())
 }

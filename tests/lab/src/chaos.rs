@@ -1,8 +1,8 @@
 //! Random faults in a real cluster, and what the observers measured of each.
 
 mod deck;
-mod deed;
-mod harm;
+mod action;
+mod impact;
 mod kind;
 mod record;
 mod round;
@@ -11,7 +11,7 @@ mod stores;
 mod tally;
 
 pub use deck::{Deck, Fault, Target};
-pub use deed::{FaultAction, LockChange};
+pub use action::{FaultAction, LockChange};
 pub use kind::Kind;
 pub use record::{Done, Record, Series};
 pub use round::{Outcome, RETURN_LIMIT, Verdicts, run};

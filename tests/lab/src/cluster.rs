@@ -12,7 +12,7 @@ mod group;
 mod health;
 mod host;
 mod layout;
-mod order;
+mod command;
 mod patroni;
 pub mod pki;
 mod place;
@@ -38,17 +38,17 @@ pub use faults::Fault;
 pub use group::Group;
 pub use health::LOCAL_URL;
 pub use host::Host;
-pub use order::COMMAND_LOG;
+pub use command::COMMAND_LOG;
 pub use patroni::PATRONI_TTL;
 pub use program::Program;
-pub use proxy::{Proxy, Trouble};
+pub use proxy::{Proxy, ProxyFault};
 pub(crate) use setup::AGENT_PORT;
 pub use setup::{CHECK_ID, Setup, VIP};
 pub use store::{Store, StoreClient};
 pub(crate) use trial::AGAIN;
 pub use unit::Unit;
 
-use self::order::OperatorCommand;
+use self::command::OperatorCommand;
 use crate::netns::{self, Namespace};
 use crate::observer::measure::{self, Span};
 use crate::observer::{self, Addresses, Answer, Change, Probe, RollCall};
@@ -287,7 +287,7 @@ impl Cluster {
         until(&format!("{} to be whole", self.store.name()), limit, || {
             with_store
                 .iter()
-                .try_for_each(|host| host.store_client().is_whole(&names, self.servers))
+                .try_for_each(|host| host.store_client().check_healthy(&names, self.servers))
         })
     }
 
@@ -371,14 +371,14 @@ impl Cluster {
 
     /// Restores the hosts' own addresses in the client network. Returns a description of each
     /// address that was not as configured.
-    pub fn mend_addresses(&mut self) -> Result<Vec<String>, Error> {
+    pub fn repair_addresses(&mut self) -> Result<Vec<String>, Error> {
         let mut found = Vec::new();
         for host in &mut self.hosts {
             let name = host.name().to_owned();
             // An address that was added again may now be a secondary one, which needs another
             // repair.
             for _ in 0..3 {
-                let damage = host.cables()[0].mend()?;
+                let damage = host.cables()[0].repair()?;
                 found.extend(damage.map(|damage| format!("{name}'s own address {damage}")));
             }
         }

@@ -57,7 +57,7 @@ pub(super) fn run(
     drop(view);
     screen.table(&table::render(&outcomes));
     for fault in Fault::ALL {
-        if let Some(reason) = fault.left_out_on(store) {
+        if let Some(reason) = fault.skip_reason_on(store) {
             screen.plain(&format!("{fault}: skipped: {reason}"));
         }
     }
@@ -86,17 +86,17 @@ fn drills(cluster: &mut Cluster, screen: Screen, view: &View) -> anyhow::Result<
     // When the lock was last lost without a handover.
     let mut last_loss = None;
     let mut faults = Fault::ALL.to_vec();
-    faults.retain(|fault| fault.left_out_on(cluster.store()).is_none());
+    faults.retain(|fault| fault.skip_reason_on(cluster.store()).is_none());
     for (number, fault) in faults.iter().copied().enumerate() {
         view.catch_up();
         screen.title(&format!("{} of {}: {fault}", number + 1, faults.len()));
         if fault.is_silent() {
-            keep_apart(screen, last_loss);
+            wait_after_failover(screen, last_loss);
         }
         let start = Instant::now();
         let outcome = drill::run(cluster, fault, &leader, |step| {
             view.catch_up();
-            tell(screen, fault, &step);
+            print_step(screen, fault, &step);
         })
         .with_context(|| format!("{fault}\n{}", cluster.logs()))?;
         let settled = outcome
@@ -131,7 +131,7 @@ fn drills(cluster: &mut Cluster, screen: Screen, view: &View) -> anyhow::Result<
 
 /// Waits until the previous failover is long enough ago that it no longer delays the detection of
 /// missing heartbeats.
-fn keep_apart(screen: Screen, last_loss: Option<Instant>) {
+fn wait_after_failover(screen: Screen, last_loss: Option<Instant>) {
     let Some(last_loss) = last_loss else {
         return;
     };
@@ -145,9 +145,9 @@ fn keep_apart(screen: Screen, last_loss: Option<Instant>) {
     }
 }
 
-fn tell(screen: Screen, fault: Fault, step: &Step<'_>) {
+fn print_step(screen: Screen, fault: Fault, step: &Step<'_>) {
     match step {
-        Step::Inject(host) => screen.fault(&format!("{host}: {}", doing(fault))),
+        Step::Inject(host) => screen.fault(&format!("{host}: {}", describe_fault(fault))),
         Step::Await(limit) => screen.note(&format!(
             "waiting for another host to answer (up to {} s)",
             limit.as_secs()
@@ -170,8 +170,8 @@ fn tell(screen: Screen, fault: Fault, step: &Step<'_>) {
         },
         Step::NotTakenOver => screen.bad("no host took over in time"),
         Step::Repair(host) => {
-            if let Some(undoing) = undoing(fault) {
-                screen.fault(&format!("{host}: {undoing}"));
+            if let Some(describe_repair) = describe_repair(fault) {
+                screen.fault(&format!("{host}: {describe_repair}"));
             }
         }
         Step::Settle(limit) => settling(screen, *limit),
@@ -185,7 +185,7 @@ fn settling(screen: Screen, limit: Duration) {
     ));
 }
 
-fn doing(fault: Fault) -> &'static str {
+fn describe_fault(fault: Fault) -> &'static str {
     match fault {
         Fault::Stop => "the daemon is stopped (SIGTERM)",
         Fault::Switchover => "an operator requests a switchover",
@@ -199,7 +199,7 @@ fn doing(fault: Fault) -> &'static str {
 }
 
 /// Returns a description of how the fault is undone, or `None` if there is nothing to undo.
-fn undoing(fault: Fault) -> Option<&'static str> {
+fn describe_repair(fault: Fault) -> Option<&'static str> {
     Some(match fault {
         Fault::Switchover => return None,
         Fault::Stop | Fault::Kill => "the daemon is started again",

@@ -19,7 +19,7 @@ const CALM: Duration = Duration::from_secs(1);
 
 /// The interval between polls of all addresses. The reported times come from kernel events, not
 /// from the polling.
-const PACE: Duration = Duration::from_millis(200);
+const INTERVAL: Duration = Duration::from_millis(200);
 
 /// A fixed startup wait for programs that use no locks, such as keepalived, whose readiness cannot
 /// be queried.
@@ -168,7 +168,7 @@ fn sum_up(moves: &[(IpAddr, Option<Move>)], start: Instant, overlap: Duration) -
 fn wait_for(cluster: &Cluster, what: &str, wanted: impl Fn(&str) -> bool) -> Result<(), Timeout> {
     // Pause between polls, so that scanning thousands of VIPs does not take CPU time from the
     // daemons.
-    let pause = |_: &String| std::thread::sleep(PACE);
+    let pause = |_: &String| std::thread::sleep(INTERVAL);
     until(what, LIMIT, || led_by(cluster, &wanted).inspect_err(pause))
 }
 

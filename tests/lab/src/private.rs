@@ -13,4 +13,4 @@ pub(crate) use host::{Host, Software};
 pub(crate) use layout::{Layout, Networks, Role, Service};
 pub(crate) use network::{drop_incoming, flush_firewall};
 pub(crate) use service::Hook;
-pub(crate) use site::{Site, WITNESS, patiently};
+pub(crate) use site::{Site, WITNESS, retry_until};

@@ -86,7 +86,7 @@ impl Arguments {
     /// Returns the parameters of the series, and the number of the first round.
     fn begin(&self, daemon: &Path, results: &Results) -> anyhow::Result<(Series, usize)> {
         for kind in &self.only {
-            if let Some(reason) = kind.left_out_on(self.store) {
+            if let Some(reason) = kind.skip_reason_on(self.store) {
                 bail!("{kind:?} cannot be injected on {}: {reason}", self.store);
             }
         }
@@ -152,7 +152,7 @@ pub(super) fn run(
         .partition(|record| record.series.store == series.store);
     let mut rows = tally(&records);
     for row in &mut rows {
-        if let Some(reason) = row.kind.left_out_on(series.store) {
+        if let Some(reason) = row.kind.skip_reason_on(series.store) {
             row.impossible = Some(reason.to_owned());
         }
     }

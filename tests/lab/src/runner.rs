@@ -4,9 +4,9 @@
 //! process, and so its own sandbox: this binary, started for that one test. cargo-nextest runs the
 //! tests in the same way.
 
-mod apart;
+mod subprocess;
 mod list;
-mod said;
+mod output;
 
 use std::panic::Location;
 use std::path::PathBuf;
@@ -92,7 +92,7 @@ fn run(parts: &[Part], trials: Vec<Trial>, in_sandbox: fn()) -> ExitCode {
             // Print the suite's name, because Cargo prints the same path for `tests/netns` and
             // `netlink/tests/netns`.
             eprintln!("suite {suite}");
-            trials.iter().map(apart::trial).collect()
+            trials.iter().map(subprocess::trial).collect()
         }
         Err(sentence) => trials
             .iter()

@@ -158,7 +158,7 @@ impl Scene {
             }
             Self::SilentStore => cluster.signal_every_store(Signal::SIGSTOP),
             Self::DeadReplica => cluster.crash_with_store(replica),
-            Self::Failsafe => cluster.blink_in_failsafe(primary, replica),
+            Self::Failsafe => cluster.partition_briefly_in_failsafe(primary, replica),
         }
     }
 

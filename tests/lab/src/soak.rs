@@ -50,7 +50,7 @@ const HANDOVER_LIMIT: Duration = Duration::from_secs(20);
 const DEATH_LIMIT: Duration = Duration::from_secs(45);
 
 /// How long to wait for a new leader before requesting the handover again.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The host whose daemon is stopped or killed between two samples.
 const RESTARTED_HOST: &str = "web3";
@@ -144,7 +144,7 @@ impl Soak {
         let asked = Instant::now();
         loop {
             cluster.switch_over("")?;
-            match cluster.wait_for_successor(asked, leader, PATIENCE) {
+            match cluster.wait_for_successor(asked, leader, TIMEOUT) {
                 Ok(answer) => {
                     self.elections += 1;
                     return Ok(answer.by.to_string());

@@ -8,7 +8,7 @@ mod states;
 mod tokens;
 mod trial;
 
-pub use judge::{Cost, Expected, promise};
+pub use judge::{Cost, Expected, predicted_time};
 pub use reading::{Reading, Reason, Verdict, daemon_status, parse, read, wait_for};
 pub use states::{STATES, State};
 pub use trial::Outcome;

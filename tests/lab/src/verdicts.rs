@@ -3,7 +3,7 @@
 //!
 //! `--rounds`, `--rest` and `--week` instead test clusters set up by `vip-elector init`.
 
-mod ask;
+mod query;
 mod defect;
 mod judge;
 mod plan;
@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use vip_lab::cluster::Store;
-use vip_lab::verdict::{Outcome, STATES, State, promise};
+use vip_lab::verdict::{Outcome, STATES, State, predicted_time};
 use vip_lab::{chain, sandbox};
 
 use crate::logs;
@@ -118,7 +118,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
             .nth(next.fetch_add(1, Ordering::Relaxed))
         {
             let row =
-                try_apart(*case, daemon).unwrap_or_else(|error| Row::failed(format!("{error:#}")));
+                run_in_subprocess(*case, daemon).unwrap_or_else(|error| Row::failed(format!("{error:#}")));
             failed.fetch_add(usize::from(!row.mistakes.is_empty()), Ordering::Relaxed);
             place.get_or_init(|| row.report(*case, screen));
         }
@@ -137,7 +137,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
         &format!("{} sites, {failed} failed", cases.len()),
     );
     let is_selection = !arguments.states.is_empty() || arguments.store.len() == 1;
-    Ok((is_selection || week::run_apart(daemon)?) && failed == 0)
+    Ok((is_selection || week::run_in_subprocess(daemon)?) && failed == 0)
 }
 
 impl Arguments {
@@ -159,12 +159,12 @@ impl Row {
     fn new(outcome: Outcome) -> Self {
         let loss = outcome.loss.as_ref();
         let cells = [
-            Some(outcome.said()),
+            Some(outcome.summary()),
             loss.map(|(machine, _)| machine.clone()),
             outcome
                 .noticed
                 .map(|time| format!("{:.1} s", time.as_secs_f64())),
-            promise(&outcome.readings).map(milliseconds),
+            predicted_time(&outcome.readings).map(milliseconds),
             loss.map(|(_, cost)| cost.to_string()),
         ];
         Self {
@@ -207,7 +207,7 @@ impl Row {
     }
 }
 
-fn try_apart((state, store): (State, Store), daemon: &Path) -> anyhow::Result<Row> {
+fn run_in_subprocess((state, store): (State, Store), daemon: &Path) -> anyhow::Result<Row> {
     // `/proc/self/exe` stays valid even if the lab's binary is rebuilt meanwhile.
     let output = Command::new("/proc/self/exe")
         .args([

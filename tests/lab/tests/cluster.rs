@@ -293,17 +293,17 @@ fn two_networks() -> Result<(), Box<dyn Error>> {
     assert!(!shown(&cluster)?.contains("inet "));
     cluster.restore_addresses("web1")?;
     give(&cluster)?;
-    assert_eq!(cluster.mend_addresses()?, Vec::<String>::new());
+    assert_eq!(cluster.repair_addresses()?, Vec::<String>::new());
     // Make the host's own address a secondary one, which the kernel would remove together with the
     // primary one.
     let web1 = cluster.host("web1")?.namespace().clone();
     cluster.flush_addresses("web1")?;
     web1.ip(&["address", "add", "10.77.0.200/24", "dev", "eth0"])?;
     cluster.restore_addresses("web1")?;
-    let damage = cluster.mend_addresses()?;
+    let damage = cluster.repair_addresses()?;
     assert_eq!(damage, ["web1's own address would go with another one"]);
     web1.ip(&["address", "flush", "dev", "eth0"])?;
-    assert_eq!(cluster.mend_addresses()?, ["web1's own address is gone"]);
+    assert_eq!(cluster.repair_addresses()?, ["web1's own address is gone"]);
     give(&cluster)?;
 
     let (old, new) = (cluster.host("web1")?.address(), [10, 77, 0, 31].into());

@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Proxy, Trouble};
+use vip_lab::cluster::{Proxy, ProxyFault};
 use vip_lab::netns::Namespace;
 use vip_lab::runner;
 use vip_lab::time::until;
@@ -65,11 +65,11 @@ fn main() -> ExitCode {
         ),
         (
             "stream_proxy_drops_request_then_resets_connection",
-            |stage| gap(stage, Trouble::LostRequests, 0),
+            |stage| gap(stage, ProxyFault::LostRequests, 0),
         ),
         (
             "stream_proxy_drops_response_then_resets_connection",
-            |stage| gap(stage, Trouble::LostAnswers, 1),
+            |stage| gap(stage, ProxyFault::LostAnswers, 1),
         ),
         ("stream_proxy_truncates_response_to_first_half", cut_answer),
         (
@@ -102,7 +102,7 @@ fn untroubled(stage: &Stage) -> Result<(), Box<dyn Error>> {
 }
 
 fn late_request(stage: &Stage) -> Result<(), Box<dyn Error>> {
-    stage.proxy.set(Trouble::LateRequests(LATE));
+    stage.proxy.set(ProxyFault::LateRequests(LATE));
     let mut client = stage.connect()?;
     client.write_all(REQUEST)?;
     drop(client);
@@ -113,7 +113,7 @@ fn late_request(stage: &Stage) -> Result<(), Box<dyn Error>> {
 }
 
 fn late_answer(stage: &Stage) -> Result<(), Box<dyn Error>> {
-    stage.proxy.set(Trouble::LateAnswers(LATE));
+    stage.proxy.set(ProxyFault::LateAnswers(LATE));
     let mut client = stage.connect()?;
     let sent = Instant::now();
     client.write_all(REQUEST)?;
@@ -124,7 +124,7 @@ fn late_answer(stage: &Stage) -> Result<(), Box<dyn Error>> {
 
 /// An answer in pieces is delayed once, not once for each piece.
 fn late_pieces(stage: &Stage) -> Result<(), Box<dyn Error>> {
-    stage.proxy.set(Trouble::LateAnswers(LATE));
+    stage.proxy.set(ProxyFault::LateAnswers(LATE));
     let mut client = stage.connect()?;
     let sent = Instant::now();
     client.write_all(PIECEMEAL)?;
@@ -141,7 +141,7 @@ fn late_pieces(stage: &Stage) -> Result<(), Box<dyn Error>> {
 }
 
 fn lost_request(stage: &Stage) -> Result<(), Box<dyn Error>> {
-    stage.proxy.set(Trouble::LostRequests);
+    stage.proxy.set(ProxyFault::LostRequests);
     let mut client = stage.connect()?;
     client.write_all(REQUEST)?;
     is_silent(&mut client)?;
@@ -150,7 +150,7 @@ fn lost_request(stage: &Stage) -> Result<(), Box<dyn Error>> {
 }
 
 fn lost_answer(stage: &Stage) -> Result<(), Box<dyn Error>> {
-    stage.proxy.set(Trouble::LostAnswers);
+    stage.proxy.set(ProxyFault::LostAnswers);
     let mut client = stage.connect()?;
     client.write_all(REQUEST)?;
     stage.until_arrived(1)?;
@@ -158,7 +158,7 @@ fn lost_answer(stage: &Stage) -> Result<(), Box<dyn Error>> {
 }
 
 fn cut_answer(stage: &Stage) -> Result<(), Box<dyn Error>> {
-    stage.proxy.set(Trouble::CutAnswers);
+    stage.proxy.set(ProxyFault::CutAnswers);
     let mut client = stage.connect()?;
     client.write_all(REQUEST)?;
     let mut heard = Vec::new();
@@ -168,12 +168,12 @@ fn cut_answer(stage: &Stage) -> Result<(), Box<dyn Error>> {
 }
 
 fn silence(stage: &Stage) -> Result<(), Box<dyn Error>> {
-    stage.proxy.set(Trouble::LateRequests(LATE));
+    stage.proxy.set(ProxyFault::LateRequests(LATE));
     let mut before = stage.connect()?;
     before.write_all(REQUEST)?;
     // Wait until the proxy has received the request, but not yet forwarded it.
     std::thread::sleep(LATE / 3);
-    stage.proxy.set(Trouble::Silence);
+    stage.proxy.set(ProxyFault::Silence);
     let mut during = stage.connect()?;
     during.write_all(REQUEST)?;
     stage.until_arrived(1)?;
@@ -184,7 +184,7 @@ fn silence(stage: &Stage) -> Result<(), Box<dyn Error>> {
 }
 
 fn reset(stage: &Stage) -> Result<(), Box<dyn Error>> {
-    stage.proxy.set(Trouble::Reset);
+    stage.proxy.set(ProxyFault::Reset);
     let mut client = stage.connect()?;
     client.write_all(REQUEST)?;
     let error = client.read(&mut [0; 1]).err().map(|error| error.kind());
@@ -195,12 +195,12 @@ fn reset(stage: &Stage) -> Result<(), Box<dyn Error>> {
 
 fn refused(stage: &Stage) -> Result<(), Box<dyn Error>> {
     let mut client = stage.connect()?;
-    stage.proxy.set(Trouble::Refused(429));
+    stage.proxy.set(ProxyFault::Refused(429));
     client.write_all(REQUEST)?;
     let heard = String::from_utf8(answer(&mut client)?)?;
     assert!(heard.starts_with("HTTP/1.1 429 "), "{heard}");
     assert_eq!(stage.arrived(), 0);
-    stage.proxy.set(Trouble::None);
+    stage.proxy.set(ProxyFault::None);
     client.write_all(REQUEST)?;
     assert_eq!(answer(&mut client)?, ANSWER);
     Ok(())
@@ -208,14 +208,14 @@ fn refused(stage: &Stage) -> Result<(), Box<dyn Error>> {
 
 /// Checks that a stream that has dropped bytes forwards nothing while the fault lasts, and is reset
 /// afterwards.
-fn gap(stage: &Stage, trouble: Trouble, arriving: u32) -> Result<(), Box<dyn Error>> {
+fn gap(stage: &Stage, trouble: ProxyFault, arriving: u32) -> Result<(), Box<dyn Error>> {
     stage.proxy.set(trouble);
     let mut client = stage.connect()?;
     client.write_all(REQUEST)?;
     stage.until_arrived(arriving)?;
     is_silent(&mut client)?;
     assert_eq!(stage.arrived(), arriving);
-    stage.proxy.set(Trouble::None);
+    stage.proxy.set(ProxyFault::None);
     client.set_read_timeout(Some(LIMIT))?;
     let error = client.read(&mut [0; 1]).err().map(|error| error.kind());
     assert_eq!(error, Some(io::ErrorKind::ConnectionReset));

@@ -13,9 +13,9 @@ use std::time::Duration;
 use vip_core::election::call::{Call, Change, VotersChange};
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::Action;
-use vip_core::election::note::SessionRecord;
+use vip_core::election::session_record::SessionRecord;
 use vip_core::election::peer::Message;
-use vip_core::election::target::{VipOrder, VipTarget};
+use vip_core::election::target::{DesiredVipState, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::{self, heartbeat::Claim};
 
@@ -37,7 +37,7 @@ impl Digest {
         now: Duration,
         seat: Seat,
         actions: &[Action],
-        order: Option<VipOrder>,
+        order: Option<DesiredVipState>,
         deadline: Option<Timestamp>,
     ) {
         self.put((now, seat.host, seat.group, deadline, actions.len()));
@@ -51,7 +51,7 @@ impl Digest {
         now: Duration,
         host: usize,
         actions: &[follow::Action],
-        order: VipOrder,
+        order: DesiredVipState,
         deadline: Option<Timestamp>,
     ) {
         self.put((now, host, deadline, actions.len()));
@@ -65,13 +65,13 @@ impl Digest {
         value.hash(self);
     }
 
-    fn order(&mut self, order: VipOrder) {
+    fn order(&mut self, order: DesiredVipState) {
         self.put(order.version);
         match order.target {
             VipTarget::Absent => self.put(1),
             VipTarget::Kept => self.put(2),
             VipTarget::HeldUntil(lease) => {
-                let terms = lease.terms();
+                let terms = lease.params();
                 self.put((3, lease.confirmed_at(), lease.end()));
                 self.put((terms.lock_delay(), terms.is_fenced()));
             }
@@ -84,7 +84,7 @@ impl Digest {
                 self.put((1, op.0, timeout));
                 self.call(call);
             }
-            Action::Remember { op, note } => {
+            Action::Remember { op, record: note } => {
                 self.put((2, op.0));
                 match note {
                     SessionRecord::Creating { name } => self.put((1, name)),
@@ -97,19 +97,19 @@ impl Digest {
                 self.put((3, contact.address, contact.secret.0));
                 self.put((&datagram.from, &datagram.leader, datagram.sequence));
                 match datagram.message {
-                    Message::Heartbeat { patience, question } => self.put((1, patience, question)),
-                    Message::Question => self.put(2),
-                    Message::Heard { question, ago } => self.put((3, question, ago)),
-                    Message::Given { group } => self.put((4, group.0)),
-                    Message::GivingWay { group } => self.put((5, group.0)),
-                    Message::Asked { group, silence } => self.put((6, group.0, silence)),
+                    Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question } => self.put((1, patience, question)),
+                    Message::LeaderQuery => self.put(2),
+                    Message::LeaderHeard { vouch_request: question, ago } => self.put((3, question, ago)),
+                    Message::HandedOver { group } => self.put((4, group.0)),
+                    Message::SteppingDown { group } => self.put((5, group.0)),
+                    Message::ProbeReport { group, silence } => self.put((6, group.0, silence)),
                 }
             }
-            Action::Vouch { to, question } => self.put((4, to, question)),
-            Action::AskNeighbours { leader, within } => self.put((5, leader, within)),
+            Action::Vouch { to, vouch_request: question } => self.put((4, to, question)),
+            Action::ProbeNeighbours { leader, within } => self.put((5, leader, within)),
             Action::Probe { is_urgent } => self.put((6, is_urgent)),
-            Action::AskForHolder { hosts, last } => self.put((7, hosts, last.is_some())),
-            Action::LookForAddress => self.put(8),
+            Action::ProbeForHolder { hosts, last } => self.put((7, hosts, last.is_some())),
+            Action::CheckAddress => self.put(8),
             Action::ProbeNewAddresses {
                 addresses,
                 is_urgent,
@@ -226,9 +226,9 @@ impl Digest {
         use follow::Action;
         match action {
             Action::Read => self.put(1),
-            Action::AskPatroni => self.put(2),
-            Action::AskMember(peer) => self.put((3, peer.0)),
-            Action::AskNetwork { members_only } => self.put((4, members_only)),
+            Action::QueryPatroni => self.put(2),
+            Action::QueryMember(peer) => self.put((3, peer.0)),
+            Action::PingVip { members_only } => self.put((4, members_only)),
             Action::Send(peer, beat) => {
                 self.put((5, peer.0, beat.stamp, beat.echo, beat.is_reply, beat.leads));
                 self.put((beat.promise, beat.short_for));
@@ -238,8 +238,8 @@ impl Digest {
                     Claim::Lease => self.put(3),
                 }
             }
-            Action::Ask(request) => self.put((6, request)),
-            Action::Give(asker) => self.put((7, asker.address, asker.question)),
+            Action::RequestHandover(request) => self.put((6, request)),
+            Action::Give(asker) => self.put((7, asker.address, asker.request_id)),
             Action::Notify => self.put(8),
         }
     }

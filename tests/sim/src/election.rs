@@ -14,12 +14,12 @@ use vip_core::election::machine::{Event as Input, Machine};
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::session::SessionId;
 use vip_core::election::status::Occupant;
-use vip_core::election::target::{VipOrder, VipReport};
+use vip_core::election::target::{DesiredVipState, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::election::voters::VoterKind;
 use vip_core::sharing::{LocalGroupId, Ticket};
 use vip_core::vip::leader_watch::LeaderWatch;
-use vip_core::vip::others::OtherMachines;
+use vip_core::vip::other_machines::OtherMachines;
 use vip_core::vip::reconcile::{Observed, Reconciler, Step};
 use vip_core::vip::watchdog::Watchdog;
 use vip_store::Outcome;
@@ -206,7 +206,7 @@ pub struct Task {
     /// Decides what the task does next.
     pub reconciler: Reconciler,
     /// The newest desired VIP state from the state machine.
-    pub order: VipOrder,
+    pub order: DesiredVipState,
     /// Whether the task has not yet read the newest desired VIP state.
     pub news: bool,
     /// Whether the kernel has reported a change that the task has not handled yet.
@@ -214,7 +214,7 @@ pub struct Task {
     /// Reports a failure on the task's behalf if the VIP is not added in time.
     pub watchdog: Watchdog,
     /// The desired VIP state for which the task planned its last kernel read or change.
-    pub using: VipOrder,
+    pub using: DesiredVipState,
     /// What the task waits for.
     pub stage: Stage,
     /// The number of kernel reads and changes in the current reconciliation pass.
@@ -273,7 +273,7 @@ impl Election {
         now: Duration,
         machine: Machine,
         reconciler: Reconciler,
-        first: VipOrder,
+        first: DesiredVipState,
         addresses: &[IpAddr],
         plan: &HostPlan,
     ) -> Self {
@@ -413,7 +413,7 @@ impl Election {
             Stop::Asked => now + notice.unwrap_or_default(),
             Stop::Withdrawn(until) => until,
         };
-        if now >= until || !self.machine.backs_quick_leader() {
+        if now >= until || !self.machine.vouches_for_short_lease() {
             self.stop = Stop::Told;
             return Some(Input::Stop);
         }

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use vip_core::election::lease::{KernelLifetime, muted_lifetime};
-use vip_core::election::target::{VipOrder, VipTarget};
+use vip_core::election::target::{DesiredVipState, VipTarget};
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, Step, VipState};
 use vip_core::vip::watchdog::mute_at;
 
@@ -131,7 +131,7 @@ impl Request {
         match self.step {
             Step::Add { .. } => "adds that waited for rtnl",
             Step::Remove { .. } => "removals that waited for rtnl",
-            Step::Refresh { .. } | Step::Announce | Step::Ask => "refreshes that waited for rtnl",
+            Step::Refresh { .. } | Step::Announce | Step::Probe => "refreshes that waited for rtnl",
         }
     }
 }
@@ -188,7 +188,7 @@ impl Kernel {
     }
 
     /// Updates the fence's deadline from a new desired VIP state.
-    pub fn follow(&mut self, now: Duration, order: &VipOrder, clock: &Clock) {
+    pub fn follow(&mut self, now: Duration, order: &DesiredVipState, clock: &Clock) {
         let Some(end) = mute_at(order) else { return };
         self.ordered_until = clock.when(end).max(self.ordered_until.min(now));
         if self.keeps(KernelRule::FenceFollowsOrders) {
@@ -238,7 +238,7 @@ impl Kernel {
         &mut self,
         now: Duration,
         step: Step,
-        order: &VipOrder,
+        order: &DesiredVipState,
         clock: &Clock,
     ) -> Option<Request> {
         let mut request = Request {
@@ -251,7 +251,7 @@ impl Kernel {
         let lifetime = match step {
             Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. } => lifetime,
             Step::Remove { .. } => return Some(request),
-            Step::Announce | Step::Ask => return None,
+            Step::Announce | Step::Probe => return None,
         };
         self.fence.is_known = true;
         self.fence.entry = match (self.fences(lifetime), self.fence.is_missing) {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_core::election::check::CheckJudge;
+use vip_core::election::check::CheckTracker;
 use vip_core::election::health::Health;
-use vip_core::election::note::{PreviousSession, SessionRecord};
+use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_core::sharing::{LocalGroupId, Sharing};
 use vip_store::Outcome;
 
@@ -43,7 +43,7 @@ pub struct Process {
     /// request.
     pub inbox: VecDeque<(Rc<Request>, Vec<Outcome>)>,
     /// Evaluates the Consul check of `--check-id`; `None` until the agent is first queried.
-    pub judge: Option<CheckJudge>,
+    pub judge: Option<CheckTracker>,
     /// The host's health according to the check of `--check-id`.
     pub checked: Health,
     /// Whether the agent last reported the check of `--check-id` in the warning state.

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use vip_core::election::lease::{
-    DIRECT_LOCK_DELAY, KERNEL_LATENESS, LEAST_BEATS, LONGEST_DIRECT_LOCK_DELAY, LeaseTerms,
+    DIRECT_LOCK_DELAY, KERNEL_LATENESS, LEAST_BEATS, LONGEST_DIRECT_LOCK_DELAY, LeaseParams,
     MISSED_HEARTBEATS,
 };
 use vip_core::election::status::Feature;
@@ -485,8 +485,8 @@ impl HostPlan {
     }
 
     /// Returns the host's lease parameters.
-    pub fn terms(&self) -> LeaseTerms {
-        let mut terms = LeaseTerms::managed(self.lock_delay, TTL);
+    pub fn terms(&self) -> LeaseParams {
+        let mut terms = LeaseParams::managed(self.lock_delay, TTL);
         if !self.kernel_lease {
             terms = terms.without_kernel_lease();
         }

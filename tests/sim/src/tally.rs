@@ -46,20 +46,20 @@ impl Given {
             Event::Completed { .. } => Self::Completed,
             Event::Vip(_) => Self::Vip,
             Event::Remembered { .. } => Self::Remembered,
-            Event::Heard { .. } => Self::Heard,
+            Event::Received { .. } => Self::Heard,
             Event::Vouched(_) => Self::Vouched,
             Event::Neighbours(_) => Self::Neighbours,
             Event::Probed(_) => Self::Probed,
             Event::NewAddressesProbed(_) => Self::NewAddressesProbed,
             Event::HolderAnswer { .. } => Self::HolderAnswer,
-            Event::Looked { .. } => Self::Looked,
+            Event::AddressChecked { .. } => Self::Looked,
             Event::Reachability { .. } => Self::Reachability,
             Event::Moved(Some(_)) => Self::Moved,
             Event::Moved(None) => Self::AddressLost,
             Event::Health(_) => Self::Health,
             Event::Withdraw => Self::Withdraw,
             Event::Stop => Self::Stop,
-            Event::Turn => Self::Turn,
+            Event::Permit => Self::Turn,
         }
     }
 }

@@ -41,7 +41,7 @@ pub(super) async fn session_id_fits_into_heartbeat(server: impl Server) {
         from: id.clone(),
         leader: id.clone(),
         sequence: 1,
-        message: Message::Question,
+        message: Message::LeaderQuery,
     };
     assert!(Key::new(&Secret([0; 32])).sign(&datagram).is_some(), "{id}");
 }
@@ -232,7 +232,7 @@ pub(super) async fn takeover_fails_if_holder_has_written_since_read(server: impl
 pub(super) async fn pending_switchover_request_is_not_overwritten(server: impl Server) {
     let host = Host::new(&server, "host1");
     let admin = server.admin();
-    let request = |to| admin.ask_for_switchover(KEY, Some(to), "ada@host1", LIMIT);
+    let request = |to| admin.request_switchover(KEY, Some(to), "ada@host1", LIMIT);
     request("host2").await.unwrap();
     assert_eq!(
         request("host3").await.unwrap_err().kind,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use vip_core::election::call::{Call, FailureKind};
 use vip_core::election::lock::{FORCED, LockState};
 use vip_core::election::voters::MachineId;
-use vip_store::admin::{Admin, Note};
+use vip_store::admin::{Admin, Attribution};
 use vip_store::connection::{BindingSettings, Connection};
 
 use super::calls::{LIMIT, ask, candidates, lead, lock, session};
@@ -32,7 +32,7 @@ pub(super) async fn read_groups_returns_leader_and_candidates(server: impl Serve
 }
 
 pub(super) async fn drain_fails_if_replacement_host_is_drained(server: impl Server) {
-    let (admin, note) = (server.admin(), Note::default());
+    let (admin, note) = (server.admin(), Attribution::default());
     let host = Host::new(&server, "host1");
     let group = host.group(KEY);
     admin

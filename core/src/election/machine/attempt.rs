@@ -54,7 +54,7 @@ impl Attempt {
 }
 
 /// The maximum number of requests that a [`Series`] has in flight if the store responds to none.
-const UNDER_WAY: u32 = 8;
+const MAX_IN_FLIGHT: u32 = 8;
 
 /// A repeated request like [`Attempt`], but the next request is sent without waiting for the
 /// response to the previous one.
@@ -66,20 +66,20 @@ const UNDER_WAY: u32 = 8;
 pub(crate) struct Series {
     due: Timestamp,
     /// The requests in flight, oldest first.
-    under_way: Vec<Pending>,
+    in_flight: Vec<Pending>,
 }
 
 impl Series {
     pub(super) fn due(at: Timestamp) -> Self {
         Self {
             due: at,
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
         }
     }
 
     /// Returns whether any request is in flight.
-    pub(super) fn is_under_way(&self) -> bool {
-        !self.under_way.is_empty()
+    pub(super) fn is_in_flight(&self) -> bool {
+        !self.in_flight.is_empty()
     }
 
     /// Makes the next request due at `at`, unless it is already due earlier.
@@ -90,14 +90,14 @@ impl Series {
     /// Removes and returns the request in flight whose ID is `op`. The caller must then call
     /// [`Self::schedule_next`].
     pub(super) fn answered_by(&mut self, op: OpId) -> Option<Pending> {
-        let at = self.under_way.iter().rposition(|sent| sent.op == op)?;
-        Some(self.under_way.remove(at))
+        let at = self.in_flight.iter().rposition(|sent| sent.op == op)?;
+        Some(self.in_flight.remove(at))
     }
 
     /// Makes the next request due at `at`. Does nothing if a request newer than `answered` is in
     /// flight, because sending that request has already scheduled the next one.
     pub(super) fn schedule_next(&mut self, answered: Pending, at: Timestamp) {
-        let last = self.under_way.last();
+        let last = self.in_flight.last();
         if last.is_none_or(|last| last.issued_at < answered.issued_at) {
             self.due = at;
         }
@@ -119,9 +119,9 @@ impl Series {
         if now < self.due {
             return false;
         }
-        let overdue = self.is_under_way();
-        let timeout = counts.min(pace * UNDER_WAY).max(pace);
-        self.under_way.push(outbox.call(now, timeout, call()));
+        let overdue = self.is_in_flight();
+        let timeout = counts.min(pace * MAX_IN_FLIGHT).max(pace);
+        self.in_flight.push(outbox.call(now, timeout, call()));
         self.due = now + pace;
         overdue
     }

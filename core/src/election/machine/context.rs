@@ -18,7 +18,7 @@ mod voters;
 
 use core::time::Duration;
 
-use self::voters::Carried;
+use self::voters::SessionlessLeader;
 use super::Params;
 use super::heartbeats::connectivity::Connectivity;
 use super::heartbeats::listener::LeaderListener;
@@ -44,7 +44,7 @@ use super::times::WATCH_TIMEOUT;
 use super::voters::support::VoterSupport;
 
 use super::voters::vouching::Vouching;
-use crate::election::lock::LockProof;
+use crate::election::lock::ConfirmedLock;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
@@ -72,11 +72,11 @@ pub(crate) struct MachineContext {
     pub(super) problems: StoreProblems,
 
     // The voters
-    pub(super) backing: VoterSupport,
+    pub(super) voter_support: VoterSupport,
     pub(super) vouching: Vouching,
     /// The tenure of a sessionless leader: `Some` while this host keeps leading although its
     /// session has ended.
-    pub(super) carried: Option<Carried>,
+    pub(super) sessionless: Option<SessionlessLeader>,
 
     // The heartbeats
     pub(super) heartbeats: HeartbeatSender,
@@ -93,25 +93,25 @@ pub(crate) struct MachineContext {
 impl MachineContext {
     /// Returns the state before any event.
     pub(super) fn new(params: Params, now: Timestamp, seed: u64) -> Self {
-        let proven = params.proven.clone();
+        let proven = params.confirmed_lock.clone();
         let mut core = Self {
             rng: fastrand::Rng::with_seed(seed),
-            outbox: Outbox::new(&params.terms),
+            outbox: Outbox::new(&params.lease_params),
             notes: StatusNotes::default(),
             identity: Identity::new(params.options.first_contact),
             health: HostHealth::new(params.options.health.clone()),
             departure: Departure::default(),
             flaps: FlapDamping::new(now),
-            vip: Vip::new(params.terms.is_managed().then(|| params.first_order())),
+            vip: Vip::new(params.lease_params.is_managed().then(|| params.first_desired_state())),
             group: Group::default(),
             history: History::default(),
             lock_delays: LockDelays::default(),
             sessions: OwnSessions::after(&params.previous_session),
             liveness: Liveness::default(),
             problems: StoreProblems::default(),
-            backing: VoterSupport::default(),
+            voter_support: VoterSupport::default(),
             vouching: Vouching::default(),
-            carried: None,
+            sessionless: None,
             heartbeats: HeartbeatSender::new(now),
             listener: LeaderListener::default(),
             connectivity: Connectivity::new(now),
@@ -121,7 +121,7 @@ impl MachineContext {
             reachability: AddressReachability::after(&params.previous_session),
             params,
         };
-        if let Some(LockProof { read, answered }) = proven {
+        if let Some(ConfirmedLock { read, answered }) = proven {
             core.record_lock_state(answered, &read);
         }
         core
@@ -134,7 +134,7 @@ impl MachineContext {
     /// that is already slow.
     pub(super) fn queued_timeout(&self, usual: Duration) -> Duration {
         match self.params.pacing.longest_queue {
-            Some(longest) => usual.max(self.params.terms.lock_delay() / 2).min(longest),
+            Some(longest) => usual.max(self.params.lease_params.lock_delay() / 2).min(longest),
             None => usual,
         }
     }
@@ -150,17 +150,17 @@ impl MachineContext {
     }
 
     pub(super) fn keeps(&self, rule: Rule) -> bool {
-        self.params.terms.keeps(rule)
+        self.params.lease_params.keeps(rule)
     }
 
     /// Returns how long a watch may stay open.
     pub(super) fn watch_timeout(&self) -> Duration {
-        WATCH_TIMEOUT.max(self.params.terms.lock_delay() * self.params.pacing.watch_lock_delays)
+        WATCH_TIMEOUT.max(self.params.lease_params.lock_delay() * self.params.pacing.watch_lock_delays)
     }
 
     /// Returns how long the last leader's lease may still last after a consistent read has shown
     /// the lock as free: the longest known lock-delay, plus a margin.
     pub(super) fn longest_wait(&self) -> Duration {
-        self.lock_delays.longest_wait(&self.params.terms)
+        self.lock_delays.longest_wait(&self.params.lease_params)
     }
 }

@@ -8,7 +8,7 @@ use super::probes::new_addresses::ProbeReply;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::candidate::Contact;
 use crate::election::health::Health;
-use crate::election::note::SessionRecord;
+use crate::election::session_record::SessionRecord;
 use crate::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use crate::election::session::SessionId;
 use crate::election::status::Occupant;
@@ -42,7 +42,7 @@ pub enum Event {
         kept: bool,
     },
     /// A datagram with a valid signature has arrived from another host.
-    Heard {
+    Received {
         /// When the datagram arrived. This may be later than the `now` that the caller passes for
         /// this step.
         at: Timestamp,
@@ -50,28 +50,28 @@ pub enum Event {
         /// published in the store.
         from: SocketAddr,
         /// The datagram.
-        said: Datagram,
+        received: Datagram,
     },
     /// Voters have replied to this leader's heartbeats, promising not to take the lock. All queued
     /// replies form one event, because each step iterates over all voters.
     Vouched(Vec<VoterAnswer>),
-    /// The result of [`Action::AskNeighbours`].
+    /// The result of [`Action::ProbeNeighbours`].
     Neighbours(Neighbours),
     /// The result of [`Action::Probe`]: the machine that has the VIP, if any. Also reports a
     /// machine that claims the VIP while this host leads as the key's first leader.
     Probed(Option<Occupant>),
     /// The replies to [`Action::ProbeNewAddresses`].
     NewAddressesProbed(Vec<ProbeReply>),
-    /// The result of [`Action::AskForHolder`].
+    /// The result of [`Action::ProbeForHolder`].
     HolderAnswer {
         /// When the probe was sent.
-        asked_at: Timestamp,
+        requested_at: Timestamp,
         /// The machine that has one of the VIPs. `None` if no machine replied, or if the probe
         /// could not be sent.
         found: Option<Occupant>,
     },
-    /// The result of [`Action::LookForAddress`].
-    Looked {
+    /// The result of [`Action::CheckAddress`].
+    AddressChecked {
         /// How long vip-manager may need to remove the VIP. `None` if the VIP is not on this host.
         stays_for: Option<Duration>,
         /// Whether the VIP was seen on this host, where it would conflict with the next leader's.
@@ -105,7 +105,7 @@ pub enum Event {
     Stop,
     /// A permit to give up the lock, if the machine still wants to. Permits limit how many groups
     /// of one process hand over at a time.
-    Turn,
+    Permit,
 }
 
 /// A fact that the driver reports with [`Machine::observe`](super::Machine::observe) before a step.
@@ -140,7 +140,7 @@ pub enum Action {
         /// The id to report the result with.
         op: OpId,
         /// The session record, which replaces the previous one.
-        note: SessionRecord,
+        record: SessionRecord,
     },
     /// Send this datagram to another host, at once and without waiting for anything.
     Send {
@@ -155,11 +155,11 @@ pub enum Action {
         /// Where the leader's heartbeat came from.
         to: SocketAddr,
         /// The ID of the vouch request in that heartbeat.
-        question: u64,
+        vouch_request: u64,
     },
     /// Probe the neighbours on the VIP's network, to find out whether this host is cut off. If
     /// there is any machine to probe, report the result with [`Event::Neighbours`].
-    AskNeighbours {
+    ProbeNeighbours {
         /// The IP address of the leader's host, if known. If this host is the leader, the address
         /// of a standby.
         leader: Option<IpAddr>,
@@ -184,7 +184,7 @@ pub enum Action {
     },
     /// Probe whether another host's kernel still answers for one of the VIPs, and report the result
     /// with [`Event::HolderAnswer`]. Replaces an earlier probe of this kind.
-    AskForHolder {
+    ProbeForHolder {
         /// The IP addresses of the group's hosts. Only a reply from a machine that also has one of
         /// them is reported. With `None`, a reply from any machine is.
         hosts: Option<Vec<IpAddr>>,
@@ -192,8 +192,8 @@ pub enum Action {
         last: Option<Occupant>,
     },
     /// Check whether vip-manager still has the VIP on this host, and report the result with
-    /// [`Event::Looked`].
-    LookForAddress,
+    /// [`Event::AddressChecked`].
+    CheckAddress,
 }
 
 /// Why [`Machine::step`](super::Machine::step) must be called at a deadline. In a trace, this shows

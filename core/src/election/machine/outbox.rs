@@ -10,8 +10,8 @@ use core::time::Duration;
 use super::Action;
 use crate::election::call::{Call, OpId, Pending};
 use crate::election::candidate::Contact;
-use crate::election::lease::LeaseTerms;
-use crate::election::note::SessionRecord;
+use crate::election::lease::LeaseParams;
+use crate::election::session_record::SessionRecord;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
@@ -26,7 +26,7 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    pub(crate) fn new(terms: &LeaseTerms) -> Self {
+    pub(crate) fn new(terms: &LeaseParams) -> Self {
         Self {
             last_op: 0,
             ids_by_kind: (!terms.keeps(Rule::StaleAnswersDropped)).then(BTreeMap::new),
@@ -51,7 +51,7 @@ impl Outbox {
     /// Queues a session record for the driver to write to disk, for the next process.
     pub(super) fn remember(&mut self, note: SessionRecord) -> OpId {
         let op = self.next_op();
-        self.actions.push(Action::Remember { op, note });
+        self.actions.push(Action::Remember { op, record: note });
         op
     }
 

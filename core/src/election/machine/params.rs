@@ -9,20 +9,20 @@ use super::probes::new_addresses::NewAddressCheck;
 use super::times::MISSED_BEATS;
 use crate::election::candidate::{AddressesId, Candidate, Contact};
 use crate::election::health::Health;
-use crate::election::lease::LeaseTerms;
-use crate::election::lock::LockProof;
-use crate::election::note::PreviousSession;
+use crate::election::lease::LeaseParams;
+use crate::election::lock::ConfirmedLock;
+use crate::election::session_record::PreviousSession;
 use crate::election::pacing::Pacing;
 use crate::election::peer::GroupId;
-use crate::election::target::{VipOrder, VipTarget};
+use crate::election::target::{DesiredVipState, VipTarget};
 use crate::election::voters::MachineId;
-use crate::election::words::StoreWords;
+use crate::election::store_nouns::StoreNouns;
 
 /// The parameters of one group's machine.
 #[derive(Clone, Debug)]
 pub struct Params {
     /// The session's TTL, the lock-delay, and whether this daemon manages the VIP.
-    pub terms: LeaseTerms,
+    pub lease_params: LeaseParams,
     /// The id of the group in datagrams between hosts.
     pub group: GroupId,
     /// The trigger value of this host.
@@ -33,13 +33,13 @@ pub struct Params {
     pub previous_session: PreviousSession,
     /// A consistent read that has shown the lock as abandoned, if the process made one before this
     /// machine started. The wait for the lock-delay then starts from that read.
-    pub proven: Option<LockProof>,
+    pub confirmed_lock: Option<ConfirmedLock>,
     /// The features that make a takeover faster.
     pub options: Options,
     /// The intervals and limits that depend on how many groups the process has.
     pub pacing: Arc<Pacing>,
     /// The store-specific nouns (for Consul or etcd) that messages use.
-    pub words: &'static StoreWords,
+    pub nouns: &'static StoreNouns,
 }
 
 /// The features that make a takeover faster. Safety does not depend on any of them.
@@ -69,11 +69,11 @@ pub struct Options {
     pub vips: Arc<[IpAddr]>,
     /// Whether the driver can find out which machine has the VIPs: see
     /// [`Action::Probe`](super::Action::Probe) and
-    /// [`Action::LookForAddress`](super::Action::LookForAddress).
+    /// [`Action::CheckAddress`](super::Action::CheckAddress).
     pub probes: bool,
     /// Whether this host probes for an old holder of the VIP before it leads: see
-    /// [`Action::AskForHolder`](super::Action::AskForHolder).
-    pub asks_before_adding: bool,
+    /// [`Action::ProbeForHolder`](super::Action::ProbeForHolder).
+    pub probes_before_adding: bool,
     /// The check that must pass before this host adds a VIP that is new to the group. With `None`,
     /// no VIP is treated as new.
     pub new_address_check: Option<NewAddressCheck>,
@@ -84,7 +84,7 @@ pub struct Options {
     /// the kernel drops replies to a ping for an address that it has itself.
     pub has_long_lifetime: bool,
     /// Whether a leader hands over if no standby can reach its VIP.
-    pub gives_up_unanswered: bool,
+    pub hands_over_if_unreachable: bool,
     /// The health of this host, until an event changes it.
     pub health: Health,
 }
@@ -104,10 +104,10 @@ impl Default for Options {
             addresses: None,
             vips: Arc::default(),
             probes: false,
-            asks_before_adding: false,
+            probes_before_adding: false,
             new_address_check: None,
             has_long_lifetime: false,
-            gives_up_unanswered: false,
+            hands_over_if_unreachable: false,
             health: Health::Good,
         }
     }
@@ -117,11 +117,11 @@ impl Params {
     /// Returns the initial desired state of the VIP. The previous process's VIP is kept only if its
     /// session can be adopted, the kernel ends the VIP in time by itself, and `address-lifetime` is
     /// not set.
-    pub fn first_order(&self) -> VipOrder {
+    pub fn first_desired_state(&self) -> DesiredVipState {
         let kept = matches!(self.previous_session, PreviousSession::Adoptable { .. })
-            && self.terms.kernel_suffices()
+            && self.lease_params.kernel_suffices()
             && !self.options.has_long_lifetime;
-        VipOrder::first(if kept {
+        DesiredVipState::first(if kept {
             VipTarget::Kept
         } else {
             VipTarget::Absent
@@ -148,9 +148,9 @@ impl Params {
     /// left for writing a new voter list.
     pub(crate) fn voter_timeout(&self) -> Duration {
         let interval = self.options.peer_interval.unwrap_or_default();
-        let terms = &self.terms;
-        match terms.may_be_direct() {
-            true => (interval * MISSED_BEATS).min(terms.direct().span() / 2),
+        let lease_params = &self.lease_params;
+        match lease_params.may_be_direct() {
+            true => (interval * MISSED_BEATS).min(lease_params.direct().span() / 2),
             false => interval * MISSED_BEATS,
         }
     }

@@ -7,7 +7,7 @@ use core::net::IpAddr;
 use super::probes::new_addresses::NewAddresses;
 
 use super::roles::standby::Standby;
-use super::voters::support::SILENT_FOR;
+use super::voters::support::VOTER_TIMEOUT;
 use super::{Machine, State};
 use crate::election::status::{Holder, Phase, Status, VoterSupport};
 
@@ -42,22 +42,22 @@ impl Machine {
                 .filter(|_| core.would_lead_first()),
             old_holder: core
                 .old_holder
-                .holder_in_the_way(self.now, core.longest_wait())
+                .blocking_holder(self.now, core.longest_wait())
                 .filter(|_| core.may_lead()),
             mismatch: core.group.mismatch(&core.params),
             holder,
             vouches_for: vouches_for.clone(),
-            ending: core.departure.reason().cloned(),
+            step_down_reason: core.departure.reason().cloned(),
             blocker: core.blocker().or(setback).cloned(),
             was_blocked: core.blocker().is_none() && setback.is_some(),
             is_prepared: standby.is_some_and(|standby| standby.is_prepared(core, self.now)),
             lock_delay: standby
                 .and_then(|standby| standby.lock_delay(core, self.now))
                 .filter(|_| vouches_for.is_none() && !leads),
-            trouble: core.problems.worst().cloned(),
+            problem: core.problems.worst().cloned(),
             not_a_lock: standby
                 .and_then(Standby::not_a_lock)
-                .filter(|_| !core.history.was_lock(&core.params.terms))
+                .filter(|_| !core.history.was_lock(&core.params.lease_params))
                 .cloned(),
             overwritten: notes.overwritten,
             health: core.fitness(),
@@ -73,16 +73,16 @@ impl Machine {
             refused_move: notes.refused_move.clone(),
             deposed: notes.deposed.clone(),
             cut_off: core.connectivity.is_cut_off(),
-            backing: self.voter_support(),
-            silent_hosts: self.silent_hosts(),
-            caution: core.backing.long_lease_reason().filter(|_| leads),
+            voter_support: self.voter_support(),
+            unreachable_hosts: self.unreachable_hosts(),
+            long_lease_reason: core.voter_support.long_lease_reason().filter(|_| leads),
         }
     }
 
     /// Returns which voters extend this host's lease, if it leads and manages the VIP.
     fn voter_support(&self) -> Option<VoterSupport> {
         let core = &self.core;
-        let (own, needed) = match (&core.carried, self.state.live_session()) {
+        let (own, needed) = match (&core.sessionless, self.state.live_session()) {
             (Some(carried), _) => (&carried.session, true),
             (None, session) => (
                 &session?.id,
@@ -90,21 +90,21 @@ impl Machine {
             ),
         };
         let shown = || {
-            core.backing
+            core.voter_support
                 .shown(self.now, &core.params, &core.list_basis(own), needed)
         };
-        core.params.terms.is_managed().then(shown)
+        core.params.lease_params.is_managed().then(shown)
     }
 
     /// Returns the hosts that reach the store, but have not been heard by UDP for a long time. For
     /// a leader, these are the hosts that do not reply to its heartbeats. For a standby, it is the
     /// leader.
-    fn silent_hosts(&self) -> Vec<String> {
+    fn unreachable_hosts(&self) -> Vec<String> {
         let (core, now) = (&self.core, self.now);
         let asks = core.params.options.machine.is_some() && core.identity.contact().is_some();
-        let silent_for = SILENT_FOR * core.params.pacing.voter_time_factor;
+        let silent_for = VOTER_TIMEOUT * core.params.pacing.voter_time_factor;
         match self.member.leading().map(|leading| leading.tenure.since()) {
-            Some(since) if asks => core.backing.silent_hosts(now, since, &core.params),
+            Some(since) if asks => core.voter_support.unreachable_hosts(now, since, &core.params),
             // The leader sends no heartbeats to a host that has published no address for them.
             None if core.identity.contact().is_some() => {
                 Vec::from_iter(core.listener.unheard_leader(now, silent_for, &core.group))
@@ -113,14 +113,14 @@ impl Machine {
         }
     }
 
-    /// Returns the known hosts of the group, if [`AskForHolder`](super::Action::AskForHolder)
+    /// Returns the known hosts of the group, if [`ProbeForHolder`](super::Action::ProbeForHolder)
     /// should ignore an unknown machine that has only some of the VIPs. The caller must then keep
     /// those VIPs off this host.
     ///
     /// Returns `None` while the program that managed the VIPs before this group may still be
     /// running.
-    pub fn hosts_beside_duplicates(&self) -> Option<Vec<IpAddr>> {
-        (!self.core.fears_rival()).then(|| self.core.old_holder.hosts())
+    pub fn hosts_if_duplicates(&self) -> Option<Vec<IpAddr>> {
+        (!self.core.may_have_conflicting_host()).then(|| self.core.old_holder.hosts())
     }
 
     /// Returns how many standbys probe the leader's VIP before this host does, and how many

@@ -4,7 +4,7 @@
 use alloc::string::String;
 use core::time::Duration;
 
-use crate::election::status::{Ending, Holder};
+use crate::election::status::{StepDownReason, Holder};
 
 /// Each field becomes the field of `Status` with the same name.
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub(crate) struct StatusNotes {
     // begins.
     pub(crate) handed_to: Option<String>,
     pub(crate) refused_request: Option<String>,
-    pub(crate) refused_move: Option<Ending>,
+    pub(crate) refused_move: Option<StepDownReason>,
     pub(crate) deposed: Option<(Holder, Duration)>,
 }
 

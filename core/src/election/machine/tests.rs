@@ -48,30 +48,30 @@ use super::*;
 use crate::election::call::{Call, Change, FailureKind};
 use crate::election::candidate::Contact;
 use crate::election::health::Health;
-use crate::election::lease::{Lease, LeaseTerms};
+use crate::election::lease::{Lease, LeaseParams};
 use crate::election::lock::{LockRead, LockState};
-use crate::election::note::SessionRecord;
+use crate::election::session_record::SessionRecord;
 use crate::election::pacing::Pacing;
 use crate::election::peer::{Datagram, GroupId};
 use crate::election::session::SessionId;
-use crate::election::status::{Ending, Feature, Phase};
+use crate::election::status::{StepDownReason, Feature, Phase};
 use crate::election::target::{Blocker, VipReport, VipTarget};
-use crate::election::words::StoreWords;
+use crate::election::store_nouns::StoreNouns;
 
 const D: Duration = Duration::from_secs(3);
 const T: Duration = Duration::from_secs(10);
 
-pub(super) fn params(terms: LeaseTerms) -> Params {
+pub(super) fn params(terms: LeaseParams) -> Params {
     Params {
-        terms,
+        lease_params: terms,
         value: "web1".into(),
         session_name: "vip-elector key".into(),
         group: GroupId(1),
         previous_session: PreviousSession::Nothing,
-        proven: None,
+        confirmed_lock: None,
         options: Options::default(),
         pacing: Pacing::SINGLE.into(),
-        words: &StoreWords::CONSUL,
+        nouns: &StoreNouns::CONSUL,
     }
 }
 
@@ -88,7 +88,7 @@ fn ms(millis: u64) -> Duration {
 
 #[test]
 fn no_store_request_is_sent_at_startup_until_vip_is_known_to_be_absent() {
-    let mut bench = Bench::start(LeaseTerms::managed(D, T));
+    let mut bench = Bench::start(LeaseParams::managed(D, T));
     assert!(bench.under_way.is_empty());
     bench.on();
     assert!(
@@ -101,7 +101,7 @@ fn no_store_request_is_sent_at_startup_until_vip_is_known_to_be_absent() {
 
 #[test]
 fn election_stops_without_creating_session_if_key_is_not_a_lock() {
-    let mut bench = Bench::start(LeaseTerms::companion(D, T));
+    let mut bench = Bench::start(LeaseParams::companion(D, T));
     bench.answer_read(not_a_lock(5));
     assert_eq!(
         bench.machine.status().phase,
@@ -112,7 +112,7 @@ fn election_stops_without_creating_session_if_key_is_not_a_lock() {
 
 #[test]
 fn overwritten_lock_is_marked_abandoned_after_holder_is_gone() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(not_a_lock(9))));
     assert!(bench.asks(Kind::MarkAbandoned));
@@ -120,7 +120,7 @@ fn overwritten_lock_is_marked_abandoned_after_holder_is_gone() {
 
 #[test]
 fn lease_is_counted_from_when_the_request_was_sent() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     let asked_at = bench.now;
     bench.pass(ms(400));
@@ -137,7 +137,7 @@ fn lease_is_counted_from_when_the_request_was_sent() {
 
 #[test]
 fn host_does_not_lead_if_acquire_response_arrives_after_lease_would_have_ended() {
-    let mut bench = Bench::standby(LeaseTerms::managed(ms(1000), T));
+    let mut bench = Bench::standby(LeaseParams::managed(ms(1000), T));
     bench.answer_read(released(6));
     bench.pass(ms(941));
     bench.answer(Kind::Acquire, Ok(Answer::Done));
@@ -149,15 +149,15 @@ fn host_does_not_lead_if_acquire_response_arrives_after_lease_would_have_ended()
 
 #[test]
 fn vip_is_removed_exactly_at_lease_end() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     let end = bench.lease().end();
     assert_eq!(end, bench.now + (D - ms(80)), "margin: 50 ms and 1 %");
     bench.pass(end.since(bench.now) - ms(1));
     assert!(bench.leads());
     bench.pass(ms(1));
     assert!(!bench.leads());
-    assert_eq!(bench.machine.vip_order().unwrap().target, VipTarget::Absent);
-    assert_eq!(bench.machine.status().ending, Some(Ending::LeaseExpired));
+    assert_eq!(bench.machine.desired_vip_state().unwrap().target, VipTarget::Absent);
+    assert_eq!(bench.machine.status().step_down_reason, Some(StepDownReason::LeaseExpired));
     assert!(
         bench.machine.status().session.is_some(),
         "the session may still hold the lock"
@@ -166,7 +166,7 @@ fn vip_is_removed_exactly_at_lease_end() {
 
 #[test]
 fn leader_with_expired_lease_leads_again_after_store_confirms_its_lock() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     while bench.leads() {
         bench.pass(ms(100));
         if let Some(op) = bench.remove(Kind::Read) {
@@ -187,7 +187,7 @@ fn leader_with_expired_lease_leads_again_after_store_confirms_its_lock() {
 
 #[test]
 fn leader_rechecks_its_lock_three_times_per_vip_lifetime() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     let mut confirms = 0;
     for _ in 0..1000 {
         bench.pass(ms(1));
@@ -201,8 +201,8 @@ fn leader_rechecks_its_lock_three_times_per_vip_lifetime() {
 
 #[test]
 fn lock_is_released_only_after_vip_removal_is_confirmed() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
-    let stale = bench.machine.vip_order().unwrap().version;
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
+    let stale = bench.machine.desired_vip_state().unwrap().version;
     bench.step(Event::Stop);
     assert!(!bench.asks(Kind::Release));
     let report = VipReport {
@@ -231,7 +231,7 @@ fn lock_is_released_only_after_vip_removal_is_confirmed() {
 
 #[test]
 fn standby_acquires_lock_as_soon_as_watch_shows_it_released() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(released(7))));
     assert!(bench.asks(Kind::Acquire));
@@ -239,7 +239,7 @@ fn standby_acquires_lock_as_soon_as_watch_shows_it_released() {
 
 #[test]
 fn lock_delay_is_counted_from_read_response_that_shows_lock_abandoned() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(abandoned(7))));
@@ -254,7 +254,7 @@ fn lock_delay_is_counted_from_read_response_that_shows_lock_abandoned() {
 
 #[test]
 fn lock_delay_wait_restarts_when_key_changes() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D - ms(100));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(abandoned(8))));
@@ -267,7 +267,7 @@ fn lock_delay_wait_restarts_when_key_changes() {
 
 #[test]
 fn writes_to_other_keys_do_not_restart_consistent_read() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(7))));
     for index in 8..20 {
@@ -290,7 +290,7 @@ fn writes_to_other_keys_do_not_restart_consistent_read() {
 
 #[test]
 fn failed_lock_delay_query_is_retried() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(
         Kind::SessionLockDelay,
@@ -311,7 +311,7 @@ fn failed_lock_delay_query_is_retried() {
 
 #[test]
 fn standby_waits_for_leaders_longer_lock_delay() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(
         Kind::SessionLockDelay,
@@ -329,7 +329,7 @@ fn standby_waits_for_leaders_longer_lock_delay() {
 
 #[test]
 fn standby_creates_missing_lock_key_before_waiting_out_lock_delay() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(missing(6));
     assert!(bench.asks(Kind::MarkAbandoned));
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
@@ -345,7 +345,7 @@ fn standby_creates_missing_lock_key_before_waiting_out_lock_delay() {
 
 #[test]
 fn stopping_host_releases_lock_if_its_acquire_got_no_response() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
     bench.pass(ms(100));
@@ -360,7 +360,7 @@ fn stopping_host_releases_lock_if_its_acquire_got_no_response() {
 
 #[test]
 fn host_leads_after_timed_out_acquire_once_a_read_shows_it_holds_the_lock() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
     bench.pass(ms(100));
@@ -372,7 +372,7 @@ fn host_leads_after_timed_out_acquire_once_a_read_shows_it_holds_the_lock() {
 
 #[test]
 fn late_response_to_request_that_already_failed_does_not_extend_lease() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.pass(ms(334));
     let confirm = bench.remove(Kind::Read).unwrap();
     bench.step(Event::Completed {
@@ -395,7 +395,7 @@ fn late_response_to_request_that_already_failed_does_not_extend_lease() {
 
 #[test]
 fn session_renewal_does_not_extend_lease() {
-    let mut bench = Bench::leader(LeaseTerms::managed(ms(9000), T));
+    let mut bench = Bench::leader(LeaseParams::managed(ms(9000), T));
     bench.pass(ms(3400));
     let lease = bench.lease();
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
@@ -404,7 +404,7 @@ fn session_renewal_does_not_extend_lease() {
 
 #[test]
 fn leader_without_peer_support_steps_down_when_its_session_ends() {
-    let mut bench = Bench::leader(LeaseTerms::managed(ms(9000), T));
+    let mut bench = Bench::leader(LeaseParams::managed(ms(9000), T));
     bench.pass(ms(3400));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     assert_eq!(bench.machine.status().phase, Phase::Resigning);
@@ -412,13 +412,13 @@ fn leader_without_peer_support_steps_down_when_its_session_ends() {
         bench.asks(Kind::DestroySession),
         "should the news be false, it must not keep the lock"
     );
-    assert_eq!(bench.machine.status().ending, Some(Ending::SessionGone));
-    assert_eq!(bench.machine.vip_order().unwrap().target, VipTarget::Absent);
+    assert_eq!(bench.machine.status().step_down_reason, Some(StepDownReason::SessionGone));
+    assert_eq!(bench.machine.desired_vip_state().unwrap().target, VipTarget::Absent);
 }
 
 #[test]
 fn host_looks_for_its_session_before_retrying_timed_out_creation() {
-    let mut bench = Bench::start(LeaseTerms::companion(D, T));
+    let mut bench = Bench::start(LeaseParams::companion(D, T));
     bench.answer_read(missing(5));
     bench.answer(Kind::CreateSession, Err(failure(FailureKind::Unavailable)));
     bench.pass(ms(100));
@@ -433,11 +433,11 @@ fn host_looks_for_its_session_before_retrying_timed_out_creation() {
 
 #[test]
 fn session_creation_is_retried_while_check_is_missing_or_critical() {
-    let mut bench = Bench::start(LeaseTerms::companion(D, T));
+    let mut bench = Bench::start(LeaseParams::companion(D, T));
     bench.answer_read(missing(5));
     for kind in [FailureKind::CheckMissing, FailureKind::CheckCritical] {
         bench.answer(Kind::CreateSession, Err(failure(kind)));
-        assert_eq!(bench.machine.status().trouble.unwrap().kind, kind);
+        assert_eq!(bench.machine.status().problem.unwrap().kind, kind);
         bench.pass(ms(1000));
     }
     bench.answer(
@@ -445,7 +445,7 @@ fn session_creation_is_retried_while_check_is_missing_or_critical() {
         Ok(Answer::Created(SessionId::new("ours"))),
     );
     assert_eq!(bench.machine.status().phase, Phase::Standby);
-    assert_eq!(bench.machine.status().trouble, None);
+    assert_eq!(bench.machine.status().problem, None);
 }
 
 #[test]
@@ -456,7 +456,7 @@ fn liveness_check_is_still_refreshed_while_failing_health_check_prevents_a_sessi
         (FailureKind::Denied, false),
         (FailureKind::Refused, false),
     ] {
-        let mut params = params(LeaseTerms::companion(D, T));
+        let mut params = params(LeaseParams::companion(D, T));
         params.options.liveness_ttl = Some(D);
         let mut bench = Bench::of(params);
         bench.answer_read(missing(5));
@@ -479,7 +479,7 @@ fn liveness_check_is_still_refreshed_while_failing_health_check_prevents_a_sessi
 
 #[test]
 fn standby_does_not_acquire_lock_while_it_cannot_hold_the_vip() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.blocked();
     bench.answer_read(released(6));
     assert!(!bench.asks(Kind::Acquire));
@@ -489,7 +489,7 @@ fn standby_does_not_acquire_lock_while_it_cannot_hold_the_vip() {
 
 #[test]
 fn leader_releases_lock_when_it_can_no_longer_hold_the_vip() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.blocked();
     bench.off();
     bench.answer(Kind::Release, Ok(Answer::Done));
@@ -522,7 +522,7 @@ fn overwritten_key_is_recognised_as_lock_if_candidate_holds_it() {
 
 #[test]
 fn leader_rewrites_overwritten_key_once() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(overwritten(9))));
     bench.answer_read(overwritten(9));
     assert!(bench.leads(), "the lock is still ours");
@@ -537,18 +537,18 @@ fn leader_rewrites_overwritten_key_once() {
 
 #[test]
 fn leader_steps_down_when_key_is_deleted() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(9))));
     bench.answer_read(missing(9));
     assert!(!bench.leads());
-    assert_eq!(bench.machine.status().ending, Some(Ending::KeyDeleted));
-    assert_eq!(bench.machine.vip_order().unwrap().target, VipTarget::Absent);
+    assert_eq!(bench.machine.status().step_down_reason, Some(StepDownReason::KeyDeleted));
+    assert_eq!(bench.machine.desired_vip_state().unwrap().target, VipTarget::Absent);
 }
 
 #[test]
 fn lease_lasts_for_ttl_if_vip_is_not_managed() {
-    let mut bench = Bench::leader(LeaseTerms::companion(Duration::ZERO, T));
-    assert_eq!(bench.machine.vip_order(), None);
+    let mut bench = Bench::leader(LeaseParams::companion(Duration::ZERO, T));
+    assert_eq!(bench.machine.desired_vip_state(), None);
     assert_eq!(bench.lease().end(), bench.now + (T - ms(150)));
     bench.step(Event::Stop);
     assert!(bench.asks(Kind::Release), "there is no address to wait for");
@@ -556,7 +556,7 @@ fn lease_lasts_for_ttl_if_vip_is_not_managed() {
 
 #[test]
 fn stop_completes_even_if_store_is_unreachable() {
-    let mut bench = Bench::standby(LeaseTerms::companion(D, T));
+    let mut bench = Bench::standby(LeaseParams::companion(D, T));
     bench.step(Event::Stop);
     for _ in 0..2 {
         bench.answer(Kind::DestroySession, Err(failure(FailureKind::Unavailable)));

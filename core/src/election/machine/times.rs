@@ -7,17 +7,17 @@ use core::time::Duration;
 pub(super) const WATCH_TIMEOUT: Duration = Duration::from_secs(13);
 
 /// The shortest interval between two watch requests if the first one returns without a change.
-pub(super) const WATCH_PACE: Duration = Duration::from_millis(200);
+pub(super) const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The pause before the next watch if the last one has returned a change. The requests that react
 /// to the change go first, and so compete with less traffic. A change during the pause is not
 /// missed.
 ///
 /// After a change of role, the daemon delays its probe of the network by the same time.
-pub const WATCH_DELAY_AFTER_NEWS: Duration = Duration::from_millis(10);
+pub const WATCH_DELAY_AFTER_CHANGE: Duration = Duration::from_millis(10);
 
 /// How long a host that could not hold the VIP lets other hosts acquire the lock first.
-pub(super) const DELAY_AFTER_SETBACK: Duration = Duration::from_secs(2);
+pub(super) const DELAY_AFTER_FLAP: Duration = Duration::from_secs(2);
 
 /// The margin that is added to every wait for another host's lease to end.
 pub(super) const WAIT_EXTRA: Duration = Duration::from_millis(10);
@@ -30,7 +30,7 @@ pub(super) const RECOVERY: Duration = Duration::from_secs(3);
 /// For how long a host whose VIPs differ from its group's leaves a free lock to the other hosts.
 /// The time is limited, because two hosts that have seen different last leaders would otherwise
 /// wait for each other forever.
-pub(super) const GIVES_WAY_FOR: Duration = Duration::from_secs(10);
+pub(super) const MISMATCH_DELAY: Duration = Duration::from_secs(10);
 
 /// After how many heartbeat intervals without a reply the leader considers a voter missing.
 pub(super) const MISSED_BEATS: u32 = 4;

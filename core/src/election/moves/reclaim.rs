@@ -6,9 +6,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{PACE, Standing};
+use super::{MOVE_INTERVAL, Standing};
 use crate::election::candidate::{DEMOTION, is_demoted};
-use crate::election::machine::host::flap_damping::{FIRST_REST, LONGEST_REST};
+use crate::election::machine::host::flap_damping::{FIRST_HOLD_DOWN, MAX_HOLD_DOWN};
 use crate::election::time::Timestamp;
 
 /// Schedules switchover requests for the groups in which this host has a higher priority than the
@@ -19,24 +19,24 @@ pub struct Reclaim {
     /// For each group, when to send the next switchover request, and the backoff after that
     /// request.
     due_at: BTreeMap<String, (Timestamp, Duration)>,
-    rests: BTreeMap<String, Rest>,
+    rests: BTreeMap<String, HoldDown>,
 }
 
 /// A hold-down period after this host's lease has expired, during which the host does not reclaim
 /// leadership. Whatever stalled the host may recur, and each move breaks all clients' connections.
 #[derive(Debug)]
-struct Rest {
+struct HoldDown {
     expired_leases: u32,
     length: Duration,
     until: Timestamp,
 }
 
-impl Rest {
+impl HoldDown {
     /// Returns the hold-down after another lease has expired. It is twice as long as the `last`
     /// one, unless that one ended long ago.
     fn after(last: Option<&Self>, now: Timestamp, expired_leases: u32) -> Self {
-        let last = last.filter(|last| now < last.until + LONGEST_REST);
-        let length = last.map_or(FIRST_REST, |last| (last.length * 2).min(LONGEST_REST));
+        let last = last.filter(|last| now < last.until + MAX_HOLD_DOWN);
+        let length = last.map_or(FIRST_HOLD_DOWN, |last| (last.length * 2).min(MAX_HOLD_DOWN));
         Self {
             expired_leases,
             length,
@@ -66,16 +66,16 @@ impl Reclaim {
                 continue;
             }
             let next = match known.get(&group.group).copied() {
-                None => (now + after, PACE),
+                None => (now + after, MOVE_INTERVAL),
                 Some(next @ (at, _)) if now < at => next,
                 // No probe of the leader's VIP has a result yet. Wait a little longer, since this
                 // host's own network port may turn out to be dead.
-                Some(next @ (at, _)) if group.address_answers.is_none() && now < at + PACE => next,
+                Some(next @ (at, _)) if group.address_answers.is_none() && now < at + MOVE_INTERVAL => next,
                 Some((_, pause)) => {
                     due.push(group);
                     match group.leader_may_refuse {
-                        true => (now + pause, (pause * 2).min(LONGEST_REST)),
-                        false => (now + PACE, PACE),
+                        true => (now + pause, (pause * 2).min(MAX_HOLD_DOWN)),
+                        false => (now + MOVE_INTERVAL, MOVE_INTERVAL),
                     }
                 }
             };
@@ -89,7 +89,7 @@ impl Reclaim {
         if last.map_or(0, |last| last.expired_leases) == group.expired_leases {
             return last.is_some_and(|last| now < last.until);
         }
-        let rest = Rest::after(last, now, group.expired_leases);
+        let rest = HoldDown::after(last, now, group.expired_leases);
         self.rests.insert(group.group.clone(), rest);
         true
     }

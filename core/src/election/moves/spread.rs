@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{PACE, Standing};
+use super::{MOVE_INTERVAL, Standing};
 use crate::election::balance::{self, Move, Placement};
 use crate::election::candidate::is_demoted;
 use crate::election::time::Timestamp;
@@ -21,7 +21,7 @@ pub(super) const SETTLED: Duration = Duration::from_secs(60);
 
 /// How long a group is exempt from balancing after this host became its leader, for whatever
 /// reason, or tried to hand it over.
-const REST: Duration = Duration::from_secs(10 * 60);
+const COOLDOWN: Duration = Duration::from_secs(10 * 60);
 
 /// Each round executes only `1 / SHARE` of this host's planned moves, rounded up.
 const SHARE: usize = 16;
@@ -33,7 +33,7 @@ pub struct Balancer {
     /// Since when each host has been ready.
     ready_since: BTreeMap<String, Timestamp>,
     /// When this host last tried to hand over each recently moved group.
-    rest: BTreeMap<String, Timestamp>,
+    last_attempts: BTreeMap<String, Timestamp>,
 }
 
 impl Balancer {
@@ -57,8 +57,8 @@ impl Balancer {
         if now < self.next_plan {
             return Vec::new();
         }
-        self.next_plan = now + PACE;
-        self.rest.retain(|_, at| now < *at + REST);
+        self.next_plan = now + MOVE_INTERVAL;
+        self.last_attempts.retain(|_, at| now < *at + COOLDOWN);
         let placements: Vec<_> = groups
             .iter()
             .filter_map(|group| self.placement(now, group))
@@ -72,7 +72,7 @@ impl Balancer {
         moves.retain(|one| led.contains(one.group.as_str()));
         moves.truncate(moves.len().div_ceil(SHARE));
         for Move { group, .. } in &moves {
-            self.rest.insert(group.clone(), now);
+            self.last_attempts.insert(group.clone(), now);
         }
         moves
     }
@@ -84,7 +84,7 @@ impl Balancer {
         let name = &group.group;
         let of_leader = group.priority_of(leader);
         // A group that has just moved here stays, because an operator may have moved it on purpose.
-        let has_just_come = group.leads && group.in_role_for < REST;
+        let has_just_come = group.leads && group.in_role_for < COOLDOWN;
         let is_settled = |host: &String| {
             let since = self.ready_since.get(host);
             since.is_some_and(|since| now >= *since + SETTLED)
@@ -93,7 +93,7 @@ impl Balancer {
             .ready
             .iter()
             .filter(|(host, of)| Some(*of) == of_leader && host != leader && is_settled(host))
-            .filter(|_| !self.rest.contains_key(name) && !has_just_come)
+            .filter(|_| !self.last_attempts.contains_key(name) && !has_just_come)
             // Do not move a group back if its VIP was unreachable on the last leader. That may be
             // why the other host leads fewer groups.
             .filter(|_| !group.came_unanswered);

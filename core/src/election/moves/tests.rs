@@ -85,7 +85,7 @@ fn preemption_backs_off_only_if_leader_may_refuse_it() {
 #[test]
 fn host_does_not_preempt_if_vip_was_or_is_unreachable() {
     let status = Status {
-        ending: Some(Ending::Unanswered("web2".to_owned())),
+        step_down_reason: Some(StepDownReason::Unanswered("web2".to_owned())),
         ..Status::default()
     };
     let mut group = led_by_other(0, -1);
@@ -126,7 +126,7 @@ fn preemption_is_delayed_while_vip_reachability_is_unknown() {
 #[test]
 fn rebalancing_moves_groups_in_small_batches_without_repeats() {
     let groups = forty(OWN, &[(OWN, 0), ("web2", 0)]);
-    let times = [Duration::ZERO, SETTLED, SETTLED + PACE / 2, SETTLED + PACE];
+    let times = [Duration::ZERO, SETTLED, SETTLED + MOVE_INTERVAL / 2, SETTLED + MOVE_INTERVAL];
     let [at_once, first, meanwhile, second] = spread(&groups, times);
     assert_eq!((at_once, meanwhile), (vec![], vec![]));
     assert_eq!(first.len(), 2, "20 should move");

@@ -10,10 +10,10 @@ use crate::follow::patroni::{Answer, Seen};
 
 /// A follower that requests a handover of this host's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asker {
+pub struct Requester {
     pub address: SocketAddr,
     /// The random id of the request, which the reply echoes.
-    pub question: u128,
+    pub request_id: u128,
 }
 
 /// An input to the follower's state machine.
@@ -28,27 +28,27 @@ pub enum Event {
         sent: Timestamp,
         seen: Option<Seen>,
     },
-    /// The result of [`Action::AskPatroni`].
+    /// The result of [`Action::QueryPatroni`].
     Patroni {
         sent: Timestamp,
         answer: Option<Answer>,
         /// Whether Patroni's response reports `failsafe_mode_is_active`.
         is_failsafe: bool,
     },
-    /// The result of [`Action::AskMember`].
+    /// The result of [`Action::QueryMember`].
     Member {
         id: PeerId,
         sent: Timestamp,
         answer: Option<Answer>,
     },
-    /// The result of [`Action::AskNetwork`].
+    /// The result of [`Action::PingVip`].
     Network {
         sent: Timestamp,
         is_taken: bool,
     },
     /// Patroni's list of members has changed.
     Roster(Roster),
-    Heard(PeerId, Heartbeat),
+    Received(PeerId, Heartbeat),
     /// Reports whether the fence, which mutes the VIP when the lease ends, currently works.
     Fence(bool),
     /// This host must give up the VIP, because the fence has muted the previous process's VIP, or
@@ -57,11 +57,11 @@ pub enum Event {
     /// Patroni's leader key may have changed, so it should be read soon.
     Hint,
     /// Another follower has announced that it has given up the VIP.
-    Notice,
+    ReleaseNotification,
     /// Another follower requests a handover of the lease.
-    Asked(Asker),
+    HandoverRequested(Requester),
     /// Another follower has handed over its lease, in response to the request with this id.
-    Given(u128),
+    HandedOver(u128),
     /// The kernel's state of the VIP, reported in response to the desired state with this version.
     Vip {
         version: u64,
@@ -84,20 +84,20 @@ pub enum Action {
     /// Read which member leads, from the store or from this host's Patroni.
     Read,
     /// Query the `/leader` endpoint of this host's Patroni.
-    AskPatroni,
+    QueryPatroni,
     /// Query the `/leader` endpoint of this member's Patroni.
-    AskMember(PeerId),
+    QueryMember(PeerId),
     /// Ping the VIP to check whether another machine has it. `members_only` is set once this
     /// process has seen a lease holder. Replies from machines outside the cluster are then ignored,
     /// so that they cannot block a failover.
-    AskNetwork {
+    PingVip {
         members_only: bool,
     },
     Send(PeerId, Heartbeat),
     /// Ask the other followers to hand over the lease, in a request with this id.
-    Ask(u128),
+    RequestHandover(u128),
     /// Notify this follower that the lease has been handed over to it.
-    Give(Asker),
+    Give(Requester),
     /// Notify the other followers that this host has given up the VIP.
     Notify,
 }
@@ -110,11 +110,11 @@ pub enum Position {
     /// `None` while this host's Patroni does not agree, or while there is no leader key and another
     /// follower has not reported being idle.
     Waiting(Option<Timestamp>),
-    /// This host should have the VIP. `on_word` is true if the lease is currently extended only by
+    /// This host should have the VIP. `relies_on_promises` is true if the lease is currently extended only by
     /// the other members' 503s or promises, and not by reads.
     Holding {
         lease: Lease,
-        on_word: bool,
+        relies_on_promises: bool,
     },
     Stopped,
 }

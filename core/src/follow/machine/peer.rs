@@ -20,7 +20,7 @@ use crate::election::time::Timestamp;
 use crate::follow::heartbeat::{Claim, Heartbeat, Times};
 use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
-use crate::follow::terms::{SHORT_LOCK_DELAY, Terms};
+use crate::follow::params::{SHORT_LOCK_DELAY, FollowerParams};
 
 #[derive(Debug, Default)]
 pub(super) struct Peer {
@@ -28,7 +28,7 @@ pub(super) struct Peer {
     /// When Patroni last listed the peer, or the peer last sent a heartbeat.
     pub(super) present_at: Timestamp,
     pub(super) owed: Owed,
-    pub(super) said: Said,
+    pub(super) reported: PeerReport,
     pub(super) request: Single,
     /// The period in which the peer's Patroni has continuously responded 503 ("not the leader").
     pub(super) denial: Option<Span>,
@@ -57,7 +57,7 @@ pub(super) struct Owed {
 
 /// What the peer has reported in its heartbeats, with all times converted to this host's clock.
 #[derive(Debug, Default)]
-pub(super) struct Said {
+pub(super) struct PeerReport {
     /// When this host sent the stamp that the peer's newest heartbeat echoes.
     pub(super) after: Timestamp,
     pub(super) leads: bool,
@@ -72,7 +72,7 @@ pub(super) struct Said {
 impl Peer {
     /// Returns the initial state for a peer. It assumes that this host's previous process ran until
     /// `at`, and made the longest possible promise and announcement of short leases.
-    pub(super) fn after_start(terms: &Terms, at: Timestamp, times: Times) -> Self {
+    pub(super) fn after_start(terms: &FollowerParams, at: Timestamp, times: Times) -> Self {
         let until = |rule, time| if terms.keeps(rule) { at + time } else { at };
         Self {
             present_at: at,
@@ -91,33 +91,33 @@ impl Peer {
     /// stopped being idle, or `None` if it is idle now.
     pub(super) fn hear(
         &mut self,
-        terms: &Terms,
+        terms: &FollowerParams,
         now: Timestamp,
         after: Timestamp,
         beat: &Heartbeat,
         busy_since: Option<Timestamp>,
     ) {
-        let said = &mut self.said;
-        if after < said.after {
+        let reported = &mut self.reported;
+        if after < reported.after {
             return;
         }
-        (said.after, said.leads, said.has_lease) = (after, beat.leads, beat.claim == Claim::Lease);
-        if said.short_until < now {
-            said.short_since = now;
+        (reported.after, reported.leads, reported.has_lease) = (after, beat.leads, beat.claim == Claim::Lease);
+        if reported.short_until < now {
+            reported.short_since = now;
         }
-        said.short_until = match beat.short_for.is_zero() {
+        reported.short_until = match beat.short_for.is_zero() {
             true => Timestamp::ZERO,
             false => after + surely(beat.short_for),
         };
         // Accept the promise only if it replies to a stamp from after this host stopped being idle.
         // This host's idle report ended all earlier promises.
         if busy_since.is_some_and(|since| since <= after) {
-            if said.promised_until < now {
-                said.promised_since = now;
+            if reported.promised_until < now {
+                reported.promised_since = now;
             }
-            said.promised_until = said.promised_until.max(after + surely(beat.promise));
+            reported.promised_until = reported.promised_until.max(after + surely(beat.promise));
         }
-        said.idle = match beat.claim {
+        reported.idle = match beat.claim {
             Claim::Idle(time) => Some(Span {
                 from: now.before(surely(time)),
                 to: if terms.keeps(Rule::IdleCountsUntilEcho) {
@@ -135,7 +135,7 @@ impl Peer {
             true => self.owed.promised_another_at,
             false => self.owed.promised_at,
         };
-        if said.idle.is_some() && promised_at <= after {
+        if reported.idle.is_some() && promised_at <= after {
             self.owed.promised_until = self.owed.promised_until.min(now);
         }
     }
@@ -170,17 +170,17 @@ impl Peer {
 
     pub(super) fn hear_patroni(
         &mut self,
-        terms: &Terms,
+        terms: &FollowerParams,
         now: Timestamp,
         sent: Timestamp,
         answer: Option<Answer>,
     ) {
         self.request.is_open = false;
-        self.led_at = answer.filter(Answer::says_yes).map(|_| sent);
+        self.led_at = answer.filter(Answer::confirms_leader).map(|_| sent);
         let before = self
             .denial
             .filter(|denial| sent <= denial.to + terms.longest_gap());
-        self.denial = answer.filter(Answer::says_no).map(|_| Span {
+        self.denial = answer.filter(Answer::denies_leader).map(|_| Span {
             from: before.map_or(now, |denial| denial.from),
             to: sent,
         });
@@ -188,11 +188,11 @@ impl Peer {
 
     /// Returns whether the peer or its Patroni has claimed to lead at or after `since`.
     pub(super) fn has_led_since(&self, since: Timestamp) -> bool {
-        self.led_at.is_some_and(|at| at >= since) || self.said.leads && self.said.after >= since
+        self.led_at.is_some_and(|at| at >= since) || self.reported.leads && self.reported.after >= since
     }
 
     pub(super) fn is_idle_at(&self, at: Timestamp) -> bool {
-        self.said
+        self.reported
             .idle
             .is_some_and(|denial| denial.from <= at && at <= denial.to)
     }
@@ -200,16 +200,16 @@ impl Peer {
     /// Returns the time by which all leases that the peer got from reads before `from` have ended.
     pub(super) fn reads_end(
         &self,
-        terms: &Terms,
+        terms: &FollowerParams,
         from: Timestamp,
         lock_delay: Duration,
     ) -> Timestamp {
         let is_short =
-            from <= self.said.short_until || !terms.keeps(Rule::ShortWaitNeedsAnnouncement);
+            from <= self.reported.short_until || !terms.keeps(Rule::ShortWaitNeedsAnnouncement);
         // The peer's announcement of short leases does not cover the time before it arrived.
         match is_short {
             true => (from + SHORT_LOCK_DELAY)
-                .max(self.said.short_since)
+                .max(self.reported.short_since)
                 .min(from + lock_delay),
             false => from + lock_delay,
         }
@@ -220,7 +220,7 @@ impl Peer {
     /// wait.
     pub(super) fn promise_ends(
         &self,
-        terms: &Terms,
+        terms: &FollowerParams,
         from: Timestamp,
         lock_delay: Duration,
     ) -> Timestamp {

@@ -12,7 +12,7 @@ use crate::election::time::Timestamp;
 use crate::follow::heartbeat::{Claim, Heartbeat, PeerId, Roster, Times};
 use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
-use crate::follow::terms::{SHORT_LOCK_DELAY, Terms};
+use crate::follow::params::{SHORT_LOCK_DELAY, FollowerParams};
 
 /// The heartbeat interval of an idle follower, which has no VIP, lease or wait. Any other follower
 /// sends heartbeats as often as it reads.
@@ -20,7 +20,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Peers {
-    terms: Terms,
+    params: FollowerParams,
     pub(super) all: BTreeMap<PeerId, Peer>,
     /// The durations of promises and announcements. `None` until Patroni's members are known.
     pub(super) times: Option<Times>,
@@ -52,13 +52,13 @@ pub(super) struct Own {
 }
 
 impl Peers {
-    pub(super) fn new(terms: Terms, random: u128) -> Self {
+    pub(super) fn new(params: FollowerParams, random: u128) -> Self {
         Self {
-            terms,
+            params,
             all: BTreeMap::new(),
             times: None,
             has_us: false,
-            lock_delay: terms.lock_delay,
+            lock_delay: params.lock_delay,
             started_at: Timestamp::ZERO,
             reads_since: Timestamp::ZERO,
             stamp_offset: random,
@@ -71,7 +71,7 @@ impl Peers {
     }
 
     pub(super) fn start(&mut self, now: Timestamp) {
-        (self.started_at, self.long_until) = (now, now + self.terms.lock_delay);
+        (self.started_at, self.long_until) = (now, now + self.params.lock_delay);
     }
 
     pub(super) fn list(&mut self, now: Timestamp, roster: &Roster) {
@@ -79,7 +79,7 @@ impl Peers {
         for id in roster.listed.iter().chain(&roster.former) {
             self.all.entry(*id).or_insert_with(|| {
                 self.beat_at = now;
-                Peer::after_start(&self.terms, self.started_at, roster.times)
+                Peer::after_start(&self.params, self.started_at, roster.times)
             });
         }
         self.all.retain(|id, peer| {
@@ -103,7 +103,7 @@ impl Peers {
         if own.is_idle {
             self.long_until = Timestamp::ZERO;
             for peer in self.all.values_mut() {
-                peer.said.promised_until = Timestamp::ZERO;
+                peer.reported.promised_until = Timestamp::ZERO;
             }
         }
         if own.has_lease {
@@ -129,7 +129,7 @@ impl Peers {
         peer.present_at = now;
         if let Some(after) = after {
             peer.hear(
-                &self.terms,
+                &self.params,
                 now,
                 after,
                 beat,
@@ -142,7 +142,7 @@ impl Peers {
         let promises = !own.leads && !matches!(beat.claim, Claim::Idle(_));
         // Announce short leases only if that is also true of the current lease: any long lease must
         // have ended, or must end within the peer's promise.
-        let is_short = own.has_fence && self.long_until <= now.max(peer.said.promised_until);
+        let is_short = own.has_fence && self.long_until <= now.max(peer.reported.promised_until);
         peer.answer(
             now,
             beat.stamp,
@@ -169,9 +169,9 @@ impl Peers {
             + if self.own.is_idle {
                 IDLE_INTERVAL
             } else {
-                self.terms.often()
+                self.params.often()
             };
-        let peers = self.all.iter().filter(|(_, peer)| self.counts(peer));
+        let peers = self.all.iter().filter(|(_, peer)| self.may_have_lease(peer));
         peers
             .map(|(id, peer)| (*id, self.heartbeat(now, peer, false)))
             .collect()
@@ -204,7 +204,7 @@ impl Peers {
 
     /// Returns whether a member may have a lease. An unlisted member has none if another host was
     /// seen with the lease more than one failover time after the member disappeared.
-    pub(super) fn counts(&self, peer: &Peer) -> bool {
+    pub(super) fn may_have_lease(&self, peer: &Peer) -> bool {
         peer.is_listed || self.holder_seen_at <= Some(peer.present_at + self.failover())
     }
 
@@ -217,10 +217,10 @@ impl Peers {
     pub(super) fn need_short_lease(&self, sent: Timestamp) -> bool {
         let expects = |peer: &Peer| sent <= peer.owed.short_until && !self.covers(peer, sent);
         match self.times {
-            _ if !self.terms.keeps(Rule::ShortLeaseAsAnnounced) => false,
+            _ if !self.params.keeps(Rule::ShortLeaseAsAnnounced) => false,
             Some(_) => self.all.values().any(expects),
             None => expects(&Peer::after_start(
-                &self.terms,
+                &self.params,
                 self.started_at,
                 Times::default(),
             )),
@@ -230,13 +230,13 @@ impl Peers {
     /// Returns whether a long lease that counts from `sent` would end within this peer's promise.
     fn covers(&self, peer: &Peer, sent: Timestamp) -> bool {
         let length =
-            self.terms.lock_delay * u32::from(self.terms.keeps(Rule::LeaseEndsWithinPromise));
+            self.params.lock_delay * u32::from(self.params.keeps(Rule::LeaseEndsWithinPromise));
         // The promise must have arrived before a short lease from `sent` would have ended.
         // Otherwise the peer may already have waited out that short lease, and started a lease of
         // its own.
         let is_in_time =
-            Lease::new(Terms::of_short_lease(), sent).is_live(peer.said.promised_since);
-        is_in_time && sent + length <= peer.said.promised_until
+            Lease::new(FollowerParams::of_short_lease(), sent).is_live(peer.reported.promised_since);
+        is_in_time && sent + length <= peer.reported.promised_until
     }
 
     /// Returns the instant from which the lease may be extended without the store, based on the
@@ -245,13 +245,13 @@ impl Peers {
     ///
     /// `own` is the response of this host's Patroni to the request sent at `sent`, and
     /// `is_failsafe` is whether Patroni's failsafe mode was active then.
-    pub(super) fn word(
+    pub(super) fn promised_at(
         &self,
         sent: Timestamp,
         own: Option<Answer>,
         is_failsafe: bool,
     ) -> Option<Timestamp> {
-        let (terms, since) = (&self.terms, sent.before(self.terms.lock_delay));
+        let (params, since) = (&self.params, sent.before(self.params.lock_delay));
         if !self.has_us || self.all.values().any(|peer| peer.has_led_since(since)) {
             return None;
         }
@@ -259,10 +259,10 @@ impl Peers {
         let covers = |peer| self.covers(peer, sent);
         // Promises require a 200 from this host's Patroni, because the other followers end their
         // promises early when it responds 503.
-        let says_yes = own.is_some_and(|answer| answer.says_yes());
+        let says_yes = own.is_some_and(|answer| answer.confirms_leader());
         if self.all.values().any(covers)
-            && (listed().all(covers) || !terms.keeps(Rule::EveryMemberPromises))
-            && (says_yes || !terms.keeps(Rule::PromiseNeedsOwnPatroni))
+            && (listed().all(covers) || !params.keeps(Rule::EveryMemberPromises))
+            && (says_yes || !params.keeps(Rule::PromiseNeedsOwnPatroni))
         {
             return Some(sent);
         }
@@ -273,13 +273,13 @@ impl Peers {
             own.filter(|answer| says_yes || is_failsafe && answer.is_primary_without_key())?;
         // A paused Patroni never demotes its primary, and another node may be promoted alongside
         // it. So its 200 is not enough if no other member is listed.
-        if own.is_paused && listed().next().is_none() && terms.keeps(Rule::PausedAloneProvesNothing)
+        if own.is_paused && listed().next().is_none() && params.keeps(Rule::PausedAloneProvesNothing)
         {
             return None;
         }
         // A member whose Patroni responds 503 has not begun its wait. That wait will therefore end
         // after a lease that counts from the request which got the 503.
-        let lax = (!terms.keeps(Rule::EveryMemberDenies)).then_some(sent);
+        let lax = (!params.keeps(Rule::EveryMemberDenies)).then_some(sent);
         listed().try_fold(sent, |at, peer| {
             Some(at.min(peer.denial.map(|denial| denial.to).or(lax)?))
         })
@@ -291,7 +291,7 @@ impl Peers {
         let idle_until = self
             .all
             .values()
-            .filter_map(|peer| Some(peer.said.idle?.to.min(wait.to)));
+            .filter_map(|peer| Some(peer.reported.idle?.to.min(wait.to)));
         let is_free = |at: &Timestamp| {
             self.end(wait.from, has_key, |peer| peer.is_idle_at(*at))
                 .is_some_and(|end| end <= *at)
@@ -307,7 +307,7 @@ impl Peers {
         has_key: bool,
         is_idle: impl Fn(&Peer) -> bool,
     ) -> Option<Timestamp> {
-        let (terms, lock_delay) = (&self.terms, self.lock_delay);
+        let (params, lock_delay) = (&self.params, self.lock_delay);
         // Wait for a full lock-delay unless there is a leader key and a known host had the lease
         // recently. Otherwise a host that this one has never heard of may have the lease.
         let knows_all = self.times.is_some()
@@ -321,22 +321,22 @@ impl Peers {
         };
         // An unknown member may have joined during a gap in the reads, so wait for a lock-delay
         // after the last gap.
-        if terms.keeps(Rule::SilenceMayHideAMember) {
+        if params.keeps(Rule::SilenceMayHideAMember) {
             end = end.max(self.reads_since.min(from) + lock_delay);
         }
         for peer in self
             .all
             .values()
-            .filter(|peer| self.counts(peer) && !is_idle(peer))
+            .filter(|peer| self.may_have_lease(peer) && !is_idle(peer))
         {
             // Without a leader key, reads keep extending the peer's lease, so the peer cannot be
             // waited out.
-            if !has_key && terms.keeps(Rule::NoKeyNeedsEveryFollower) {
+            if !has_key && params.keeps(Rule::NoKeyNeedsEveryFollower) {
                 return None;
             }
             end = end
-                .max(peer.reads_end(terms, from, lock_delay))
-                .max(peer.promise_ends(terms, from, lock_delay));
+                .max(peer.reads_end(params, from, lock_delay))
+                .max(peer.promise_ends(params, from, lock_delay));
         }
         (has_key || self.times.is_some()).then_some(end)
     }
@@ -345,10 +345,10 @@ impl Peers {
     /// choose another leader.
     pub(super) fn expect_failover(&self, now: Timestamp) -> bool {
         let is_due = |peer: &Peer| {
-            peer.owed.promised_until <= now + SHORT_LOCK_DELAY && now <= peer.said.short_until
+            peer.owed.promised_until <= now + SHORT_LOCK_DELAY && now <= peer.reported.short_until
         };
         self.all
             .values()
-            .any(|peer| peer.said.has_lease && is_due(peer))
+            .any(|peer| peer.reported.has_lease && is_due(peer))
     }
 }

@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use super::wait::Read;
 use crate::election::time::Timestamp;
-use crate::follow::terms::{Source, Terms};
+use crate::follow::params::{Source, FollowerParams};
 
 /// The interval at which a request for a handover is repeated. Also the shortest interval between
 /// two reads.
@@ -15,7 +15,7 @@ pub(super) const REPEAT: Duration = Duration::from_millis(20);
 /// Returns whether the `number`th read is consistent while the lease rests on the other members'
 /// responses. Only the first, the fourth and every sixteenth read are. The stale reads in between
 /// suffice to reveal another leader.
-const fn is_spare_proof(number: u32) -> bool {
+const fn is_spare_confirmation(number: u32) -> bool {
     matches!(number, 1 | 4) || number.is_multiple_of(16)
 }
 
@@ -24,8 +24,8 @@ pub(super) struct Requests {
     last_read: Option<Timestamp>,
     open_reads: u32,
     /// The send times of the stale (non-linearizable) reads that are in flight.
-    pub(super) looks: BTreeSet<Timestamp>,
-    was_look: bool,
+    pub(super) stale_reads: BTreeSet<Timestamp>,
+    was_stale_read: bool,
     /// The duration of the last measured read.
     pub(super) took: Duration,
     /// How many reads in a row were sent while the lease rested on the other members' responses,
@@ -38,7 +38,7 @@ pub(super) struct Requests {
 
 /// The schedule for one kind of request.
 #[derive(Clone, Copy)]
-pub(super) struct Pace {
+pub(super) struct RequestSchedule {
     pub(super) from: Timestamp,
     pub(super) every: Duration,
     /// The time of one extra request: the end of a wait, which completes only with a request that
@@ -51,13 +51,13 @@ pub(super) struct Pace {
 pub(super) struct Need {
     pub(super) every: Duration,
     /// Whether the next read must be consistent, because a lease may count from it.
-    pub(super) proof: bool,
+    pub(super) confirmation: bool,
     /// Until when the lease rests on the other members' 503s or promises, and so needs no
     /// consistent read.
     pub(super) spared_until: Option<Timestamp>,
 }
 
-impl Pace {
+impl RequestSchedule {
     fn after(self, last: Option<Timestamp>) -> Timestamp {
         let next = last.map(|last| {
             let extra = self.also_at.filter(|at| *at > last);
@@ -75,7 +75,7 @@ pub(super) struct Single {
 }
 
 impl Single {
-    pub(super) fn due_at(&self, pace: Option<Pace>) -> Option<Timestamp> {
+    pub(super) fn due_at(&self, pace: Option<RequestSchedule>) -> Option<Timestamp> {
         Some(pace.filter(|_| !self.is_open)?.after(self.last))
     }
 
@@ -97,8 +97,8 @@ impl Requests {
         } else {
             0
         };
-        self.was_look = !self.is_hurried && (!need.proof || !is_spare_proof(self.spare_reads));
-        self.looks.extend(self.was_look.then_some(now));
+        self.was_stale_read = !self.is_hurried && (!need.confirmation || !is_spare_confirmation(self.spare_reads));
+        self.stale_reads.extend(self.was_stale_read.then_some(now));
         (self.last_read, self.is_hurried) = (Some(now), false);
         self.open_reads += 1;
     }
@@ -106,13 +106,13 @@ impl Requests {
     pub(super) fn read_ended(&mut self, sent: Timestamp, took: Option<Duration>) -> Read {
         self.open_reads = self.open_reads.saturating_sub(1);
         self.took = took.unwrap_or(self.took);
-        let is_proof = !self.looks.remove(&sent);
-        Read { sent, is_proof }
+        let is_proof = !self.stale_reads.remove(&sent);
+        Read { sent, is_confirmation: is_proof }
     }
 
     /// Returns when the next read is due, or `None` if too many reads are in flight. A slow store
     /// is read less often, because on etcd each consistent read is a write to every member's disk.
-    pub(super) fn read_at(&self, terms: &Terms, pace: Pace, need: Need) -> Option<Timestamp> {
+    pub(super) fn read_at(&self, terms: &FollowerParams, pace: RequestSchedule, need: Need) -> Option<Timestamp> {
         let slow = match terms.source {
             Source::Key => (self.took * 2).min(need.every),
             Source::Patroni => Duration::ZERO,
@@ -124,12 +124,12 @@ impl Requests {
         let spared = spared_until.zip(self.last_read);
         let pause = terms.seldom(false);
         let from = spared.map_or(pace.from, |(until, last)| until.min(last + pause));
-        let pace = Pace {
+        let pace = RequestSchedule {
             from: from.max(pace.from),
             every,
             // A stale read cannot complete a wait. If the last read was stale, the read for the end
             // of the wait is still due.
-            also_at: match self.last_read.filter(|_| self.was_look) {
+            also_at: match self.last_read.filter(|_| self.was_stale_read) {
                 Some(look) => pace
                     .also_at
                     .map(|at| at.max(look + Duration::from_millis(1))),

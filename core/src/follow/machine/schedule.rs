@@ -2,12 +2,12 @@
 
 use alloc::vec::Vec;
 
-use super::requests::{Need, Pace, REPEAT};
+use super::requests::{Need, RequestSchedule, REPEAT};
 use super::{Action, Machine, State};
 use crate::election::lease::Lease;
 use crate::election::time::Timestamp;
 use crate::follow::patroni::Seen;
-use crate::follow::terms::{LOCK_DELAY, SHORT_LOCK_DELAY, Source};
+use crate::follow::params::{LOCK_DELAY, SHORT_LOCK_DELAY, Source};
 
 /// A read is considered late once it is overdue by the length of a lease divided by this number.
 /// The follower then queries the members' Patronis.
@@ -33,12 +33,12 @@ impl Machine {
                     self.peers.hurry(now);
                 }
                 (Action::Read, _) => self.requests.send_read(now, need),
-                (Action::AskPatroni, _) => self.requests.patroni.send(now),
-                (Action::AskNetwork { .. }, _) => self.requests.network.send(now),
-                (Action::AskMember(id), _) => {
+                (Action::QueryPatroni, _) => self.requests.patroni.send(now),
+                (Action::PingVip { .. }, _) => self.requests.network.send(now),
+                (Action::QueryMember(id), _) => {
                     self.peers.all.entry(id).or_default().request.send(now)
                 }
-                (Action::Ask(_), State::Waiting(wait)) => wait.ask_at = now + REPEAT,
+                (Action::RequestHandover(_), State::Waiting(wait)) => wait.request_at = now + REPEAT,
                 (_, _) => {}
             }
             self.actions.push(action);
@@ -50,12 +50,12 @@ impl Machine {
 
     /// Returns the next request of each kind that the current state needs, with its due time.
     fn planned(&self, now: Timestamp) -> impl Iterator<Item = (Timestamp, Action)> {
-        let often = Pace {
+        let often = RequestSchedule {
             from: now,
-            every: self.terms.often(),
+            every: self.params.often(),
             also_at: None,
         };
-        let late = Pace {
+        let late = RequestSchedule {
             from: self.late_at(),
             ..often
         };
@@ -66,21 +66,21 @@ impl Machine {
                 read.also_at = self.end_of(wait);
                 let is_new = now < wait.began + SHORT_LOCK_DELAY && wait.span().is_none();
                 let every = if is_new {
-                    self.terms.alert()
+                    self.params.alert()
                 } else {
                     often.every
                 };
-                own = wait.needs_own_patroni().then_some(Pace { every, ..read });
+                own = wait.needs_own_patroni().then_some(RequestSchedule { every, ..read });
                 members = Some(often);
                 network = self
                     .wait_is_over()
-                    .filter(|_| self.asks_network())
+                    .filter(|_| self.probes_network())
                     .map(|_| often);
                 // Request a handover only while a lease that counts from the wait's first
                 // confirmation would still be valid.
                 let is_of_use = |proven| self.lease_from(proven, proven).is_live(now);
-                let may_ask = wait.has_key() && wait.proven.is_some_and(is_of_use);
-                ask = may_ask.then_some((wait.ask_at, Action::Ask(wait.question)));
+                let may_ask = wait.has_key() && wait.confirmed.is_some_and(is_of_use);
+                ask = may_ask.then_some((wait.request_at, Action::RequestHandover(wait.request_id)));
             }
             State::Holding(_) if self.seen() == Some(&Seen::Vacant) => {
                 (own, members) = (Some(often), Some(late))
@@ -89,11 +89,11 @@ impl Machine {
             State::Standby if self.inherits => (own, members) = (Some(late), Some(late)),
             State::Standby => {
                 read.every = self
-                    .terms
+                    .params
                     .seldom(now < self.alert_until || self.peers.expect_failover(now));
                 // If reads of the store are late, query this host's Patroni, which may still reach
                 // the store and become the leader.
-                own = (self.terms.source == Source::Key).then_some(Pace {
+                own = (self.params.source == Source::Key).then_some(RequestSchedule {
                     from: late.from + read.every,
                     ..read
                 });
@@ -108,18 +108,18 @@ impl Machine {
         let is_waiting = matches!(self.state, State::Waiting(_));
         let members = self.peers.all.iter().map(move |(id, peer)| {
             let pace = members.filter(|_| !is_waiting || now < peer.owed.promised_until);
-            (peer.request.due_at(pace), Action::AskMember(*id))
+            (peer.request.due_at(pace), Action::QueryMember(*id))
         });
         let members_only = self.peers.holder_seen_at.is_some();
         let requests = [
             (
-                self.requests.read_at(&self.terms, read, self.need(now)),
+                self.requests.read_at(&self.params, read, self.need(now)),
                 Action::Read,
             ),
-            (self.requests.patroni.due_at(own), Action::AskPatroni),
+            (self.requests.patroni.due_at(own), Action::QueryPatroni),
             (
                 self.requests.network.due_at(network),
-                Action::AskNetwork { members_only },
+                Action::PingVip { members_only },
             ),
         ];
         let requests = requests.into_iter().chain(members);
@@ -132,8 +132,8 @@ impl Machine {
     fn need(&self, now: Timestamp) -> Need {
         // Read often enough that a wait survives one lost or reordered read, and a lease survives
         // two.
-        let of_wait = self.terms.longest_gap() * 2 / 5;
-        let length = |lease: &Lease| lease.terms().lock_delay();
+        let of_wait = self.params.longest_gap() * 2 / 5;
+        let length = |lease: &Lease| lease.params().lock_delay();
         let length = match self.state {
             // The lease that follows a wait is extended by the reads already in flight, so read at
             // that lease's rate. Skip this if responses take longer than the lease anyway.
@@ -143,7 +143,7 @@ impl Machine {
         };
         let of_lease = length.map(|length| length / 4);
         let is_spared =
-            self.terms.source == Source::Key && self.late_at() <= now && self.is_on_word();
+            self.params.source == Source::Key && self.late_at() <= now && self.relies_on_promises();
         let word_at = self.lease().filter(|_| is_spared).map(Lease::confirmed_at);
         let is_recent = |(sent, _): &(Timestamp, Seen)| now <= *sent + LOCK_DELAY;
         let may_resume = self.has_run_out && self.seen.as_ref().is_some_and(is_recent);
@@ -157,9 +157,9 @@ impl Machine {
             State::Holding(_) | State::Leaving(_) => false,
         };
         Need {
-            proof: !may_look || self.terms.source != Source::Key,
+            confirmation: !may_look || self.params.source != Source::Key,
             every: of_lease.map_or(of_wait, |every| every.min(of_wait)),
-            spared_until: word_at.map(|at| self.late_after(at + self.terms.often())),
+            spared_until: word_at.map(|at| self.late_after(at + self.params.often())),
         }
     }
 
@@ -170,7 +170,7 @@ impl Machine {
             .seen
             .as_ref()
             .map_or(self.peers.started_at, |(sent, _)| {
-                *sent + self.terms.often()
+                *sent + self.params.often()
             });
         self.late_after(due_at)
     }
@@ -178,7 +178,7 @@ impl Machine {
     fn late_after(&self, due_at: Timestamp) -> Timestamp {
         let length = self
             .lease()
-            .map_or(SHORT_LOCK_DELAY, |lease| lease.terms().lock_delay());
+            .map_or(SHORT_LOCK_DELAY, |lease| lease.params().lock_delay());
         due_at + length.min(LOCK_DELAY) / LATE
     }
 }

@@ -11,7 +11,7 @@
 use crate::election::time::Timestamp;
 use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
-use crate::follow::terms::{LOCK_DELAY, Source, Terms};
+use crate::follow::params::{LOCK_DELAY, Source, FollowerParams};
 
 #[derive(Debug)]
 pub(super) struct Wait {
@@ -23,7 +23,7 @@ pub(super) struct Wait {
     read_at: Timestamp,
     /// When the wait's first consistent read was sent. A lease that is handed over counts from this
     /// instant.
-    pub(super) proven: Option<Timestamp>,
+    pub(super) confirmed: Option<Timestamp>,
     /// The period in which the leader key is known to have been unchanged. It ends when the last
     /// consistent read was sent.
     pub(super) key: Span,
@@ -31,8 +31,8 @@ pub(super) struct Wait {
     /// be resumed without a full wait.
     pub(super) resumes: bool,
     patroni: Patroni,
-    pub(super) question: u128,
-    pub(super) ask_at: Timestamp,
+    pub(super) request_id: u128,
+    pub(super) request_at: Timestamp,
 }
 
 /// A period in which a condition held: from the arrival of the first response that showed it, to
@@ -47,7 +47,7 @@ pub(super) struct Span {
 #[derive(Clone, Copy)]
 pub(super) struct Read {
     pub(super) sent: Timestamp,
-    pub(super) is_proof: bool,
+    pub(super) is_confirmation: bool,
 }
 
 /// What this host's Patroni has responded during the wait.
@@ -55,7 +55,7 @@ pub(super) struct Read {
 enum Patroni {
     /// Patroni is not queried separately, because the reads already go to Patroni instead of the
     /// store.
-    NotAsked,
+    NotQueried,
     /// Patroni responds 503 ("not the leader"), or has not been queried during this wait yet.
     Denies,
     /// Patroni has responded with this status throughout the span, or not at all (`None`). A change
@@ -66,18 +66,18 @@ enum Patroni {
 impl Wait {
     /// Begins a wait with a read whose response arrived at `now`.
     pub(super) fn new(
-        terms: &Terms,
+        terms: &FollowerParams,
         now: Timestamp,
-        Read { sent, is_proof }: Read,
+        Read { sent, is_confirmation }: Read,
         index: Option<u64>,
-        question: u128,
+        request_id: u128,
     ) -> Self {
         let asks = terms.source == Source::Key && terms.keeps(Rule::WaitNeedsOwnPatroni);
         Self {
             index,
             began: sent,
             read_at: sent,
-            proven: is_proof.then_some(sent),
+            confirmed: is_confirmation.then_some(sent),
             resumes: false,
             key: Span {
                 from: if terms.keeps(Rule::WaitCountsFromAnswer) {
@@ -85,15 +85,15 @@ impl Wait {
                 } else {
                     sent
                 },
-                to: if is_proof { sent } else { Timestamp::ZERO },
+                to: if is_confirmation { sent } else { Timestamp::ZERO },
             },
             patroni: if asks {
                 Patroni::Denies
             } else {
-                Patroni::NotAsked
+                Patroni::NotQueried
             },
-            question,
-            ask_at: now,
+            request_id,
+            request_at: now,
         }
     }
 
@@ -101,9 +101,9 @@ impl Wait {
     /// changed or the gap since the last read is too long.
     pub(super) fn goes_on_with(
         &mut self,
-        terms: &Terms,
+        terms: &FollowerParams,
         now: Timestamp,
-        Read { sent, is_proof }: Read,
+        Read { sent, is_confirmation }: Read,
         index: Option<u64>,
     ) -> bool {
         // An unchanged index proves nothing across a long gap: Patroni's responses have no real
@@ -112,8 +112,8 @@ impl Wait {
         let has_gap = terms.keeps(Rule::WaitHasNoGap)
             && (self.read_at + terms.longest_gap() < sent || self.read_at + LOCK_DELAY < now);
         self.read_at = sent;
-        if is_proof {
-            self.proven.get_or_insert(sent);
+        if is_confirmation {
+            self.confirmed.get_or_insert(sent);
             self.key.to = match terms.keeps(Rule::WaitEndsWithLaterProof) {
                 true => sent,
                 false => now,
@@ -128,7 +128,7 @@ impl Wait {
     }
 
     pub(super) const fn needs_own_patroni(&self) -> bool {
-        !matches!(self.patroni, Patroni::NotAsked)
+        !matches!(self.patroni, Patroni::NotQueried)
     }
 
     pub(super) fn hear_own_patroni(
@@ -139,9 +139,9 @@ impl Wait {
     ) {
         let status = answer.map(|answer| answer.status);
         self.patroni = match self.patroni {
-            Patroni::NotAsked => Patroni::NotAsked,
+            Patroni::NotQueried => Patroni::NotQueried,
             _ if sent < self.began
-                || self.has_key() && answer.is_some_and(|answer| answer.says_no()) =>
+                || self.has_key() && answer.is_some_and(|answer| answer.denies_leader()) =>
             {
                 Patroni::Denies
             }
@@ -162,7 +162,7 @@ impl Wait {
     /// Patroni agreed. Returns `None` while Patroni responds 503, or has not been queried.
     pub(super) fn span(&self) -> Option<Span> {
         match self.patroni {
-            Patroni::NotAsked => Some(self.key),
+            Patroni::NotQueried => Some(self.key),
             Patroni::Denies => None,
             Patroni::Agrees(_, span) => Some(Span {
                 from: span.from.max(self.key.from),

@@ -17,7 +17,7 @@ impl Bench {
     fn of_pair() -> Self {
         let mut bench = Self::new(Source::Key);
         bench.machine = Machine::new(
-            *bench.machine.terms(),
+            *bench.machine.params(),
             Abilities {
                 may_be_short: true,
                 ..Abilities::default()
@@ -63,7 +63,7 @@ impl Bench {
             promise: Duration::from_secs(promise),
             short_for: Duration::from_secs(short_for),
         };
-        self.step(Event::Heard(OTHER, beat));
+        self.step(Event::Received(OTHER, beat));
     }
 
     /// Makes this host the leader, and returns the milliseconds from the first confirmation until
@@ -77,7 +77,7 @@ impl Bench {
     }
 
     fn is_short(&self) -> bool {
-        self.machine.lease().unwrap().terms().is_fenced()
+        self.machine.lease().unwrap().params().is_fenced()
     }
 }
 
@@ -149,11 +149,11 @@ fn late_peer_acknowledgement_does_not_extend_short_lease() {
     for (delay, holds) in [(500, true), (1500, false)] {
         let mut bench = Bench::of_pair();
         bench.run(250, Some(OWN), None);
-        assert!(bench.actions.contains(&Action::Ask(1)));
+        assert!(bench.actions.contains(&Action::RequestHandover(1)));
         bench.run(delay, None, None);
         bench.hear(Claim::Pending, 20, 0);
         bench.run(1000, None, None);
-        bench.step(Event::Given(1));
+        bench.step(Event::HandedOver(1));
         assert_eq!(bench.holds(), holds);
     }
 }
@@ -211,7 +211,7 @@ fn peer_report_of_no_lease_does_not_shorten_wait_if_it_comes_from_another_proces
                 promise: Duration::ZERO,
                 short_for: Duration::ZERO,
             };
-            bench.step(Event::Heard(OTHER, beat));
+            bench.step(Event::Received(OTHER, beat));
         }
         assert_eq!(bench.wait(), wait);
     }

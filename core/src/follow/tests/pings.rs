@@ -11,9 +11,9 @@ impl Bench {
     fn about_to_ping() -> Self {
         let mut bench = Self::new(Source::Patroni);
         bench.machine = Machine::new(
-            *bench.machine.terms(),
+            *bench.machine.params(),
             Abilities {
-                asks_network: true,
+                probes_network: true,
                 ..Abilities::default()
             },
             0,

@@ -7,7 +7,7 @@ use core::time::Duration;
 use super::{Bench, OWN, says};
 use crate::follow::Abilities;
 use crate::follow::heartbeat::{Roster, Times};
-use crate::follow::{Action, Event, LOCK_DELAY, Machine, Rule, Seen, Source, Terms};
+use crate::follow::{Action, Event, LOCK_DELAY, Machine, Rule, Seen, Source, FollowerParams};
 
 /// How many stale reads (`looks`) and consistent reads (`proofs`) were sent.
 #[derive(Debug, Default, PartialEq)]
@@ -26,14 +26,14 @@ impl Bench {
             let sent = self.now;
             while let Some(action) = self.actions.pop() {
                 if action == Action::Read {
-                    let is_look = self.machine.is_look(sent);
+                    let is_look = self.machine.is_stale_read(sent);
                     *(if is_look {
                         &mut all.looks
                     } else {
                         &mut all.proofs
                     }) += 1;
                     open.push_back((sent, seen(is_look)));
-                } else if action == Action::AskPatroni {
+                } else if action == Action::QueryPatroni {
                     let answer = says(200, true);
                     self.step(Event::Patroni {
                         sent,
@@ -88,7 +88,7 @@ fn stale_reads_alone_grant_no_lease() {
 fn lease_handover_is_ignored_without_prior_consistent_read() {
     let mut bench = Bench::standby();
     bench.serve(3, 10, |is_look| is_look.then_some(OWN));
-    bench.step(Event::Given(1));
+    bench.step(Event::HandedOver(1));
     assert!(!bench.holds());
 }
 
@@ -155,7 +155,7 @@ fn wait_restarts_if_gap_between_reads_is_long_enough_to_hide_a_restore() {
 #[test]
 fn wait_for_vip_is_not_completed_by_read_sent_before_the_wait_ended() {
     for broken in [None, Some(Rule::WaitEndsWithLaterProof)] {
-        let terms = Terms {
+        let terms = FollowerParams {
             source: Source::Key,
             lock_delay: LOCK_DELAY,
             interval: Duration::MAX,

@@ -296,7 +296,7 @@ fn memory_stays_bounded_while_groups_start_and_end() {
             calls,
             reads,
             changes,
-            under_way,
+            in_flight: under_way,
             answers,
             now: _,
             numbers: _,

@@ -42,15 +42,15 @@ fn number_of_requests_in_flight_is_limited() {
         // Each call is sent immediately until the limits on requests in flight are reached.
         if number < 20 {
             let sent = bench.sent();
-            let under_way = bench.sharing.under_way.len();
+            let under_way = bench.sharing.in_flight.len();
             assert!(under_way <= READS + CHANGES + OTHERS, "{under_way}");
             assert_eq!(sent.is_empty(), number >= OTHERS as u64, "{sent:?}");
         }
     }
-    let under_way = bench.sharing.under_way.values();
-    let reads = under_way.filter(|kind| matches!(kind, UnderWay::Read(_)));
+    let under_way = bench.sharing.in_flight.values();
+    let reads = under_way.filter(|kind| matches!(kind, InFlight::Read(_)));
     assert_eq!(reads.count(), READS);
-    assert_eq!(bench.sharing.under_way.len(), READS + CHANGES + OTHERS);
+    assert_eq!(bench.sharing.in_flight.len(), READS + CHANGES + OTHERS);
 }
 
 #[test]
@@ -383,9 +383,9 @@ fn batch_uses_longest_timeout_of_its_calls() {
     let mut bench = Bench::of(&[A, B]);
     for (group, patience) in [(A, SECOND), (B, 3 * SECOND)] {
         let now = bench.now;
-        bench.sharing.ask(now, group, create(), patience);
-        bench.sharing.ask(now, group, Call::Read, patience);
-        bench.sharing.ask(
+        bench.sharing.enqueue(now, group, create(), patience);
+        bench.sharing.enqueue(now, group, Call::Read, patience);
+        bench.sharing.enqueue(
             now,
             group,
             Call::Change(Change::MarkAbandoned {

@@ -16,7 +16,7 @@ pub struct Observed {
     /// The prefix length with which to add the VIP.
     pub prefix: u8,
     /// Whether the daemon probes for another machine with the VIP before adding it.
-    pub asks: bool,
+    pub probes_first: bool,
     /// Whether the kernel runs IPv6 duplicate address detection before the VIP becomes usable.
     pub detects: bool,
     /// Whether the VIP is an IPv6 address, and IPv6 is disabled on the interface.
@@ -72,7 +72,7 @@ impl Observed {
             Step::Announce => {}
             // The result of these steps cannot be predicted. A probe, for one, takes time in which
             // anything may change.
-            Step::Add { .. } | Step::Remove { .. } | Step::Ask => return None,
+            Step::Add { .. } | Step::Remove { .. } | Step::Probe => return None,
         }
         Some(self)
     }

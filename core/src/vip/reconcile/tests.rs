@@ -6,14 +6,14 @@ mod world;
 
 use self::world::{UP, World};
 use super::*;
-use crate::election::lease::{KERNEL_LATENESS, LeaseTerms};
+use crate::election::lease::{KERNEL_LATENESS, LeaseParams};
 
 fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-fn strict() -> LeaseTerms {
-    LeaseTerms::managed(ms(3000), ms(10_000))
+fn strict() -> LeaseParams {
+    LeaseParams::managed(ms(3000), ms(10_000))
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn leftover_vip_is_removed_at_startup() {
 #[test]
 fn vip_inherited_from_previous_process_is_left_to_expire_until_lease_is_known() {
     let mut world = World::new();
-    world.order = VipOrder::first(VipTarget::Kept);
+    world.order = DesiredVipState::first(VipTarget::Kept);
     world.ours_until = Some(world.now + ms(2000));
     world.settle();
     assert!(world.report().held);
@@ -71,7 +71,7 @@ fn vip_inherited_from_previous_process_is_left_to_expire_until_lease_is_known() 
 #[test]
 fn adopted_vip_is_refreshed_in_place_and_announced() {
     let mut world = World::new();
-    world.order = VipOrder::first(VipTarget::Kept);
+    world.order = DesiredVipState::first(VipTarget::Kept);
     world.ours_until = Some(world.now + ms(2000));
     world.settle();
     world.hold(strict());
@@ -129,7 +129,7 @@ fn each_lease_extension_refreshes_short_vip_lifetime() {
 #[test]
 fn long_vip_lifetime_is_not_refreshed_on_every_lease_extension() {
     let mut world = World::new();
-    let terms = LeaseTerms::managed(ms(10_000), ms(10_000));
+    let terms = LeaseParams::managed(ms(10_000), ms(10_000));
     world.hold(terms);
     world.steps.clear();
     for _ in 0..8 {
@@ -147,7 +147,7 @@ fn vip_stays_up_until_end_of_long_lease_when_nftables_fence_works() {
     for (lock_delay, lacks_fence) in [(2500, false), (3000, false), (10_000, false), (3000, true)] {
         let mut world = World::new();
         world.lacks_fence = lacks_fence;
-        let terms = LeaseTerms::managed(ms(lock_delay), ms(10_000)).with_fence();
+        let terms = LeaseParams::managed(ms(lock_delay), ms(10_000)).with_fence();
         let end = world.hold(terms).end();
         let fenced = Step::Refresh {
             prefix: 32,
@@ -174,7 +174,7 @@ fn vip_lifetime_gets_a_last_refresh_as_late_as_expiring_lease_allows() {
             let mut world = World::new();
             world.late = ms(late);
             let start = world.now;
-            world.hold(LeaseTerms::managed(ms(lock_delay), ms(10_000)));
+            world.hold(LeaseParams::managed(ms(lock_delay), ms(10_000)));
             world.pass(ms(last_refresh + late));
             let until = start + ms(last_refresh + late + 1000) + KERNEL_LATENESS;
             assert_eq!(
@@ -206,7 +206,7 @@ fn last_refresh_of_vip_lifetime_before_lease_ends_happens_only_once() {
 #[test]
 fn daemon_removes_vip_at_lease_end_with_short_lock_delay() {
     let mut world = World::new();
-    let lease = world.hold(LeaseTerms::managed(ms(1000), ms(10_000)));
+    let lease = world.hold(LeaseParams::managed(ms(1000), ms(10_000)));
     world.pass(lease.end().since(world.now) - ms(1));
     assert!(world.ours_until.is_some());
     world.pass(ms(1));
@@ -220,7 +220,7 @@ fn daemon_removes_vip_at_lease_end_with_short_lock_delay() {
 #[test]
 fn externally_removed_vip_is_added_again_and_announced() {
     let mut world = World::new();
-    world.hold(LeaseTerms::managed(ms(10_000), ms(10_000)));
+    world.hold(LeaseParams::managed(ms(10_000), ms(10_000)));
     world.steps.clear();
     world.ours_until = None;
     world.pass(ms(10));
@@ -239,7 +239,7 @@ fn externally_removed_vip_is_added_again_and_announced() {
 #[test]
 fn repairs_of_repeated_external_vip_changes_are_rate_limited() {
     let mut world = World::new();
-    let terms = LeaseTerms::managed(ms(10_000), ms(10_000));
+    let terms = LeaseParams::managed(ms(10_000), ms(10_000));
     world.hold(terms);
     // Each case is a change that another program makes every millisecond for ten seconds, and the
     // expected number of steps in response.
@@ -354,7 +354,7 @@ fn host_is_temporarily_unfit_after_adding_vip_fails_three_times() {
 #[test]
 fn mac_address_change_triggers_announcement() {
     let mut world = World::new();
-    world.hold(LeaseTerms::managed(ms(60_000), ms(60_000)));
+    world.hold(LeaseParams::managed(ms(60_000), ms(60_000)));
     world.pass(ms(10_000));
     world.steps.clear();
     world.link = Some(ObservedLink {
@@ -369,7 +369,7 @@ fn mac_address_change_triggers_announcement() {
 #[test]
 fn network_path_change_triggers_announcement_burst() {
     let mut world = World::new();
-    world.hold(LeaseTerms::managed(ms(60_000), ms(60_000)));
+    world.hold(LeaseParams::managed(ms(60_000), ms(60_000)));
     world.pass(ms(10_000));
     world.steps.clear();
     world.link = UP.map(|link| ObservedLink { moves: 1, ..link });
@@ -384,7 +384,7 @@ fn tentative_vip_is_announced_after_duplicate_address_detection() {
     let mut world = World::new();
     world.detects = true;
     world.state = VipState::Tentative;
-    world.hold(LeaseTerms::managed(ms(10_000), ms(10_000)));
+    world.hold(LeaseParams::managed(ms(10_000), ms(10_000)));
     world.pass(ms(1500));
     assert!(
         matches!(world.steps[..], [Step::Add { .. }]),
@@ -415,7 +415,7 @@ fn host_is_temporarily_unfit_after_duplicate_address_is_detected() {
         let mut world = World::new();
         world.detects = true;
         world.state = VipState::Tentative;
-        world.hold(LeaseTerms::managed(ms(10_000), ms(10_000)));
+        world.hold(LeaseParams::managed(ms(10_000), ms(10_000)));
         if marks {
             world.state = VipState::Duplicate;
         } else {
@@ -442,19 +442,19 @@ fn lease_is_checked_again_between_probe_and_add() {
         prefix: 32,
         lifetime: KernelLifetime::Seconds(1),
     };
-    assert_eq!(world.steps, [Step::Ask, expected, Step::Announce]);
+    assert_eq!(world.steps, [Step::Probe, expected, Step::Announce]);
     // Adding the VIP again after another program has removed it needs no new probe.
     world.steps.clear();
     world.ours_until = None;
     world.settle();
-    assert!(!world.steps.contains(&Step::Ask), "{:?}", world.steps);
+    assert!(!world.steps.contains(&Step::Probe), "{:?}", world.steps);
 
     // If the probe takes longer than the lease, the VIP is not added.
     let mut world = World::new();
     world.asks = true;
     world.asking_takes = ms(4000);
     world.hold(strict());
-    assert_eq!(world.steps, [Step::Ask]);
+    assert_eq!(world.steps, [Step::Probe]);
     assert!(!world.report().held);
 }
 
@@ -464,7 +464,7 @@ fn vip_is_not_added_if_another_machine_answers_the_probe() {
     world.asks = true;
     world.answered = true;
     world.hold(strict());
-    assert_eq!(world.steps, [Step::Ask]);
+    assert_eq!(world.steps, [Step::Probe]);
     let report = world.report();
     assert_eq!(
         report.blocker,
@@ -525,7 +525,7 @@ fn address_added_by_another_program_after_vip_expired_is_not_removed() {
 #[test]
 fn address_added_by_another_program_while_host_was_unfit_is_left_alone() {
     let mut world = World::new();
-    world.hold(LeaseTerms::managed(ms(10_000), ms(10_000)));
+    world.hold(LeaseParams::managed(ms(10_000), ms(10_000)));
     world.ours_until = None;
     world.duplicates += 1;
     world.settle();
@@ -573,7 +573,7 @@ fn vip_made_permanent_is_removed_near_end_of_lease() {
 fn vip_made_permanent_is_removed_if_host_has_no_lease() {
     for target in [VipTarget::Absent, VipTarget::Kept] {
         let mut world = World::new();
-        world.order = VipOrder::first(target);
+        world.order = DesiredVipState::first(target);
         world.ours_until = Some(world.now + ms(2000));
         world.last_for_ever();
         world.settle();
@@ -633,7 +633,7 @@ fn misplaced_vip_is_not_moved_if_foreign_copy_exists() {
 #[test]
 fn vip_is_reported_as_fenced_only_while_fence_exists() {
     let mut world = World::new();
-    world.hold(LeaseTerms::managed(ms(500), ms(10_000)).with_fence());
+    world.hold(LeaseParams::managed(ms(500), ms(10_000)).with_fence());
     assert!(world.report().is_fenced);
     world.lacks_fence = true;
     world.settle();

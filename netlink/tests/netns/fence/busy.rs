@@ -47,7 +47,7 @@ pub(crate) async fn rtnl(world: World) -> Outcome {
             Traffic::new(&world, vip.address())?,
             Traffic::new(&world, late.address())?,
         );
-        let is_seen = |vip: Vip| netlink.glance(|tables| tables.count(vip.address()) > 0);
+        let is_seen = |vip: Vip| netlink.read_cached(|tables| tables.count(vip.address()) > 0);
         take(&fence, &netlink, &eth0, vip, Lease::of(500))?;
         // Wait for the kernel to finish adding an IPv6 address, which it does in a thread that
         // needs rtnl.
@@ -75,7 +75,7 @@ pub(crate) async fn rtnl(world: World) -> Outcome {
             keeps_time(&fence, vip, &traffic)
         })?;
         // Refresh the cache, which becomes stale if an address is added and removed at once.
-        netlink.look(|_| ()).await?;
+        netlink.read_fresh(|_| ()).await?;
         assert_eq!(
             (is_seen(vip), world.shown_address(vip)?),
             (Some(false), None)
@@ -125,7 +125,7 @@ pub(crate) async fn held_nftables(world: World) -> Outcome {
             keeps_time(&fence, vip, &traffic)?;
             netlink.remove(&eth0, vip)?;
             assert_eq!(
-                netlink.glance(|tables| tables.count(vip.address())),
+                netlink.read_cached(|tables| tables.count(vip.address())),
                 Some(0)
             );
             netlink.add(&eth0, vip, Lifetime::MAX)?;

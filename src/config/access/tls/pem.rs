@@ -101,7 +101,7 @@ pub(super) fn private_key(pem: Vec<u8>) -> Result<SecretString, Fault> {
 
 /// Checks that a certificate and a key, each valid by itself, belong together. `file` is the name
 /// of the key's file.
-pub(super) fn belong_together(identity: &Identity, file: &str) -> Result<(), Fault> {
+pub(super) fn check_key_pair(identity: &Identity, file: &str) -> Result<(), Fault> {
     identity::load(identity).map(drop).map_err(|why| match why {
         Unusable::Certificate => Fault::BrokenCertificate,
         Unusable::Key => Fault::BrokenKey,
@@ -124,15 +124,15 @@ fn find_malformed_begin(pem: &[u8], kind: &str) -> Option<usize> {
         let begins = line.find("-----BEGIN ");
         let begins = begins.filter(|at| line[*at..].contains(&last));
         let is_whole = line.trim_end().ends_with(&last) && line.matches("-----").count() == 2;
-        let is_remark = line.trim_start().starts_with('#');
-        begins.is_some_and(|at| at > 0 || !is_whole) && !is_remark
+        let is_comment = line.trim_start().starts_with('#');
+        begins.is_some_and(|at| at > 0 || !is_whole) && !is_comment
     })
 }
 
 /// Returns the number of the first matching line, counted from 1.
-fn find_line(pem: &[u8], is_it: impl Fn(&str) -> bool) -> Option<usize> {
+fn find_line(pem: &[u8], is_match: impl Fn(&str) -> bool) -> Option<usize> {
     let text = Zeroizing::new(String::from_utf8_lossy(pem).replace("\r\n", "\n"));
-    let line = text.split(['\n', '\r']).position(is_it)?;
+    let line = text.split(['\n', '\r']).position(is_match)?;
     Some(line + 1)
 }
 

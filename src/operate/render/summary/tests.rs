@@ -76,7 +76,7 @@ fn host_unavailable_in_all_groups_is_reported_once() {
         let gone = "its daemon does not answer";
         group.hosts.push(host("web4", HostRole::Absent, gone));
     }
-    let note = Note {
+    let note = Attribution {
         by: "ada@desk".to_owned(),
         since: "2026-11-22T12:00:00Z".to_owned(),
     };

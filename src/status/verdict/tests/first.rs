@@ -8,7 +8,7 @@ use vip_core::election::lock::LockState;
 use super::{AtRisk, Down, Site, Unknown};
 use crate::status::reported::Reported::{ForeignAddress, Keepalived, Prepared};
 use crate::status::reported::Statement;
-use crate::status::verdict::{Election, Facts, Verdict, judge};
+use crate::status::verdict::{Election, VerdictFacts, Verdict, evaluate};
 use crate::wording::PRIVATE_ETCD;
 
 /// Returns a site with a private etcd, in which the group has never run on `hosts`.
@@ -32,7 +32,7 @@ fn without(hosts: &[&str]) -> Site {
 /// Returns the verdict for a group that has never had a leader. `of_a` is why host `a` cannot lead.
 fn before_first(mut site: Site, of_a: Option<String>) -> Verdict {
     site.keys.remove("candidates/a");
-    judge(&Facts {
+    evaluate(&VerdictFacts {
         election: Some(Election {
             lock: &LockState::Missing,
             entries: &site.entries(),
@@ -44,7 +44,7 @@ fn before_first(mut site: Site, of_a: Option<String>) -> Verdict {
         }),
         servers: Some(&Ok(site.servers.clone().into())),
         store: &PRIVATE_ETCD,
-        ..Facts::of(None)
+        ..VerdictFacts::of(None)
     })
 }
 
@@ -111,10 +111,10 @@ fn remedy_suggests_join_for_down_machine_that_never_ran_group() {
 #[test]
 fn retire_is_not_suggested_for_private_etcd_member() {
     let (known, unknown) = (Ok(without(&[]).servers.into()), Err(String::new()));
-    let facts = |servers| Facts {
+    let facts = |servers| VerdictFacts {
         servers: Some(servers),
         store: &PRIVATE_ETCD,
-        ..Facts::of(None)
+        ..VerdictFacts::of(None)
     };
     assert!(facts(&known).may_retire("added"));
     assert!(!facts(&known).may_retire("b"));

@@ -19,7 +19,7 @@ fn daemon(fields: &Value) -> GroupReport {
 /// still refers to `a`'s voter list.
 fn without_leader(fields: &Value, unfit: &BTreeMap<String, Statement>) -> Verdict {
     let site = Site::sound();
-    judge(&Facts {
+    evaluate(&VerdictFacts {
         leader: None,
         election: Some(Election {
             lock: &LockState::Abandoned {
@@ -33,7 +33,7 @@ fn without_leader(fields: &Value, unfit: &BTreeMap<String, Statement>) -> Verdic
             at: 1000,
         }),
         servers: Some(&Ok(site.servers.into())),
-        ..Facts::of(Some(&daemon(fields)))
+        ..VerdictFacts::of(Some(&daemon(fields)))
     })
 }
 
@@ -94,13 +94,13 @@ fn verdict_is_unknown_if_leader_may_lack_vip() {
 fn denied_permission_gets_advice_at_once_but_timeout_does_not() {
     let daemon = daemon(&json!({"host-report": {"lasting": []}}));
     let reason = |servers: Result<StoreHealth, String>| {
-        let facts = Facts {
+        let facts = VerdictFacts {
             servers: Some(&servers),
             store: &CONSUL,
-            ..Facts::of(Some(&daemon))
+            ..VerdictFacts::of(Some(&daemon))
         };
         let mut verdict = Verdict::default();
-        crate::status::verdict::store::judge(&facts, &BTreeMap::new(), &mut verdict);
+        crate::status::verdict::store::evaluate(&facts, &BTreeMap::new(), &mut verdict);
         verdict.reasons.remove(0)
     };
     let mut servers = Site::sound().servers;
@@ -118,9 +118,9 @@ fn denied_permission_gets_advice_at_once_but_timeout_does_not() {
 #[test]
 fn command_refused_by_store_gets_credentials_advice() {
     let daemon = daemon(&json!({"host-report": {"lasting": []}}));
-    let mut verdict = judge(&Facts {
-        silent_store: Some("permission denied"),
-        ..Facts::of(Some(&daemon))
+    let mut verdict = evaluate(&VerdictFacts {
+        store_error: Some("permission denied"),
+        ..VerdictFacts::of(Some(&daemon))
     });
     assert!(verdict.reasons[0].remedy.contains("may be temporary"));
     verdict.explain_refusal();

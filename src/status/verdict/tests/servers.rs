@@ -5,7 +5,7 @@ use vip_store::servers::{Server, StoreHealth};
 
 use super::{AtRisk, Ready, Site, Unknown, assert_only};
 use crate::status::verdict::servers::{Running, ServerFaults};
-use crate::status::verdict::{Facts, Kind, Verdict, judge, shutdown, store};
+use crate::status::verdict::{VerdictFacts, Kind, Verdict, evaluate, shutdown, store};
 use crate::wording::{CONSUL, PRIVATE_ETCD, RETIMED_PRIVATE_ETCD};
 
 fn health(change: impl FnOnce(&mut StoreHealth)) -> StoreHealth {
@@ -39,9 +39,9 @@ fn slow_server_does_not_count_towards_quorum() {
 
 #[test]
 fn broken_link_puts_three_servers_at_risk_but_not_five() {
-    let three = verdict(|health| health.deaf = names("sa sc"));
+    let three = verdict(|health| health.disconnected = names("sa sc"));
     assert_only(&three, AtRisk, Kind::StoreQuorum, Some("sb"));
-    assert_eq!(verdict(|health| health.deaf = names("sc")).state, AtRisk);
+    assert_eq!(verdict(|health| health.disconnected = names("sc")).state, AtRisk);
     let five = verdict(|health| {
         let more = names("sd se").into_iter().map(|name| Server {
             name,
@@ -49,7 +49,7 @@ fn broken_link_puts_three_servers_at_risk_but_not_five() {
             is_up: Some(true),
         });
         health.servers.voters.extend(more);
-        health.deaf = names("sa sc");
+        health.disconnected = names("sa sc");
     });
     assert_eq!(
         (five.state, &*five.notes[0].what),
@@ -84,14 +84,14 @@ fn down_machine_is_listed_before_its_symptoms() {
 fn remedy_never_suggests_switching_on_running_machine() {
     let heard = verdict(switch_c_off).reasons.remove(0).remedy;
     assert_eq!(heard, "sc is up, so run `sudo vip-elector doctor` there");
-    let (_, own) = store::cause_of_silence(&Facts {
+    let (_, own) = store::outage_cause(&VerdictFacts {
         own: Some("sc"),
         servers: Some(&Ok(health(|health| {
             switch_c_off(health);
             health.slow = names("sb");
         }))),
         store: &PRIVATE_ETCD,
-        ..Facts::of(None)
+        ..VerdictFacts::of(None)
     })
     .unwrap();
     assert!(own.starts_with("sc is this machine,"), "{own}");
@@ -104,10 +104,10 @@ fn remedy_never_suggests_switching_on_running_machine() {
 #[test]
 fn store_outage_is_blamed_on_servers_when_they_have_lost_quorum() {
     let cause = |health| {
-        store::cause_of_silence(&Facts {
+        store::outage_cause(&VerdictFacts {
             servers: Some(&Ok(health)),
             store: &PRIVATE_ETCD,
-            ..Facts::of(None)
+            ..VerdictFacts::of(None)
         })
     };
     assert_eq!(cause(health(switch_c_off)), None);
@@ -159,7 +159,7 @@ fn host_may_shut_down_only_if_store_keeps_quorum() {
     for (health, is_c_drained, words) in [
         (Ok(health(switch_c_off)), false, "sc is up, so"),
         (
-            Ok(health(|health| health.deaf = names("sa sc"))),
+            Ok(health(|health| health.disconnected = names("sa sc"))),
             false,
             "no connection",
         ),
@@ -200,12 +200,12 @@ fn last_running_machine_reports_down_servers_before_its_own_network_problems() {
         }
         health.leaderless = names("sb");
     });
-    let verdict = judge(&Facts {
-        silent_store: Some("no answer"),
+    let verdict = evaluate(&VerdictFacts {
+        store_error: Some("no answer"),
         servers: Some(&Ok(health)),
         store: &PRIVATE_ETCD,
         found: &[Kind::CutOff, Kind::ClosedPort].map(|kind| AtRisk.because(kind, "?", "?")),
-        ..Facts::of(None)
+        ..VerdictFacts::of(None)
     });
     let codes = Vec::from_iter(verdict.reasons.iter().map(|reason| &*reason.code));
     assert_eq!(codes, [Kind::StoreSilent, Kind::CutOff].map(Kind::code));
@@ -241,7 +241,7 @@ fn link_probes_of_daemons_take_precedence_over_etcd_report() {
         let look = health(|health| {
             (health.raft_leader, health.links_unchecked) =
                 (Some("sb".into()), Some("nobody has tried".into()));
-            health.deaf.extend(etcd_misses_it.then(|| "sa".to_owned()));
+            health.disconnected.extend(etcd_misses_it.then(|| "sa".to_owned()));
         });
         let verdict = site.verdict_on(&PRIVATE_ETCD, look);
         let said = verdict
@@ -273,6 +273,6 @@ fn remedy_for_leaderless_local_server_mentions_neither_doctor_nor_disk() {
 fn link_is_broken_despite_open_port_if_both_servers_report_it() {
     let mut site = Site::sound();
     site.says("a", "links", json!({"sb": "open", "sc": "open"}));
-    let look = health(|health| health.deaf = names("sa sc"));
+    let look = health(|health| health.disconnected = names("sa sc"));
     assert_eq!(site.verdict_on(&PRIVATE_ETCD, look).state, AtRisk);
 }

@@ -33,7 +33,7 @@ fn messages(entries: &GroupRead, daemon: Option<&GroupReport>) -> Vec<String> {
         is_leaving: false,
         list: None,
     };
-    let verdict = judge(&Facts {
+    let verdict = evaluate(&VerdictFacts {
         leader: Some("a"),
         election: Some(Election {
             lock,
@@ -42,7 +42,7 @@ fn messages(entries: &GroupRead, daemon: Option<&GroupReport>) -> Vec<String> {
             ttl: Duration::from_secs(10),
             at: 1000,
         }),
-        ..Facts::of(daemon)
+        ..VerdictFacts::of(daemon)
     });
     let reasons = verdict.reasons.iter();
     let reasons = reasons.filter(|reason| reason.code == "unsupported-version");
@@ -120,7 +120,7 @@ fn outdated_local_daemon_is_reported_even_if_it_is_not_registered_in_store() {
     site.stop("b");
     assert_eq!(messages(&site.entries(), Some(&old)), [B_IS_OLD]);
 
-    let follower = judge(&Facts {
+    let follower = evaluate(&VerdictFacts {
         leader: Some("a"),
         patroni: Some(&Patroni {
             name: "b".to_owned(),
@@ -128,7 +128,7 @@ fn outdated_local_daemon_is_reported_even_if_it_is_not_registered_in_store() {
             members: ["a", "b"].map(|name| (name.to_owned(), Ok(true))).into(),
             ..Patroni::default()
         }),
-        ..Facts::of(Some(&old))
+        ..VerdictFacts::of(Some(&old))
     });
     let mut reasons = follower.reasons.iter();
     assert!(

@@ -298,7 +298,7 @@ impl Liveness {
             let token = agent.token();
             if lock(&self.registered)
                 .as_ref()
-                .is_some_and(|told| told.token != token)
+                .is_some_and(|previous| previous.token != token)
             {
                 self.register_again(agent, deadline).await;
             }
@@ -407,7 +407,7 @@ impl Liveness {
         deadline: Deadline,
     ) -> Result<(), Failure> {
         let word = self.reason();
-        let news = Registered {
+        let updated = Registered {
             leads,
             token: agent.token(),
             reason: word.clone(),
@@ -436,7 +436,7 @@ impl Liveness {
                 agent.register_service(service, deadline.left()).await?;
             }
         }
-        *lock(&self.registered) = Some(news);
+        *lock(&self.registered) = Some(updated);
         Ok(())
     }
 

@@ -281,7 +281,7 @@ async fn prefix_listings_use_separate_connection_pool() {
     let client = client(&[server.url()]);
     for _ in 0..3 {
         read(&client, GENEROUS).await.unwrap();
-        let listing = client.watch_folder("vips/", 0, Consistency::Stale, 1024, GENEROUS);
+        let listing = client.watch_shared_prefix("vips/", 0, Consistency::Stale, 1024, GENEROUS);
         assert_eq!(listing.await.unwrap().index, 7);
     }
     assert_eq!((server.requests(), server.connections()), (6, 2));

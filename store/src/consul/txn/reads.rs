@@ -27,7 +27,7 @@ const AT_ONCE: usize = 8;
 ///
 /// It does not depend on the number of groups read, and exceeds what a transaction adds to each
 /// key. A command that could read a group before changing it can therefore also read the result.
-const ROOM: usize = GROUPS * 64 * 1024;
+const EXTRA_CAPACITY: usize = GROUPS * 64 * 1024;
 
 /// The result for one key of a multi-key read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,7 +112,7 @@ impl Client {
         let operations: Vec<Op<'_>> = both
             .flat_map(|(key, prefix)| [Op::Get(key), Op::GetTree(prefix)])
             .collect();
-        let mut found = self.look_up(&operations, keys.len(), ROOM, timeout).await?;
+        let mut found = self.look_up(&operations, keys.len(), EXTRA_CAPACITY, timeout).await?;
         let mut groups = Vec::new();
         for (key, prefix) in keys.iter().zip(&prefixes) {
             let below = found.below(prefix);
@@ -151,7 +151,7 @@ impl Client {
             let request = Request::put(Operation::Transact, "txn", Some(body), doing.clone())
                 .about(operations.first().map(Op::key))
                 .query("consistent", "")
-                .with_room(room);
+                .with_capacity(room);
             let reply = self.send(&request, deadline).await?;
             let outcome: WireOutcome<'_> = reply.json()?;
             if reply.status != StatusCode::CONFLICT {

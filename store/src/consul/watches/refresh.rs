@@ -16,10 +16,10 @@ use tokio::time::{Instant, sleep};
 use vip_base::lock::lock;
 use vip_core::election::call::Failure;
 
-use super::Folder;
+use super::PrefixWatch;
 use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
-use crate::folder::Source;
+use crate::prefix_cache::Source;
 
 /// The base timeout of a listing; `FOR_EACH_GROUP` is added for each group. A request to a vanished
 /// raft leader hangs until the timeout, so small prefixes must not get the timeout needed for
@@ -29,7 +29,7 @@ const FOR_EACH_GROUP: Duration = Duration::from_millis(3);
 
 /// How long a group keeps its queue position for retries. A later request is not a retry, and needs
 /// a listing that starts after it.
-const PLACE_KEPT: Duration = Duration::from_secs(30);
+const POSITION_LIFETIME: Duration = Duration::from_secs(30);
 
 /// The queue of groups that wait for a fresh listing, and the progress of the listings.
 #[derive(Default)]
@@ -42,7 +42,7 @@ pub(super) struct Refresh {
 struct Queue {
     /// The highest queue position assigned so far. Each position needs a listing that starts after
     /// it was assigned.
-    asked: u64,
+    last_position: u64,
     /// The queue position of each waiting group, and when it was assigned, by trigger key.
     places: BTreeMap<String, (u64, Instant)>,
     /// Whether a task is currently fetching listings.
@@ -58,7 +58,7 @@ struct Progress {
     failure: Option<Failure>,
 }
 
-impl Folder {
+impl PrefixWatch {
     /// Waits for a listing from the raft leader that started after this group joined the queue.
     /// Groups that wait at the same time share one listing.
     pub(super) async fn refresh_from_leader(
@@ -73,7 +73,7 @@ impl Folder {
 
     /// Waits for a listing that satisfies all groups queued so far.
     pub(super) async fn first_listing(self: &Arc<Self>, client: &Client) -> Result<(), Failure> {
-        let last = lock(&self.refresh.queue).asked;
+        let last = lock(&self.refresh.queue).last_position;
         self.list_up_to(client, last).await
     }
 
@@ -99,11 +99,11 @@ impl Folder {
     async fn list_for_all(self: Arc<Self>, client: Client) {
         while let Some(all) = self.refresh.next() {
             let begun = Instant::now();
-            let listing = client.watch_folder(
+            let listing = client.watch_shared_prefix(
                 &self.name,
                 0,
                 Consistency::Default,
-                self.room(),
+                self.capacity(),
                 LISTING_TIMEOUT + FOR_EACH_GROUP * self.groups(),
             );
             let taken = match listing.await {
@@ -140,17 +140,17 @@ impl Folder {
 
 impl Refresh {
     /// Queues a group, and returns its position. A group that is already queued keeps its position
-    /// for up to `PLACE_KEPT`.
+    /// for up to `POSITION_LIFETIME`.
     pub(super) fn queue(&self, key: &str) -> u64 {
         let mut queue = lock(&self.queue);
-        let next = queue.asked + 1;
+        let next = queue.last_position + 1;
         let new = (next, Instant::now());
         let known = queue.places.get(key).copied();
         let (place, since) = known
-            .filter(|(_, since)| since.elapsed() < PLACE_KEPT)
+            .filter(|(_, since)| since.elapsed() < POSITION_LIFETIME)
             .unwrap_or(new);
         queue.places.insert(key.to_owned(), (place, since));
-        queue.asked = queue.asked.max(place);
+        queue.last_position = queue.last_position.max(place);
         place
     }
 
@@ -164,8 +164,8 @@ impl Refresh {
     /// waiting.
     fn next(&self) -> Option<u64> {
         let mut queue = lock(&self.queue);
-        queue.is_listing = queue.asked > self.progress.borrow().served;
-        queue.is_listing.then_some(queue.asked)
+        queue.is_listing = queue.last_position > self.progress.borrow().served;
+        queue.is_listing.then_some(queue.last_position)
     }
 
     /// Removes a group from the queue, after it has got its listing or has been stopped.
@@ -186,7 +186,7 @@ mod tests {
         assert_eq!(refresh.queue("b"), 2);
         assert!(!refresh.begins(), "one task lists for all");
         assert_eq!(refresh.queue("a"), 1, "it has asked again");
-        tokio::time::advance(PLACE_KEPT).await;
+        tokio::time::advance(POSITION_LIFETIME).await;
         assert_eq!(refresh.queue("a"), 3, "an earlier listing says too little");
     }
 }

@@ -9,18 +9,18 @@ use tokio::time::{Instant, sleep};
 use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
 
-use super::{Folder, POLL_PAUSE};
+use super::{PrefixWatch, POLL_PAUSE};
 use crate::consul::blocking::WATCH_TIMEOUT;
 use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
-use crate::folder::Source;
+use crate::prefix_cache::Source;
 
 /// The minimum interval between the starts of two blocking queries, if the first returns no change.
-const PACE: Duration = Duration::from_millis(200);
+const MIN_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The minimum pause after a blocking query that returns a change, so that the requests triggered
 /// by the change go first.
-const PAUSE_AFTER_NEWS: Duration = Duration::from_millis(10);
+const PAUSE_AFTER_CHANGE: Duration = Duration::from_millis(10);
 
 /// The minimum pause for each KiB of a listing. Consul sends all keys under the prefix to every
 /// host on every change.
@@ -45,25 +45,25 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Repeats a blocking query on a key prefix until the task is aborted.
 pub(super) struct Stream {
     pub(super) client: Client,
-    pub(super) folder: Arc<Folder>,
+    pub(super) prefix_watch: Arc<PrefixWatch>,
     pub(super) source: Source,
     pub(super) open: Arc<Semaphore>,
     pub(super) polls: Arc<Semaphore>,
 }
 
-/// The permit for one read: `room` allows a blocking query, whereas `turn` allows only a poll.
+/// The permit for one read: `room` allows a blocking query, whereas `turn_permit` allows only a poll.
 struct ReadPermit {
-    room: Option<OwnedSemaphorePermit>,
-    turn: Option<OwnedSemaphorePermit>,
+    capacity_permit: Option<OwnedSemaphorePermit>,
+    turn_permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Stream {
     pub(super) async fn run(self) {
-        self.folder.is_watched.wait().await;
+        self.prefix_watch.is_watched.wait().await;
         // Starting groups request a full listing anyway, so wait for that one. If it fails, the
         // queries below report the error.
-        if self.folder.first_listing(&self.client).await.is_ok() {
-            let pause = *lock(&self.folder.pause);
+        if self.prefix_watch.first_listing(&self.client).await.is_ok() {
+            let pause = *lock(&self.prefix_watch.pause);
             sleep(pause).await;
         }
         let mut index = 0;
@@ -77,12 +77,12 @@ impl Stream {
                 Ok(pause) => pause,
                 Err(failure) => {
                     let denied = failure.kind == FailureKind::Denied;
-                    self.folder.fail(self.source, failure);
+                    self.prefix_watch.fail(self.source, failure);
                     if denied {
-                        self.folder.refused.store(true, Ordering::Relaxed);
+                        self.prefix_watch.refused.store(true, Ordering::Relaxed);
                         return;
                     }
-                    PAUSE.max(*lock(&self.folder.pause))
+                    PAUSE.max(*lock(&self.prefix_watch.pause))
                 }
             };
             sleep(pause).await;
@@ -92,51 +92,51 @@ impl Stream {
     /// Waits with a stale blocking query until the prefix changes, and applies the listing to the
     /// cache. Returns the pause before the next query.
     async fn list(&self, index: &mut u64, begun: Instant) -> Result<Duration, Failure> {
-        let place = self.place().await;
+        let read_permit = self.read_permit().await;
         // Wait from the cache's index if that is higher, as after a listing from the raft leader.
-        let waits_on = place.waits_on((*index).max(lock(&self.folder.keys).index()));
+        let waits_on = read_permit.waits_on((*index).max(lock(&self.prefix_watch.keys).index()));
         // Only a listing that does not wait for a change shows how slow Consul is.
         let mut is_answered_at_once = false;
-        if waits_on > 0 && *lock(&self.folder.pause) > PAUSE_IF_LONG {
+        if waits_on > 0 && *lock(&self.prefix_watch.pause) > PAUSE_IF_LONG {
             // A blocking query that times out still returns the full listing. So wait on the key
             // names, which are much shorter.
-            let (name, room) = (&self.folder.name, self.folder.room());
+            let (name, capacity_permit) = (&self.prefix_watch.name, self.prefix_watch.capacity());
             let names =
                 self.client
-                    .watch_names(name, waits_on, Consistency::Stale, room, WATCH_TIMEOUT);
+                    .watch_names(name, waits_on, Consistency::Stale, capacity_permit, WATCH_TIMEOUT);
             let newest = names.await?;
             if newest == waits_on {
-                return Ok(PACE.saturating_sub(begun.elapsed()));
+                return Ok(MIN_INTERVAL.saturating_sub(begun.elapsed()));
             }
             is_answered_at_once = newest > waits_on;
         }
         let asked = Instant::now();
         let listing = self
             .client
-            .watch_folder(
-                &self.folder.name,
+            .watch_shared_prefix(
+                &self.prefix_watch.name,
                 waits_on,
                 Consistency::Stale,
-                self.folder.room(),
+                self.prefix_watch.capacity(),
                 WATCH_TIMEOUT,
             )
             .await?;
-        drop(place.turn);
+        drop(read_permit.turn_permit);
         let answered = Instant::now();
         *index = listing.index;
         let length = listing.length();
-        let news = self.folder.take(listing, Source::Any).await?;
+        let update = self.prefix_watch.take(listing, Source::Any).await?;
         let took = is_answered_at_once.then(|| answered - asked);
-        let hosts = lock(&self.folder.keys).hosts();
+        let hosts = lock(&self.prefix_watch.keys).hosts();
         // Many groups make a listing large. Scale the pause with its cost, so that listings take
         // only a fraction of this process's time and of Consul's.
-        let gives_way = PAUSE_AFTER_NEWS
+        let gives_way = PAUSE_AFTER_CHANGE
             .max(answered.elapsed() * 2)
             .max(pause_after(length, hosts, took.unwrap_or_default()));
-        *lock(&self.folder.pause) = gives_way;
-        Ok(match (place.room, news) {
+        *lock(&self.prefix_watch.pause) = gives_way;
+        Ok(match (read_permit.capacity_permit, update) {
             (Some(_), true) => gives_way,
-            (Some(_), false) => gives_way.max(PACE.saturating_sub(begun.elapsed())),
+            (Some(_), false) => gives_way.max(MIN_INTERVAL.saturating_sub(begun.elapsed())),
             (None, _) => POLL_PAUSE,
         })
     }
@@ -145,49 +145,49 @@ impl Stream {
     /// deliver that change soon, fetches the listing from the raft leader. Returns the pause before
     /// the next query.
     async fn compare(&self, index: &mut u64, begun: Instant) -> Result<Duration, Failure> {
-        let place = self.place().await;
-        let (name, room) = (&self.folder.name, self.folder.room());
+        let read_permit = self.read_permit().await;
+        let (name, capacity_permit) = (&self.prefix_watch.name, self.prefix_watch.capacity());
         let said = self
             .client
             .watch_names(
                 name,
-                place.waits_on(*index),
+                read_permit.waits_on(*index),
                 Consistency::Default,
-                room,
+                capacity_permit,
                 WATCH_TIMEOUT,
             )
             .await?;
-        drop(place.turn);
+        drop(read_permit.turn_permit);
         let fell = said < std::mem::replace(index, said);
-        if fell || !self.folder.shows(said).await {
+        if fell || !self.prefix_watch.shows(said).await {
             let listing = self
                 .client
-                .watch_folder(name, 0, Consistency::Default, room, WATCH_TIMEOUT)
+                .watch_shared_prefix(name, 0, Consistency::Default, capacity_permit, WATCH_TIMEOUT)
                 .await?;
-            self.folder.take(listing, Source::Leader).await?;
+            self.prefix_watch.take(listing, Source::Leader).await?;
         }
-        let pace = PACE.max(*lock(&self.folder.pause));
-        Ok(match place.room {
-            Some(_) => pace.saturating_sub(begun.elapsed()).max(PAUSE_AFTER_NEWS),
+        let pace = MIN_INTERVAL.max(*lock(&self.prefix_watch.pause));
+        Ok(match read_permit.capacity_permit {
+            Some(_) => pace.saturating_sub(begun.elapsed()).max(PAUSE_AFTER_CHANGE),
             None => POLL_PAUSE,
         })
     }
 
-    async fn place(&self) -> ReadPermit {
+    async fn read_permit(&self) -> ReadPermit {
         match Arc::clone(&self.open).try_acquire_owned() {
-            Ok(room) => ReadPermit {
-                room: Some(room),
-                turn: None,
+            Ok(capacity_permit) => ReadPermit {
+                capacity_permit: Some(capacity_permit),
+                turn_permit: None,
             },
             Err(_) => ReadPermit {
-                room: None,
-                turn: Arc::clone(&self.polls).acquire_owned().await.ok(),
+                capacity_permit: None,
+                turn_permit: Arc::clone(&self.polls).acquire_owned().await.ok(),
             },
         }
     }
 }
 
-impl Folder {
+impl PrefixWatch {
     /// Raises the pause between listings to at least the value for a listing of `length` bytes.
     pub(super) fn lengthen_pause(&self, length: usize) {
         let least = pause_after(length, lock(&self.keys).hosts(), Duration::ZERO);
@@ -200,7 +200,7 @@ impl ReadPermit {
     /// Returns `index` if this permit allows a blocking query, and otherwise 0, which makes Consul
     /// respond immediately.
     fn waits_on(&self, index: u64) -> u64 {
-        match self.room {
+        match self.capacity_permit {
             Some(_) => index,
             None => 0,
         }

@@ -58,7 +58,7 @@ pub(super) struct StackReport {
     /// The longest pause of the leader's host that causes no failover, if that was measured.
     pub(super) longest_pause: Option<f64>,
     /// The idle resource usage on the leader and on a standby.
-    pub(super) weight: Vec<Weight>,
+    pub(super) weight: Vec<IdleUsage>,
     /// What was not measured, and why.
     pub(super) missing: Vec<String>,
 }
@@ -196,7 +196,7 @@ pub(super) struct Silence {
 
 /// The resources that the benchmarked software uses on one host while idle.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Weight {
+pub(super) struct IdleUsage {
     /// Whether the host had the VIP: "leader" or "standby".
     pub(super) role: &'static str,
     /// The number of its processes on that host.

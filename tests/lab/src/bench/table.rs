@@ -228,7 +228,7 @@ fn megabytes(kib: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::record::Weight;
+    use crate::bench::record::IdleUsage;
 
     fn run(takeover: Option<f64>, overlap: f64) -> Run {
         Run {
@@ -267,7 +267,7 @@ mod tests {
                     fault("freeze", vec![run(Some(6012.4), 0.0), run(None, 0.0)]),
                 ],
                 longest_pause: Some(750.0),
-                weight: vec![Weight {
+                weight: vec![IdleUsage {
                     role: "leader",
                     processes: 1,
                     resident_kib: 8_400,

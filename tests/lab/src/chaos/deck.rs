@@ -66,7 +66,7 @@ impl Deck {
 
     /// Removes the kinds of faults that cannot be injected on `store`.
     pub fn on(mut self, store: Store) -> Self {
-        self.kinds.retain(|kind| kind.left_out_on(store).is_none());
+        self.kinds.retain(|kind| kind.skip_reason_on(store).is_none());
         self
     }
 
@@ -177,7 +177,7 @@ mod tests {
             let dealt: Vec<Fault> = (0..200).flat_map(|_| deck.deal()).collect();
             for kind in Kind::ALL {
                 let has_come = dealt.iter().any(|fault| fault.kind == kind);
-                assert_eq!(has_come, kind.left_out_on(store).is_none(), "{kind}");
+                assert_eq!(has_come, kind.skip_reason_on(store).is_none(), "{kind}");
             }
         }
     }

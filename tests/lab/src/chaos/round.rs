@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::deck::{Fault, Target};
-use super::deed::{FaultAction, LockChange};
+use super::action::{FaultAction, LockChange};
 use super::kind::Kind;
 use crate::cluster::{Cluster, Error, Host, SETTLE_LIMIT};
 use crate::drill::CLIENTS;
@@ -136,7 +136,7 @@ pub fn run(
     let is_loss = faults.iter().all(|fault| fault.kind.is_loss_of_machine());
     let promised = readings
         .as_deref()
-        .and_then(verdict::promise)
+        .and_then(verdict::predicted_time)
         .filter(|_| is_loss);
     let not_ready = readings.and_then(|readings| Expected::Ready.check(&readings).err());
     tell(&named, &leader);
@@ -144,9 +144,9 @@ pub fn run(
     let (start, restarts) = (Instant::now(), restarts(cluster));
     let done = carry_out(cluster, &timetable(faults), &named, &leader, start)?;
     let refused = cluster.finish_commands()?;
-    let mut damage = cluster.mend_addresses()?;
+    let mut damage = cluster.repair_addresses()?;
     let settled = recover(cluster);
-    damage.extend(cluster.mend_addresses()?);
+    damage.extend(cluster.repair_addresses()?);
     let served = settled
         .as_ref()
         .map_or(0, |leader| clients.connected(leader));
@@ -290,7 +290,7 @@ fn act(cluster: &mut Cluster, deed: FaultAction, host: &str, leader: &str) -> Re
         FaultAction::StopStore => cluster.stop_store(host),
         FaultAction::DismissConsul => cluster.make_consul_leave(host),
         FaultAction::StartStore => cluster.start_store(host),
-        FaultAction::Trouble(trouble) => cluster.trouble(host, trouble),
+        FaultAction::Trouble(trouble) => cluster.set_proxy_fault(host, trouble),
         FaultAction::TroubleForAll(trouble) => {
             for host in cluster.hosts() {
                 host.proxy().set(trouble);

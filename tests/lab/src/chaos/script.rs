@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use super::deed::{FaultAction, LockChange};
+use super::action::{FaultAction, LockChange};
 use super::kind::Kind;
-use crate::cluster::{Network, Trouble};
+use crate::cluster::{Network, ProxyFault};
 use crate::netns::Losses;
 
 /// The outage limit for faults that cause no move or only a handover, so that no host has to wait
@@ -29,16 +29,16 @@ impl Kind {
         let way = |trouble| {
             vec![
                 (0, FaultAction::Trouble(trouble)),
-                (6_000, FaultAction::Trouble(Trouble::None)),
+                (6_000, FaultAction::Trouble(ProxyFault::None)),
             ]
         };
         let cable = |deed| vec![(0, deed), (12_000, FaultAction::Reconnect)];
         let meddling = |what| vec![(0, FaultAction::Meddle(what)), (3_000, FaultAction::Wait)];
         let unheard = |what| {
             vec![
-                (0, FaultAction::Trouble(Trouble::Silence)),
+                (0, FaultAction::Trouble(ProxyFault::Silence)),
                 (100, FaultAction::Meddle(what)),
-                (8_000, FaultAction::Trouble(Trouble::None)),
+                (8_000, FaultAction::Trouble(ProxyFault::None)),
             ]
         };
         match self {
@@ -114,22 +114,22 @@ impl Kind {
             ],
             // The first delay is longer than the shortest timeouts, the second is longer than the
             // longest.
-            Self::LateRequests => way(Trouble::LateRequests(Duration::from_millis(1_400))),
-            Self::LateAnswers => way(Trouble::LateAnswers(Duration::from_millis(2_600))),
+            Self::LateRequests => way(ProxyFault::LateRequests(Duration::from_millis(1_400))),
+            Self::LateAnswers => way(ProxyFault::LateAnswers(Duration::from_millis(2_600))),
             // This delay is shorter than the store outage that a leader tolerates.
             Self::SlowAnswers => {
-                let late = Trouble::LateAnswers(Duration::from_millis(400));
+                let late = ProxyFault::LateAnswers(Duration::from_millis(400));
                 vec![
                     (0, FaultAction::TroubleForAll(late)),
-                    (20_000, FaultAction::TroubleForAll(Trouble::None)),
+                    (20_000, FaultAction::TroubleForAll(ProxyFault::None)),
                 ]
             }
-            Self::LostRequests => way(Trouble::LostRequests),
-            Self::LostAnswers => way(Trouble::LostAnswers),
-            Self::CutAnswers => way(Trouble::CutAnswers),
-            Self::Resets => way(Trouble::Reset),
-            Self::ServerErrors => way(Trouble::Refused(500)),
-            Self::TooManyRequests => way(Trouble::Refused(429)),
+            Self::LostRequests => way(ProxyFault::LostRequests),
+            Self::LostAnswers => way(ProxyFault::LostAnswers),
+            Self::CutAnswers => way(ProxyFault::CutAnswers),
+            Self::Resets => way(ProxyFault::Reset),
+            Self::ServerErrors => way(ProxyFault::Refused(500)),
+            Self::TooManyRequests => way(ProxyFault::Refused(429)),
             Self::DiskFull => vec![
                 (0, FaultAction::FillDisk),
                 (1_000, FaultAction::Strike),

@@ -21,7 +21,7 @@ const ONLY_CONSUL: [(&[Kind], &str); 3] = [
 
 impl Kind {
     /// Returns why this fault cannot be injected on `store`, or `None` if it can.
-    pub fn left_out_on(self, store: Store) -> Option<&'static str> {
+    pub fn skip_reason_on(self, store: Store) -> Option<&'static str> {
         let found = ONLY_CONSUL.iter().find(|(kinds, _)| kinds.contains(&self));
         match store {
             Store::Consul => None,

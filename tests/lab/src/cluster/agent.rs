@@ -190,7 +190,7 @@ impl Agent {
 
     /// Checks that this agent sees all `hosts` as healthy, and `expected` voting servers. The error
     /// describes what is missing.
-    pub(super) fn is_whole(&self, hosts: &[&str], expected: usize) -> Result<(), String> {
+    pub(super) fn check_healthy(&self, hosts: &[&str], expected: usize) -> Result<(), String> {
         let name = self.namespace.name();
         // Check this agent's local view first. The next two requests are forwarded to the Raft
         // leader, so they give the same result on every agent.

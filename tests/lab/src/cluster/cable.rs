@@ -134,7 +134,7 @@ impl Cable {
 
     /// Restores the host's own address. Returns what was wrong with it, or `None` if it was as
     /// configured.
-    pub(super) fn mend(&self) -> Result<Option<&'static str>, Error> {
+    pub(super) fn repair(&self) -> Result<Option<&'static str>, Error> {
         let ip = |words: &[&str]| self.host.ip(&[words, &["dev", self.interface]].concat());
         let shown = ip(&["-4", "-o", "address", "show"])?;
         let own = format!(

@@ -156,7 +156,7 @@ impl Member {
     }
 
     /// Checks that this member has a Raft leader, and has applied all committed entries.
-    pub(super) fn is_whole(&self) -> Result<(), String> {
+    pub(super) fn check_healthy(&self) -> Result<(), String> {
         let read = self.read_through_leader(TIMEOUT);
         read.map_err(|error| crate::chain(&error))
     }

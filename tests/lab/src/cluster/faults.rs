@@ -52,7 +52,7 @@ impl Fault {
     ];
 
     /// Returns why this fault cannot be injected on `store`, or `None` if it can.
-    pub fn left_out_on(self, store: Store) -> Option<&'static str> {
+    pub fn skip_reason_on(self, store: Store) -> Option<&'static str> {
         (self == Self::CheckFailure && store == Store::Etcd).then_some("etcd runs no health checks")
     }
 

@@ -10,7 +10,7 @@ use super::{AGENT_PORT, Store};
 pub(super) const GROUPS: &str = "groups";
 
 /// The common prefix of the trigger keys in a cluster with several groups.
-const FOLDER: &str = "service/vip/";
+const KEY_PREFIX: &str = "service/vip/";
 
 /// A trigger key and the VIP that its leader holds. A group is the same on every host.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -47,7 +47,7 @@ impl Group {
             (v6.into(), 128)
         };
         Self {
-            key: format!("{FOLDER}{number:04}"),
+            key: format!("{KEY_PREFIX}{number:04}"),
             address,
             prefix,
             file: format!("{GROUPS}/{number:04}.yml"),
@@ -102,12 +102,12 @@ impl fmt::Display for Group {
 
 /// Returns the indexes of the groups that get a probing client: at most `limit` of `groups`, evenly
 /// spread, and alternating between IPv4 and IPv6.
-pub(super) fn asked(groups: usize, limit: usize) -> Vec<usize> {
-    let asked = groups.min(limit);
-    let spread = |number: usize| number * groups / asked;
-    (0..asked)
+pub(super) fn probed(groups: usize, limit: usize) -> Vec<usize> {
+    let probed = groups.min(limit);
+    let spread = |number: usize| number * groups / probed;
+    (0..probed)
         .map(|number| match spread(number) {
-            even if asked < groups && even % 2 != number % 2 && even + 1 < groups => even + 1,
+            even if probed < groups && even % 2 != number % 2 && even + 1 < groups => even + 1,
             even => even,
         })
         .collect()
@@ -130,15 +130,15 @@ mod tests {
 
     #[test]
     fn probed_groups_are_spread_over_both_ip_families() {
-        assert_eq!(asked(1, 10), [0]);
-        assert_eq!(asked(3, 10), [0, 1, 2]);
+        assert_eq!(probed(1, 10), [0]);
+        assert_eq!(probed(3, 10), [0, 1, 2]);
         for groups in [12, 20, 100, 200, 1000] {
-            let asked = asked(groups, 10);
-            let different: BTreeSet<_> = asked.iter().collect();
-            assert_eq!(different.len(), 10, "{asked:?}");
-            let odd = asked.iter().filter(|number| *number % 2 == 1).count();
-            assert!((4..=6).contains(&odd), "{asked:?}");
-            assert!(asked[9] < groups && asked[9] + groups / 5 >= groups);
+            let probed = probed(groups, 10);
+            let different: BTreeSet<_> = probed.iter().collect();
+            assert_eq!(different.len(), 10, "{probed:?}");
+            let odd = probed.iter().filter(|number| *number % 2 == 1).count();
+            assert!((4..=6).contains(&odd), "{probed:?}");
+            assert!(probed[9] < groups && probed[9] + groups / 5 >= groups);
         }
     }
 }

@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 
 use super::cable::{Cable, Network};
 use super::health::{self, Endpoint};
-use super::place::Place;
+use super::place::HostEnvironment;
 use super::setup::{AGENT_PORT, PROXY_PORT, failed};
 use super::unit::Unit;
 use super::{Agent, Error, Program, Proxy, Store, StoreClient};
@@ -32,12 +32,12 @@ pub struct Host {
     _responder: Responder,
     greeter: Option<Greeter>,
     cables: Vec<Cable>,
-    place: Arc<Place>,
+    place: Arc<HostEnvironment>,
 }
 
 impl Host {
     pub(super) fn new(
-        place: Place,
+        place: HostEnvironment,
         cables: Vec<Cable>,
         [store, daemon, companion]: [Option<Program>; 3],
     ) -> Result<Self, Error> {
@@ -232,7 +232,7 @@ impl Host {
         self.start_daemon()
     }
 
-    pub(super) fn place(&self) -> &Place {
+    pub(super) fn place(&self) -> &HostEnvironment {
         &self.place
     }
 }

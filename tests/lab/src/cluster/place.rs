@@ -18,7 +18,7 @@ use crate::netns::{Namespace, before_exec};
 const RUNTIME_DIRECTORY: &str = "/run/vip-elector";
 
 /// The base size of the runtime directory, and the extra size per additional group, in KiB.
-const ROOM: (usize, usize) = (64, 16);
+const RUNTIME_SIZE_KIB: (usize, usize) = (64, 16);
 
 /// The file that takes up the space in a full runtime directory.
 const BALLAST: &str = "ballast";
@@ -26,7 +26,7 @@ const BALLAST: &str = "ballast";
 /// A host's namespace, its directory, the configuration files of its groups, and where it finds the
 /// store.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct HostEnvironment {
     namespace: Namespace,
     address: Ipv4Addr,
     directory: PathBuf,
@@ -35,7 +35,7 @@ pub(super) struct Place {
     endpoints: Vec<SocketAddr>,
 }
 
-impl Place {
+impl HostEnvironment {
     /// Creates the host's directory, which contains:
     ///
     /// - `run`, a tmpfs of 64 KiB, or more if there are several groups;
@@ -54,7 +54,7 @@ impl Place {
             fs::create_dir_all(sub).map_err(fail)?;
         }
         fs::create_dir_all(RUNTIME_DIRECTORY).map_err(fail)?;
-        let room = ROOM.0 + ROOM.1 * groups.len().saturating_sub(1);
+        let room = RUNTIME_SIZE_KIB.0 + RUNTIME_SIZE_KIB.1 * groups.len().saturating_sub(1);
         let safe = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         mount(
             Some("vip-lab"),
@@ -189,7 +189,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for HostEnvironment {
     fn drop(&mut self) {
         let _ = umount2(&self.directory.join("run"), MntFlags::MNT_DETACH);
     }

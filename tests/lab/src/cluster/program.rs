@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use super::place::Place;
+use super::place::HostEnvironment;
 use super::setup::{AGENT_PORT, CHECK_ID, PROXY_PORT, TLS_PORT};
 use super::{Store, pki};
 
@@ -107,7 +107,7 @@ impl Program {
         Self::elector(path).args(["--manage-vip"])
     }
 
-    pub(super) fn command(&self, place: &Place) -> Command {
+    pub(super) fn command(&self, place: &HostEnvironment) -> Command {
         let mut command = place.command(&self.path);
         let argument = |text: &String| {
             if place.configurations().len() > 1 {
@@ -126,7 +126,7 @@ impl Program {
 
 /// Adapts a Consul argument to the host's store, or returns `None` to drop it. etcd has no checks,
 /// and its endpoints come from the config file unless the proxy or TLS is used.
-fn for_store(argument: String, place: &Place) -> Option<String> {
+fn for_store(argument: String, place: &HostEnvironment) -> Option<String> {
     match place.store() {
         Store::Consul => Some(argument),
         Store::Etcd if argument == format!("--check-id={CHECK_ID}") => None,
@@ -142,7 +142,7 @@ fn for_store(argument: String, place: &Place) -> Option<String> {
     }
 }
 
-pub(super) fn fill_in(text: &str, place: &Place) -> String {
+pub(super) fn fill_in(text: &str, place: &HostEnvironment) -> String {
     let directory = place.directory().display().to_string();
     let config = place
         .configurations()

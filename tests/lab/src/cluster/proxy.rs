@@ -15,7 +15,7 @@ use crate::worker::{Stop, Wake, Worker};
 
 /// The fault that the proxy injects into each request and its response.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Trouble {
+pub enum ProxyFault {
     /// Requests and answers are forwarded without a change.
     None,
     /// The request arrives late, even if its sender has given up by then.
@@ -62,9 +62,9 @@ impl Proxy {
         Self::listen(host, from, servers.iter().copied().map(Target::Stream))
     }
 
-    /// Sets what happens to the requests from now on. [`Trouble::Silence`] also drops the answers
+    /// Sets what happens to the requests from now on. [`ProxyFault::Silence`] also drops the answers
     /// to earlier requests.
-    pub fn set(&self, trouble: Trouble) {
+    pub fn set(&self, trouble: ProxyFault) {
         *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = trouble;
     }
 
@@ -78,7 +78,7 @@ impl Proxy {
         from: u16,
         targets: impl Iterator<Item = Target>,
     ) -> Result<Self, Error> {
-        let trouble = Arc::new(Mutex::new(Trouble::None));
+        let trouble = Arc::new(Mutex::new(ProxyFault::None));
         let requests = Arc::new(AtomicU64::new(0));
         let start = |(to, port): (Target, u16)| {
             let (shared, requests) = (Arc::clone(&trouble), Arc::clone(&requests));
@@ -143,4 +143,4 @@ fn serve_until(
 
 /// The fault that the proxy currently injects. The lab sets it, and the proxy reads it for every
 /// request.
-type Shared = Arc<Mutex<Trouble>>;
+type Shared = Arc<Mutex<ProxyFault>>;

@@ -12,7 +12,7 @@ use crate::observer::measure::Span;
 use crate::worker::Worker;
 
 /// The time between two requests, and the timeout of each.
-const RHYTHM: Duration = Duration::from_millis(200);
+const INTERVAL: Duration = Duration::from_millis(200);
 const LIMIT: Duration = Duration::from_millis(500);
 
 /// The request interval and timeout while waiting for a store outage to end. It is short because a
@@ -40,7 +40,7 @@ impl StoreMonitor {
         let beats = History::default();
         let (client, record) = (host.store_client(), beats.clone());
         let worker = Worker::start("pulse", move |stop| {
-            while stop.pause(RHYTHM) {
+            while stop.pause(INTERVAL) {
                 let asked = Instant::now();
                 if client.has_leader(LIMIT) {
                     record.push(asked);

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::host::Host;
 use super::layout::{Layout, Switches};
-use super::place::Place;
+use super::place::HostEnvironment;
 use super::program::{Program, fill_in};
 use super::{Cluster, Error, Group, GroupClient, Store, etcd, group, health, pki, promise};
 use crate::netns::Namespace;
@@ -29,7 +29,7 @@ pub const VIP: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 200);
 /// The VIP of an IPv6 cluster.
 const VIP6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x77, 0, 0, 0, 0, 0, 0x200);
 /// The maximum number of groups that get a probing client.
-const ASKED: usize = 10;
+const MAX_PROBED_GROUPS: usize = 10;
 const START_LIMIT: Duration = Duration::from_secs(60);
 
 /// A description of a cluster.
@@ -207,7 +207,7 @@ impl Setup {
         let namespaces: Vec<Namespace> =
             hosts.iter().map(|host| host.namespace().clone()).collect();
         let addresses = Addresses::watch(&namespaces)?;
-        let probes = group::asked(self.groups.len(), ASKED)
+        let probes = group::probed(self.groups.len(), MAX_PROBED_GROUPS)
             .into_iter()
             .map(|group| {
                 let address = self.groups[group].address();
@@ -280,7 +280,7 @@ impl Setup {
                 (member, endpoints, None)
             }
         };
-        let place = Place::new(
+        let place = HostEnvironment::new(
             namespace,
             cables[0].address(),
             directory.clone(),

@@ -202,10 +202,10 @@ impl StoreClient {
 
     /// Checks that this host sees a healthy cluster with all `hosts` and `servers` voting servers.
     /// The error describes what is missing.
-    pub(super) fn is_whole(&self, hosts: &[&str], servers: usize) -> Result<(), String> {
+    pub(super) fn check_healthy(&self, hosts: &[&str], servers: usize) -> Result<(), String> {
         match &self.0 {
-            Client::Consul(agent) => agent.is_whole(hosts, servers),
-            Client::Etcd(member) => member.is_whole(),
+            Client::Consul(agent) => agent.check_healthy(hosts, servers),
+            Client::Etcd(member) => member.check_healthy(),
         }
     }
 

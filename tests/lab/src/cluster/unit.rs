@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 
-use super::place::Place;
+use super::place::HostEnvironment;
 use super::setup::failed;
 use super::{Error, Program};
 use crate::process::{Disk, Log, Process};
@@ -24,7 +24,7 @@ pub struct Unit(Arc<Inner>);
 struct Inner {
     /// The program's name in messages.
     name: &'static str,
-    place: Arc<Place>,
+    place: Arc<HostEnvironment>,
     log: Log,
     state: Mutex<State>,
 }
@@ -44,7 +44,7 @@ struct State {
 }
 
 impl Unit {
-    pub(super) fn new(name: &'static str, program: Option<Program>, place: &Arc<Place>) -> Self {
+    pub(super) fn new(name: &'static str, program: Option<Program>, place: &Arc<HostEnvironment>) -> Self {
         Self(Arc::new(Inner {
             name,
             place: Arc::clone(place),

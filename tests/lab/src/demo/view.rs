@@ -17,7 +17,7 @@ use crate::screen::Screen;
 /// polling.
 const PERIOD: Duration = Duration::from_millis(50);
 /// How long the client must get no reply before an outage is printed.
-const SILENCE: Duration = Duration::from_millis(250);
+const OUTAGE_THRESHOLD: Duration = Duration::from_millis(250);
 
 /// A running view. It stops when it is dropped.
 #[derive(Debug)]
@@ -59,7 +59,7 @@ impl View {
         let key = cluster.key().to_owned();
         let worker = Worker::start("view", {
             let seen = Arc::clone(&seen);
-            move |stop| look_until(&stop, &seen, screen, &servers, &key)
+            move |stop| poll_until(&stop, &seen, screen, &servers, &key)
         })?;
         Ok(Self {
             seen,
@@ -88,7 +88,7 @@ struct Seen {
     answering: Option<Answer>,
 }
 
-fn look_until(stop: &Stop, seen: &Mutex<Seen>, screen: Screen, servers: &[StoreClient], key: &str) {
+fn poll_until(stop: &Stop, seen: &Mutex<Seen>, screen: Screen, servers: &[StoreClient], key: &str) {
     let mut printed = None;
     while stop.pause(PERIOD) {
         catch_up(seen);
@@ -162,7 +162,7 @@ impl Seen {
             }
             self.answering = Some(answer);
         }
-        if let Some(last) = self.answering.take_if(|last| last.at.elapsed() > SILENCE) {
+        if let Some(last) = self.answering.take_if(|last| last.at.elapsed() > OUTAGE_THRESHOLD) {
             lines.push((last.at, "client   gets no reply".to_owned()));
         }
         lines

@@ -17,7 +17,7 @@ use crate::table::milliseconds;
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The interval between listings of all keys, each of which is expensive for Consul.
-const PACE: Duration = Duration::from_millis(200);
+const INTERVAL: Duration = Duration::from_millis(200);
 
 /// The host on which commands run.
 const CONSOLE: &str = "web1";
@@ -67,7 +67,7 @@ impl Site {
         let ready = || {
             self.cluster
                 .ready()
-                .inspect_err(|_| std::thread::sleep(PACE))
+                .inspect_err(|_| std::thread::sleep(INTERVAL))
         };
         until("every host to stand ready", SETTLE_LIMIT, ready)?;
         self.cluster.settle(SETTLE_LIMIT)?;

@@ -27,7 +27,7 @@ use crate::time::{Timeout, until};
 use crate::worker::{Stop, Wake, Worker, raise_priority};
 
 /// The connect timeout, after which a client tries a new connection.
-const PATIENCE: Duration = Duration::from_millis(50);
+const TIMEOUT: Duration = Duration::from_millis(50);
 /// How long a client pauses after each response, including the server's initial greeting.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -229,7 +229,7 @@ impl Client {
                 let _ = connection.write_all(&[question]);
             }
             _ => {
-                self.due = Some(Instant::now() + PATIENCE);
+                self.due = Some(Instant::now() + TIMEOUT);
                 self.connection = begin_to_connect(address).ok().filter(|connection| {
                     let number = self.number as u64;
                     epoll.add(connection, readable(number)).is_ok()

@@ -10,7 +10,7 @@ use crate::history::History;
 use crate::worker::{Stop, Worker, raise_priority};
 
 /// How often the thread of each processor wakes up.
-const RHYTHM: Duration = Duration::from_millis(50);
+const INTERVAL: Duration = Duration::from_millis(50);
 
 /// The shortest pause that is recorded. A pause this long makes a leader consider its voters
 /// missing and rewrite its voter list.
@@ -59,7 +59,7 @@ fn record(stop: &Stop, processor: &CpuSet, lengths: &History<Duration>) {
     // If pinning fails, the thread still detects a stall of the whole machine.
     let _ = sched_setaffinity(Pid::from_raw(0), processor);
     let mut last = Instant::now();
-    while stop.pause(RHYTHM) {
+    while stop.pause(INTERVAL) {
         let now = Instant::now();
         if now - last >= SHORTEST {
             lengths.push(now - last);

@@ -16,8 +16,8 @@ use crate::time::Timeout;
 use crate::worker::{Stop, Worker, raise_priority};
 
 /// The connect timeout and the response timeout. After either, the client reconnects.
-const CONNECT_PATIENCE: Duration = Duration::from_millis(20);
-const PATIENCE: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// PostgreSQL's startup message: protocol version 3.0, and the passwordless user `postgres`.
 const STARTUP: &[u8] = b"\0\x03\0\0user\0postgres\0\0";
@@ -85,8 +85,8 @@ fn write_until(stop: &Stop, address: SocketAddr, writes: &History<Answer>) {
 }
 
 fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let mut connection = TcpStream::connect_timeout(&address, CONNECT_PATIENCE)?;
-    connection.set_read_timeout(Some(PATIENCE))?;
+    let mut connection = TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
+    connection.set_read_timeout(Some(TIMEOUT))?;
     exchange(&mut connection, b"", STARTUP)?;
     Ok(connection)
 }

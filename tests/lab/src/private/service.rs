@@ -63,7 +63,7 @@ impl Hook {
     }
 
     /// Replaces the hook script with one that fails.
-    pub(crate) fn spoil(&self) -> io::Result<()> {
+    pub(crate) fn make_fail(&self) -> io::Result<()> {
         self.write(&format!(": >'{}'; exit 1", self.failed.display()))
     }
 

@@ -154,7 +154,7 @@ impl Site {
     /// Waits until exactly one host has the VIP and answers, and every machine's verdict is
     /// `ready`.
     pub(crate) fn settle(&self) -> anyhow::Result<()> {
-        patiently("the site to be ready", || {
+        retry_until("the site to be ready", || {
             self.leader()?;
             self.probe.now().context("the address does not answer")?;
             match &self.software {
@@ -178,7 +178,7 @@ impl Site {
 
     /// Returns the index of the host with etcd's Raft leader, and the Raft term.
     pub(crate) fn raft_leader(&self) -> anyhow::Result<(usize, u64)> {
-        patiently("etcd's leader", || {
+        retry_until("etcd's leader", || {
             for host in 0..self.hosts.len() {
                 let status = self.etcd_status(host)?;
                 if status["leader"] == status["header"]["member_id"] {
@@ -192,7 +192,7 @@ impl Site {
 
     /// Makes the member on `host` etcd's leader.
     pub(crate) fn move_raft_leader(&self, host: usize) -> anyhow::Result<()> {
-        patiently("etcd's leader to move", || {
+        retry_until("etcd's leader to move", || {
             let (leader, _) = self.raft_leader()?;
             if leader != host {
                 let target = json!({"targetID": self.etcd_status(host)?["header"]["member_id"]});
@@ -263,7 +263,7 @@ fn add_gateway(name: &str, network: &Network) -> anyhow::Result<Namespace> {
 }
 
 /// Retries `look` until it succeeds, for up to `SETTLE_LIMIT`.
-pub(crate) fn patiently<T>(what: &str, look: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(crate) fn retry_until<T>(what: &str, look: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let look = || look().inspect_err(|_| std::thread::sleep(POLL_PAUSE));
     Ok(until(what, SETTLE_LIMIT, || {
         look().map_err(|error| format!("{error:#}"))

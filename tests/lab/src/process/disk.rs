@@ -74,7 +74,7 @@ impl Disk {
     }
 
     /// Makes all writes hang for `time` from now on.
-    pub fn stand_still(&self, time: Duration) {
+    pub fn stall(&self, time: Duration) {
         *self.lock() = Instant::now() + time;
     }
 

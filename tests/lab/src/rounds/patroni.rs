@@ -327,7 +327,7 @@ impl Fault {
                 cluster.signal_every_store(Signal::SIGSTOP)
             }
             Self::ReplicaCrashedWithStore => cluster.crash_with_store(host),
-            Self::BlinkInFailsafe => cluster.blink_in_failsafe(primary, host),
+            Self::BlinkInFailsafe => cluster.partition_briefly_in_failsafe(primary, host),
             Self::UpgradeWithoutStore => {
                 cluster.signal_every_store(Signal::SIGSTOP)?;
                 sleep(LEASE);

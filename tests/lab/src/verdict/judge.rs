@@ -30,7 +30,7 @@ pub struct Cost {
 }
 
 /// Returns the shortest failover time that any `ready` verdict predicts.
-pub fn promise(readings: &[Reading]) -> Option<Duration> {
+pub fn predicted_time(readings: &[Reading]) -> Option<Duration> {
     let ready = verdicts(readings).filter(|verdict| verdict.state == "ready");
     ready
         .filter_map(|verdict| verdict.within_ms)
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn outage_must_not_exceed_shortest_predicted_failover_time() {
-        let promised = promise(&[5000, 900].map(|time| says("ready", Some(time), None))).unwrap();
+        let promised = predicted_time(&[5000, 900].map(|time| says("ready", Some(time), None))).unwrap();
         for (outage, is_served, is_kept) in
             [(900, true, true), (901, true, false), (200, false, false)]
         {

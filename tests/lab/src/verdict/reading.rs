@@ -67,7 +67,7 @@ pub struct Reading {
 /// Reads the selected group's verdict from `status --json` and from `/status`, on every host with a
 /// running daemon.
 pub fn read(cluster: &Cluster) -> Vec<Reading> {
-    let mut readings = read_each(cluster, "status --json", ask_command);
+    let mut readings = read_each(cluster, "status --json", query_command);
     readings.extend(read_daemons(cluster));
     readings
 }
@@ -120,7 +120,7 @@ impl fmt::Display for Reading {
 type Answer = Result<String, Box<dyn Error>>;
 
 fn read_daemons(cluster: &Cluster) -> Vec<Reading> {
-    read_each(cluster, "/status", ask_daemon)
+    read_each(cluster, "/status", query_daemon)
 }
 
 /// Queries all hosts in parallel, because each command blocks for seconds if the store is
@@ -146,11 +146,11 @@ fn read_each(cluster: &Cluster, source: &'static str, ask: fn(&Host) -> Answer) 
     })
 }
 
-fn ask_command(host: &Host) -> Answer {
+fn query_command(host: &Host) -> Answer {
     Ok(host.output(&["status", "--json"])?.1)
 }
 
-pub(super) fn ask_daemon(host: &Host) -> Answer {
+pub(super) fn query_daemon(host: &Host) -> Answer {
     daemon_status(&host.directory().join("run"))
 }
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::reading::{NOTICE_LIMIT, ask_daemon, group};
+use super::reading::{NOTICE_LIMIT, query_daemon, group};
 use super::site::{Done, Site};
 use crate::cluster::Setup;
 use crate::time::until;
@@ -67,7 +67,7 @@ impl Site<'_> {
     pub(super) fn wait_until_no_feature_is_lost(&self) -> Done {
         until("every daemon to regain its features", NOTICE_LIMIT, || {
             self.cluster.hosts().iter().try_for_each(|host| {
-                let group = ask_daemon(host).and_then(|text| group(&text, self.cluster.key()));
+                let group = query_daemon(host).and_then(|text| group(&text, self.cluster.key()));
                 let group = group.map_err(|error| error.to_string())?;
                 match group["lost"].as_object().is_none_or(Map::is_empty) {
                     true => Ok(()),

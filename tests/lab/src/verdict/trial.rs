@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::judge::verdicts;
 use super::site::{Done, Shape, Site};
-use super::{Cost, Expected, Reading, State, promise, reading};
+use super::{Cost, Expected, Reading, State, predicted_time, reading};
 use crate::cluster::{Cluster, LOCAL_URL, Program, Setup, Store};
 use crate::observer::measure::NOTICED;
 use crate::parts;
@@ -18,7 +18,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long the daemons run before the state is changed, so that the standbys have begun to vouch
 /// for the leader.
-const CALM: Duration = Duration::from_secs(4);
+const WARM_UP: Duration = Duration::from_secs(4);
 
 /// How long a verdict must remain stable. Each daemon rechecks the store's members within this
 /// time.
@@ -29,7 +29,7 @@ const STEADY: Duration = Duration::from_secs(15);
 const SERVED: Duration = Duration::from_secs(5);
 
 /// How much longer than the predicted failover time an outage is observed.
-const PATIENCE: Duration = Duration::from_secs(10);
+const OBSERVATION_MARGIN: Duration = Duration::from_secs(10);
 
 /// The verdicts that were reported in one state, and the result of then powering off a machine.
 #[derive(Debug)]
@@ -81,11 +81,11 @@ impl State {
             false => Program::manager(daemon),
         };
         let program = program.args([format!("--health-url={LOCAL_URL}")]);
-        let mut site = Site::cast(cluster, self.raft, program)?;
+        let mut site = Site::assign_roles(cluster, self.raft, program)?;
         let raft = site.name(self.raft).to_owned();
         (self.prepare)(&mut site)?;
         site.start(self.shape)?;
-        sleep(CALM);
+        sleep(WARM_UP);
         (self.change)(&mut site)?;
 
         let changed = Instant::now();
@@ -121,11 +121,11 @@ impl State {
             .machine(&readings)
             .unwrap_or(site.name(self.loses))
             .to_owned();
-        let promised = promise(&readings);
+        let promised = predicted_time(&readings);
         let cost = lose(
             site.cluster,
             &victim,
-            promised.unwrap_or_default() + PATIENCE,
+            promised.unwrap_or_default() + OBSERVATION_MARGIN,
         )?;
         mistakes.extend(promised.and_then(|time| cost.check(time).err()));
         let overlap = site.cluster.breach(changed..Instant::now())?;
@@ -168,7 +168,7 @@ impl State {
 
 impl Outcome {
     /// Summarizes all reported verdicts and reason codes on one line.
-    pub fn said(&self) -> String {
+    pub fn summary(&self) -> String {
         let join = |words: BTreeSet<&str>| Vec::from_iter(words).join(", ");
         let states = join(
             verdicts(&self.readings)

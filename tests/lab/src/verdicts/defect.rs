@@ -11,18 +11,18 @@ use vip_lab::observer::Greeter;
 use vip_lab::process::Process;
 
 use super::plan::{Defect, Traffic};
-use crate::private::{Hook, Host, Role, Site, WITNESS, drop_incoming, patiently};
+use crate::private::{Hook, Host, Role, Site, WITNESS, drop_incoming, retry_until};
 
 /// A defect to inject, with the mapping of its roles to machines.
-pub(super) struct Sabotage {
+pub(super) struct DefectInjector {
     defect: Defect,
     leader: usize,
     tracer: Option<Process>,
 }
 
-impl Sabotage {
+impl DefectInjector {
     /// Maps the roles to machines, without injecting the defect yet.
-    pub(super) fn cast(defect: Defect, site: &Site) -> anyhow::Result<Self> {
+    pub(super) fn assign_roles(defect: Defect, site: &Site) -> anyhow::Result<Self> {
         let holder = site.leader()?;
         // The `on-leader` hook only runs at a takeover, so for that defect the current standby gets
         // the leader's role.
@@ -123,13 +123,13 @@ fn confirm_unreachable(site: &Site, host: &Host) -> anyhow::Result<()> {
 fn fail_takeover(host: &Host, daemon: &Path) -> anyhow::Result<()> {
     let hook = Hook::of(host);
     hook.stop_service()?;
-    hook.spoil()?;
+    hook.make_fail()?;
     // Ignore the exit status, because `switchover` may correctly report the failed hook.
     let said = host
         .console()
         .operate(daemon, &["switchover", host.name()])
         .output()?;
-    patiently("the hook to fail", || {
+    retry_until("the hook to fail", || {
         ensure!(hook.has_failed(), "switchover has ended with {said:?}");
         Ok(())
     })

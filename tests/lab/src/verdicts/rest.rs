@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use vip_lab::observer::Stalls;
 use vip_lab::{parts, runner, sandbox};
 
-use super::ask::{self, Source};
+use super::query::{self, Source};
 use crate::logs;
 use crate::private::{Layout, Networks, Service, Site, Software};
 use crate::screen::Screen;
@@ -84,7 +84,7 @@ fn watch(
     minutes: u32,
     screen: Screen,
 ) -> anyhow::Result<bool> {
-    ask::until_ready(site)?;
+    query::until_ready(site)?;
     screen.note(&format!("{title} is READY, and rests for {minutes} min"));
     let (start, earlier_moves) = (Instant::now(), site.moves()?.len());
     let end = start + Duration::from_secs(60) * minutes;
@@ -96,7 +96,7 @@ fn watch(
         .take_while(|_| Instant::now() < end)
     {
         sleep(PAUSE);
-        let mut statements = ask::everybody(site, &[Source::Daemon]);
+        let mut statements = query::everybody(site, &[Source::Daemon]);
         statements.push(Source::Check(daemon).ask(&host.console()));
         verdicts += statements.len();
         for alarm in statements.iter().filter(|statement| !statement.is_ready()) {

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use vip_lab::observer::measure::{self, NOTICED, Span};
 use vip_lab::time::since_start;
 
-use super::ask::{self, Source};
-use super::defect::Sabotage;
+use super::query::{self, Source};
+use super::defect::DefectInjector;
 use super::judge::{EVIDENT, Record, Statement};
 use super::plan::{Defect, Plan};
 use super::tally::Outcome;
@@ -40,10 +40,10 @@ struct Round<'a> {
 /// Runs `plan` on a cluster with the plan's layout. A wrong verdict is not an error, but part of
 /// the outcome.
 pub(super) fn play(plan: Plan, mut site: Site, daemon: &Path) -> anyhow::Result<Outcome> {
-    let mut sabotage = Sabotage::cast(plan.defect, &site)?;
+    let mut sabotage = DefectInjector::assign_roles(plan.defect, &site)?;
     site.move_raft_leader(sabotage.machine(plan.raft_leader))?;
     sleep(PAUSE);
-    ask::until_ready(&site)?;
+    query::until_ready(&site)?;
     let start = Instant::now();
     sabotage.apply(&mut site, daemon)?;
     let record = Record {
@@ -110,8 +110,8 @@ impl Round<'_> {
             // report it.
             let may_end = last_ready.elapsed() >= STEADY && (outage < NOTICED || is_evident);
             let statements = match may_end || (is_evident && !asked_in_outage) {
-                true => self.ask_in_every_way(),
-                false => ask::everybody(&self.site, &[Source::Daemon]),
+                true => self.query_all_sources(),
+                false => query::everybody(&self.site, &[Source::Daemon]),
             };
             asked_in_outage = is_evident;
             if statements.iter().any(Statement::is_ready) {
@@ -123,7 +123,7 @@ impl Round<'_> {
             self.record.early.extend(statements);
             sleep(PAUSE);
         }
-        self.record.forecasts = self.ask_in_every_way();
+        self.record.forecasts = self.query_all_sources();
     }
 
     /// Observes the cluster until the client is steadily served, or an outage has exceeded both
@@ -135,7 +135,7 @@ impl Round<'_> {
             sleep(PAUSE / 4);
             let (now, outage) = (Instant::now(), self.present_outage(loss));
             if outage >= EVIDENT {
-                self.record.late.extend(self.ask_in_every_way());
+                self.record.late.extend(self.query_all_sources());
                 if outage > promised {
                     break;
                 }
@@ -147,8 +147,8 @@ impl Round<'_> {
         self.present_outage(loss) < NOTICED
     }
 
-    fn ask_in_every_way(&self) -> Vec<Statement> {
-        ask::everybody(
+    fn query_all_sources(&self) -> Vec<Statement> {
+        query::everybody(
             &self.site,
             &[
                 Source::Daemon,

@@ -41,7 +41,7 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
     let (next, (finished, outcomes)) = (AtomicUsize::new(0), mpsc::channel());
     let work = || {
         while let Some(&number) = numbers.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let mut outcome = play_apart(seed, number, daemon).unwrap_or_else(Outcome::unplayed);
+            let mut outcome = run_in_subprocess(seed, number, daemon).unwrap_or_else(Outcome::unplayed);
             if !outcome.has_failed() && arguments.round.is_empty() {
                 outcome
                     .logs
@@ -117,7 +117,7 @@ fn report(number: u32, plan: Plan, outcome: &Outcome, screen: Screen) {
     }
 }
 
-fn play_apart(seed: u64, number: u32, daemon: &Path) -> anyhow::Result<Outcome> {
+fn run_in_subprocess(seed: u64, number: u32, daemon: &Path) -> anyhow::Result<Outcome> {
     // `/proc/self/exe` stays valid even if the lab's binary is rebuilt meanwhile.
     let output = Command::new("/proc/self/exe")
         .args(["verdicts", "--row"])

@@ -27,10 +27,10 @@ use vip_lab::{parts, runner, sandbox};
 
 use self::judge::{Played, Record};
 use self::plan::{Event, LOSS_PERCENT};
-use super::ask::{self, Source};
+use super::query::{self, Source};
 use super::judge::Statement;
 use crate::logs;
-use crate::private::{Host, Layout, Service, Site, Software, flush_firewall, patiently};
+use crate::private::{Host, Layout, Service, Site, Software, flush_firewall, retry_until};
 use crate::screen::Screen;
 use crate::table::milliseconds;
 
@@ -52,7 +52,7 @@ struct Week<'a> {
 
 /// Runs the `--week` test in a new process, because only a single-threaded process can enter the
 /// sandbox.
-pub(super) fn run_apart(daemon: &Path) -> anyhow::Result<bool> {
+pub(super) fn run_in_subprocess(daemon: &Path) -> anyhow::Result<bool> {
     let mut week = Command::new("/proc/self/exe");
     week.args(["verdicts", "--week", "--daemon"]).arg(daemon);
     Ok(week.status().context("cannot start the week")?.success())
@@ -74,7 +74,7 @@ pub(super) fn run(seed: u64, daemon: &Path) -> anyhow::Result<bool> {
     // Keep etcd's data in memory, so that other disk activity on this machine cannot slow it down.
     let layout = Layout::plain(Service::Checked);
     let site = Site::start("", &software, layout, Path::new("/run"), &logs)?;
-    ask::until_ready(&site)?;
+    query::until_ready(&site)?;
     let record = Record {
         machines: Vec::from_iter(site.hosts.iter().map(|host| host.name().to_owned())),
         ..Record::default()
@@ -87,7 +87,7 @@ pub(super) fn run(seed: u64, daemon: &Path) -> anyhow::Result<bool> {
     };
 
     let said = History::default();
-    let askers = week.keep_asking(&said)?;
+    let askers = week.poll_verdicts(&said)?;
     for event in plan::draw(seed) {
         if let Err(error) = week.play(event, screen) {
             week.record.errors.push(format!("{event}: {error:#}"));
@@ -131,7 +131,7 @@ pub(super) fn run(seed: u64, daemon: &Path) -> anyhow::Result<bool> {
 impl Week<'_> {
     /// Starts threads that poll the verdicts until they are dropped. Each source has its own
     /// thread, so that a slow one delays no other.
-    fn keep_asking(&self, said: &History<Statement>) -> anyhow::Result<Vec<Worker>> {
+    fn poll_verdicts(&self, said: &History<Statement>) -> anyhow::Result<Vec<Worker>> {
         let mut askers = Vec::new();
         for (number, host) in self.site.hosts.iter().enumerate() {
             for program in [None, Some(self.daemon.to_owned())] {
@@ -153,7 +153,7 @@ impl Week<'_> {
     }
 
     fn play(&mut self, event: Event, screen: Screen) -> anyhow::Result<()> {
-        let leader = patiently("a leader", || self.site.leader())?;
+        let leader = retry_until("a leader", || self.site.leader())?;
         let (target, names) = (event.target(leader), &self.record.machines);
         let machine = names[target].clone();
         let title = format!(

@@ -5,15 +5,15 @@ use std::time::Duration;
 use fastrand::Rng;
 use vip_core::election::call::{Answer, Call, Change, FailureKind, OpId};
 use vip_core::election::health::Health;
-use vip_core::election::lease::LeaseTerms;
+use vip_core::election::lease::LeaseParams;
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::{Action, Event as Input, Machine, Options, Params};
-use vip_core::election::note::{PreviousSession, SessionRecord};
+use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::status::Phase;
 use vip_core::election::time::Timestamp;
-use vip_core::election::words::StoreWords;
+use vip_core::election::store_nouns::StoreNouns;
 use vip_store::access::StoreKind;
 use vip_store::{Outcome, entries};
 
@@ -214,10 +214,10 @@ impl World<'_> {
 
     fn start(&mut self, host: usize) {
         self.ids += 1;
-        let terms = LeaseTerms::companion(REMOVAL_TIME, TTL);
+        let terms = LeaseParams::companion(REMOVAL_TIME, TTL);
         let record = self.hosts[host].record.clone();
         let params = Params {
-            terms: self
+            lease_params: self
                 .options
                 .broken
                 .map_or(terms, |rule| terms.breaking(rule)),
@@ -227,7 +227,7 @@ impl World<'_> {
             previous_session: record.map_or(PreviousSession::Nothing, |record| {
                 previous_session(record, true)
             }),
-            proven: None,
+            confirmed_lock: None,
             options: Options {
                 candidates: true,
                 probes: true,
@@ -237,7 +237,7 @@ impl World<'_> {
                 ..Options::default()
             },
             pacing: Pacing::SINGLE.into(),
-            words: &StoreWords::CONSUL,
+            nouns: &StoreNouns::CONSUL,
         };
         let (machine, actions) = Machine::start(params, self.timestamp(), self.rng.u64(..));
         (self.hosts[host].machine, self.hosts[host].process) = (Some(machine), self.ids);
@@ -298,21 +298,21 @@ impl World<'_> {
                     self.send(request, timeout);
                     continue;
                 }
-                Action::Remember { op, note } => {
+                Action::Remember { op, record: note } => {
                     self.hosts[host].record = Some(note);
                     Input::Remembered { op, kept: true }
                 }
-                Action::LookForAddress => {
+                Action::CheckAddress => {
                     let is_seen = self.hosts[host].vip_since.is_some();
                     let stays_for = is_seen.then_some(REMOVAL_TIME);
-                    Input::Looked { stays_for, is_seen }
+                    Input::AddressChecked { stays_for, is_seen }
                 }
                 Action::Send { .. }
                 | Action::Vouch { .. }
-                | Action::AskNeighbours { .. }
+                | Action::ProbeNeighbours { .. }
                 | Action::Probe { .. }
                 | Action::ProbeNewAddresses { .. }
-                | Action::AskForHolder { .. } => {
+                | Action::ProbeForHolder { .. } => {
                     unreachable!("these hosts have no heartbeats, and add no VIP")
                 }
             };

@@ -388,9 +388,9 @@ impl World<'_> {
                 .all(|other| self.patroni_runs(other) && self.reaches(host, other)),
             is_paused: self.is_on(Fault::Pause),
         };
-        let said_yes = self.cluster.answer(self.now, host).says_yes();
+        let said_yes = self.cluster.answer(self.now, host).confirms_leader();
         self.cluster.run_loop(self.now, host, reach, self.schedule);
-        let is_new = !said_yes && self.cluster.answer(self.now, host).says_yes();
+        let is_new = !said_yes && self.cluster.answer(self.now, host).confirms_leader();
         if !is_new || self.now <= SETTLED {
             return;
         }

@@ -1,4 +1,4 @@
-use vip_core::election::lease::{Lease, LeaseTerms};
+use vip_core::election::lease::{Lease, LeaseParams};
 
 use super::*;
 
@@ -17,9 +17,9 @@ const fn ms(millis: u64) -> Duration {
 }
 
 /// Returns a desired VIP state whose lease ends 2,920 ms after `at`.
-fn order(at: u64) -> VipOrder {
-    let terms = LeaseTerms::managed(ms(3_000), ms(10_000));
-    VipOrder::first(VipTarget::HeldUntil(Lease::new(terms, CLOCK.read(ms(at)))))
+fn order(at: u64) -> DesiredVipState {
+    let terms = LeaseParams::managed(ms(3_000), ms(10_000));
+    DesiredVipState::first(VipTarget::HeldUntil(Lease::new(terms, CLOCK.read(ms(at)))))
 }
 
 fn leased(address_lifetime: u64) -> Kernel {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use vip_core::election::candidate::Contact;
 use vip_core::election::lease::{
-    DIRECT_LOCK_DELAY, LONGEST_DIRECT_LOCK_DELAY, LeaseTerms, STRICT_LOCK_DELAY,
+    DIRECT_LOCK_DELAY, LONGEST_DIRECT_LOCK_DELAY, LeaseParams, STRICT_LOCK_DELAY,
 };
 use vip_core::election::status::Feature;
 
@@ -145,7 +145,7 @@ impl HostPlan {
 
     /// Returns the TTL of the liveness check for a daemon with these lease parameters. TTLs below
     /// the default are used only below `STRICT_LOCK_DELAY`, because only there do they matter.
-    pub(crate) fn liveness(&self, terms: &LeaseTerms) -> Option<Duration> {
+    pub(crate) fn liveness(&self, terms: &LeaseParams) -> Option<Duration> {
         let strict = self.lock_delay >= STRICT_LOCK_DELAY;
         let least = if strict {
             LIVENESS_TTL

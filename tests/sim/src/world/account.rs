@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use vip_core::election::call::{Call, Change, VotersChange};
-use vip_core::election::lease::LeaseTerms;
+use vip_core::election::lease::LeaseParams;
 use vip_core::election::session::SessionId;
 
 use super::{Event, World};
@@ -75,7 +75,7 @@ impl World<'_> {
     /// Returns the cause for a session that ended because the host's liveness check, last refreshed
     /// at `last`, expired.
     fn unfed(&self, host: usize, last: Duration) -> Cause {
-        let terms = LeaseTerms::managed(self.hosts[host].plan.lock_delay, TTL);
+        let terms = LeaseParams::managed(self.hosts[host].plan.lock_delay, TTL);
         Cause::silence(last, FEED_INTERVAL + terms.confirm_interval() + PROMPT)
     }
 

@@ -58,7 +58,7 @@ impl World<'_> {
             election.inbox.push_back((op, result, None));
         } else {
             let (ticket, until) = (
-                process.sharing.ask(local, id, call, timeout),
+                process.sharing.enqueue(local, id, call, timeout),
                 local + timeout,
             );
             election.waits.push(Wait { op, ticket, until });

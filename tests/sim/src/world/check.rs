@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use vip_core::election::check::{CheckJudge, POLL_INTERVAL, Seen, Verdict};
+use vip_core::election::check::{CheckTracker, POLL_INTERVAL, Seen, Verdict};
 use vip_core::election::health::Health;
 
 use super::{Event, World};
@@ -120,7 +120,7 @@ impl World<'_> {
         };
         let now = host_state.clock.read(self.now);
         let is_first = process.judge.is_none();
-        let judge = process.judge.get_or_insert_with(|| CheckJudge::new(now));
+        let judge = process.judge.get_or_insert_with(|| CheckTracker::new(now));
         if is_refused {
             judge.interrupted(now);
             host_state.check.interrupted = Some(self.now);

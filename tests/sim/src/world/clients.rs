@@ -132,7 +132,7 @@ impl World<'_> {
         let is_unproven = |host| {
             let found = self.neighbours_of(seat.host, Some(host));
             !self.network.has_clients(host)
-                && matches!(found, Neighbours::Nobody | Neighbours::Alone)
+                && matches!(found, Neighbours::NoReplies | Neighbours::Alone)
         };
         if self.network.has_heartbeat_network && self.holder(seat.group).is_some_and(is_unproven) {
             return Some("outages: a dead port and no third machine");

@@ -1,7 +1,7 @@
 //! Pure: how daemons start, stop, die, freeze and thaw.
 
 use vip_core::election::call::FailureKind;
-use vip_core::election::lock::LockProof;
+use vip_core::election::lock::ConfirmedLock;
 use vip_core::sharing::Sharing;
 
 use super::{Event, World};
@@ -69,7 +69,7 @@ impl World<'_> {
         let read = self.cluster.servers[leader].store.lock(self.key(seat));
         let read = request::seen_by(&host_state.plan, read);
         let answered = host_state.clock.read(self.now);
-        self.hosts[seat].proven = Some((LockProof { read, answered }, host_state.boot));
+        self.hosts[seat].proven = Some((ConfirmedLock { read, answered }, host_state.boot));
         let pause = self.millis(0, LONGEST_START);
         self.after(pause, Event::Start { host });
         true

@@ -7,7 +7,7 @@ use std::time::Duration;
 use vip_core::election::machine::{Action, Event as Input, Observation};
 use vip_core::election::peer::VoterAnswer;
 use vip_core::election::status::{Outcome, Phase};
-use vip_core::election::target::{VipOrder, VipTarget};
+use vip_core::election::target::{DesiredVipState, VipTarget};
 use vip_core::election::time::Timestamp;
 
 use super::peers::is_heartbeat;
@@ -69,9 +69,9 @@ impl World<'_> {
                 .filter(|election| !election.task.ending)?;
             let input = input.or_else(|| match election.wake_at() {
                 Some(at) if at <= local => Some(Input::DeadlineReached),
-                // `Turn` has the lowest priority, so that a state machine that cannot wait for it
+                // `Permit` has the lowest priority, so that a state machine that cannot wait for it
                 // is detected as a busy loop.
-                Some(_) | None => election.machine.wants_turn().then_some(Input::Turn),
+                Some(_) | None => election.machine.wants_permit().then_some(Input::Permit),
             });
             let Some(input) = input else {
                 let deadline = election.wake_at();
@@ -90,14 +90,14 @@ impl World<'_> {
             };
             // A full socket buffer may be delivered at once, so datagrams are exempt from the
             // busy-loop limit.
-            let is_datagram = matches!(input, Input::Heard { .. } | Input::Vouched(_));
+            let is_datagram = matches!(input, Input::Received { .. } | Input::Vouched(_));
             if !is_datagram && election.calls_now.count(self.now) > CALLS_AT_ONCE {
                 self.violate(seat.group, Violation::Spins(seat.host));
                 return None;
             }
             self.end_delegation(seat, local);
             let election = self.hosts[seat].election.as_mut()?;
-            let at = if let Input::Heard { at, .. } = input {
+            let at = if let Input::Received { at, .. } = input {
                 at
             } else {
                 local
@@ -129,21 +129,21 @@ impl World<'_> {
         Some(
             if let Some((came, from, datagram)) = election.heard.pop_front() {
                 election.has_heard[from] |= is_heartbeat(&datagram);
-                Input::Heard {
+                Input::Received {
                     at: came.unwrap_or(local),
                     from: self.hosts[from].running_plan().udp_address(from),
-                    said: Rc::unwrap_or_clone(datagram),
+                    received: Rc::unwrap_or_clone(datagram),
                 }
             } else if let Some((by, question, voter)) = election.vouched.pop_front() {
                 Input::Vouched(vec![VoterAnswer {
                     by,
-                    question,
+                    vouch_request,
                     voter,
                 }])
             } else if let Some(found) = election.answered.take() {
                 Input::Neighbours(found)
             } else if let Some((asked_at, found)) = election.holder_answer.take() {
-                Input::HolderAnswer { asked_at, found }
+                Input::HolderAnswer { requested_at: asked_at, found }
             } else if let Some((op, kept)) = election.remembered.pop_front() {
                 Input::Remembered { op, kept }
             } else if let Some(input) = election.next_stop_input(local, notice) {
@@ -190,7 +190,7 @@ impl World<'_> {
     /// task.
     pub(super) fn do_all(&mut self, seat: Seat, actions: Vec<Action>) {
         if let Some(election) = &self.hosts[seat].election {
-            let (order, deadline) = (election.machine.vip_order(), election.deadline);
+            let (order, deadline) = (election.machine.desired_vip_state(), election.deadline);
             let digest = &mut self.tally.digest;
             digest.election_step(self.now, seat, &actions, order, deadline);
         }
@@ -199,17 +199,17 @@ impl World<'_> {
             match action {
                 Action::Call { op, call, timeout } => self.call(seat, op, call, timeout),
                 Action::Send { contact, datagram } => self.say(seat, &contact, datagram),
-                Action::Vouch { to, question } => self.vouch(seat, to, question),
+                Action::Vouch { to, vouch_request: question } => self.vouch(seat, to, question),
                 Action::ProbeNewAddresses { is_urgent, .. } => {
                     self.probe_new_addresses(seat, is_urgent)
                 }
                 Action::Probe { .. } => self.send_probe(seat),
-                Action::LookForAddress => unreachable!("no simulated host runs vip-manager"),
-                Action::AskNeighbours { leader, within } => {
+                Action::CheckAddress => unreachable!("no simulated host runs vip-manager"),
+                Action::ProbeNeighbours { leader, within } => {
                     self.ask_neighbours(seat, leader, within)
                 }
-                Action::AskForHolder { hosts, .. } => self.ask_for_holder(seat, hosts),
-                Action::Remember { op, note } => {
+                Action::ProbeForHolder { hosts, .. } => self.ask_for_holder(seat, hosts),
+                Action::Remember { op, record: note } => {
                     let kept = self.remember(seat, note);
                     if let Some(election) = &mut self.hosts[seat].election {
                         election.remembered.push_back((op, kept));
@@ -227,9 +227,9 @@ impl World<'_> {
         let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
-        let order = election.machine.vip_order();
+        let order = election.machine.desired_vip_state();
         if let Some(order) = order.filter(|order| *order != election.task.order) {
-            let leads = |order: VipOrder| matches!(order.target, VipTarget::HeldUntil(_));
+            let leads = |order: DesiredVipState| matches!(order.target, VipTarget::HeldUntil(_));
             let before = std::mem::replace(&mut election.task.order, order);
             election.task.news = true;
             match (leads(before), leads(order)) {
@@ -296,7 +296,7 @@ impl World<'_> {
         });
 
         election.task.ending = true;
-        election.task.order = VipOrder {
+        election.task.order = DesiredVipState {
             version: election.task.order.version + 1,
             target: VipTarget::Absent,
         };

@@ -9,8 +9,8 @@ use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::voters::VoterKind;
 use vip_core::sharing::LocalGroupId;
 use vip_core::vip::duplicates::Reply;
-use vip_core::vip::leader_watch::Asked;
-use vip_core::vip::others::HolderQuestion;
+use vip_core::vip::leader_watch::ProbeRecord;
+use vip_core::vip::other_machines::HolderProbeParams;
 use vip_store::Outcome;
 
 use crate::group::Seat;
@@ -69,7 +69,7 @@ pub(super) enum Event {
     HolderAnswer {
         seat: Seat,
         asked: Duration,
-        question: HolderQuestion,
+        question: HolderProbeParams,
         replies: Vec<(IpAddr, Reply)>,
     },
     /// A leader probes whether other machines use any of its VIPs.
@@ -95,7 +95,7 @@ pub(super) enum Event {
     LeaderAnswer {
         seat: Seat,
         id: LocalGroupId,
-        asked: Box<Asked>,
+        asked: Box<ProbeRecord>,
     },
     /// A daemon learns the health of its host.
     Probe { host: usize, process: u64 },

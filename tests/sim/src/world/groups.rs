@@ -4,15 +4,15 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use vip_core::election::health::Health;
-use vip_core::election::lease::LeaseTerms;
-use vip_core::election::lock::{LockProof, LockState};
+use vip_core::election::lease::LeaseParams;
+use vip_core::election::lock::{ConfirmedLock, LockState};
 use vip_core::election::machine::{Machine, Options, Params};
-use vip_core::election::note::PreviousSession;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
-use vip_core::election::words::StoreWords;
+use vip_core::election::store_nouns::StoreNouns;
 use vip_core::sharing::{LocalGroupId, SessionClass};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::Reconciler;
@@ -73,7 +73,7 @@ impl World<'_> {
     }
 
     /// Returns the lease parameters of a daemon with this configuration.
-    pub(super) fn terms(&self, plan: &HostPlan) -> LeaseTerms {
+    pub(super) fn terms(&self, plan: &HostPlan) -> LeaseParams {
         let terms = plan
             .terms()
             .with_unlisted_wait(self.schedule.unlisted_wait());
@@ -98,21 +98,21 @@ impl World<'_> {
             format!("the group starts, before it: {before:?}")
         });
         let params = Params {
-            terms: self.terms(&plan),
+            lease_params: self.terms(&plan),
             value: plan.identity.value(),
             session_name: format!("p{}", id.0),
             group: GroupId(seat.group as u64 + 1),
             previous_session: before.clone(),
-            proven: self.proven(seat),
+            confirmed_lock: self.proven(seat),
             options: self.options(seat, &plan, secret),
             pacing: self.pacing(&plan).into(),
-            words: &StoreWords::CONSUL,
+            nouns: &StoreNouns::CONSUL,
         };
         let knows_of_leader = params
-            .proven
+            .confirmed_lock
             .as_ref()
             .is_some_and(|proof| !is_unused(&proof.read.state));
-        let (first, local) = (params.first_order(), self.hosts[host].clock.read(self.now));
+        let (first, local) = (params.first_desired_state(), self.hosts[host].clock.read(self.now));
         let (machine, actions) = Machine::start(params, local, self.draw.u64(..));
 
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));
@@ -166,7 +166,7 @@ impl World<'_> {
             witness: plan.witness,
             vips: plan.named_addresses().into(),
             probes: self.schedule.has_probes,
-            asks_before_adding: !plan.ignores_voters,
+            probes_before_adding: !plan.ignores_voters,
             new_address_check: plan.shared_address.map(|_| self.new_address_check()),
             has_long_lifetime: plan.address_lifetime > 0,
             candidates: plan.candidates,
@@ -196,7 +196,7 @@ impl World<'_> {
         }
     }
 
-    fn proven(&mut self, seat: Seat) -> Option<LockProof> {
+    fn proven(&mut self, seat: Seat) -> Option<ConfirmedLock> {
         let (proof, boot) = self.hosts[seat].proven.take()?;
         let is_valid = boot == self.hosts[seat.host].boot
             && matches!(proof.read.state, LockState::Abandoned { .. });

@@ -1,4 +1,4 @@
-//! Pure: models a standby that probes its leader's VIP once a second, as `vip::answer_monitor`
+//! Pure: models a standby that probes its leader's VIP once a second, as `vip::reachability_monitor`
 //! does, and checks the guarantees about dead switch ports. Only ARP is modelled, and the leader's
 //! status report arrives without delay.
 
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use vip_core::election::machine::Event as Input;
 use vip_core::election::peer::Neighbours;
-use vip_core::vip::leader_watch::{Asked, LeaderReport};
+use vip_core::vip::leader_watch::{ProbeRecord, LeaderReport};
 
 use super::strangers::occupant;
 use super::{Event, World};
@@ -47,11 +47,11 @@ impl World<'_> {
         let machines = machines
             .into_iter()
             .filter(|machine| self.hears(seat, *machine, ANSWER_TIME));
-        let asked = Box::new(Asked {
+        let asked = Box::new(ProbeRecord {
             leader,
             number: 0,
             at,
-            counts_until: at + Duration::from_secs(6),
+            recent_until: at + Duration::from_secs(6),
             machines: Some(machines.map(|machine| occupant(machine).mac).collect()),
             service: None,
         });
@@ -59,7 +59,7 @@ impl World<'_> {
     }
 
     /// Records the result of a standby's probe for its leader's VIP.
-    pub(super) fn leader_answered(&mut self, seat: Seat, asked: &Asked) {
+    pub(super) fn leader_answered(&mut self, seat: Seat, asked: &ProbeRecord) {
         let neighbours =
             match self.game.broken_in_model == Some(ModelRule::SilenceNeedsThirdMachine) {
                 true => Neighbours::Others(asked.at),

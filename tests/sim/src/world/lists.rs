@@ -118,7 +118,7 @@ impl World<'_> {
             .election
             .as_ref()?
             .machine
-            .vip_order()?
+            .desired_vip_state()?
             .target
         {
             VipTarget::HeldUntil(lease) => Some(lease),

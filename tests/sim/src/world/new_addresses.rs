@@ -168,7 +168,7 @@ impl Election {
     /// each step. Returns whether anything changed.
     pub(super) fn note_marks(&mut self) -> bool {
         self.has_shared_file
-            && self.others.note_removed(removed_addresses(&self.machine))
-                | self.others.note_new(self.machine.new_addresses())
+            && self.others.record_removed(removed_addresses(&self.machine))
+                | self.others.record_new(self.machine.new_addresses())
     }
 }

@@ -1,6 +1,6 @@
 //! Pure: models the session records that daemons leave in their hosts' runtime directories.
 
-use vip_core::election::note::{PreviousSession, SessionRecord};
+use vip_core::election::session_record::{PreviousSession, SessionRecord};
 
 use super::World;
 use crate::fault::Record;

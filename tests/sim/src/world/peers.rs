@@ -99,7 +99,7 @@ impl World<'_> {
             question,
             voter: match self.cluster.leader == Some(from) {
                 _ if matches!(election.stop, Stop::Withdrawn(_)) => VoterKind::Seldom,
-                true => VoterKind::BesideStoreLeader,
+                true => VoterKind::RunsStoreLeader,
                 false => VoterKind::Prompt,
             },
         };
@@ -143,7 +143,7 @@ impl World<'_> {
         } else if others.any(|other| answers(&other)) {
             Neighbours::Others(host_state.clock.read(self.now))
         } else if host_state.knows_neighbours {
-            Neighbours::Nobody
+            Neighbours::NoReplies
         } else {
             Neighbours::Alone
         }
@@ -157,7 +157,7 @@ impl World<'_> {
         };
         let id = election.id;
         self.tally.saw(match found {
-            Neighbours::Nobody | Neighbours::Alone => "hosts that found themselves cut off",
+            Neighbours::NoReplies | Neighbours::Alone => "hosts that found themselves cut off",
             Neighbours::Others(_) | Neighbours::LeaderHost => "neighbours that answered",
         });
         let event = Event::Answered { seat, id, found };

@@ -8,8 +8,8 @@ use vip_core::election::machine::HOLDER_ANSWER_TIME;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
 use vip_core::vip::duplicates::Reply;
-use vip_core::vip::others::HolderQuestion;
-use vip_core::vip::survey::{Survey, Way};
+use vip_core::vip::other_machines::HolderProbeParams;
+use vip_core::vip::holder_probe::{HolderProbe, ReplyKind};
 
 use super::second_address::SECOND_ADDRESS;
 use super::strangers::{STRANGER, occupant};
@@ -99,7 +99,7 @@ impl World<'_> {
         election.probe = None;
         let question = election
             .others
-            .holder_question(hosts, election.machine.hosts_beside_duplicates());
+            .holder_probe_params(hosts, election.machine.hosts_if_duplicates());
         let (asked, (replies, took)) = (self.now, self.survey(seat, &heard, &question.hosts));
         self.trace.say(self.now, Who::Seat(seat), || {
             format!("asks for the holder, {question:?}: {replies:?}")
@@ -134,7 +134,7 @@ impl World<'_> {
         machines
     }
 
-    /// Runs the production `Survey`, which probes VIPs in rounds, and returns its replies and
+    /// Runs the production `HolderProbe`, which probes VIPs in rounds, and returns its replies and
     /// duration. `heard` lists, for each VIP, the machines that reply to the first ping; they reply
     /// to all later probes too.
     pub(super) fn survey(
@@ -144,18 +144,18 @@ impl World<'_> {
         hosts: &[IpAddr],
     ) -> (Vec<(IpAddr, Reply)>, Duration) {
         let pings_hosts = self.game.broken_in_model != Some(ModelRule::OldHolderIsRecognised);
-        let (mut survey, mut rounds) = (Survey::new(heard.iter().map(|reply| reply.0), None), 0);
+        let (mut survey, mut rounds) = (HolderProbe::new(heard.iter().map(|reply| reply.0), None), 0);
         while let Some(questions) = survey.next_round(|| true) {
             rounds += 1;
             for (number, (question, (_, machines))) in questions.iter().zip(heard).enumerate() {
-                survey.note_asked(number);
+                survey.record_sent(number);
                 for &machine in machines {
                     let is_host =
                         machine != STRANGER && hosts.contains(&group::address(machine).ip());
                     for (way, answers) in [
-                        (Way::Ping, true),
-                        (Way::Claim, question.asks_for_claim),
-                        (Way::AsHost, question.pings_hosts && pings_hosts && is_host),
+                        (ReplyKind::Ping, true),
+                        (ReplyKind::Claim, question.requests_claim),
+                        (ReplyKind::AsHost, question.pings_hosts && pings_hosts && is_host),
                     ] {
                         if answers {
                             survey.hear(number, way, occupant(machine).mac);
@@ -176,7 +176,7 @@ impl World<'_> {
         &mut self,
         seat: Seat,
         asked: Duration,
-        question: &HolderQuestion,
+        question: &HolderProbeParams,
         replies: &[(IpAddr, Reply)],
     ) {
         let asked_at = self.hosts[seat.host].clock.read(asked);

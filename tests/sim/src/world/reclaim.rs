@@ -7,7 +7,7 @@ use std::time::Duration;
 use vip_core::election::call::Answer;
 use vip_core::election::machine::Event as Input;
 use vip_core::election::moves::{self, Standing};
-use vip_core::election::status::Ending;
+use vip_core::election::status::StepDownReason;
 use vip_store::entries;
 
 use super::World;
@@ -58,13 +58,13 @@ impl World<'_> {
         let Some(election) = self.hosts[seat].election.as_mut().filter(|_| reclaims) else {
             return;
         };
-        let ending = election.machine.status().ending;
-        if ending == Some(Ending::LeaseExpired) {
+        let ending = election.machine.status().step_down_reason;
+        if ending == Some(StepDownReason::LeaseExpired) {
             election.reclaim.expiries.push(self.now);
         }
         self.is_reclaimed = self.hosts.iter().any(|host| {
             host.plan.priority > self.hosts[seat.host].plan.priority
-                && ending == Some(Ending::Switchover(host.plan.identity.value()))
+                && ending == Some(StepDownReason::Switchover(host.plan.identity.value()))
         });
         if self.is_reclaimed {
             self.staying.clear();

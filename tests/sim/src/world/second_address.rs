@@ -9,7 +9,7 @@ use std::time::Duration;
 use vip_core::election::target::VipReport;
 use vip_core::sharing::LocalGroupId;
 use vip_core::vip::duplicates::{REPEATS, Reply};
-use vip_core::vip::others::leads;
+use vip_core::vip::other_machines::leads;
 
 use super::groups::ADDRESS;
 use super::strangers::STRANGER;
@@ -64,7 +64,7 @@ impl World<'_> {
             election.others.end_tenure();
             (election.task.survey, seat_state.second_address.is_taken) = (None, None);
         } else if election.task.survey.is_none()
-            && let Some((addresses, is_repetition)) = election.others.next_question()
+            && let Some((addresses, is_repetition)) = election.others.next_probe()
         {
             let pause = lock_delay / REPEATS * u32::from(is_repetition);
             (election.task.survey, self.numbers) = (Some(number), number);
@@ -162,7 +162,7 @@ impl World<'_> {
             return;
         };
         let (task, second) = (&mut election.task, &mut seat_state.second_address);
-        let order = election.others.order_for(1, &task.order, &task.reports);
+        let order = election.others.desired_state_for(1, &task.order, &task.reports);
         let is_new = first.held && leads(&order) && !second.is_added;
         second.is_added = first.held && second.is_added || is_new;
         task.reports[1] = Some(VipReport {

@@ -32,7 +32,7 @@ impl Election {
     pub(crate) fn wake_at(&self) -> Option<Timestamp> {
         match self.reported_silence() {
             Some(silent_at) => {
-                let other = self.machine.deadline_while_heard();
+                let other = self.machine.deadline_without_heartbeats();
                 Some(other.map_or(silent_at, |(at, _)| at.min(silent_at)))
             }
             None => self.deadline,
@@ -59,7 +59,7 @@ impl World<'_> {
     ) -> bool {
         let local = self.hosts[seat.host].clock.read(self.now);
         let interval = self.hosts[seat.host].running_plan().peer_interval;
-        let (Some(election), Some(interval), Message::Heartbeat { patience, question }) =
+        let (Some(election), Some(interval), Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question }) =
             (&mut self.hosts[seat].election, interval, datagram.message)
         else {
             return false;
@@ -114,13 +114,13 @@ impl World<'_> {
         election.has_heard[from] = true;
         let mut said = Rc::unwrap_or_clone(datagram);
         // The socket has already vouched for this heartbeat. Vouching again would delay a takeover.
-        if let Message::Heartbeat { question, .. } = &mut said.message {
+        if let Message::Heartbeat { vouch_request: question, .. } = &mut said.message {
             *question = 0;
         }
-        let heard = Input::Heard {
+        let heard = Input::Received {
             at,
             from: group::address(from),
-            said,
+            received: said,
         };
         let actions = election.machine.step(local, heard);
         election.deadline = election.machine.deadline().map(|(at, _)| at);

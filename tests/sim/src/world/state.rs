@@ -5,8 +5,8 @@ use std::ops::{Index, IndexMut};
 use std::rc::Rc;
 use std::time::Duration;
 
-use vip_core::election::lock::LockProof;
-use vip_core::election::note::SessionRecord;
+use vip_core::election::lock::ConfirmedLock;
+use vip_core::election::session_record::SessionRecord;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
 
@@ -112,7 +112,7 @@ pub(super) struct SeatState {
     /// time of writing.
     pub(super) note: Option<(SessionRecord, u32, HostPlan)>,
     /// The lock state that a starting process has read in advance, and the boot in which it did so.
-    pub(super) proven: Option<(LockProof, u32)>,
+    pub(super) proven: Option<(ConfirmedLock, u32)>,
     /// When the host, as a voter, last promised a leader not to take the lock.
     pub(super) vouched: Duration,
     pub(super) lone: LoneLeader,

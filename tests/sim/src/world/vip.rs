@@ -78,7 +78,7 @@ impl World<'_> {
             return;
         };
         let task = &mut election.task;
-        let newest = election.others.order_for(0, &task.order, &task.reports);
+        let newest = election.others.desired_state_for(0, &task.order, &task.reports);
         match std::mem::replace(&mut task.stage, Stage::Idle) {
             Stage::Idle => {
                 task.using = newest;
@@ -86,7 +86,7 @@ impl World<'_> {
                 task.turns = 0;
                 task.reconciler.begin();
             }
-            Stage::Looking(seen) => task.reconciler.looked(local, seen, OwnAddress::default()),
+            Stage::Looking(seen) => task.reconciler.record_observed(local, seen, OwnAddress::default()),
             Stage::Acting(step, result) => {
                 task.reconciler.done(local, &task.using, step, result);
             }
@@ -103,9 +103,9 @@ impl World<'_> {
             return;
         }
         match task.reconciler.next(local, &task.using) {
-            Next::Look => task.stage = Stage::Looking(seat_state.kernel.observe()),
+            Next::Read => task.stage = Stage::Looking(seat_state.kernel.observe()),
             Next::Do(step) => return self.act(seat, step, false),
-            Next::Rest { report, wake_at } => {
+            Next::Idle { report, wake_at } => {
                 self.rest(seat, report, wake_at);
                 return;
             }

@@ -6,7 +6,7 @@ use core::time::Duration;
 use super::MachineContext;
 use crate::election::candidate::is_demoted;
 use crate::election::machine::Params;
-use crate::election::machine::times::{DELAY_AFTER_SETBACK, GIVES_WAY_FOR};
+use crate::election::machine::times::{DELAY_AFTER_FLAP, MISMATCH_DELAY};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 use crate::election::voters::ListNumber;
@@ -18,12 +18,12 @@ const RANK_PAUSE: Duration = Duration::from_millis(30);
 /// How much longer a candidate waits for each candidate of equal priority that is ahead of it, if
 /// the lock's key was missing. Applies only if equal candidates are staggered at all. The hosts may
 /// have started at different times, and the first one would otherwise take the locks of all groups.
-const TURN_PAUSE_IF_VACANT: Duration = Duration::from_secs(1);
+const RANK_DELAY_IF_VACANT: Duration = Duration::from_secs(1);
 
 /// The upper limit of the pause between equal candidates before any other leader has been seen.
 /// That pause is half a lock-delay: with more groups, the lock-delay is longer, and a host takes
 /// longer to see which locks the other hosts have taken.
-const LONGEST_TURN_PAUSE: Duration = Duration::from_secs(10);
+const MAX_RANK_DELAY: Duration = Duration::from_secs(10);
 
 /// The maximum number of better candidates that add to a candidate's wait.
 const MAX_RANK: u32 = 10;
@@ -62,7 +62,7 @@ impl MachineContext {
         let Some(back) = back.filter(|_| left_by != self.params.value) else {
             return free_at;
         };
-        let has_paused = list.is_some() && self.listener.heard_no_question();
+        let has_paused = list.is_some() && self.listener.had_no_vouch_request();
         if self.listener.misses_heartbeats() && !has_paused {
             return free_at;
         }
@@ -74,7 +74,7 @@ impl MachineContext {
 
     /// Returns when this host, given its rank among the candidates, should try to acquire a lock
     /// that may safely be taken from `free_at` on.
-    pub(crate) fn turn_at(
+    pub(crate) fn ranked_acquire_at(
         &self,
         own: &SessionId,
         free_at: Timestamp,
@@ -85,15 +85,15 @@ impl MachineContext {
         }
         let rank = self.group.better(own, self.priority());
         let last = match self.flaps.hold_down().is_some() || self.connectivity.is_cut_off() {
-            _ if self.is_outvoted() => GIVES_WAY_FOR,
-            true => DELAY_AFTER_SETBACK,
+            _ if self.is_outvoted() => MISMATCH_DELAY,
+            true => DELAY_AFTER_FLAP,
             false => Duration::ZERO,
         };
-        self.turn_among_equals(own, free_at, is_vacant) + RANK_PAUSE * rank.min(MAX_RANK) + last
+        self.acquire_at_among_equals(own, free_at, is_vacant) + RANK_PAUSE * rank.min(MAX_RANK) + last
     }
 
     /// Returns `free_at` plus this host's delay among the candidates of equal priority.
-    fn turn_among_equals(&self, own: &SessionId, free_at: Timestamp, is_vacant: bool) -> Timestamp {
+    fn acquire_at_among_equals(&self, own: &SessionId, free_at: Timestamp, is_vacant: bool) -> Timestamp {
         let Params { value, group, .. } = &self.params;
         let Some(pause) = self.params.pacing.equal_candidate_pause else {
             return free_at;
@@ -104,10 +104,10 @@ impl MachineContext {
             return free_at + pause * ahead;
         }
         if self.history.has_seen_other_leader() || !self.has_candidates() {
-            return free_at + TURN_PAUSE_IF_VACANT * ahead;
+            return free_at + RANK_DELAY_IF_VACANT * ahead;
         }
-        let lock_delay = self.params.terms.lock_delay();
-        let pause = (lock_delay / 2).clamp(TURN_PAUSE_IF_VACANT, LONGEST_TURN_PAUSE);
+        let lock_delay = self.params.lease_params.lock_delay();
+        let pause = (lock_delay / 2).clamp(RANK_DELAY_IF_VACANT, MAX_RANK_DELAY);
         match self.group.since_of(own) {
             Some(seen_at) => free_at.max(seen_at) + pause * ahead,
             // A host that does not see its own candidate entry yet cannot see the entries of hosts

@@ -50,12 +50,12 @@ impl MachineContext {
         &self,
         candidates: impl Iterator<Item = &'a Candidate>,
     ) -> Option<&'a Candidate> {
-        let heard = candidates.filter(|candidate| !self.has_fallen_silent(candidate));
-        heard.min_by_key(|candidate| {
+        let responsive = candidates.filter(|candidate| !self.has_stopped_replying(candidate));
+        responsive.min_by_key(|candidate| {
             (
                 Reverse(candidate.priority),
                 self.group.is_restless(&candidate.value),
-                self.backing.is_beside_store_leader(&candidate.value),
+                self.voter_support.runs_store_leader(&candidate.value),
                 Reverse(self.group.since_of(&candidate.session)),
                 &candidate.value,
             )
@@ -74,10 +74,10 @@ impl MachineContext {
     /// The successor must have reported the VIP as unreachable itself. It then knows why the VIP
     /// has moved, and does not pass the VIP on for the same reason.
     pub(crate) fn reached_elsewhere(&self, now: Timestamp, own: &SessionId) -> Option<String> {
-        if !self.params.options.gives_up_unanswered || !self.reachability.should_give_up(now) {
+        if !self.params.options.hands_over_if_unreachable || !self.reachability.should_give_up(now) {
             return None;
         }
-        let knows = |session: &SessionId| self.reachability.was_told_by(session);
+        let knows = |session: &SessionId| self.reachability.has_report_from(session);
         let best = self.successor(own, None)?;
         if knows(&best.session) {
             return Some(best.value);

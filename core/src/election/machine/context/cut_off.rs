@@ -10,7 +10,7 @@ use core::net::IpAddr;
 use super::MachineContext;
 use crate::election::candidate::Member;
 use crate::election::machine::heartbeats::monitor::HeartbeatMonitor;
-use crate::election::machine::voters::support::SILENT_FOR;
+use crate::election::machine::voters::support::VOTER_TIMEOUT;
 use crate::election::peer::{Message, Neighbours};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -20,10 +20,10 @@ use crate::election::time::Timestamp;
 impl MachineContext {
     /// Probes the neighbours after this host has lost its lock, unless a standby has replied
     /// recently. A host that was deposed for being cut off must not win the lock again.
-    pub(crate) fn look_why_deposed(&mut self, now: Timestamp) {
-        let is_heard = self.standby_heard_at() >= Some(now.before(self.params.voter_timeout()));
-        if self.may_give_way() && !is_heard && self.standby_host().is_some() {
-            self.ask_neighbours(now, self.standby_host());
+    pub(crate) fn probe_after_lock_loss(&mut self, now: Timestamp) {
+        let is_heard = self.standby_replied_at() >= Some(now.before(self.params.voter_timeout()));
+        if self.may_step_down() && !is_heard && self.standby_host().is_some() {
+            self.probe_neighbours(now, self.standby_host());
         }
     }
 
@@ -39,7 +39,7 @@ impl MachineContext {
             // If the leader's host is the only known neighbour, its silence shows that this standby
             // is cut off only if an earlier probe has shown that too, and no heartbeats arrive.
             // Otherwise the leader may be dead, or may itself be the host that is cut off.
-            false => self.connectivity.is_unanswered() && !self.listener.is_leader_heard(),
+            false => self.connectivity.is_unanswered() && !self.listener.receives_heartbeats(),
         };
         self.connectivity
             .record_neighbours(now, neighbours, if_alone);
@@ -48,7 +48,7 @@ impl MachineContext {
 
     /// Returns whether the leader's heartbeats are arriving, and this host's last probe of its
     /// neighbours has not gone unanswered.
-    pub(crate) fn hears_leader(&self) -> bool {
+    pub(crate) fn receives_leader_heartbeats(&self) -> bool {
         !self.connectivity.is_unanswered()
             && self
                 .listener
@@ -59,24 +59,24 @@ impl MachineContext {
     /// Makes a leader probe its neighbours, unless a standby shows that the leader is reachable.
     /// `since` is the start of the tenure. This needs no deadline, because a leader takes a step
     /// for each heartbeat that it sends.
-    pub(crate) fn look_whether_reached(&mut self, now: Timestamp, since: Timestamp) {
+    pub(crate) fn check_leader_connectivity(&mut self, now: Timestamp, since: Timestamp) {
         let misses_standbys = self.misses_standbys(now, since);
         if self
             .connectivity
-            .poll_as_leader(now, self.may_give_way(), misses_standbys)
+            .poll_as_leader(now, self.may_step_down(), misses_standbys)
         {
-            self.ask_neighbours(now, self.standby_host());
+            self.probe_neighbours(now, self.standby_host());
         }
     }
 
     /// Makes a standby probe its neighbours if its own or the leader's connectivity is in doubt.
     /// Deposes a leader that is cut off.
-    pub(crate) fn look_for_neighbours(&mut self, now: Timestamp, own: &SessionId) {
+    pub(crate) fn check_standby_connectivity(&mut self, now: Timestamp, own: &SessionId) {
         let is_better_off = self.may_be_better_off();
         // Depose only after a consistent read has shown that the store is responding. A delayed
         // request could end the session of a leader that has recovered.
         let reached_at = self.connectivity.reached_others_at();
-        let is_proven = reached_at.is_some_and(|at| self.listener.is_proven_since(at));
+        let is_proven = reached_at.is_some_and(|at| self.listener.is_confirmed_since(at));
         if !is_better_off {
             self.connectivity.forget_reply();
         } else if is_proven && !self.listener.is_deposing() {
@@ -88,29 +88,29 @@ impl MachineContext {
         }
         let leader = self.listener.listens_to().cloned();
         if let Some(leader) = leader.as_ref().filter(|_| is_better_off) {
-            self.listener.request_proof();
+            self.listener.request_confirmation();
             self.reachability.confirm_miss();
             // Contacting the other standbys puts them into the kernel's neighbour table, so that
             // they can be probed as third machines.
-            self.say_to_all(now, own, leader, Message::Question);
+            self.send_to_all(now, own, leader, Message::LeaderQuery);
         }
         let contact = leader.and_then(|leader| self.group.by_session(&leader)?.contact);
         let contact = contact.or(self.leader_as_member().map(|member| member.contact));
-        self.ask_neighbours(now, contact.map(|contact| contact.address.ip()));
+        self.probe_neighbours(now, contact.map(|contact| contact.address.ip()));
     }
 
     pub(crate) fn neighbours_due(&self) -> Option<Timestamp> {
-        let is_unheard = self.listener.leader().is_some() && self.listener.heard_at().is_none();
+        let is_unheard = self.listener.leader().is_some() && self.listener.last_heartbeat_at().is_none();
         self.connectivity
             .standby_deadline(self.may_be_better_off(), is_unheard)
     }
 
-    fn ask_neighbours(&mut self, now: Timestamp, leader: Option<IpAddr>) {
-        self.outbox.push(self.connectivity.ask(now, leader));
+    fn probe_neighbours(&mut self, now: Timestamp, leader: Option<IpAddr>) {
+        self.outbox.push(self.connectivity.start_probe(now, leader));
     }
 
-    fn may_give_way(&self) -> bool {
-        let terms = &self.params.terms;
+    fn may_step_down(&self) -> bool {
+        let terms = &self.params.lease_params;
         terms.is_managed()
             && self.identity.contact().is_some()
             && terms.keeps(Rule::CutOffLeaderGivesWay)
@@ -120,21 +120,21 @@ impl MachineContext {
     /// report about the VIP takes precedence over its replies to heartbeats, which may use another
     /// network.
     fn misses_standbys(&self, now: Timestamp, since: Timestamp) -> bool {
-        let lately = now.before(SILENT_FOR * self.params.pacing.voter_time_factor);
-        let is_heard = || since > lately || self.standby_heard_at() > Some(lately);
+        let lately = now.before(VOTER_TIMEOUT * self.params.pacing.voter_time_factor);
+        let is_heard = || since > lately || self.standby_replied_at() > Some(lately);
         !self
             .reachability
-            .is_told_reached(now)
+            .is_reported_reachable(now)
             .unwrap_or_else(is_heard)
             && self.standby_host().is_some()
     }
 
     /// Returns the send time of the newest heartbeat to which a standby has replied. Witnesses are
     /// ignored, because they may be on any network.
-    fn standby_heard_at(&self) -> Option<Timestamp> {
+    fn standby_replied_at(&self) -> Option<Timestamp> {
         self.group
             .fit()
-            .filter_map(|standby| self.backing.last_answer_of(&standby.value))
+            .filter_map(|standby| self.voter_support.last_answer_of(&standby.value))
             .max()
     }
 

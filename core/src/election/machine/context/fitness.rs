@@ -3,7 +3,7 @@
 use super::MachineContext;
 use crate::election::health::Health;
 use crate::election::rules::Rule;
-use crate::election::status::{Ending, Feature};
+use crate::election::status::{StepDownReason, Feature};
 use crate::election::target::Blocker;
 
 impl MachineContext {
@@ -11,7 +11,7 @@ impl MachineContext {
     /// or are not yet known to be free, or the VIP task has failed to reach the current desired
     /// state.
     pub(crate) fn blocker(&self) -> Option<&Blocker> {
-        self.blocker_of_marks().or_else(|| self.vip.blocker())
+        self.tombstone_blocker().or_else(|| self.vip.blocker())
     }
 
     pub(crate) fn has_candidates(&self) -> bool {
@@ -41,10 +41,10 @@ impl MachineContext {
 
     /// Returns whether this host, if it leads, should step down in favour of any healthy host,
     /// because its health is stale or it is drained.
-    pub(crate) fn gives_way(&self) -> bool {
+    pub(crate) fn should_step_down(&self) -> bool {
         (*self.health.checks() == Health::Stale
             || self.is_drained() && !self.departure.wants_permit())
-            && self.params.terms.keeps(Rule::StaleLeaderGivesWay)
+            && self.params.lease_params.keeps(Rule::StaleLeaderGivesWay)
     }
 
     /// Returns this host's health, including whether it is drained.
@@ -58,7 +58,7 @@ impl MachineContext {
 
     /// Returns whether this host has yet to read the tombstones of removed VIPs. Returns `false` if
     /// its token may only use the lock, because such a host can never read them.
-    pub(crate) fn lacks_marks(&self) -> bool {
+    pub(crate) fn lacks_tombstones(&self) -> bool {
         !self.group.tombstones().is_read()
             && self.has_candidates()
             && !self.params.addresses_to_hold().is_empty()
@@ -66,7 +66,7 @@ impl MachineContext {
 
     /// Returns why this host cannot lead if it holds no VIP, and its VIPs have tombstones or are
     /// not yet known to be free.
-    fn blocker_of_marks(&self) -> Option<&Blocker> {
+    fn tombstone_blocker(&self) -> Option<&Blocker> {
         let report = self.vip.report()?;
         let removed = self.group.tombstones().blocker();
         // Prefer the VIP task's blocker, such as a lost carrier, to the wait for new VIPs that this
@@ -86,8 +86,8 @@ impl MachineContext {
 
     /// Returns whether vip-manager moves the VIP, and the driver can check whether the VIP is on
     /// this host.
-    pub(crate) const fn is_beside_manager(&self) -> bool {
-        self.params.options.probes && !self.params.terms.is_managed()
+    pub(crate) const fn is_alongside_vip_manager(&self) -> bool {
+        self.params.options.probes && !self.params.lease_params.is_managed()
     }
 
     /// Returns whether a leader refuses to step down for `ending` if vip-manager does not remove
@@ -95,10 +95,10 @@ impl MachineContext {
     ///
     /// A leader whose health check fails never refuses, even if it is also drained or asked to
     /// switch over.
-    pub(crate) fn may_refuse(&self, ending: &Ending) -> bool {
+    pub(crate) fn may_refuse(&self, ending: &StepDownReason) -> bool {
         let is_planned = matches!(
             ending,
-            Ending::Drained | Ending::Switchover(_) | Ending::Preempted(_)
+            StepDownReason::Drained | StepDownReason::Switchover(_) | StepDownReason::Preempted(_)
         );
         let is_healthy = match self.health.checks() {
             Health::Good | Health::Unknown | Health::Drained => true,
@@ -106,7 +106,7 @@ impl MachineContext {
         };
         is_planned
             && is_healthy
-            && self.is_beside_manager()
+            && self.is_alongside_vip_manager()
             && self.keeps(Rule::RemainingVipRefusesMove)
     }
 }

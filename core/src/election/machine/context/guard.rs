@@ -21,8 +21,8 @@ impl MachineContext {
             .voters_of(list)
             .map(|voters| self.lock_delay_of(voters) + WAIT_EXTRA)
         {
-            Some(said) if self.history.was_held_beside(list) => said,
-            said => self.longest_wait().max(said.unwrap_or_default()),
+            Some(listed_wait) if self.history.was_held_under(list) => listed_wait,
+            listed_wait => self.longest_wait().max(listed_wait.unwrap_or_default()),
         }
     }
 
@@ -47,16 +47,16 @@ impl MachineContext {
     /// Returns `None` if the lock is not guarded by a voter list, or if this host was one of the
     /// last leader's voters.
     pub(crate) fn unlisted_wait(&self, list: Option<ListNumber>) -> Option<Duration> {
-        let terms = &self.params.terms;
+        let terms = &self.params.lease_params;
         let list_index = self.group.voters().map(|read| read.index);
         let is_unlisted = match self.voters_of(list) {
             Some(_) => {
-                !self.history.was_held_beside(list) && self.history.was_led_without_us(list_index)
+                !self.history.was_held_under(list) && self.history.was_led_without_us(list_index)
             }
             None => list.is_some() && terms.keeps(Rule::UnlistedWaitsLonger),
         };
-        let said = self.group.voters().map(|read| read.voters.unlisted_wait);
-        is_unlisted.then(|| terms.unlisted_wait().max(said.unwrap_or_default()))
+        let listed_wait = self.group.voters().map(|read| read.voters.unlisted_wait);
+        is_unlisted.then(|| terms.unlisted_wait().max(listed_wait.unwrap_or_default()))
     }
 
     /// Returns the voter list with this number, if it is the list that was last read and it names
@@ -72,7 +72,7 @@ impl MachineContext {
             return voters.names(value, machine);
         }
         voters.lists(value, machine, self.identity.address())
-            || self.backing.wrote(Some(voters.number))
+            || self.voter_support.wrote(Some(voters.number))
     }
 
     /// Returns the voter list that was last read, if it names this host.
@@ -83,7 +83,7 @@ impl MachineContext {
 
     /// Returns whether this host reads the voter list, and may change it.
     pub(crate) fn minds_voters(&self) -> bool {
-        self.has_candidates() && self.params.terms.is_managed()
+        self.has_candidates() && self.params.lease_params.is_managed()
     }
 
     /// Returns what this host's acquire does to the voter list. The list is deleted if the lock is
@@ -92,7 +92,7 @@ impl MachineContext {
         match self.minds_voters() {
             false => VotersChange::Ignored,
             true if guarded || released => VotersChange::Deleted,
-            true if self.params.terms.keeps(Rule::GuardIsRestored) => VotersChange::Missing,
+            true if self.params.lease_params.keeps(Rule::GuardIsRestored) => VotersChange::Missing,
             true => VotersChange::Ignored,
         }
     }
@@ -106,7 +106,7 @@ impl MachineContext {
     /// Returns how the write that marks a lock as abandoned treats the voter list. It guards the
     /// lock with the existing list, or else checks that no list exists.
     pub(crate) fn voters_when_marked(&self) -> VotersChange {
-        if !self.minds_voters() || !self.params.terms.keeps(Rule::GuardIsRestored) {
+        if !self.minds_voters() || !self.params.lease_params.keeps(Rule::GuardIsRestored) {
             return VotersChange::Ignored;
         }
         match self.group.voters() {

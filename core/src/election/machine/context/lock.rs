@@ -17,7 +17,7 @@ impl MachineContext {
 
     /// Records a consistent read of the lock that was sent at `asked_at`. Returns whether the read
     /// shows that the store has gone back in time, as after a restore from a snapshot.
-    pub(crate) fn record_proof(
+    pub(crate) fn record_confirmation(
         &mut self,
         now: Timestamp,
         asked_at: Timestamp,
@@ -26,7 +26,7 @@ impl MachineContext {
     ) -> bool {
         let sighting = self
             .history
-            .record_proof(now, asked_at, read, self.wait_basis());
+            .record_confirmation(now, asked_at, read, self.wait_basis());
         if sighting != Sighting::Ignored {
             self.recognise_lock();
         }
@@ -43,16 +43,16 @@ impl MachineContext {
             self.lock_delays.record(candidate.lock_delay);
         }
         self.identity
-            .look_for_twin(now, value, &read, &self.group, &self.history);
+            .detect_twin(now, value, &read, &self.group, &self.history);
         self.flaps.record_known_hosts(&read, value);
-        self.history.note_list(&read);
+        self.history.record_list(&read);
         self.group
             .record_tombstones(&read, self.params.addresses_to_hold());
         self.new_addresses
             .record_read(&read, self.params.addresses_to_hold());
         self.group.update(now, read);
         self.review_group();
-        self.backing.meet_voters(now, &self.group, &self.params);
+        self.voter_support.meet_voters(now, &self.group, &self.params);
         self.health
             .record_drain(self.group.is_drained(&self.params.value));
     }
@@ -68,7 +68,7 @@ impl MachineContext {
 
     pub(crate) fn wait_basis(&self) -> WaitBasis {
         WaitBasis {
-            terms: self.params.terms,
+            lease_params: self.params.lease_params,
             longest_wait: self.longest_wait(),
             lacks_lock_delay: self.lock_delays.is_open(),
             list_index: self.group.voters().map(|read| read.index),

@@ -8,7 +8,7 @@ use core::time::Duration;
 use super::MachineContext;
 
 use crate::election::candidate::Contact;
-use crate::election::machine::heartbeats::connectivity::CUT_OFF_PACE;
+use crate::election::machine::heartbeats::connectivity::CUT_OFF_INTERVAL;
 
 use crate::election::machine::heartbeats::monitor::{HeartbeatMonitor, Verdict};
 use crate::election::machine::times::RECOVERY;
@@ -21,16 +21,16 @@ use crate::election::time::Timestamp;
 impl MachineContext {
     /// Sends a heartbeat without a vouch request, so that the voters promise nothing. Returns the
     /// time until the next heartbeat.
-    pub(crate) fn beat_without_question(&mut self, now: Timestamp, own: &SessionId) -> Duration {
-        let interval = self.params.options.peer_interval.unwrap_or(CUT_OFF_PACE);
-        let (patience, question) = (self.tenure_terms().patience(interval), 0);
-        self.say_to_all(now, own, own, Message::Heartbeat { patience, question });
+    pub(crate) fn beat_without_vouch_request(&mut self, now: Timestamp, own: &SessionId) -> Duration {
+        let interval = self.params.options.peer_interval.unwrap_or(CUT_OFF_INTERVAL);
+        let (heartbeat_timeout, question) = (self.tenure_params().heartbeat_timeout(interval), 0);
+        self.send_to_all(now, own, own, Message::Heartbeat { heartbeat_timeout, vouch_request: question });
         interval
     }
 
-    /// Sends a message about `leader` to the other hosts of the group. `Message::Question` goes
+    /// Sends a message about `leader` to the other hosts of the group. `Message::LeaderQuery` goes
     /// only to candidates and witnesses.
-    pub(crate) fn say_to_all(
+    pub(crate) fn send_to_all(
         &mut self,
         now: Timestamp,
         own: &SessionId,
@@ -45,14 +45,14 @@ impl MachineContext {
             })
             .filter_map(|candidate| candidate.contact)
             .collect();
-        if message != Message::Question {
+        if message != Message::LeaderQuery {
             // Also send to the hosts that are not candidates, and to voters whose entry has
             // disappeared.
             let members = self.group.members().iter();
             let members = members.filter(|member| member.value != self.params.value);
             for contact in members
                 .map(|member| member.contact)
-                .chain(self.backing.contacts())
+                .chain(self.voter_support.contacts())
             {
                 if !contacts.contains(&contact) {
                     contacts.push(contact);
@@ -73,12 +73,12 @@ impl MachineContext {
         let Some(interval) = self.heartbeats.poll(now, own, &self.params) else {
             return;
         };
-        let patience = self.tenure_terms().patience(interval);
+        let heartbeat_timeout = self.tenure_params().heartbeat_timeout(interval);
         let question = self.params.options.machine.map_or(0, |_| now.sequence());
-        self.say_to_all(now, own, own, Message::Heartbeat { patience, question });
-        self.backing.record_heartbeat(now);
-        if self.gives_way() && question != 0 {
-            self.say_giving_way(now);
+        self.send_to_all(now, own, own, Message::Heartbeat { heartbeat_timeout, vouch_request: question });
+        self.voter_support.record_heartbeat(now);
+        if self.should_step_down() && question != 0 {
+            self.announce_step_down(now);
         }
     }
 
@@ -94,15 +94,15 @@ impl MachineContext {
     /// expired has time to lead again.
     pub(crate) fn decline_vouching(&mut self, now: Timestamp) {
         if self.params.pacing.shares_heartbeats && now >= self.heartbeats.due_at() + RECOVERY {
-            self.say_giving_way(now);
+            self.announce_step_down(now);
         }
     }
 
     /// Asks the voters to stop extending this host's lease if another host can lead.
-    fn say_giving_way(&mut self, now: Timestamp) {
-        if let Some(own) = self.heartbeats.poll_giving_way(now, &self.params) {
+    fn announce_step_down(&mut self, now: Timestamp) {
+        if let Some(own) = self.heartbeats.poll_step_down(now, &self.params) {
             let group = self.params.group;
-            self.say_to_all(now, &own, &own, Message::GivingWay { group });
+            self.send_to_all(now, &own, &own, Message::SteppingDown { group });
         }
     }
 
@@ -135,23 +135,23 @@ impl MachineContext {
         }
         let is_listed = self.last_list_with_us().is_some();
         let has_entry = self.group.by_session(own).is_some();
-        let terms = &self.params.terms;
+        let terms = &self.params.lease_params;
         match self
             .listener
             .evaluate(now, interval, is_listed, has_entry, terms)
         {
             Verdict::Wait(_) => {}
-            Verdict::Ask { first } => {
+            Verdict::Query { first } => {
                 if first {
                     let monitor = self.listener.monitor();
                     let leader = monitor.and_then(HeartbeatMonitor::leader_host);
                     // A later reply would arrive after the decision about the leader.
                     let within = interval * 3 / 2;
-                    self.outbox.push(Action::AskNeighbours { leader, within });
+                    self.outbox.push(Action::ProbeNeighbours { leader, within });
                 }
-                self.say_to_all(now, own, &session, Message::Question);
+                self.send_to_all(now, own, &session, Message::LeaderQuery);
             }
-            Verdict::Silent { asked_at, .. } => {
+            Verdict::TimedOut { queried_at: asked_at, .. } => {
                 if self.may_depose() && self.listener.is_ready_to_depose(now, asked_at) {
                     self.listener.depose(now, &mut self.outbox);
                 }
@@ -170,55 +170,55 @@ impl MachineContext {
 
     /// Handles a datagram from another host. Ignores a datagram that is outdated, or does not apply
     /// to the current state.
-    pub(crate) fn heard(
+    pub(crate) fn handle_datagram(
         &mut self,
         now: Timestamp,
         came: (Timestamp, SocketAddr),
         own: Option<&SessionId>,
-        said: Datagram,
+        received: Datagram,
     ) {
         let Some(interval) = self.params.options.peer_interval else {
             return;
         };
-        let is_about_us = own == Some(&said.leader);
-        match said.message {
+        let is_about_us = own == Some(&received.leader);
+        match received.message {
             // `Machine::step` has already handled these messages.
-            Message::Given { .. } | Message::GivingWay { .. } => {}
+            Message::HandedOver { .. } | Message::SteppingDown { .. } => {}
             Message::Heartbeat { .. } => {
                 self.old_holder.meet(came.1.ip());
-                if self.listener.last_followed() == Some(&said.leader) {
+                if self.listener.last_followed() == Some(&received.leader) {
                     self.old_holder.hear_leader();
                 }
                 // A heartbeat shows only that this host's network port can receive. A reply from
                 // the leader's VIP shows that the port can also send.
-                if self.listener.record_heartbeat(came, said)
+                if self.listener.record_heartbeat(came, received)
                     && self.reachability.address_answers(self.listener.leader()) == Some(true)
                 {
                     self.connectivity.record_connected();
                 }
             }
-            Message::Asked { group, silence } => {
+            Message::ProbeReport { group, silence } => {
                 // Ignore the report of a standby that is configured with other VIPs, because it has
                 // probed those.
-                let asker = self.group.by_session(&said.from);
+                let asker = self.group.by_session(&received.from);
                 let differs = asker.is_some_and(|asker| self.params.has_other_addresses(asker));
                 if is_about_us && group == self.params.group && !differs {
-                    self.reachability.record_told(now, said, silence);
+                    self.reachability.record_report(now, received, silence);
                 }
             }
-            Message::Question => {
+            Message::LeaderQuery => {
                 if is_about_us {
                     self.connectivity.record_doubt();
                 }
                 if let Some(own) = own
                     && let Some((contact, reply)) =
-                        self.listener.reply(now, came.1, own, said, &self.group)
+                        self.listener.reply(now, came.1, own, received, &self.group)
                 {
                     self.outbox.send(contact, reply);
                 }
             }
-            Message::Heard { question, ago } => {
-                if let Some(monitor) = self.listener.hearing_of(&said.leader) {
+            Message::LeaderHeard { vouch_request: question, ago } => {
+                if let Some(monitor) = self.listener.hearing_of(&received.leader) {
                     monitor.answered(now, question, ago, interval);
                 }
             }
@@ -238,37 +238,37 @@ impl MachineContext {
         self.listener.require_new_heartbeat(now);
     }
 
-    /// Returns whether `said` is the last leader's notification that it has handed the lock to the
+    /// Returns whether `received` is the last leader's notification that it has handed the lock to the
     /// session `own`.
     ///
     /// The sender's session never leads again, so a replayed notification is ignored once another
     /// leader is seen. A process with many groups accepts the notification from any candidate,
     /// because its view of the leader may be seconds old.
-    pub(crate) fn accept_notice(&mut self, own: Option<&SessionId>, said: &Datagram) -> bool {
-        if !own.is_some_and(|own| self.says_given(said, own)) {
+    pub(crate) fn accept_handover_notification(&mut self, own: Option<&SessionId>, received: &Datagram) -> bool {
+        if !own.is_some_and(|own| self.is_handover_notification(received, own)) {
             return false;
         }
-        let sender = self.group.by_session(&said.from);
-        let sender = sender.filter(|_| self.params.pacing.waits_for_receipt);
+        let sender = self.group.by_session(&received.from);
+        let sender = sender.filter(|_| self.params.pacing.waits_for_acknowledgement);
         if let Some(contact) = sender.and_then(|sender| sender.contact) {
-            self.heartbeats.owe_receipt(contact);
+            self.heartbeats.owe_acknowledgement(contact);
         }
-        sender.is_some() || self.listener.listens_to() == Some(&said.from)
+        sender.is_some() || self.listener.listens_to() == Some(&received.from)
     }
 
     /// Acknowledges a handover once this host leads and holds the VIP, if the previous leader is
     /// waiting for that.
-    pub(crate) fn send_receipt(&mut self, now: Timestamp, own: &SessionId) {
-        let has_address = self.vip.order().is_none() || self.vip.is_held();
-        if has_address && let Some(contact) = self.heartbeats.take_receipt() {
+    pub(crate) fn acknowledge_handover(&mut self, now: Timestamp, own: &SessionId) {
+        let has_address = self.vip.desired().is_none() || self.vip.is_held();
+        if has_address && let Some(contact) = self.heartbeats.take_acknowledgement() {
             let group = self.params.group;
-            let receipt = Datagram::new(now, own, own, Message::Given { group });
+            let receipt = Datagram::new(now, own, own, Message::HandedOver { group });
             self.outbox.send(contact, receipt);
         }
     }
 
-    pub(crate) fn says_given(&self, said: &Datagram, to: &SessionId) -> bool {
+    pub(crate) fn is_handover_notification(&self, received: &Datagram, to: &SessionId) -> bool {
         let group = self.params.group;
-        said.message == Message::Given { group } && said.leader == *to
+        received.message == Message::HandedOver { group } && received.leader == *to
     }
 }

@@ -31,7 +31,7 @@ impl MachineContext {
         let since = self.group.since_of(&candidate.session)?;
         if let Health::Failing { interval, .. } = *self.health.checks()
             && self.passes(candidate)
-            && !(options.gives_up_unanswered && self.reachability.came_unanswered())
+            && !(options.hands_over_if_unreachable && self.reachability.came_unanswered())
             && self.keeps(Rule::FailingLeaderHandsOver)
         {
             let wait = match self.keeps(Rule::SuccessorWaitsForInterval) {

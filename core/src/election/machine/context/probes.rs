@@ -18,7 +18,7 @@ impl MachineContext {
     /// before it takes the lock.
     pub(crate) fn would_lead_first(&self) -> bool {
         self.params.options.probes
-            && self.params.terms.is_managed()
+            && self.params.lease_params.is_managed()
             && !self.history.has_trace_of_leader()
     }
 
@@ -46,7 +46,7 @@ impl MachineContext {
 
     pub(crate) fn failover_times(&self) -> FailoverTimes {
         FailoverTimes {
-            terms: self.params.terms,
+            lease_params: self.params.lease_params,
             liveness_ttl: self.liveness_ttl(),
         }
     }
@@ -57,30 +57,30 @@ impl MachineContext {
         let times = self.failover_times();
         if self
             .old_holder
-            .is_held_longer_than(now, times.slowest() + times.terms.unlisted_wait())
+            .is_held_longer_than(now, times.slowest() + times.lease_params.unlisted_wait())
         {
-            self.history.forget_heir();
+            self.history.forget_switchover_target();
         }
         let is_beside = self.would_lead_first() && self.blocker() == Some(&Blocker::Foreign);
-        let is_first = self.would_lead_first() || self.history.has_only_heir_led();
+        let is_first = self.would_lead_first() || self.history.has_only_target_led();
         self.first_leader
             .update(now, times, is_beside, self.is_named(), is_first);
     }
 
     /// Records that another machine has the VIP. Does nothing unless this host has skipped the
     /// first leader's wait.
-    pub(crate) fn meet_rival(&mut self, now: Timestamp, rival: Occupant) {
+    pub(crate) fn record_conflicting_host(&mut self, now: Timestamp, rival: Occupant) {
         self.update_skipped_wait(now);
         if !self.first_leader.skips_wait() || !self.keeps(Rule::PreparedLeaderGivesWay) {
             return;
         }
-        let target = self.vip.order().map(|order| order.target);
+        let target = self.vip.desired().map(|order| order.target);
         if self.history.has_trace_of_leader() || target != Some(VipTarget::Absent) {
-            self.first_leader.record_rival(rival);
+            self.first_leader.record_conflicting_host(rival);
         }
         // Marking the lock as vacant again may fail, and the first leader's wait would then not
         // apply. So make the probe before the next acquire wait for unknown machines too.
-        self.old_holder.heed_strangers();
+        self.old_holder.include_unknown_hosts();
         self.first_leader.record_occupant(now, rival);
         self.drop_missed_switchover(now);
     }
@@ -135,19 +135,19 @@ impl MachineContext {
 
     /// Returns whether this host probes for an old holder of the VIP before it leads. A key's first
     /// leader does not, because it has a longer wait of its own, unless it skips that wait.
-    pub(crate) fn asks_for_old_holder(&self) -> bool {
-        self.params.options.asks_before_adding
-            && self.params.terms.keeps(Rule::NetworkIsAsked)
+    pub(crate) fn probes_for_old_holder(&self) -> bool {
+        self.params.options.probes_before_adding
+            && self.params.lease_params.keeps(Rule::NetworkIsAsked)
             && (!self.would_lead_first() || self.first_leader.skips_wait())
     }
 
     /// Returns whether the program that managed the VIPs before this group, such as keepalived, may
     /// still run on another machine.
-    pub(crate) fn fears_rival(&self) -> bool {
+    pub(crate) fn may_have_conflicting_host(&self) -> bool {
         // A first leader that has stepped down because an unknown machine had the VIP may have
         // failed to mark the lock as vacant.
         self.first_leader.skips_wait()
-            || self.history.has_only_heir_led() && !self.old_holder.is_forced()
+            || self.history.has_only_target_led() && !self.old_holder.is_forced()
     }
 
     /// Returns whether the probes for an old holder of the VIP allow a request that is due at `at`,
@@ -168,20 +168,20 @@ impl MachineContext {
     /// Makes a leader that has skipped the first leader's wait probe for a machine that has the VIP
     /// without announcing it. This needs no deadline, because it is called after each confirmation
     /// of the lock.
-    pub(crate) fn ask_for_rival(&mut self, now: Timestamp) {
-        let is_wanted = self.first_leader.skips_wait() && self.asks_for_old_holder();
+    pub(crate) fn probe_for_conflicting_host(&mut self, now: Timestamp) {
+        let is_wanted = self.first_leader.skips_wait() && self.probes_for_old_holder();
         // Other machines' claims to the VIP are only noticed once the VIP is up here. The first
         // probe covers the time before that.
         if is_wanted && self.old_holder.lacks_silence() && self.vip.is_held() {
-            self.ask_for_old_holder(now);
+            self.probe_for_old_holder(now);
         }
     }
 
-    pub(crate) fn ask_for_old_holder(&mut self, now: Timestamp) {
+    pub(crate) fn probe_for_old_holder(&mut self, now: Timestamp) {
         // The driver runs only one probe at a time, so this probe replaces the first leader's.
         self.first_leader.cancel_probe();
         let here = self.identity.address().map(|address| address.ip());
-        let probe = self.old_holder.ask(now, here, self.fears_rival());
+        let probe = self.old_holder.start_probe(now, here, self.may_have_conflicting_host());
         self.outbox.push(probe);
     }
 

@@ -32,16 +32,16 @@ impl MachineContext {
     /// confirmations. Each refresh of the liveness check needs a renewal, so the check's interval
     /// is a limit too.
     pub(crate) fn renewal_interval(&self) -> Duration {
-        let third = self.params.terms.ttl() / 3;
+        let third = self.params.lease_params.ttl() / 3;
         let feeding = self
             .liveness_ttl()
-            .map(|ttl| self.params.terms.feed_interval(ttl));
+            .map(|ttl| self.params.lease_params.refresh_interval(ttl));
         feeding.map_or(third, |feeding| third.min(feeding))
     }
 
     /// Refreshes the liveness check if that is due.
-    pub(crate) fn feed(&mut self, now: Timestamp, leads: bool) {
-        let (ttl, terms) = (self.liveness_ttl(), &self.params.terms);
+    pub(crate) fn refresh_liveness(&mut self, now: Timestamp, leads: bool) {
+        let (ttl, terms) = (self.liveness_ttl(), &self.params.lease_params);
         self.liveness
             .refresh(now, leads, ttl, terms, &mut self.outbox);
     }

@@ -3,18 +3,18 @@
 
 use super::MachineContext;
 use crate::election::candidate::Candidate;
-use crate::election::lease::LeaseTerms;
-use crate::election::machine::probes::first_leader::ending_beside;
+use crate::election::lease::LeaseParams;
+use crate::election::machine::probes::first_leader::conflict_reason;
 use crate::election::machine::voters::support::ListBasis;
 use crate::election::machine::voters::tenure::Tenure;
 use crate::election::session::SessionId;
-use crate::election::status::{Ending, Feature, NoVotersReason};
+use crate::election::status::{StepDownReason, Feature, NoVotersReason};
 use crate::election::time::Timestamp;
 
 /// A sessionless leader. Its session has ended, but it keeps the VIP while its voters extend its
 /// lease, and acquires the lock again with a new session.
 #[derive(Debug)]
-pub(crate) struct Carried {
+pub(crate) struct SessionlessLeader {
     /// The session that has ended.
     pub(crate) session: SessionId,
     pub(crate) tenure: Tenure,
@@ -28,7 +28,7 @@ impl MachineContext {
         ListBasis {
             obstacle: self.obstacle_to_voters(own),
             address: self.identity.address(),
-            is_fenced: self.vip.is_fenced(&self.params.terms.direct()),
+            is_fenced: self.vip.is_fenced(&self.params.lease_params.direct()),
         }
     }
 
@@ -51,27 +51,27 @@ impl MachineContext {
     /// Returns the instant from which the voters' promises extend this leader's lease: the send
     /// time of the newest vouch request that all voters have answered.
     pub(crate) fn backed(&self) -> Option<Timestamp> {
-        self.backing
-            .backed(&self.params.terms, self.identity.address())
+        self.voter_support
+            .backed(&self.params.lease_params, self.identity.address())
     }
 
     /// Returns the lease parameters of this host while it leads.
-    pub(crate) fn tenure_terms(&self) -> LeaseTerms {
-        self.backing.tenure_terms(self.params.terms)
+    pub(crate) fn tenure_params(&self) -> LeaseParams {
+        self.voter_support.tenure_params(self.params.lease_params)
     }
 
     /// Returns whether this candidate has replied to heartbeats and then stopped, and so is
     /// probably dead.
-    pub(crate) fn has_fallen_silent(&self, candidate: &Candidate) -> bool {
-        self.backing
-            .has_fallen_silent(candidate, &self.group, &self.params, self.gives_way())
+    pub(crate) fn has_stopped_replying(&self, candidate: &Candidate) -> bool {
+        self.voter_support
+            .has_stopped_replying(candidate, &self.group, &self.params, self.should_step_down())
     }
 
     /// Extends the leader's lease by its voters' newest promises. If `leading` is `None`, extends
     /// the lease of a sessionless leader.
-    pub(crate) fn prolong_by_voters(&mut self, now: Timestamp, leading: Option<&mut Tenure>) {
+    pub(crate) fn extend_by_voters(&mut self, now: Timestamp, leading: Option<&mut Tenure>) {
         let Some(backed) = self.backed() else { return };
-        let carried = self.carried.as_mut().map(|carried| &mut carried.tenure);
+        let carried = self.sessionless.as_mut().map(|carried| &mut carried.tenure);
         if let Some(tenure) = leading.or(carried) {
             tenure.vouch(now, backed);
             self.liveness.record_sign_of_life();
@@ -83,7 +83,7 @@ impl MachineContext {
     pub(crate) fn carry(&mut self, now: Timestamp, session: &SessionId, tenure: Tenure) {
         self.heartbeats
             .rely_on_voters(now, true, &self.params.pacing);
-        self.carried = Some(Carried {
+        self.sessionless = Some(SessionlessLeader {
             session: session.clone(),
             tenure,
             is_backed: false,
@@ -91,8 +91,8 @@ impl MachineContext {
     }
 
     /// Ends this host's tenure if it is a sessionless leader.
-    pub(crate) fn drop_carried(&mut self, now: Timestamp, ending: Ending) {
-        if self.carried.take().is_some() {
+    pub(crate) fn end_sessionless_tenure(&mut self, now: Timestamp, ending: StepDownReason) {
+        if self.sessionless.take().is_some() {
             self.departure.record_reason(ending);
             self.listener.hold_off(now);
         }
@@ -100,22 +100,22 @@ impl MachineContext {
 
     /// Ends the tenure of a sessionless leader if its lease has expired, or if it has another
     /// reason to step down.
-    pub(crate) fn check_carried(&mut self, now: Timestamp) {
-        let Some(carried) = &mut self.carried else {
+    pub(crate) fn check_sessionless_tenure(&mut self, now: Timestamp) {
+        let Some(carried) = &mut self.sessionless else {
             return;
         };
         let address = self.identity.address();
-        carried.is_backed = !self.backing.misses_voter(now, &self.params, address);
+        carried.is_backed = !self.voter_support.misses_voter(now, &self.params, address);
         if !carried.tenure.lease().is_live(now) {
-            self.drop_carried(now, Ending::LeaseExpired);
-        } else if let Some(rival) = self.first_leader.rival() {
-            self.drop_carried(now, ending_beside(rival));
+            self.end_sessionless_tenure(now, StepDownReason::LeaseExpired);
+        } else if let Some(rival) = self.first_leader.conflicting_host() {
+            self.end_sessionless_tenure(now, conflict_reason(rival));
         } else if self.departure.is_stopping() {
-            self.drop_carried(now, Ending::Stopping);
+            self.end_sessionless_tenure(now, StepDownReason::Stopping);
         } else if let Some(blocker) = self.blocker().cloned() {
-            self.drop_carried(now, Ending::Blocked(blocker));
-        } else if let Some(ending) = self.health.illness(&self.params.terms) {
-            self.drop_carried(now, ending);
+            self.end_sessionless_tenure(now, StepDownReason::Blocked(blocker));
+        } else if let Some(ending) = self.health.illness(&self.params.lease_params) {
+            self.end_sessionless_tenure(now, ending);
         }
     }
 }

@@ -17,11 +17,11 @@ use crate::election::time::Timestamp;
 
 /// The interval between probes of the neighbours while this host or its leader is cut off. Also the
 /// delay before the first probe of a standby that gets no heartbeats.
-pub(crate) const CUT_OFF_PACE: Duration = Duration::from_secs(1);
+pub(crate) const CUT_OFF_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval between later probes of a standby that gets no heartbeats. It is long because some
 /// networks block all heartbeats.
-const UNHEARD_PACE: Duration = Duration::from_secs(60);
+const NO_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(crate) struct Connectivity {
@@ -36,7 +36,7 @@ pub(crate) struct Connectivity {
     /// then.
     due: Timestamp,
     /// When the last probe was requested.
-    asked_at: Timestamp,
+    probed_at: Timestamp,
     /// Whether the last probe got a reply from a third machine, but none from the leader's host.
     reaches_others: bool,
 }
@@ -45,7 +45,7 @@ impl Connectivity {
     pub(crate) fn new(now: Timestamp) -> Self {
         Self {
             due: now,
-            asked_at: now,
+            probed_at: now,
             ..Self::default()
         }
     }
@@ -76,7 +76,7 @@ impl Connectivity {
 
     /// Records that this standby has begun to monitor a new leader.
     pub(crate) fn meet_leader(&mut self, now: Timestamp) {
-        (self.due, self.reaches_others) = (now + CUT_OFF_PACE, false);
+        (self.due, self.reaches_others) = (now + CUT_OFF_INTERVAL, false);
     }
 
     /// Records the result of a probe of the neighbours. `is_cut_off_if_alone` decides whether this
@@ -89,15 +89,15 @@ impl Connectivity {
     ) {
         self.cut_off = match neighbours {
             Neighbours::Others(_) | Neighbours::LeaderHost => false,
-            Neighbours::Nobody => true,
+            Neighbours::NoReplies => true,
             Neighbours::Alone => is_cut_off_if_alone,
         };
         // The groups of a process share a probe, so the reply may be slightly older than this
         // group's request.
         self.reaches_others =
-            matches!(neighbours, Neighbours::Others(at) if at + CUT_OFF_PACE >= self.asked_at);
+            matches!(neighbours, Neighbours::Others(at) if at + CUT_OFF_INTERVAL >= self.probed_at);
         if self.cut_off {
-            self.due = now + CUT_OFF_PACE;
+            self.due = now + CUT_OFF_INTERVAL;
         }
     }
 
@@ -117,11 +117,11 @@ impl Connectivity {
         }
         // Behind a firewall, these probes are repeated for days. All groups probe at the same
         // instants, so that they share the frames.
-        let pace = if self.cut_off { CUT_OFF_PACE } else { REPEAT };
+        let pace = if self.cut_off { CUT_OFF_INTERVAL } else { REPEAT };
         let round = |at: Timestamp| at.since_boot().as_secs() / pace.as_secs();
-        let is_due = round(self.asked_at + CUT_OFF_PACE / 2) < round(now);
+        let is_due = round(self.probed_at + CUT_OFF_INTERVAL / 2) < round(now);
         let is_doubted =
-            now >= self.asked_at + CUT_OFF_PACE && core::mem::take(&mut self.is_doubted);
+            now >= self.probed_at + CUT_OFF_INTERVAL && core::mem::take(&mut self.is_doubted);
         is_doubted || is_due && (self.cut_off || misses_standbys)
     }
 
@@ -132,7 +132,7 @@ impl Connectivity {
         is_leader_unheard: bool,
     ) -> Option<Timestamp> {
         match may_be_better_off {
-            true => Some(self.asked_at + CUT_OFF_PACE),
+            true => Some(self.probed_at + CUT_OFF_INTERVAL),
             false => (self.cut_off || is_leader_unheard).then_some(self.due),
         }
     }
@@ -140,7 +140,7 @@ impl Connectivity {
     /// Returns when the last probe was requested, if a third machine has replied to it and the
     /// leader's host has not.
     pub(crate) fn reached_others_at(&self) -> Option<Timestamp> {
-        self.reaches_others.then_some(self.asked_at)
+        self.reaches_others.then_some(self.probed_at)
     }
 
     pub(crate) const fn forget_reply(&mut self) {
@@ -149,11 +149,11 @@ impl Connectivity {
 
     /// Returns the action that probes the neighbours and the host at `leader`, and records that the
     /// probe is in flight.
-    pub(crate) fn ask(&mut self, now: Timestamp, leader: Option<IpAddr>) -> Action {
-        (self.asked_at, self.due, self.reaches_others) = (now, now + UNHEARD_PACE, false);
-        Action::AskNeighbours {
+    pub(crate) fn start_probe(&mut self, now: Timestamp, leader: Option<IpAddr>) -> Action {
+        (self.probed_at, self.due, self.reaches_others) = (now, now + NO_HEARTBEAT_INTERVAL, false);
+        Action::ProbeNeighbours {
             leader,
-            within: CUT_OFF_PACE / 2,
+            within: CUT_OFF_INTERVAL / 2,
         }
     }
 }
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn unanswered_standby_probes_again_until_neighbour_replies() {
         let mut connectivity = Connectivity::new(at(0));
-        connectivity.record_neighbours(at(0), Neighbours::Nobody, false);
+        connectivity.record_neighbours(at(0), Neighbours::NoReplies, false);
         assert_eq!(connectivity.standby_deadline(false, false), Some(at(1000)));
         connectivity.record_neighbours(at(1000), Neighbours::LeaderHost, false);
         assert_eq!(connectivity.standby_deadline(false, false), None);

@@ -10,7 +10,7 @@
 //! - Several heartbeats in a row are missing, for as long as a supervisor may need to restart the
 //!   leader's daemon. They have also been missing for so long that the leader's kernel will have
 //!   removed the VIP when the lock-delay ends
-//!   ([`LeaseTerms::patience`](crate::election::lease::LeaseTerms)).
+//!   ([`LeaseParams::patience`](crate::election::lease::LeaseParams)).
 //! - The voter list does not permit a fast takeover. If it does, the voters take the lock instead,
 //!   and ending the session would restart their wait.
 //! - This process was running for the whole time.
@@ -34,7 +34,7 @@ use core::time::Duration;
 use super::monitor::{HeartbeatMonitor, Verdict};
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
 use crate::election::candidate::Contact;
-use crate::election::lease::LeaseTerms;
+use crate::election::lease::LeaseParams;
 use crate::election::machine::outbox::Outbox;
 use crate::election::machine::store_state::group::Group;
 use crate::election::machine::{DeadlineReason, Params};
@@ -61,7 +61,7 @@ pub(crate) struct LeaderListener {
     followed: Option<SessionId>,
     /// Whether the last heartbeat carried no vouch request. If its sender has voters, that means
     /// that its lease has expired.
-    heard_no_question: bool,
+    had_no_vouch_request: bool,
     /// The arrival time of the last heartbeat that the process's socket has answered on behalf of
     /// this group.
     answered_by_socket_at: Option<Timestamp>,
@@ -77,25 +77,25 @@ pub(crate) struct LeaderListener {
     due: Option<Timestamp>,
     not_before: Timestamp,
     /// The send time of the last consistent read that showed another host as the leader.
-    proven_at: Timestamp,
+    confirmed_at: Timestamp,
     /// Whether a consistent read of the lock is needed.
-    look: bool,
+    needs_read: bool,
     /// Whether a consistent read has failed since the last one that showed a leader.
     lost_store: bool,
     /// The sequence number of each candidate's newest query about the leader, to detect replays.
-    questions: BTreeMap<SessionId, u64>,
+    queries: BTreeMap<SessionId, u64>,
     deposing: Option<(Pending, Holder, Duration)>,
 }
 
 impl LeaderListener {
     /// Returns whether a consistent read of the lock is needed, and clears that flag.
-    pub(crate) fn wants_proof(&mut self) -> bool {
-        core::mem::take(&mut self.look)
+    pub(crate) fn wants_confirmation(&mut self) -> bool {
+        core::mem::take(&mut self.needs_read)
     }
 
     /// Records that a consistent read, sent at `sent_at`, has shown another host as the leader.
-    pub(crate) fn proven(&mut self, sent_at: Timestamp) {
-        self.proven_at = sent_at;
+    pub(crate) fn confirmed(&mut self, sent_at: Timestamp) {
+        self.confirmed_at = sent_at;
         // The outage that cut this host off from the store may also have blocked the leader's
         // heartbeats, and has only just ended. So ask the other candidates again.
         if core::mem::take(&mut self.lost_store)
@@ -106,7 +106,7 @@ impl LeaderListener {
     }
 
     /// Records that a consistent read of the lock has failed.
-    pub(crate) fn not_proven(&mut self) {
+    pub(crate) fn not_confirmed(&mut self) {
         self.lost_store = true;
     }
 
@@ -118,8 +118,8 @@ impl LeaderListener {
     }
 
     /// Returns when the current leader's last heartbeat arrived.
-    pub(crate) fn heard_at(&self) -> Option<Timestamp> {
-        self.hearing.as_ref()?.heard_at()
+    pub(crate) fn last_heartbeat_at(&self) -> Option<Timestamp> {
+        self.hearing.as_ref()?.last_heartbeat_at()
     }
 
     /// Prevents this host from deposing any leader for the next `HOLD_OFF`.
@@ -154,9 +154,9 @@ impl LeaderListener {
 
     /// Returns whether the timeout in the leader's last heartbeat shows that its lease is shorter
     /// than usual. Returns `None` if no heartbeat is known.
-    pub(crate) fn hears_quick_leader(&self, params: &Params) -> Option<bool> {
-        let said = self.hearing.as_ref()?.patience()?;
-        Some(said < params.terms.patience(params.options.peer_interval?))
+    pub(crate) fn leader_has_short_lease(&self, params: &Params) -> Option<bool> {
+        let said = self.hearing.as_ref()?.heartbeat_timeout()?;
+        Some(said < params.lease_params.heartbeat_timeout(params.options.peer_interval?))
     }
 
     pub(crate) fn listens_to(&self) -> Option<&SessionId> {
@@ -205,14 +205,14 @@ impl LeaderListener {
         let hearing = self.hearing.insert(HeartbeatMonitor::new(leader, now));
         if let Some((came, said)) = self.early.take()
             && said.leader == hearing.leader().session
-            && let Message::Heartbeat { patience, .. } = said.message
+            && let Message::Heartbeat { heartbeat_timeout: patience, .. } = said.message
         {
             hearing.heartbeat(came, said.sequence, patience);
         }
-        hearing.heard_at().is_some()
+        hearing.last_heartbeat_at().is_some()
     }
 
-    /// Decides what to do about missing heartbeats. After [`Verdict::Ask`], the caller must ask the
+    /// Decides what to do about missing heartbeats. After [`Verdict::Query`], the caller must ask the
     /// other candidates whether they hear the leader.
     ///
     /// `is_listed` means that this host is on the voter list, and `has_entry` that it has a
@@ -223,7 +223,7 @@ impl LeaderListener {
         interval: Duration,
         is_listed: bool,
         has_entry: bool,
-        terms: &LeaseTerms,
+        terms: &LeaseParams,
     ) -> Verdict {
         let Some(hearing) = &mut self.hearing else {
             return Verdict::Wait(None);
@@ -239,15 +239,15 @@ impl LeaderListener {
         let verdict = hearing.verdict(now, interval);
         match verdict {
             Verdict::Wait(_) => {}
-            Verdict::Ask { first } => {
-                hearing.asked(now, now.sequence(), first);
-                self.look |= first;
+            Verdict::Query { first } => {
+                hearing.record_query(now, now.sequence(), first);
+                self.needs_read |= first;
             }
-            Verdict::Silent { alone: true, .. } if terms.keeps(Rule::CutOffDeposesNobody) => {
+            Verdict::TimedOut { alone: true, .. } if terms.keeps(Rule::CutOffDeposesNobody) => {
                 hearing.restart(now);
                 return Verdict::Wait(None);
             }
-            Verdict::Silent { .. } => self.misses_heartbeats = true,
+            Verdict::TimedOut { .. } => self.misses_heartbeats = true,
         }
         verdict
     }
@@ -256,18 +256,18 @@ impl LeaderListener {
     /// consistent read must have shown the leader since `asked_at`, when the other candidates were
     /// asked. If only that read is missing, requests it.
     pub(crate) fn is_ready_to_depose(&mut self, now: Timestamp, asked_at: Timestamp) -> bool {
-        if now >= self.not_before && !self.is_proven_since(asked_at) {
-            (self.look, self.not_before) = (true, now + DEPOSE_PAUSE);
+        if now >= self.not_before && !self.is_confirmed_since(asked_at) {
+            (self.needs_read, self.not_before) = (true, now + DEPOSE_PAUSE);
         }
         now >= self.not_before
     }
 
-    pub(crate) fn is_proven_since(&self, then: Timestamp) -> bool {
-        self.proven_at >= then
+    pub(crate) fn is_confirmed_since(&self, then: Timestamp) -> bool {
+        self.confirmed_at >= then
     }
 
-    pub(crate) const fn request_proof(&mut self) {
-        self.look = true;
+    pub(crate) const fn request_confirmation(&mut self) {
+        self.needs_read = true;
     }
 
     pub(crate) const fn is_deposing(&self) -> bool {
@@ -299,8 +299,8 @@ impl LeaderListener {
         let verdict = self.monitor().map(|hearing| hearing.verdict(now, interval));
         self.due = verdict.and_then(|verdict| match verdict {
             Verdict::Wait(at) => at,
-            Verdict::Ask { .. } => Some(now),
-            Verdict::Silent { .. } => may_depose.then(|| self.not_before.max(now)),
+            Verdict::Query { .. } => Some(now),
+            Verdict::TimedOut { .. } => may_depose.then(|| self.not_before.max(now)),
         });
     }
 
@@ -320,12 +320,12 @@ impl LeaderListener {
         came: (Timestamp, SocketAddr),
         said: Datagram,
     ) -> bool {
-        let Message::Heartbeat { patience, question } = said.message else {
+        let Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question } = said.message else {
             return false;
         };
         // The socket strips the vouch request from a heartbeat that it has already answered, so
         // such a heartbeat must not look as if it had carried none.
-        self.heard_no_question = question == 0 && Some(came.0) > self.answered_by_socket_at;
+        self.had_no_vouch_request = question == 0 && Some(came.0) > self.answered_by_socket_at;
         self.misses_heartbeats = false;
         if said.from != said.leader {
             return false;
@@ -347,17 +347,17 @@ impl LeaderListener {
         said: Datagram,
         group: &Group,
     ) -> Option<(Contact, Datagram)> {
-        let heard_at = self.hearing_of(&said.leader)?.heard_at()?;
-        let is_new = self.questions.get(&said.from) < Some(&said.sequence);
+        let last_heartbeat_at = self.hearing_of(&said.leader)?.last_heartbeat_at()?;
+        let is_new = self.queries.get(&said.from) < Some(&said.sequence);
         let mut contact = group.by_session(&said.from)?.contact.filter(|_| is_new)?;
         // Reply to the datagram's source, because the sender's candidate entry may still have an
         // older address.
         contact.address = from;
-        self.questions
+        self.queries
             .retain(|session, _| group.by_session(session).is_some());
-        self.questions.insert(said.from, said.sequence);
-        let (question, ago) = (said.sequence, now.since(heard_at));
-        let reply = Datagram::new(now, own, &said.leader, Message::Heard { question, ago });
+        self.queries.insert(said.from, said.sequence);
+        let (question, ago) = (said.sequence, now.since(last_heartbeat_at));
+        let reply = Datagram::new(now, own, &said.leader, Message::LeaderHeard { vouch_request: question, ago });
         Some((contact, reply))
     }
 
@@ -366,7 +366,7 @@ impl LeaderListener {
         match (neighbours, &mut self.hearing) {
             (Neighbours::Others(at), Some(hearing)) => hearing.connected(at.min(now)),
             (Neighbours::LeaderHost, Some(hearing)) => hearing.host_answered(),
-            (Neighbours::Nobody | Neighbours::Alone, _) | (_, None) => {}
+            (Neighbours::NoReplies | Neighbours::Alone, _) | (_, None) => {}
         }
     }
 
@@ -385,12 +385,12 @@ impl LeaderListener {
         self.monitor().map(HeartbeatMonitor::leader)
     }
 
-    pub(crate) fn is_leader_heard(&self) -> bool {
+    pub(crate) fn receives_heartbeats(&self) -> bool {
         self.monitor().is_some_and(|hearing| !hearing.is_missed())
     }
 
-    pub(crate) const fn heard_no_question(&self) -> bool {
-        self.heard_no_question
+    pub(crate) const fn had_no_vouch_request(&self) -> bool {
+        self.had_no_vouch_request
     }
 
     pub(crate) const fn misses_heartbeats(&self) -> bool {
@@ -417,8 +417,8 @@ mod tests {
     fn hearing(interval: Duration) -> LeaderListener {
         let (mut listener, session) = (LeaderListener::default(), SessionId::new("theirs"));
         let message = Message::Heartbeat {
-            patience: interval * 6,
-            question: 1,
+            heartbeat_timeout: interval * 6,
+            vouch_request: 1,
         };
         let said = Datagram {
             from: session.clone(),
@@ -443,15 +443,15 @@ mod tests {
         let interval = Duration::from_millis(50);
         let after =
             |millis| hearing(interval).evaluate(at(millis), interval, false, true, &terms());
-        assert_eq!(after(200), Verdict::Ask { first: true });
+        assert_eq!(after(200), Verdict::Query { first: true });
         assert_eq!(after(5000), Verdict::Wait(Some(at(5200))));
     }
 
     #[test]
     fn standby_reads_lock_consistently_before_deposing_silent_leader() {
         let mut listener = hearing(Duration::from_millis(50));
-        assert!(!listener.is_ready_to_depose(at(300), at(200)) && listener.wants_proof());
-        listener.proven(at(300));
+        assert!(!listener.is_ready_to_depose(at(300), at(200)) && listener.wants_confirmation());
+        listener.confirmed(at(300));
         assert!(listener.is_ready_to_depose(at(550), at(200)));
         listener.hold_off(at(550));
         assert!(!listener.is_ready_to_depose(at(10_000), at(200)));

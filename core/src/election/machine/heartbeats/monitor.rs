@@ -32,13 +32,13 @@ const ANSWERS: u32 = 2;
 const ANSWERS_LAST: Duration = Duration::from_secs(1);
 
 /// Returns when to ask the other candidates about a leader whose last heartbeat arrived at
-/// `heard_at`. `patience` is the heartbeat timeout that the heartbeat stated.
-pub fn doubted_at(heard_at: Timestamp, patience: Duration, interval: Duration) -> Timestamp {
-    dead_at(heard_at, patience, interval).before(interval * ANSWERS)
+/// `last_heartbeat_at`. `heartbeat_timeout` is the heartbeat timeout that the heartbeat stated.
+pub fn doubted_at(last_heartbeat_at: Timestamp, heartbeat_timeout: Duration, interval: Duration) -> Timestamp {
+    dead_at(last_heartbeat_at, heartbeat_timeout, interval).before(interval * ANSWERS)
 }
 
-fn dead_at(heard_at: Timestamp, patience: Duration, interval: Duration) -> Timestamp {
-    heard_at + patience.max(interval * (ANSWERS + 1))
+fn dead_at(last_heartbeat_at: Timestamp, heartbeat_timeout: Duration, interval: Duration) -> Timestamp {
+    last_heartbeat_at + heartbeat_timeout.max(interval * (ANSWERS + 1))
 }
 
 /// Tracks the heartbeats of the leader that this host sees in the lock.
@@ -61,7 +61,7 @@ struct Heartbeat {
     at: Timestamp,
     from: IpAddr,
     sequence: u64,
-    patience: Duration,
+    heartbeat_timeout: Duration,
 }
 
 /// An ongoing check of whether the leader is dead, started because its heartbeats have stopped.
@@ -71,7 +71,7 @@ struct Suspicion {
     since: Timestamp,
     first: u64,
     /// When the other candidates were last asked, and the sequence number of that query.
-    asked_at: Timestamp,
+    queried_at: Timestamp,
     last: u64,
     /// Whether another candidate misses the leader's heartbeats too.
     is_shared: bool,
@@ -88,13 +88,13 @@ pub(crate) enum Verdict {
     Wait(Option<Timestamp>),
     /// Ask the other candidates whether they hear the leader. `first` is set for the query that
     /// starts a new check.
-    Ask { first: bool },
+    Query { first: bool },
     /// The heartbeat timeout has expired, and no candidate hears the leader. The candidates were
-    /// first asked at `asked_at`.
+    /// first asked at `queried_at`.
     ///
     /// `alone` is set if the leader may still be alive: either this host may be the one that is cut
     /// off, or only datagrams are being lost.
-    Silent { asked_at: Timestamp, alone: bool },
+    TimedOut { queried_at: Timestamp, alone: bool },
 }
 
 impl HeartbeatMonitor {
@@ -117,13 +117,13 @@ impl HeartbeatMonitor {
         let Some(heartbeat) = self.heartbeat else {
             return Verdict::Wait(None);
         };
-        let (counts_from, patience) = (heartbeat.at.max(self.since), heartbeat.patience);
-        let dead_at = dead_at(counts_from, patience, interval);
+        let (counts_from, heartbeat_timeout) = (heartbeat.at.max(self.since), heartbeat.heartbeat_timeout);
+        let dead_at = dead_at(counts_from, heartbeat_timeout, interval);
         let Some(doubt) = self.suspicion else {
-            let ask_at = doubted_at(counts_from, patience, interval);
+            let ask_at = doubted_at(counts_from, heartbeat_timeout, interval);
             return match now < ask_at {
                 true => Verdict::Wait(Some(ask_at)),
-                false => Verdict::Ask { first: true },
+                false => Verdict::Query { first: true },
             };
         };
         let answered_at = dead_at.max(doubt.since + interval * ANSWERS);
@@ -133,20 +133,20 @@ impl HeartbeatMonitor {
             (false, Some(connected_at)) => answered_at.max(connected_at),
             (true, _) | (false, None) => answered_at,
         };
-        let ask_again_at = doubt.asked_at + interval;
+        let ask_again_at = doubt.queried_at + interval;
         if now > decided_at + ANSWERS_LAST {
-            return Verdict::Ask { first: true };
+            return Verdict::Query { first: true };
         }
         if now >= decided_at {
             let has_written = self.wrote_at >= Some(heartbeat.at + interval * ANSWERS);
             let is_well = doubt.host_answers && (has_written || self.is_listed == Some(false));
-            return Verdict::Silent {
-                asked_at: doubt.since,
+            return Verdict::TimedOut {
+                queried_at: doubt.since,
                 alone: is_well || !doubt.is_shared && doubt.connected_at.is_none(),
             };
         }
         if now >= ask_again_at {
-            return Verdict::Ask { first: false };
+            return Verdict::Query { first: false };
         }
         Verdict::Wait(Some(decided_at.min(ask_again_at)))
     }
@@ -164,13 +164,13 @@ impl HeartbeatMonitor {
     }
 
     /// Returns when the leader's last heartbeat arrived, if one has in this tenure.
-    pub(crate) fn heard_at(&self) -> Option<Timestamp> {
+    pub(crate) fn last_heartbeat_at(&self) -> Option<Timestamp> {
         self.heartbeat.map(|heartbeat| heartbeat.at)
     }
 
     /// Returns the heartbeat timeout that the leader's last heartbeat stated.
-    pub(crate) fn patience(&self) -> Option<Duration> {
-        self.heartbeat.map(|heartbeat| heartbeat.patience)
+    pub(crate) fn heartbeat_timeout(&self) -> Option<Duration> {
+        self.heartbeat.map(|heartbeat| heartbeat.heartbeat_timeout)
     }
 
     pub(crate) const fn is_undoubted(&self) -> bool {
@@ -206,7 +206,7 @@ impl HeartbeatMonitor {
         &mut self,
         (at, from): (Timestamp, SocketAddr),
         sequence: u64,
-        patience: Duration,
+        heartbeat_timeout: Duration,
     ) {
         if self.heartbeat.is_some_and(|last| sequence <= last.sequence) {
             return;
@@ -215,23 +215,23 @@ impl HeartbeatMonitor {
             at,
             from: from.ip(),
             sequence,
-            patience,
+            heartbeat_timeout,
         });
         self.suspicion = None;
     }
 
     /// Records that the other candidates were asked whether they hear the leader.
-    pub(crate) fn asked(&mut self, now: Timestamp, question: u64, first: bool) {
+    pub(crate) fn record_query(&mut self, now: Timestamp, question: u64, first: bool) {
         match &mut self.suspicion {
             Some(doubt) if !first => {
-                doubt.asked_at = now;
+                doubt.queried_at = now;
                 doubt.last = question;
             }
             Some(_) | None => {
                 self.suspicion = Some(Suspicion {
                     since: now,
                     first: question,
-                    asked_at: now,
+                    queried_at: now,
                     last: question,
                     ..Suspicion::default()
                 });
@@ -306,7 +306,7 @@ mod tests {
         let mut monitor = HeartbeatMonitor::new(Holder { session, value }, at(0));
         monitor.heartbeat((at(0), ([192, 0, 2, 7], 8547).into()), 1, INTERVAL * 6);
         lists.iter().for_each(|names| monitor.saw_list(*names));
-        monitor.asked(at(4), 1, true);
+        monitor.record_query(at(4), 1, true);
         monitor.answered(at(4), 1, INTERVAL * 4, INTERVAL);
         if has_written {
             monitor.saw_write(at(5));
@@ -315,7 +315,7 @@ mod tests {
             monitor.host_answered();
         }
         let verdict = monitor.verdict(at(6), INTERVAL);
-        matches!(verdict, Verdict::Silent { alone: false, .. })
+        matches!(verdict, Verdict::TimedOut { alone: false, .. })
     }
 
     #[test]

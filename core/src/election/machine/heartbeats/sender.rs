@@ -28,19 +28,19 @@ pub(crate) struct HeartbeatSender {
     /// The session named in the last heartbeat that this host has sent.
     led_as: Option<SessionId>,
     /// When this leader may next tell its voters that it wants to step down.
-    give_way_at: Timestamp,
+    step_down_at: Timestamp,
     /// Whether this leader's lease currently depends on its voters' replies, because the store's
     /// confirmation is late.
     needs_voters: bool,
     /// The previous leader, if it is waiting for this host to acknowledge a handover.
-    receipt_to: Option<Contact>,
+    acknowledge_to: Option<Contact>,
 }
 
 impl HeartbeatSender {
     pub(crate) fn new(now: Timestamp) -> Self {
         Self {
             beat_at: now,
-            give_way_at: now,
+            step_down_at: now,
             ..Self::default()
         }
     }
@@ -77,7 +77,7 @@ impl HeartbeatSender {
             .filter(|_| now >= self.beat_at)?;
         // In a process with many groups, a group sends heartbeats less often, and the process's UDP
         // socket repeats them in between.
-        let lock_delay = params.terms.lock_delay();
+        let lock_delay = params.lease_params.lock_delay();
         let pause = match (params.pacing.own_beat_interval, self.needs_voters) {
             (None, _) => Duration::ZERO,
             (Some(usual), false) => usual.max((lock_delay / 3).min(LONGEST_SPARSE_BEAT)),
@@ -89,25 +89,25 @@ impl HeartbeatSender {
     }
 
     /// Returns the session on whose behalf to send
-    /// [`Message::GivingWay`](crate::election::peer::Message), if that message is due. A process
+    /// [`Message::SteppingDown`](crate::election::peer::Message), if that message is due. A process
     /// with many groups sends it less often, because each group needs a datagram of its own.
-    pub(crate) fn poll_giving_way(&mut self, now: Timestamp, params: &Params) -> Option<SessionId> {
-        let own = self.led_as.clone().filter(|_| now >= self.give_way_at)?;
+    pub(crate) fn poll_step_down(&mut self, now: Timestamp, params: &Params) -> Option<SessionId> {
+        let own = self.led_as.clone().filter(|_| now >= self.step_down_at)?;
         let pause = params
             .pacing
             .own_beat_interval
             .or(params.options.peer_interval);
-        self.give_way_at = now + pause.unwrap_or_default();
+        self.step_down_at = now + pause.unwrap_or_default();
         Some(own)
     }
 
     /// Records that the previous leader waits for an acknowledgement of its handover.
-    pub(crate) const fn owe_receipt(&mut self, to: Contact) {
-        self.receipt_to = Some(to);
+    pub(crate) const fn owe_acknowledgement(&mut self, to: Contact) {
+        self.acknowledge_to = Some(to);
     }
 
-    pub(crate) const fn take_receipt(&mut self) -> Option<Contact> {
-        self.receipt_to.take()
+    pub(crate) const fn take_acknowledgement(&mut self) -> Option<Contact> {
+        self.acknowledge_to.take()
     }
 }
 

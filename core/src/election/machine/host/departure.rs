@@ -5,7 +5,7 @@
 //! permit is valid only for the step that delivers it.
 
 use crate::election::pacing::Pacing;
-use crate::election::status::Ending;
+use crate::election::status::StepDownReason;
 
 #[derive(Debug, Default)]
 pub(crate) struct Departure {
@@ -15,7 +15,7 @@ pub(crate) struct Departure {
     wants_permit: bool,
     has_permit: bool,
     /// Why this host last stepped down or gave up its session.
-    reason: Option<Ending>,
+    reason: Option<StepDownReason>,
 }
 
 impl Departure {
@@ -57,11 +57,11 @@ impl Departure {
         may_leave.then_some(())
     }
 
-    pub(crate) fn record_reason(&mut self, reason: Ending) {
+    pub(crate) fn record_reason(&mut self, reason: StepDownReason) {
         self.reason = Some(reason);
     }
 
-    pub(crate) const fn reason(&self) -> Option<&Ending> {
+    pub(crate) const fn reason(&self) -> Option<&StepDownReason> {
         self.reason.as_ref()
     }
 }

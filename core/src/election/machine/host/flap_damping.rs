@@ -6,7 +6,7 @@
 //! over to the host meanwhile. If the group has no leader, the host still tries to acquire the
 //! lock, after the other hosts. An operator ends the hold-down by naming the host in a switchover.
 //!
-//! Invariant: this only delays an acquire or withholds a candidacy, for at most [`LONGEST_REST`]
+//! Invariant: this only delays an acquire or withholds a candidacy, for at most [`MAX_HOLD_DOWN`]
 //! after each failure. Safety does not depend on it.
 
 use core::time::Duration;
@@ -14,15 +14,15 @@ use core::time::Duration;
 use crate::election::backoff::jitter;
 use crate::election::candidate::GroupRead;
 use crate::election::machine::DeadlineReason;
-use crate::election::machine::times::DELAY_AFTER_SETBACK;
+use crate::election::machine::times::DELAY_AFTER_FLAP;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
 /// The first hold-down: the time for which a flapping host is not a candidate.
-pub(crate) const FIRST_REST: Duration = Duration::from_secs(10);
+pub(crate) const FIRST_HOLD_DOWN: Duration = Duration::from_secs(10);
 /// The longest hold-down. Earlier failures are forgotten once the last hold-down has been over for
 /// this long.
-pub(crate) const LONGEST_REST: Duration = Duration::from_secs(600);
+pub(crate) const MAX_HOLD_DOWN: Duration = Duration::from_secs(600);
 
 /// A tenure of this length shows that the host can hold the VIP, and resets the count of failures.
 const HOLDS: Duration = Duration::from_secs(60);
@@ -34,7 +34,7 @@ pub(crate) struct FlapDamping {
     /// Why this host last failed to hold the VIP, and when the resulting hold-down ends.
     last: Option<(Blocker, Timestamp)>,
     /// Whether the hold-down was still active at the last call of `update`.
-    counts: bool,
+    is_holding_down: bool,
     /// The index of this host's key below `hosts/`, as it was last read.
     known_at: u64,
     campaign_after: Timestamp,
@@ -54,8 +54,8 @@ impl FlapDamping {
     }
 
     /// Delays this host's next acquire after it has stepped down, so that other hosts go first.
-    pub(crate) fn step_back(&mut self, now: Timestamp, rng: &mut fastrand::Rng) {
-        self.campaign_after = now + jitter(DELAY_AFTER_SETBACK, rng);
+    pub(crate) fn delay_next_acquire(&mut self, now: Timestamp, rng: &mut fastrand::Rng) {
+        self.campaign_after = now + jitter(DELAY_AFTER_FLAP, rng);
     }
 
     /// Delays this host's next acquire until at least `until`.
@@ -69,13 +69,13 @@ impl FlapDamping {
         let Self { count, last, .. } = self;
         let long_ago = last
             .as_ref()
-            .is_none_or(|(_, until)| now >= *until + LONGEST_REST);
+            .is_none_or(|(_, until)| now >= *until + MAX_HOLD_DOWN);
         if long_ago || now.since(led_since) >= HOLDS {
             *count = 0;
         }
         let pause = match *count {
             0 => Duration::ZERO,
-            again => (FIRST_REST * (1 << (again - 1).min(6))).min(LONGEST_REST),
+            again => (FIRST_HOLD_DOWN * (1 << (again - 1).min(6))).min(MAX_HOLD_DOWN),
         };
         *count = count.saturating_add(1);
         *last = Some((blocker, now + pause));
@@ -101,18 +101,18 @@ impl FlapDamping {
     /// decision.
     pub(crate) fn update(&mut self, now: Timestamp) {
         let last = self.last.as_ref();
-        self.counts = last.is_some_and(|(_, until)| now < *until);
+        self.is_holding_down = last.is_some_and(|(_, until)| now < *until);
     }
 
     /// Returns the cause of the active hold-down, if any. The host is not a candidate during a
     /// hold-down, even if the cause has gone.
     pub(crate) fn hold_down(&self) -> Option<&Blocker> {
-        let last = self.last.as_ref().filter(|_| self.counts);
+        let last = self.last.as_ref().filter(|_| self.is_holding_down);
         last.map(|(blocker, _)| blocker)
     }
 
     pub(crate) fn deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
-        let last = self.last.as_ref().filter(|_| self.counts);
+        let last = self.last.as_ref().filter(|_| self.is_holding_down);
         last.map(|(_, until)| (*until, DeadlineReason::Retry))
     }
 }

@@ -4,9 +4,9 @@
 //! store that it is not drained, or has given up on that read.
 
 use crate::election::health::Health;
-use crate::election::lease::LeaseTerms;
+use crate::election::lease::LeaseParams;
 use crate::election::rules::Rule;
-use crate::election::status::Ending;
+use crate::election::status::StepDownReason;
 use crate::election::time::Timestamp;
 
 /// Why a drained host is not fit to lead. Other hosts match this text.
@@ -95,12 +95,12 @@ impl HostHealth {
 
     /// Returns the reason to step down if the health check has definitely failed. A leader then
     /// steps down even if no other host can take over.
-    pub(crate) fn illness(&self, terms: &LeaseTerms) -> Option<Ending> {
+    pub(crate) fn illness(&self, terms: &LeaseParams) -> Option<StepDownReason> {
         let Health::Bad(reason) = &self.checks else {
             return None;
         };
         let keeps_rule = terms.keeps(Rule::IllLeaderLetsGo);
-        keeps_rule.then(|| Ending::Unhealthy(reason.clone()))
+        keeps_rule.then(|| StepDownReason::Unhealthy(reason.clone()))
     }
 }
 

@@ -49,7 +49,7 @@ impl Identity {
 
     /// Checks whether another machine has an entry with our trigger value. Considers only entries
     /// that a session holds, or that were written since the last read.
-    pub(crate) fn look_for_twin(
+    pub(crate) fn detect_twin(
         &mut self,
         now: Timestamp,
         value: &str,
@@ -97,7 +97,7 @@ mod tests {
                 contact: Some(contact),
                 ..voter(1)
             }]);
-            identity.look_for_twin(at(millis), "web1", &read, &group, &history);
+            identity.detect_twin(at(millis), "web1", &read, &group, &history);
             identity.twin()
         };
         let own_earlier_entry = Contact {

@@ -5,14 +5,14 @@
 
 use core::time::Duration;
 
-use crate::election::lease::{Lease, LeaseTerms};
-use crate::election::target::{Blocker, VipOrder, VipReport, VipTarget};
+use crate::election::lease::{Lease, LeaseParams};
+use crate::election::target::{Blocker, DesiredVipState, VipReport, VipTarget};
 use crate::election::time::Timestamp;
 
 #[derive(Debug, Default)]
 pub(crate) struct Vip {
     /// `None` if this daemon does not manage the VIP. Then there is no report either.
-    order: Option<VipOrder>,
+    desired: Option<DesiredVipState>,
     report: Option<VipReport>,
     /// Whether the kernel can mute a VIP at present.
     fence_works: bool,
@@ -22,15 +22,15 @@ pub(crate) struct Vip {
 }
 
 impl Vip {
-    pub(crate) fn new(order: Option<VipOrder>) -> Self {
+    pub(crate) fn new(desired: Option<DesiredVipState>) -> Self {
         Self {
-            order,
+            desired,
             ..Self::default()
         }
     }
 
-    pub(crate) const fn order(&self) -> Option<VipOrder> {
-        self.order
+    pub(crate) const fn desired(&self) -> Option<DesiredVipState> {
+        self.desired
     }
 
     /// Returns the latest report, which may be about an earlier desired state.
@@ -39,7 +39,7 @@ impl Vip {
     }
 
     pub(crate) fn record_report(&mut self, report: VipReport) {
-        self.report = self.order.map(|_| report);
+        self.report = self.desired.map(|_| report);
     }
 
     pub(crate) const fn set_fence_works(&mut self, works: bool) {
@@ -56,20 +56,20 @@ impl Vip {
 
     /// Sets the desired state. `Kept` only continues an initial `Kept`, and otherwise means `Absent`.
     pub(crate) fn set_target(&mut self, target: VipTarget) {
-        let Some(order) = &mut self.order else { return };
-        let target = match (target, &order.target) {
+        let Some(desired) = &mut self.desired else { return };
+        let target = match (target, &desired.target) {
             (VipTarget::Kept, VipTarget::Absent | VipTarget::HeldUntil(_)) => VipTarget::Absent,
             (target, _) => target,
         };
         let kind = |target: &VipTarget| {
             let terms = match target {
-                VipTarget::HeldUntil(lease) => Some(*lease.terms()),
+                VipTarget::HeldUntil(lease) => Some(*lease.params()),
                 VipTarget::Kept | VipTarget::Absent => None,
             };
             (core::mem::discriminant(target), terms)
         };
-        order.version += u64::from(kind(&target) != kind(&order.target));
-        order.target = target;
+        desired.version += u64::from(kind(&target) != kind(&desired.target));
+        desired.target = target;
     }
 
     /// Returns whether the latest report shows that this daemon has the VIP on the interface.
@@ -81,8 +81,8 @@ impl Vip {
     /// a report about this very desired state. Always `true` if this daemon does not manage the
     /// VIP.
     pub(crate) fn is_off(&self) -> bool {
-        self.order.is_none_or(|order| {
-            order.target == VipTarget::Absent
+        self.desired.is_none_or(|desired| {
+            desired.target == VipTarget::Absent
                 && self.current_report().is_some_and(|report| !report.held)
         })
     }
@@ -94,9 +94,9 @@ impl Vip {
 
     /// Returns whether the VIP is held on a lease with these parameters, and the VIP task has
     /// confirmed that the kernel will mute the VIP when that lease ends.
-    pub(crate) fn is_fenced(&self, terms: &LeaseTerms) -> bool {
-        let target = self.order.map(|order| order.target);
-        matches!(target, Some(VipTarget::HeldUntil(lease)) if lease.terms() == terms)
+    pub(crate) fn is_fenced(&self, terms: &LeaseParams) -> bool {
+        let target = self.desired.map(|desired| desired.target);
+        matches!(target, Some(VipTarget::HeldUntil(lease)) if lease.params() == terms)
             && self
                 .current_report()
                 .is_some_and(|report| report.held && report.is_fenced)
@@ -114,7 +114,7 @@ impl Vip {
     /// default lock-delay allows for responses within 0.62 s. The nftables fence can mute the VIP
     /// at any instant, so a later response is accepted only while the fence works. Either way, the
     /// lease starts when the request was sent.
-    pub(crate) fn longest_answer(&self, terms: &LeaseTerms) -> Duration {
+    pub(crate) fn longest_answer(&self, terms: &LeaseParams) -> Duration {
         match self.fence_works {
             true => terms.longest_fenced_answer(),
             false => terms.longest_answer(),
@@ -127,7 +127,7 @@ impl Vip {
     }
 
     fn current_report(&self) -> Option<&VipReport> {
-        let version = self.order?.version;
+        let version = self.desired?.version;
         self.report().filter(|report| report.version >= version)
     }
 }
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn outdated_report_does_not_count_as_proof_of_vip_removal() {
-        let first = VipOrder::first(VipTarget::Absent);
+        let first = DesiredVipState::first(VipTarget::Absent);
         let mut vip = Vip::new(Some(first));
         vip.record_report(off(first.version));
         assert!(vip.is_off());
@@ -163,9 +163,9 @@ mod tests {
 
     #[test]
     fn order_to_remove_vip_is_not_overridden_by_order_to_keep_it() {
-        let mut vip = Vip::new(Some(VipOrder::first(VipTarget::Kept)));
+        let mut vip = Vip::new(Some(DesiredVipState::first(VipTarget::Kept)));
         vip.set_target(VipTarget::Absent);
         vip.set_target(VipTarget::Kept);
-        assert_eq!(vip.order().unwrap().target, VipTarget::Absent);
+        assert_eq!(vip.desired().unwrap().target, VipTarget::Absent);
     }
 }

@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use crate::election::lease::LeaseTerms;
+use crate::election::lease::LeaseParams;
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
@@ -16,14 +16,14 @@ pub(crate) const PROBES: u32 = 3;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FailoverTimes {
-    pub(crate) terms: LeaseTerms,
+    pub(crate) lease_params: LeaseParams,
     pub(crate) liveness_ttl: Option<Duration>,
 }
 
 impl FailoverTimes {
     /// Returns how long it takes to replace a dead daemon whose session ends after twice its TTL.
     pub(crate) fn slowest(&self) -> Duration {
-        self.terms.ttl() * 2 + self.terms.lock_delay() + MARGIN
+        self.lease_params.ttl() * 2 + self.lease_params.lock_delay() + MARGIN
     }
 
     pub(crate) fn probe_interval(&self) -> Duration {
@@ -39,16 +39,16 @@ impl FailoverTimes {
     /// or for the lease of a leader whose voters are lost.
     pub(crate) fn silence_after(&self, answered: Option<(Timestamp, Timestamp)>) -> Duration {
         match answered {
-            _ if !self.terms.keeps(Rule::FirstLeaderWaits) => Duration::ZERO,
-            Some((first, last)) if self.terms.keeps(Rule::AnswerLengthensWait) => {
-                self.slowest() + last.since(first).min(self.terms.unlisted_wait())
+            _ if !self.lease_params.keeps(Rule::FirstLeaderWaits) => Duration::ZERO,
+            Some((first, last)) if self.lease_params.keeps(Rule::AnswerLengthensWait) => {
+                self.slowest() + last.since(first).min(self.lease_params.unlisted_wait())
             }
             Some(_) | None => self.usual(),
         }
     }
 
     fn usual(&self) -> Duration {
-        let by_check = |ttl| ttl + self.terms.lock_delay() + MARGIN;
+        let by_check = |ttl| ttl + self.lease_params.lock_delay() + MARGIN;
         self.liveness_ttl.map_or(self.slowest(), by_check)
     }
 }

@@ -20,7 +20,7 @@ use alloc::format;
 
 use super::failover_times::{FailoverTimes, PROBES};
 use crate::election::machine::Action;
-use crate::election::status::{Ending, Occupant};
+use crate::election::status::{StepDownReason, Occupant};
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
@@ -29,7 +29,7 @@ pub(crate) struct FirstLeader {
     /// When the next probe is due; `None` before the first one.
     due: Option<Timestamp>,
     /// When the probe in flight was requested.
-    asked_at: Option<Timestamp>,
+    probed_at: Option<Timestamp>,
     /// The number of probes since the wait was last restarted.
     probes: u32,
     /// When the first of the current run of unanswered probes ended.
@@ -47,13 +47,13 @@ pub(crate) struct FirstLeader {
     /// `None` unless this host is skipping that wait.
     skipped_until: Option<Timestamp>,
     /// A machine that has the VIP, and because of which this host has yet to step down.
-    rival: Option<Occupant>,
+    conflicting_host: Option<Occupant>,
 }
 
 impl FirstLeader {
     /// Stops waiting for the result of the probe in flight.
     pub(crate) const fn cancel_probe(&mut self) {
-        self.asked_at = None;
+        self.probed_at = None;
     }
 
     /// Returns whether this host would still be waiting if a switchover had not let it start the
@@ -88,17 +88,17 @@ impl FirstLeader {
         self.is_ahead
     }
 
-    /// Records that this host has to step down because `rival` has the VIP.
-    pub(crate) const fn record_rival(&mut self, rival: Occupant) {
-        (self.rival, self.skipped_until) = (Some(rival), None);
+    /// Records that this host has to step down because `conflicting_host` has the VIP.
+    pub(crate) const fn record_conflicting_host(&mut self, conflicting_host: Occupant) {
+        (self.conflicting_host, self.skipped_until) = (Some(conflicting_host), None);
     }
 
-    pub(crate) const fn rival(&self) -> Option<Occupant> {
-        self.rival
+    pub(crate) const fn conflicting_host(&self) -> Option<Occupant> {
+        self.conflicting_host
     }
 
-    pub(crate) const fn take_rival(&mut self) -> Option<Occupant> {
-        self.rival.take()
+    pub(crate) const fn take_conflicting_host(&mut self) -> Option<Occupant> {
+        self.conflicting_host.take()
     }
 
     /// Returns since when the VIP has been considered unused, or `None` while the wait is running.
@@ -134,7 +134,7 @@ impl FirstLeader {
         let is_due = may_probe && self.is_ready_to_probe() && self.due <= Some(now);
         // A long gap between two probes restarts the wait, because a machine may have had the VIP
         // meanwhile.
-        let has_paused = self.asked_at.is_none()
+        let has_paused = self.probed_at.is_none()
             && self
                 .due
                 .is_some_and(|due| now > due + times.probe_interval());
@@ -142,7 +142,7 @@ impl FirstLeader {
             self.forget_silence();
         }
         is_due.then(|| {
-            self.asked_at = Some(now);
+            self.probed_at = Some(now);
             let is_urgent = self.probes < PROBES && self.occupant.is_none();
             Action::Probe { is_urgent }
         })
@@ -155,7 +155,7 @@ impl FirstLeader {
         times: FailoverTimes,
         found: Option<Occupant>,
     ) -> bool {
-        let Some(asked_at) = self.asked_at.take() else {
+        let Some(probed_at) = self.probed_at.take() else {
             return false;
         };
         self.probes = self.probes.saturating_add(1);
@@ -164,7 +164,7 @@ impl FirstLeader {
             self.record_occupant(now, occupant);
         // A probe may be sent long after it was requested, so the wait starts when the first
         // unanswered probe has ended.
-        } else if asked_at
+        } else if probed_at
             >= *self.silent_since.get_or_insert(now) + times.silence_after(self.answered)
         {
             self.unused_at.get_or_insert(now);
@@ -181,7 +181,7 @@ impl FirstLeader {
         // The driver runs one probe at a time, so a probe now would cancel the probe for an old
         // holder that precedes the acquire.
         let is_about_to_lead = self.skips_wait() && self.unused_at.is_some();
-        !is_about_to_lead && self.asked_at.is_none()
+        !is_about_to_lead && self.probed_at.is_none()
     }
 
     const fn forget_silence(&mut self) {
@@ -189,10 +189,10 @@ impl FirstLeader {
     }
 }
 
-/// Returns the step-down reason of a first leader that has found the VIP on the machine `rival`.
-pub(crate) fn ending_beside(rival: Occupant) -> Ending {
-    Ending::Blocked(Blocker::Refused(format!(
-        "{rival} right after this host added the VIP; on that machine, stop keepalived or \
+/// Returns the step-down reason of a first leader that has found the VIP on the machine `conflicting_host`.
+pub(crate) fn conflict_reason(conflicting_host: Occupant) -> StepDownReason {
+    StepDownReason::Blocked(Blocker::Refused(format!(
+        "{conflicting_host} right after this host added the VIP; on that machine, stop keepalived or \
          whatever else adds the VIP"
     )))
 }

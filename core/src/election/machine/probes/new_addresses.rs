@@ -115,7 +115,7 @@ pub(crate) struct NewAddressWait {
     /// When the next probe is due; `None` before the first one.
     due: Option<Timestamp>,
     /// When the probe in flight was requested.
-    asked_at: Option<Timestamp>,
+    probed_at: Option<Timestamp>,
     /// The new VIPs for which a machine has replied. Cleared once probes have gone unanswered for
     /// long enough.
     taken: Vec<IpAddr>,
@@ -156,7 +156,7 @@ impl NewAddressWait {
 
     /// Returns the probe that is due, and records that it is in flight.
     pub(crate) fn begin_probe(&mut self, now: Timestamp) -> Action {
-        self.asked_at = Some(now);
+        self.probed_at = Some(now);
         let is_urgent = self.is_single_probe() && self.new.awaited.len() > self.taken.len();
         Action::ProbeNewAddresses {
             addresses: self.new.all.clone(),
@@ -166,7 +166,7 @@ impl NewAddressWait {
 
     /// Returns when to probe the new VIPs, or `None` if no probe is needed or one is in flight.
     pub(crate) fn next_probe(&self) -> Option<Timestamp> {
-        (!self.new.all.is_empty() && self.asked_at.is_none())
+        (!self.new.all.is_empty() && self.probed_at.is_none())
             .then(|| self.due.unwrap_or(Timestamp::ZERO))
     }
 
@@ -217,7 +217,7 @@ impl NewAddressWait {
 
         // A long gap between two probes restarts the wait, because a machine may have had the VIP
         // meanwhile.
-        let has_paused = self.asked_at.is_none()
+        let has_paused = self.probed_at.is_none()
             && self
                 .due
                 .is_some_and(|due| now > due + times.probe_interval());
@@ -242,7 +242,7 @@ impl NewAddressWait {
 
     /// Records the replies to the probe in flight.
     pub(crate) fn probed(&mut self, now: Timestamp, times: FailoverTimes, replies: &[ProbeReply]) {
-        let Some(asked_at) = self.asked_at.take() else {
+        let Some(probed_at) = self.probed_at.take() else {
             return;
         };
         let mut is_silent = true;
@@ -271,7 +271,7 @@ impl NewAddressWait {
         new.silent_since = is_silent.then(|| new.silent_since.unwrap_or(now));
         if new
             .silent_since
-            .is_some_and(|since| asked_at >= since + needed)
+            .is_some_and(|since| probed_at >= since + needed)
         {
             (new.occupant, new.awaited) = (None, Vec::new());
             self.taken.clear();
@@ -321,7 +321,7 @@ impl NewAddressWait {
         new.awaited.retain(|address| all.contains(address));
         if is_restarted {
             (new.awaited, new.silent_since) = (all.clone(), None);
-            (self.due, self.asked_at) = (None, None);
+            (self.due, self.probed_at) = (None, None);
         }
         (new.all, self.blocker) = (all, None);
     }

@@ -24,7 +24,7 @@ use crate::election::machine::store_state::group::Group;
 use crate::election::status::Occupant;
 use crate::election::time::Timestamp;
 
-/// How long a kernel on the same network may take to reply to [`Action::AskForHolder`].
+/// How long a kernel on the same network may take to reply to [`Action::ProbeForHolder`].
 ///
 /// A lease ends at least 60 ms before the standby's wait does. The probe therefore fits into the
 /// end of that wait, when a leader that respects its lease no longer replies.
@@ -48,9 +48,9 @@ pub(crate) struct OldHolder {
     /// The index at which the lock was last seen held.
     held_at: Option<u64>,
     /// When the probe in flight was requested.
-    asking: Option<Timestamp>,
+    in_flight_since: Option<Timestamp>,
     /// When the last completed probe was sent.
-    asked_at: Timestamp,
+    probed_at: Timestamp,
     /// Whether the last completed probe is recent enough to act on.
     is_recent: bool,
     /// When the first of the current run of unanswered probes was sent.
@@ -63,7 +63,7 @@ pub(crate) struct OldHolder {
 /// some instant, or in flight.
 pub(crate) enum Clearance {
     Given,
-    AskAt(Timestamp),
+    ProbeAt(Timestamp),
     Awaited,
 }
 
@@ -88,34 +88,34 @@ impl OldHolder {
 
     /// Makes a reply from any machine block a takeover again, as in a process that has just
     /// started.
-    pub(crate) const fn heed_strangers(&mut self) {
+    pub(crate) const fn include_unknown_hosts(&mut self) {
         self.knows_group = false;
         self.forget_answers();
     }
 
     pub(crate) const fn forget_answers(&mut self) {
-        (self.asking, self.silent_since, self.found) = (None, None, None);
+        (self.in_flight_since, self.silent_since, self.found) = (None, None, None);
     }
 
-    pub(crate) fn answered(&mut self, asked_at: Timestamp, found: Option<Occupant>) {
-        if self.asking.take_if(|since| *since <= asked_at).is_none() {
+    pub(crate) fn answered(&mut self, probed_at: Timestamp, found: Option<Occupant>) {
+        if self.in_flight_since.take_if(|since| *since <= probed_at).is_none() {
             return;
         }
-        (self.asked_at, self.is_recent) = (asked_at, true);
+        (self.probed_at, self.is_recent) = (probed_at, true);
         self.silent_since = found
             .is_none()
-            .then(|| self.silent_since.unwrap_or(asked_at));
+            .then(|| self.silent_since.unwrap_or(probed_at));
         self.found = found.or(self.found);
     }
 
     /// Returns the machine whose reply keeps this host from leading. Returns `None` once this host
     /// has not probed for `longest_wait`, because it must then be waiting for another reason.
-    pub(crate) fn holder_in_the_way(
+    pub(crate) fn blocking_holder(
         &self,
         now: Timestamp,
         longest_wait: Duration,
     ) -> Option<Occupant> {
-        self.found.filter(|_| now < self.asked_at + longest_wait)
+        self.found.filter(|_| now < self.probed_at + longest_wait)
     }
 
     /// Remembers the hosts in the last read of the group, because a host's entry may disappear
@@ -158,8 +158,8 @@ impl OldHolder {
     pub(crate) fn forget_old_silence(&mut self, now: Timestamp, longest_wait: Duration) {
         let interval = longest_wait / REPEATS;
 
-        self.is_recent &= now <= self.asked_at + interval;
-        if self.asking.is_none() && now > self.asked_at + interval * 2 {
+        self.is_recent &= now <= self.probed_at + interval;
+        if self.in_flight_since.is_none() && now > self.probed_at + interval * 2 {
             self.silent_since = None;
         }
     }
@@ -169,14 +169,14 @@ impl OldHolder {
     pub(crate) fn clearance(&self, at: Timestamp, needed: Duration) -> Clearance {
         let last_at = at.before(HOLDER_ANSWER_TIME);
         let enough_at = self.silent_since.map(|since| last_at.max(since + needed));
-        if self.asking.is_some() {
+        if self.in_flight_since.is_some() {
             Clearance::Awaited
-        } else if self.is_recent && enough_at.is_some_and(|enough_at| self.asked_at >= enough_at) {
+        } else if self.is_recent && enough_at.is_some_and(|enough_at| self.probed_at >= enough_at) {
             Clearance::Given
         } else {
-            let again_at = self.asked_at + needed / REPEATS;
+            let again_at = self.probed_at + needed / REPEATS;
             let again_at = enough_at.map_or(again_at, |enough_at| again_at.min(enough_at));
-            Clearance::AskAt(again_at.max(last_at.before(needed)))
+            Clearance::ProbeAt(again_at.max(last_at.before(needed)))
         }
     }
 
@@ -213,17 +213,17 @@ impl OldHolder {
 
     /// Returns whether no probe is in flight, and no recent one has gone unanswered.
     pub(crate) const fn lacks_silence(&self) -> bool {
-        self.asking.is_none() && (!self.is_recent || self.silent_since.is_none())
+        self.in_flight_since.is_none() && (!self.is_recent || self.silent_since.is_none())
     }
 
     /// Returns the next probe. `here` is this host's IP address. With `counts_all`, replies from
     /// unknown machines block this host too.
-    pub(crate) fn ask(&mut self, now: Timestamp, here: Option<IpAddr>, counts_all: bool) -> Action {
-        self.asking = Some(now);
+    pub(crate) fn start_probe(&mut self, now: Timestamp, here: Option<IpAddr>, counts_all: bool) -> Action {
+        self.in_flight_since = Some(now);
         // If heartbeats are off, no host publishes its IP address, so the group's hosts cannot be
         // told from other machines.
         let knows_others = self.knows_group && self.hosts.iter().any(|host| Some(*host) != here);
-        Action::AskForHolder {
+        Action::ProbeForHolder {
             hosts: (!counts_all && (knows_others || self.is_forced)).then(|| self.hosts()),
             last: self.found.filter(|_| self.silent_since.is_none()),
         }
@@ -241,11 +241,11 @@ mod tests {
         let is_clear = |holder: &OldHolder| {
             matches!(holder.clearance(at(30), Duration::ZERO), Clearance::Given)
         };
-        holder.ask(at(0), None, false);
+        holder.start_probe(at(0), None, false);
         assert!(!is_clear(&holder));
         holder.answered(at(0), Some(OCCUPANT));
         assert!(!is_clear(&holder));
-        holder.ask(at(10), None, false);
+        holder.start_probe(at(10), None, false);
         holder.answered(at(10), None);
         assert!(is_clear(&holder));
         holder.forget_old_silence(at(1000), Duration::from_secs(3));

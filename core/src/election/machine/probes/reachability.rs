@@ -20,7 +20,7 @@ use crate::election::candidate::Contact;
 use crate::election::machine::DeadlineReason;
 use crate::election::machine::outbox::Outbox;
 use crate::election::machine::store_state::group::Group;
-use crate::election::note::PreviousSession;
+use crate::election::session_record::PreviousSession;
 use crate::election::peer::{Datagram, GroupId, Message, Reachability};
 use crate::election::session::SessionId;
 use crate::election::status::{Holder, Unanswered};
@@ -33,7 +33,7 @@ pub(crate) const REPEAT: Duration = Duration::from_secs(5);
 const ANSWER_LIFETIME: Duration = Duration::from_secs(12);
 
 /// For how long the VIP must have been unreachable for all standbys before the leader hands over.
-const GIVES_UP_AFTER: Duration = Duration::from_secs(8);
+const HAND_OVER_AFTER: Duration = Duration::from_secs(8);
 
 /// For how long the VIP must have been reachable for all standbys before it may move again for
 /// being unreachable.
@@ -57,11 +57,11 @@ pub(crate) struct AddressReachability {
     /// alone may just mean that the leader has died.
     is_miss_confirmed: bool,
     /// When to send the next report to the leader.
-    tell_at: Timestamp,
+    report_at: Timestamp,
     /// The latest report that this leader has from each standby, by the standby's session.
-    told: BTreeMap<SessionId, Told>,
+    reported: BTreeMap<SessionId, StandbyReport>,
     /// Since when this leader has had a valid report from at least one standby.
-    told_since: Timestamp,
+    reported_since: Timestamp,
     /// Since when all standbys have reported the VIP as reachable.
     answers_since: Option<Timestamp>,
     /// Whether this host found the VIP unreachable on the previous leader.
@@ -71,7 +71,7 @@ pub(crate) struct AddressReachability {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Told {
+struct StandbyReport {
     at: Timestamp,
     sequence: u64,
     silent_since: Option<Timestamp>,
@@ -90,7 +90,7 @@ impl AddressReachability {
     /// Returns since when the VIP has been unreachable for all standbys that report, or `None` if
     /// any of them reaches it or none reports.
     fn silent_since(&self) -> Option<Timestamp> {
-        let silences = self.told.values().map(|told| told.silent_since);
+        let silences = self.reported.values().map(|reported| reported.silent_since);
         silences.collect::<Option<Vec<_>>>()?.into_iter().max()
     }
 
@@ -106,11 +106,11 @@ impl AddressReachability {
         let last = self.found.as_ref();
         self.is_miss_confirmed &= is_missed && last.is_some_and(|(of, _)| *of == leader);
         self.found = found.map(|found| (leader, found));
-        self.tell_at = now;
+        self.report_at = now;
     }
 
     /// Reports to the leader whether this standby reaches its VIP, if a report is due.
-    pub(crate) fn tell_leader(
+    pub(crate) fn report_to_leader(
         &mut self,
         now: Timestamp,
         own: &SessionId,
@@ -119,11 +119,11 @@ impl AddressReachability {
         group_id: GroupId,
         outbox: &mut Outbox,
     ) {
-        let to_tell = leader.zip(self.finding_to_tell(leader, group));
-        let Some((leader, (contact, found))) = to_tell.filter(|_| now >= self.tell_at) else {
+        let to_tell = leader.zip(self.finding_to_report(leader, group));
+        let Some((leader, (contact, found))) = to_tell.filter(|_| now >= self.report_at) else {
             return;
         };
-        self.tell_at = now + REPEAT;
+        self.report_at = now + REPEAT;
         let silence = match found {
             Reachability::Answers => Duration::ZERO,
             Reachability::SilentSince(since) => now.since(since).max(Duration::from_millis(1)),
@@ -131,10 +131,10 @@ impl AddressReachability {
         let mut send =
             |message| outbox.send(contact, Datagram::new(now, own, &leader.session, message));
         if self.is_missed && found == Reachability::Answers {
-            send(Message::Question);
+            send(Message::LeaderQuery);
         }
         let group = group_id;
-        send(Message::Asked { group, silence });
+        send(Message::ProbeReport { group, silence });
     }
 
     pub(crate) fn deadline(
@@ -142,12 +142,12 @@ impl AddressReachability {
         leader: Option<&Holder>,
         group: &Group,
     ) -> Option<(Timestamp, DeadlineReason)> {
-        self.finding_to_tell(leader, group)?;
-        Some((self.tell_at, DeadlineReason::Reachability))
+        self.finding_to_report(leader, group)?;
+        Some((self.report_at, DeadlineReason::Reachability))
     }
 
     /// Returns the leader's contact, and this host's last probe result for the VIP of `leader`.
-    fn finding_to_tell(
+    fn finding_to_report(
         &self,
         leader: Option<&Holder>,
         group: &Group,
@@ -160,24 +160,24 @@ impl AddressReachability {
 
     /// Records a standby's report to this leader. `silence` is the time for which the standby has
     /// not reached the VIP, or zero if it does reach it.
-    pub(crate) fn record_told(&mut self, now: Timestamp, said: Datagram, silence: Duration) {
-        let last = self.told.get(&said.from);
-        if last.is_some_and(|last| said.sequence <= last.sequence)
-            || last.is_none() && self.told.len() >= MAX_STANDBYS
+    pub(crate) fn record_report(&mut self, now: Timestamp, datagram: Datagram, silence: Duration) {
+        let last = self.reported.get(&datagram.from);
+        if last.is_some_and(|last| datagram.sequence <= last.sequence)
+            || last.is_none() && self.reported.len() >= MAX_STANDBYS
         {
             return;
         }
-        if self.told.is_empty() {
-            self.told_since = now;
+        if self.reported.is_empty() {
+            self.reported_since = now;
         }
-        let told = Told {
+        let reported = StandbyReport {
             at: now,
-            sequence: said.sequence,
+            sequence: datagram.sequence,
             silent_since: (!silence.is_zero()).then(|| now.before(silence)),
         };
-        self.told.insert(said.from, told);
-        let mut all = self.told.values();
-        self.answers_since = match all.all(|told| told.silent_since.is_none()) {
+        self.reported.insert(datagram.from, reported);
+        let mut all = self.reported.values();
+        self.answers_since = match all.all(|reported| reported.silent_since.is_none()) {
             true => self.answers_since.or(Some(now)),
             false => None,
         };
@@ -186,7 +186,7 @@ impl AddressReachability {
     /// Drops the reports that have expired. Allows another handover once the VIP has been reachable
     /// for `SETTLED`.
     pub(crate) fn forget_old_answers(&mut self, now: Timestamp) {
-        self.told.retain(|_, told| now < told.at + ANSWER_LIFETIME);
+        self.reported.retain(|_, reported| now < reported.at + ANSWER_LIFETIME);
         let answers_since = self.answers_since;
         self.may_give_up |= answers_since.is_some_and(|since| now >= since + SETTLED);
     }
@@ -194,7 +194,7 @@ impl AddressReachability {
     /// Resets the standbys' reports because this host begins to lead, and remembers whether the VIP
     /// was unreachable on the previous leader.
     pub(crate) fn begin_tenure(&mut self) {
-        self.told.clear();
+        self.reported.clear();
         self.answers_since = None;
         // If there is no new probe result, this host may be leading again after a short break, so
         // the flags of its previous tenure still apply.
@@ -207,9 +207,9 @@ impl AddressReachability {
 
     /// Returns `Some(true)` if a standby has recently reported that it reaches this leader's VIP,
     /// and `Some(false)` if all standbys report that they do not.
-    pub(crate) fn is_told_reached(&self, now: Timestamp) -> Option<bool> {
-        let mut told = self.told.values();
-        match told.any(|told| told.silent_since.is_none() && now < told.at + HEARING) {
+    pub(crate) fn is_reported_reachable(&self, now: Timestamp) -> Option<bool> {
+        let mut reported = self.reported.values();
+        match reported.any(|reported| reported.silent_since.is_none() && now < reported.at + HEARING) {
             true => Some(true),
             false => self.silent_since().map(|_| false),
         }
@@ -222,10 +222,10 @@ impl AddressReachability {
 
     /// Returns how many standbys cannot reach this leader's VIP, or `None` if there are none.
     pub(crate) fn unanswered(&self) -> Option<Unanswered> {
-        let told = &self.told;
-        let silent = told.values().filter(|told| told.silent_since.is_some());
-        let (silent, asking) = (silent.count(), told.len());
-        (silent > 0).then_some(Unanswered { silent, asking })
+        let reported = &self.reported;
+        let silent = reported.values().filter(|reported| reported.silent_since.is_some());
+        let (silent, asking) = (silent.count(), reported.len());
+        (silent > 0).then_some(Unanswered { silent, probing: asking })
     }
 
     pub(crate) const fn confirm_miss(&mut self) {
@@ -256,12 +256,12 @@ impl AddressReachability {
     /// Returns whether no standby has reached this leader's VIP for so long that the leader should
     /// hand over.
     pub(crate) fn should_give_up(&self, now: Timestamp) -> bool {
-        let is_long = |since| now >= since + GIVES_UP_AFTER && now >= self.told_since + HEARING;
+        let is_long = |since| now >= since + HAND_OVER_AFTER && now >= self.reported_since + HEARING;
         self.may_give_up && self.silent_since().is_some_and(is_long)
     }
 
-    pub(crate) fn was_told_by(&self, standby: &SessionId) -> bool {
-        self.told.contains_key(standby)
+    pub(crate) fn has_report_from(&self, standby: &SessionId) -> bool {
+        self.reported.contains_key(standby)
     }
 }
 
@@ -272,14 +272,14 @@ mod tests {
 
     fn told_silent(mut reachability: AddressReachability) -> AddressReachability {
         let (from, leader) = (voter(2).session, SessionId::new("ours"));
-        let said = Datagram {
+        let datagram = Datagram {
             from,
             leader,
             sequence: 1,
-            message: Message::Question,
+            message: Message::LeaderQuery,
         };
         reachability.begin_tenure();
-        reachability.record_told(at(0), said, Duration::from_secs(1));
+        reachability.record_report(at(0), datagram, Duration::from_secs(1));
         reachability
     }
 

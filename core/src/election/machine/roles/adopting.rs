@@ -42,7 +42,7 @@ impl Adopting {
         if core.departure.is_stopping() {
             return;
         }
-        let pace = self.backoff.patience(core.params.terms.confirm_interval());
+        let pace = self.backoff.attempt_timeout(core.params.lease_params.confirm_interval());
         let find = || Call::FindSession {
             name: self.name.clone(),
             id: Some(self.session.clone()),
@@ -52,7 +52,7 @@ impl Adopting {
     }
 
     pub(crate) fn next_state(&self, core: &MachineContext) -> Option<State> {
-        let gives_up = core.departure.is_stopping() && !self.find.is_under_way();
+        let gives_up = core.departure.is_stopping() && !self.find.is_in_flight();
         gives_up.then_some(State::Stopped(Outcome::SessionLeft))
     }
 

@@ -22,7 +22,7 @@ pub(crate) struct Candidacy {
     entry: Attempt,
     /// What the request in flight does: `true` if it writes the entry, `false` if it deletes the
     /// entry.
-    asked: bool,
+    is_registering: bool,
     entry_backoff: Backoff,
     /// Whether the session holds its entry, as far as we know.
     pub(crate) registered: bool,
@@ -55,9 +55,9 @@ impl Candidacy {
         if self.deadline(core).is_none_or(|(due, _)| now < due) {
             return;
         }
-        (self.asked, self.demoted) = (self.stands(core), core.health.is_failing());
+        (self.is_registering, self.demoted) = (self.stands(core), core.health.is_failing());
         self.outdated = false;
-        let change = match (self.asked, self.demoted) {
+        let change = match (self.is_registering, self.demoted) {
             (true, true) => Change::RegisterDemoted(own.clone()),
             (true, false) => Change::RegisterCandidate(own.clone()),
             (false, _) => Change::UnregisterCandidate(own.clone()),
@@ -122,7 +122,7 @@ impl Candidacy {
         let is_listed = entry.is_some();
         let left_out = is_full && !is_listed;
         if core::mem::replace(&mut self.left_out, left_out) != left_out {
-            core.problems.record(StoreOperation::Standing, &self.room());
+            core.problems.record(StoreOperation::Standing, &self.check_capacity());
         }
         if is_listed {
             self.entry_backoff.reset();
@@ -141,7 +141,7 @@ impl Candidacy {
 
     /// Returns an error for the status if the group has no capacity for another candidate. This
     /// host then deletes its entry, and registers again when another host has left.
-    fn room(&self) -> Result<Answer, Failure> {
+    fn check_capacity(&self) -> Result<Answer, Failure> {
         let most = GroupRead::MAX_CANDIDATES;
         match self.left_out {
             false => Ok(Answer::Done),
@@ -161,11 +161,11 @@ impl Candidacy {
         now: Timestamp,
         result: &Result<Answer, Failure>,
     ) {
-        let asked = self.asked;
-        self.outdated |= asked && result.is_err();
+        let is_registering = self.is_registering;
+        self.outdated |= is_registering && result.is_err();
         let pause = match result {
             Ok(_) => {
-                self.registered = asked;
+                self.registered = is_registering;
                 Duration::ZERO
             }
             Err(failure) => match failure.kind {
@@ -175,7 +175,7 @@ impl Candidacy {
                 }
                 // The deletion has failed because this session holds no entry, which is the desired
                 // result. If another session holds the entry, it disappears with that session.
-                FailureKind::Changed if !asked => {
+                FailureKind::Changed if !is_registering => {
                     self.registered = false;
                     Duration::ZERO
                 }

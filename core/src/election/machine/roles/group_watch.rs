@@ -4,7 +4,7 @@ use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::lock::LockState;
 use crate::election::machine::attempt::Attempt;
-use crate::election::machine::times::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
+use crate::election::machine::times::{WATCH_DELAY_AFTER_CHANGE, WATCH_INTERVAL};
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::status::Feature;
 use crate::election::time::Timestamp;
@@ -14,7 +14,7 @@ use crate::election::time::Timestamp;
 ///
 /// A process that has never read the tombstones of removed VIPs keeps waiting, because it might add
 /// another server's IP address.
-const FIRST_LOOKS: u32 = 3;
+const FIRST_READ_ATTEMPTS: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct GroupWatch {
@@ -69,8 +69,8 @@ impl GroupWatch {
         result: &Result<Answer, Failure>,
     ) -> Option<bool> {
         if let Ok(Answer::Lock(read)) = result {
-            self.look_for_deletion(core, now, &read.state);
-            self.look_for_last_leader(core, now, &read.state);
+            self.restart_if_deleted(core, now, &read.state);
+            self.restart_if_abandoned(core, now, &read.state);
         }
         let sent_at = self.watch.answered_by(op)?.issued_at;
         let read = match result {
@@ -86,7 +86,7 @@ impl GroupWatch {
             Ok(_) | Err(_) => {
                 self.watch = Attempt::Due(now + self.backoff.next(&mut core.rng));
                 self.unseen = self.unseen.saturating_add(1);
-                if self.unseen >= FIRST_LOOKS && !core.lacks_marks() {
+                if self.unseen >= FIRST_READ_ATTEMPTS && !core.lacks_tombstones() {
                     core.health.assume_not_drained();
                 }
                 return Some(false);
@@ -97,7 +97,7 @@ impl GroupWatch {
             // The index has fallen: the server is lagging, or was restored. Entries that it no
             // longer shows may still exist, so read again through the store's raft leader.
             self.index = 0;
-            self.watch = Attempt::Due(sent_at + WATCH_PACE);
+            self.watch = Attempt::Due(sent_at + WATCH_INTERVAL);
             return Some(false);
         }
         // Rate-limit the watch while there is no candidate entry, because every write to any other
@@ -105,9 +105,9 @@ impl GroupWatch {
         let at_once = read.index > self.index && !read.candidates.is_empty();
         self.index = read.index.max(1);
         self.watch = Attempt::Due(if at_once {
-            now + WATCH_DELAY_AFTER_NEWS
+            now + WATCH_DELAY_AFTER_CHANGE
         } else {
-            sent_at + WATCH_PACE
+            sent_at + WATCH_INTERVAL
         });
         core.record_group_read(now, read);
         Some(true)
@@ -116,7 +116,7 @@ impl GroupWatch {
     /// Restarts the watch if the lock was abandoned while this host had lost the store. The old
     /// watch may hang for longer than the wait for that lock, and so would not show that the last
     /// leader is a candidate again.
-    fn look_for_last_leader(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
+    fn restart_if_abandoned(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
         let is_abandoned = matches!(key, LockState::Abandoned { .. });
         let is_news = !core::mem::replace(&mut self.is_abandoned, is_abandoned);
         if is_abandoned && is_news && core.listener.has_lost_store() && self.index > 0 {
@@ -131,7 +131,7 @@ impl GroupWatch {
     /// The old watch might miss the deletion. When a whole tree is deleted, Consul's index for a
     /// prefix in it may fall to that of an earlier deletion, and a watch returns only if the index
     /// rises.
-    fn look_for_deletion(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
+    fn restart_if_deleted(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
         let was_missing = core::mem::replace(&mut self.is_key_missing, *key == LockState::Missing);
         if self.is_key_missing && !was_missing && core.group.voters().is_some() {
             (self.watch, self.index) = (Attempt::Due(now), 0);

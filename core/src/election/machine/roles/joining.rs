@@ -10,9 +10,9 @@ use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use crate::election::machine::attempt::Attempt;
 use crate::election::machine::store_state::sessions::Leftover;
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext, State};
-use crate::election::note::SessionRecord;
+use crate::election::session_record::SessionRecord;
 use crate::election::session::SessionId;
-use crate::election::status::{Ending, Feature, Outcome, StoreOperation};
+use crate::election::status::{StepDownReason, Feature, Outcome, StoreOperation};
 use crate::election::time::Timestamp;
 
 /// The pause before another attempt to create the session if a health check is missing or critical.
@@ -89,12 +89,12 @@ impl Joining {
         };
         // Registering the liveness check takes several requests, one after the other.
         let timeout = match self.registering {
-            true => self.backoff.patience(CALL_TIMEOUT),
+            true => self.backoff.attempt_timeout(CALL_TIMEOUT),
             false => CALL_TIMEOUT,
         };
         self.attempt = Attempt::Sent(core.outbox.call(now, timeout, call));
         if core.liveness.is_registered() {
-            core.feed(now, false);
+            core.refresh_liveness(now, false);
         }
     }
 
@@ -165,7 +165,7 @@ impl Joining {
             Err(failure) if failure.kind.is_about_check() => {
                 if let FailureKind::CheckCritical | FailureKind::CheckRemoved = failure.kind {
                     // The service behind the VIP has failed or was stopped.
-                    core.drop_carried(now, Ending::Unhealthy((&failure).into()));
+                    core.end_sessionless_tenure(now, StepDownReason::Unhealthy((&failure).into()));
                 }
                 if let FailureKind::CheckMissing | FailureKind::CheckRemoved = failure.kind {
                     // The liveness check may be missing too, because Consul reports only the first

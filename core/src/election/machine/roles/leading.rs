@@ -21,7 +21,7 @@ use crate::election::machine::voters::tenure::Tenure;
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{Ending, Holder, StoreOperation};
+use crate::election::status::{StepDownReason, Holder, StoreOperation};
 use crate::election::time::Timestamp;
 
 /// How outdated a new leader's view of the group may be.
@@ -29,7 +29,7 @@ use crate::election::time::Timestamp;
 /// For this long, the leader does not delete a switchover request from before its tenure, because
 /// the handover may already have deleted that request. Nor does the leader hand over to a better
 /// candidate, which may be the previous leader in the middle of shutting down.
-const NEWS_DELAY: Duration = Duration::from_secs(1);
+const MAX_VIEW_AGE: Duration = Duration::from_secs(1);
 
 /// The pause before another attempt to rewrite the trigger key or to delete a switchover request.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ pub(crate) struct Leading {
     /// Whether confirmations are requested less often, because all voters are replying.
     relaxed: bool,
     /// Whether an early confirmation was already requested because no voter replies any more.
-    may_be_deaf: bool,
+    may_not_receive: bool,
     /// Whether another confirmation must follow the one in flight at once. Set if the lock may have
     /// changed, for example according to a watch, since the request in flight was sent.
     again: bool,
@@ -61,13 +61,13 @@ pub(crate) struct Leading {
 
 impl Leading {
     pub(crate) fn new(tenure: Tenure) -> Self {
-        let interval = tenure.lease().terms().confirm_interval();
+        let interval = tenure.lease().params().confirm_interval();
         Self {
-            confirm: Series::due(tenure.proven_at() + interval),
-            confirmed_since: tenure.proven_at(),
+            confirm: Series::due(tenure.confirmed_at() + interval),
+            confirmed_since: tenure.confirmed_at(),
             late: 0,
             relaxed: false,
-            may_be_deaf: false,
+            may_not_receive: false,
             tenure,
             again: false,
             restore: None,
@@ -101,7 +101,7 @@ impl Leading {
         into.push((self.tenure.lease().end(), DeadlineReason::LeaseEnd));
         let (at, reason) = self.confirm.deadline(DeadlineReason::Confirm);
         into.push((self.shared_confirm_time(core, at), reason));
-        let voter_due_at = core.backing.deadline(&core.params, core.identity.address());
+        let voter_due_at = core.voter_support.deadline(&core.params, core.identity.address());
         into.extend(voter_due_at.map(|at| (at, reason)));
         if self.relaxed {
             into.extend(core.backed().map(|at| (self.missed_at(core, at), reason)));
@@ -113,26 +113,26 @@ impl Leading {
     pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         let request = self.new_request(core);
         let warning = request.and_then(|request| request.is_warning().then_some(request.index));
-        core.backing.heed_warning(now, warning, &core.params.terms);
+        core.voter_support.heed_warning(now, warning, &core.params.lease_params);
         let basis = core.list_basis(own);
-        core.backing
-            .choose_terms(now, &core.params, &basis, &self.tenure.lease());
-        if self.tenure.follow(core.tenure_terms()) {
+        core.voter_support
+            .choose_params(now, &core.params, &basis, &self.tenure.lease());
+        if self.tenure.follow(core.tenure_params()) {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
-        let terms = *self.tenure.lease().terms();
-        let often = terms.confirm_interval() * core.params.pacing.confirm_patience;
+        let terms = *self.tenure.lease().params();
+        let often = terms.confirm_interval() * core.params.pacing.confirm_timeout_intervals;
         let by_read = terms.keeps(Rule::ConfirmByConsistentRead);
         let (at, _) = self.confirm.deadline(DeadlineReason::Confirm);
         if self.shared_confirm_time(core, at) <= now {
             self.confirm.hurry(now);
         }
-        if core.backing.wants_proof() {
+        if core.voter_support.wants_confirmation() {
             self.confirm_again(now);
         }
-        let may_be_deaf = core.backing.may_be_deaf(now, &core.params);
-        if !core::mem::replace(&mut self.may_be_deaf, may_be_deaf) && may_be_deaf {
+        let may_not_receive = core.voter_support.may_not_receive(now, &core.params);
+        if !core::mem::replace(&mut self.may_not_receive, may_not_receive) && may_not_receive {
             self.confirm.hurry(now);
         }
         let backed = core.backed();
@@ -143,7 +143,7 @@ impl Leading {
         }
         // While all voters reply, the lease does not depend on confirmations, so a slow store gets
         // no more requests than a fast one.
-        let is_slow = core.backing.proof_took() > often || self.is_proof_old(now);
+        let is_slow = core.voter_support.confirmation_took() > often || self.is_confirmation_old(now);
         let pace = match self.relaxed && is_slow {
             true => often.max(terms.relaxed_interval()),
             false => often,
@@ -165,14 +165,14 @@ impl Leading {
             // An overdue confirmation keeps the liveness check passing, just as a failed one does.
             core.liveness.record_sign_of_life();
         }
-        let is_late = now >= self.tenure.proven_at() + terms.confirm_interval() * 2;
+        let is_late = now >= self.tenure.confirmed_at() + terms.confirm_interval() * 2;
         core.heartbeats
             .rely_on_voters(now, is_late, &core.params.pacing);
         // Write no voter list while a rewrite of the trigger key is pending. If the store applied
         // that rewrite after the list, it would remove the list's guard from the lock.
-        if self.restore.is_none() && !self.is_proof_old(now) {
+        if self.restore.is_none() && !self.is_confirmation_old(now) {
             let (rng, outbox) = (&mut core.rng, &mut core.outbox);
-            core.backing
+            core.voter_support
                 .write_list(now, own, &core.params, &basis, rng, outbox);
         }
         self.moves.send(core, now, own);
@@ -214,7 +214,7 @@ impl Leading {
     /// Requests a confirmation now, or right after the one in flight, so that its result is newer
     /// than this call.
     fn confirm_again(&mut self, now: Timestamp) {
-        if self.confirm.is_under_way() {
+        if self.confirm.is_in_flight() {
             self.again = true;
         } else {
             self.confirm.hurry(now);
@@ -231,12 +231,12 @@ impl Leading {
     ) -> Option<Next> {
         self.moves.completed(core, now, op, &result);
         if let Some(sent) = self.confirm.answered_by(op) {
-            if result.is_err() && sent.issued_at < self.tenure.proven_at() {
+            if result.is_err() && sent.issued_at < self.tenure.confirmed_at() {
                 // Ignore the failure, because a request that was sent later has already confirmed
                 // the lock.
                 return None;
             }
-            if matches!(&result, Ok(Answer::Lock(read)) if core.backing.is_overtaken(sent, &read.state, &core.params.terms))
+            if matches!(&result, Ok(Answer::Lock(read)) if core.voter_support.is_overtaken(sent, &read.state, &core.params.lease_params))
             {
                 return None;
             }
@@ -270,11 +270,11 @@ impl Leading {
         own: &SessionId,
         result: Result<Answer, Failure>,
     ) -> Option<Next> {
-        let interval = self.tenure.lease().terms().confirm_interval();
+        let interval = self.tenure.lease().params().confirm_interval();
         let again = core::mem::take(&mut self.again);
         let Ok(Answer::Lock(read)) = result else {
-            if result.is_ok() && !core.params.terms.keeps(Rule::ConfirmByConsistentRead) {
-                self.prolong(core, sent, now, again, true);
+            if result.is_ok() && !core.params.lease_params.keeps(Rule::ConfirmByConsistentRead) {
+                self.extend_lease(core, sent, now, again, true);
                 return None;
             }
             core.liveness.record_sign_of_life();
@@ -287,7 +287,7 @@ impl Leading {
         };
         core.record_lock_state(now, &read);
         let state = &read.state;
-        if core.backing.is_left_to_us(now, state, &core.params.value) {
+        if core.voter_support.is_left_to_us(now, state, &core.params.value) {
             // Our session has ended, but no other host has held the lock since.
             return Some(Next::SessionGone);
         }
@@ -298,13 +298,13 @@ impl Leading {
         {
             // The store has applied a delayed voter list of the previous process. That list may
             // state a lock-delay that is shorter than our lease, so drop the lease.
-            if core.backing.is_foreign_list(*list, &core.params.terms) {
-                return Some(Next::StandBy(Standby::in_doubt(now), Ending::LeaseExpired));
+            if core.voter_support.is_foreign_list(*list, &core.params.lease_params) {
+                return Some(Next::StandBy(Standby::in_doubt(now), StepDownReason::LeaseExpired));
             }
-            core.backing.observe(now, *index, *list);
-            core.backing.record_proof_time(now.since(sent.issued_at));
-            let gives_lease = core.backing.read_gives_lease(*list, &core.params.terms);
-            self.prolong(core, sent, now, again, gives_lease);
+            core.voter_support.observe(now, *index, *list);
+            core.voter_support.record_confirmation_time(now.since(sent.issued_at));
+            let gives_lease = core.voter_support.read_gives_lease(*list, &core.params.lease_params);
+            self.extend_lease(core, sent, now, again, gives_lease);
             core.liveness.record_sign_of_life();
             core.heartbeats.beat_now(now);
             self.tenure.record_index(*index);
@@ -323,10 +323,10 @@ impl Leading {
             }
             return Some(Next::Seen(read.index));
         }
-        let ending = ending_of(state);
+        let ending = step_down_reason(state);
         // Record that the lock is lost. Otherwise a later restore of the store to this tenure would
         // go undetected.
-        core.record_proof(now, sent.issued_at, Some(own), &read);
+        core.record_confirmation(now, sent.issued_at, Some(own), &read);
         Some(Next::StandBy(
             Standby::seeing(core, now, read.state),
             ending,
@@ -340,26 +340,26 @@ impl Leading {
         if !core.params.pacing.aligns_confirms {
             return at;
         }
-        core.shared_instant(at, self.tenure.lease().terms().confirm_interval())
+        core.shared_instant(at, self.tenure.lease().params().confirm_interval())
     }
 
     /// Returns whether only the voters' promises keep the lease alive: the store's next
     /// confirmation is overdue, and the lease from its last one has expired.
     pub(crate) fn stands_on_voters(&self, now: Timestamp) -> bool {
-        let terms = *self.tenure.lease().terms();
-        self.is_proof_old(now) && !Lease::new(terms, self.tenure.proven_at()).is_live(now)
+        let terms = *self.tenure.lease().params();
+        self.is_confirmation_old(now) && !Lease::new(terms, self.tenure.confirmed_at()).is_live(now)
     }
 
     /// Returns whether the store's next confirmation of the lock is overdue.
-    pub(crate) fn is_proof_old(&self, now: Timestamp) -> bool {
-        now >= self.tenure.proven_at() + self.tenure.lease().terms().relaxed_interval() * 2
+    pub(crate) fn is_confirmation_old(&self, now: Timestamp) -> bool {
+        now >= self.tenure.confirmed_at() + self.tenure.lease().params().relaxed_interval() * 2
     }
 
     /// Returns when a voter is considered missing, if the newest vouch request that all voters have
     /// answered was sent at `at`.
     fn missed_at(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
-        let interval = self.tenure.lease().terms().confirm_interval();
-        at.max(self.tenure.proven_at()) + interval.max(core.params.voter_timeout())
+        let interval = self.tenure.lease().params().confirm_interval();
+        at.max(self.tenure.confirmed_at()) + interval.max(core.params.voter_timeout())
     }
 
     /// Records a consistent read which shows that our session holds the lock, and schedules the
@@ -367,7 +367,7 @@ impl Leading {
     ///
     /// The read extends the lease only if `gives_lease` is set. Otherwise it only restarts the
     /// vouching limit, the time for which the voters can extend the lease without the store.
-    fn prolong(
+    fn extend_lease(
         &mut self,
         core: &MachineContext,
         sent: Pending,
@@ -376,14 +376,14 @@ impl Leading {
         gives_lease: bool,
     ) {
         self.late = 0;
-        if self.is_proof_old(now) {
+        if self.is_confirmation_old(now) {
             self.confirmed_since = now;
         }
         match gives_lease {
-            true => self.tenure.prove(core.tenure_terms(), sent.issued_at, now),
+            true => self.tenure.prove(core.tenure_params(), sent.issued_at, now),
             false => self.tenure.record_read(sent.issued_at),
         }
-        let terms = *self.tenure.lease().terms();
+        let terms = *self.tenure.lease().params();
         let is_backed = core
             .backed()
             .is_some_and(|at| now < self.missed_at(core, at));
@@ -400,15 +400,15 @@ impl Leading {
 }
 
 /// Returns why a leader has lost the lock, given the state in which it found the lock.
-pub(crate) fn ending_of(state: &LockState) -> Ending {
+pub(crate) fn step_down_reason(state: &LockState) -> StepDownReason {
     match state {
-        LockState::Held { by, value, .. } => Ending::TakenBy(Holder {
+        LockState::Held { by, value, .. } => StepDownReason::TakenBy(Holder {
             session: by.clone(),
             value: value.clone(),
         }),
-        LockState::Missing => Ending::KeyDeleted,
+        LockState::Missing => StepDownReason::KeyDeleted,
         LockState::Released { .. } | LockState::Abandoned { .. } | LockState::NotALock { .. } => {
-            Ending::Unlocked
+            StepDownReason::Unlocked
         }
     }
 }

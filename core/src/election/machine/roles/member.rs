@@ -14,11 +14,11 @@ use super::session::Session;
 use super::standby::Standby;
 use super::watch::{Hint, Watches};
 use crate::election::call::{Answer, Failure, OpId};
-use crate::election::machine::probes::first_leader::ending_beside;
+use crate::election::machine::probes::first_leader::conflict_reason;
 use crate::election::machine::voters::tenure::Tenure;
 use crate::election::machine::{DeadlineReason, MachineContext, State};
 use crate::election::session::SessionId;
-use crate::election::status::{Ending, StoreOperation};
+use crate::election::status::{StepDownReason, StoreOperation};
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
@@ -41,9 +41,9 @@ impl Member {
     /// machine started, the standby continues from that read.
     pub(crate) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
         let mut watches = Watches::new(core, now);
-        let standby = match core.params.proven.clone() {
+        let standby = match core.params.confirmed_lock.clone() {
             Some(proven) => {
-                watches.proven(proven.read.index);
+                watches.confirmed(proven.read.index);
                 Standby::after(core, proven)
             }
             None => Standby::unknown(now),
@@ -96,9 +96,9 @@ impl Member {
     }
 
     /// Makes a standby read the lock again at once. Does nothing for a leader.
-    pub(crate) fn look_again(&mut self, now: Timestamp) {
+    pub(crate) fn read_again(&mut self, now: Timestamp) {
         if let Position::Standby(standby) = &mut self.position {
-            standby.look_again(now);
+            standby.read_again(now);
         }
     }
 
@@ -119,7 +119,7 @@ impl Member {
         let Some(session) = session else { return };
         session.deadlines(core, into);
         match &self.position {
-            Position::Standby(_) if core.carried.is_some() => {}
+            Position::Standby(_) if core.sessionless.is_some() => {}
             Position::Standby(standby) => {
                 into.extend(core.listener.deadline());
                 into.extend(core.neighbours_due().map(|at| (at, DeadlineReason::CutOff)));
@@ -146,20 +146,20 @@ impl Member {
         match (&mut self.position, own) {
             (Position::Leading(leading), Some(own)) => {
                 core.beat(now, own);
-                core.look_whether_reached(now, leading.tenure.since());
-                core.send_receipt(now, own);
+                core.check_leader_connectivity(now, leading.tenure.since());
+                core.acknowledge_handover(now, own);
                 leading.send(core, now, own);
-                core.ask_for_rival(now);
-                self.entry.delete_silent(core, now, leading.tenure.since());
+                core.probe_for_conflicting_host(now);
+                self.entry.delete_unreachable(core, now, leading.tenure.since());
             }
             (Position::Leading(_), None) => {}
             (Position::Standby(standby), own) => {
                 match own {
-                    _ if core.carried.is_some() => {}
+                    _ if core.sessionless.is_some() => {}
                     Some(own) => {
                         core.listen(now, own, standby.knows_lock(), standby.holder());
-                        core.look_for_neighbours(now, own);
-                        core.reachability.tell_leader(
+                        core.check_standby_connectivity(now, own);
+                        core.reachability.report_to_leader(
                             now,
                             own,
                             standby.holder().as_ref(),
@@ -170,15 +170,15 @@ impl Member {
                     }
                     None => core.listener.follow(standby.holder()),
                 }
-                if core.listener.wants_proof() {
-                    standby.look_again(now);
+                if core.listener.wants_confirmation() {
+                    standby.read_again(now);
                 }
                 standby.send(core, now, own);
             }
         }
         if let Some(session) = &mut session {
             session.renew(core, now);
-            core.feed(now, self.leading().is_some() || core.carried.is_some());
+            core.refresh_liveness(now, self.leading().is_some() || core.sessionless.is_some());
         }
         self.watches.send(core, now);
         core.lock_delays.send(now, &mut core.outbox);
@@ -195,65 +195,65 @@ impl Member {
         now: Timestamp,
         session: &Session,
     ) -> Option<State> {
-        if let Some(rival) = core.first_leader.take_rival() {
-            core.departure.record_reason(ending_beside(rival));
+        if let Some(rival) = core.first_leader.take_conflicting_host() {
+            core.departure.record_reason(conflict_reason(rival));
             return Some(State::Resigning(Resigning::retracting(session, now)));
         }
         if let Position::Standby(standby) = &mut self.position {
-            standby.notice_successor(&session.id);
+            standby.record_successor(&session.id);
         }
         let led_since = self.leading().map(|leading| leading.tenure.since());
         let (ending, plan) = match &mut self.position {
             Position::Leading(leading) if !leading.tenure.lease().is_live(now) => {
                 // The lease has expired, but our session may well still hold the lock. This host
                 // leads again if the store confirms that.
-                core.departure.record_reason(Ending::LeaseExpired);
+                core.departure.record_reason(StepDownReason::LeaseExpired);
                 core.listener.hold_off(now);
                 self.position = Position::Standby(Standby::lapsed(core, now, leading.late));
                 return self.next_state(core, now, session);
             }
             Position::Leading(leading) if core.departure.is_stopping() => {
                 core.departure
-                    .take_permit(&core.params.pacing, leading.is_proof_old(now))?;
-                (Ending::Stopping, HandoverPlan::default())
+                    .take_permit(&core.params.pacing, leading.is_confirmation_old(now))?;
+                (StepDownReason::Stopping, HandoverPlan::default())
             }
             Position::Leading(leading) => {
                 let cleared = leading.moves.take_cleared();
                 let (ending, plan) =
                     cleared.or_else(|| leading.resigns_now(core, now, &session.id))?;
-                if let Ending::Blocked(blocker) = &ending {
+                if let StepDownReason::Blocked(blocker) = &ending {
                     core.flaps
                         .record_flap(now, leading.tenure.since(), blocker.clone());
                 }
                 // Let other hosts acquire the lock first. A drained or unhealthy host needs no such
                 // delay: by the time it is fit again, the other hosts have had their chance.
-                if !matches!(ending, Ending::Drained | Ending::Unhealthy(_)) {
-                    core.flaps.step_back(now, &mut core.rng);
+                if !matches!(ending, StepDownReason::Drained | StepDownReason::Unhealthy(_)) {
+                    core.flaps.delay_next_acquire(now, &mut core.rng);
                 }
                 (ending, plan)
             }
             Position::Standby(standby)
                 if !core.departure.is_stopping()
-                    && standby.proofs_come_too_late()
+                    && standby.confirmations_are_late()
                     && core.eligible(&session.id, None).next().is_some() =>
             {
                 core.flaps.record_flap(now, now, Blocker::SlowConsul);
-                core.flaps.step_back(now, &mut core.rng);
+                core.flaps.delay_next_acquire(now, &mut core.rng);
                 (
-                    Ending::Blocked(Blocker::SlowConsul),
+                    StepDownReason::Blocked(Blocker::SlowConsul),
                     HandoverPlan::default(),
                 )
             }
             Position::Standby(standby) if core.departure.is_stopping() => {
                 if core.params.pacing.leaving_needs_permit {
                     core.departure
-                        .take_permit(&core.params.pacing, session.is_proof_old(core, now))?;
+                        .take_permit(&core.params.pacing, session.is_confirmation_old(core, now))?;
                 }
                 if !standby.may_hold() {
-                    core.departure.record_reason(Ending::Stopping);
+                    core.departure.record_reason(StepDownReason::Stopping);
                     return Some(State::Resigning(Resigning::of_standby(session, now)));
                 }
-                (Ending::Stopping, HandoverPlan::default())
+                (StepDownReason::Stopping, HandoverPlan::default())
             }
             Position::Standby(_) => return None,
         };
@@ -300,7 +300,7 @@ impl Member {
             }
         };
         match next? {
-            Next::Seen(index) => self.watches.proven(index),
+            Next::Seen(index) => self.watches.confirmed(index),
             Next::Lead(leading) => {
                 core.reachability.begin_tenure();
                 core.old_holder.begin_tenure();
@@ -308,7 +308,7 @@ impl Member {
                 self.position = Position::Leading(leading);
             }
             Next::StandBy(standby, ending) => {
-                core.look_why_deposed(now);
+                core.probe_after_lock_loss(now);
                 core.departure.record_reason(ending);
                 core.listener.hold_off(now);
                 self.position = Position::Standby(standby);
@@ -336,23 +336,23 @@ impl Member {
         session: &Session,
     ) -> State {
         if self.leading().is_some() {
-            core.look_why_deposed(now);
+            core.probe_after_lock_loss(now);
         }
         let standby = Position::Standby(Standby::unknown(now));
         match core::mem::replace(&mut self.position, standby) {
             Position::Leading(leading)
                 if core.params.options.machine.is_some()
-                    && (!core.connectivity.is_cut_off() || leading.is_proof_old(now)) =>
+                    && (!core.connectivity.is_cut_off() || leading.is_confirmation_old(now)) =>
             {
                 core.carry(now, &session.id, leading.tenure);
             }
             Position::Leading(_) => {
                 core.listener.hold_off(now);
-                core.departure.record_reason(Ending::SessionGone);
+                core.departure.record_reason(StepDownReason::SessionGone);
             }
             standby @ Position::Standby(_) => {
                 self.position = standby;
-                core.departure.record_reason(Ending::SessionGone);
+                core.departure.record_reason(StepDownReason::SessionGone);
             }
         }
         State::Resigning(Resigning::holding_nothing(session.id.clone(), now))
@@ -367,7 +367,7 @@ impl Member {
         own: Option<&SessionId>,
         hint: Hint,
     ) -> Option<Next> {
-        if let Hint::News(read) = &hint {
+        if let Hint::MayHaveChanged(read) = &hint {
             core.record_lock_state(now, read);
         }
         match (&mut self.position, hint) {
@@ -376,14 +376,14 @@ impl Member {
                 None
             }
             (Position::Leading(_), Hint::Same(_)) => None,
-            (Position::Standby(standby), Hint::News(read)) => {
+            (Position::Standby(standby), Hint::MayHaveChanged(read)) => {
                 standby.on_watch_result(core, now, own, &read)
             }
             (Position::Standby(standby), Hint::Restored(_)) => {
                 standby.restored(now);
                 None
             }
-            (Position::Leading(leading), Hint::News(read) | Hint::Restored(read)) => {
+            (Position::Leading(leading), Hint::MayHaveChanged(read) | Hint::Restored(read)) => {
                 leading.on_watch_result(core, now, own?, &read);
                 None
             }
@@ -396,6 +396,6 @@ pub(crate) enum Next {
     /// A consistent read has returned this index. The watches continue from it.
     Seen(u64),
     Lead(Leading),
-    StandBy(Standby, Ending),
+    StandBy(Standby, StepDownReason),
     SessionGone,
 }

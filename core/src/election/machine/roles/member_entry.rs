@@ -19,7 +19,7 @@ use crate::election::time::Timestamp;
 
 /// The pause after each write or deletion of a member entry. The watch shows meanwhile whether the
 /// store has applied the change, so the response is ignored.
-const PACE: Duration = Duration::from_secs(3);
+const INTERVAL: Duration = Duration::from_secs(3);
 
 /// For how long a leader keeps the member entry of a host that does not reply to heartbeats.
 const KEPT: Duration = Duration::from_secs(10 * 60);
@@ -54,7 +54,7 @@ impl MemberEntry {
 
     /// Deletes the member entry of a host that has not replied to this leader for `KEPT`.
     /// `led_since` is the start of the tenure.
-    pub(crate) fn delete_silent(
+    pub(crate) fn delete_unreachable(
         &mut self,
         core: &mut MachineContext,
         now: Timestamp,
@@ -62,8 +62,8 @@ impl MemberEntry {
     ) {
         let since = core.group.members_since().max(Some(led_since));
         let is_silent = |member: &&Member| {
-            let heard = core.backing.last_answer_of(&member.value).max(since);
-            heard.is_some_and(|at| now >= at + KEPT)
+            let last_reply = core.voter_support.last_answer_of(&member.value).max(since);
+            last_reply.is_some_and(|at| now >= at + KEPT)
         };
         let silent = core.group.members().iter().find(is_silent);
         self.change(core, now, silent.map(deletion));
@@ -71,7 +71,7 @@ impl MemberEntry {
 
     fn change(&mut self, core: &mut MachineContext, now: Timestamp, change: Option<Change>) {
         if let Some(change) = change.filter(|_| now >= self.not_before) {
-            self.not_before = now + core.queued_timeout(PACE);
+            self.not_before = now + core.queued_timeout(INTERVAL);
             core.outbox
                 .call(now, core.queued_timeout(CALL_TIMEOUT), Call::Change(change));
         }
@@ -112,7 +112,7 @@ fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
     };
     let own = (core.identity.contact()?, core.params.options.machine);
     let is_there = entry.is_some_and(|entry| (entry.contact, entry.machine) == own);
-    let keeps_rule = core.params.terms.keeps(Rule::MemberNeedsNoSession);
+    let keeps_rule = core.params.lease_params.keeps(Rule::MemberNeedsNoSession);
     (is_needed && !is_there && keeps_rule).then_some(Change::RegisterMember)
 }
 

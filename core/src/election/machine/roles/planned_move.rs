@@ -11,10 +11,10 @@ use core::time::Duration;
 
 use super::vacating::Vacating;
 use crate::election::call::{Answer, Failure, OpId};
-use crate::election::machine::host::flap_damping::{FIRST_REST, LONGEST_REST};
+use crate::election::machine::host::flap_damping::{FIRST_HOLD_DOWN, MAX_HOLD_DOWN};
 use crate::election::machine::{DeadlineReason, MachineContext};
 use crate::election::session::SessionId;
-use crate::election::status::Ending;
+use crate::election::status::StepDownReason;
 use crate::election::time::Timestamp;
 
 /// The delay before the trigger key is vacated again after a failed write.
@@ -60,7 +60,7 @@ pub(crate) struct PlannedMoves {
 /// A move that waits for vip-manager to remove the VIP.
 #[derive(Debug)]
 struct PendingMove {
-    ending: Ending,
+    step_down_reason: StepDownReason,
     plan: HandoverPlan,
     vacating: Vacating,
 }
@@ -77,11 +77,11 @@ impl PlannedMoves {
         &mut self,
         now: Timestamp,
         led_since: Timestamp,
-        ending: Ending,
+        step_down_reason: StepDownReason,
         plan: HandoverPlan,
     ) {
         self.pending = Some(PendingMove {
-            ending,
+            step_down_reason,
             plan,
             vacating: Vacating::new(now, led_since),
         });
@@ -89,9 +89,9 @@ impl PlannedMoves {
 
     /// Takes the pending move once the wait for vip-manager has succeeded, so that the leader may
     /// resign.
-    pub(crate) fn take_cleared(&mut self) -> Option<(Ending, HandoverPlan)> {
+    pub(crate) fn take_cleared(&mut self) -> Option<(StepDownReason, HandoverPlan)> {
         let cleared = self.pending.take_if(|pending| pending.plan.has_vacated)?;
-        Some((cleared.ending, cleared.plan))
+        Some((cleared.step_down_reason, cleared.plan))
     }
 
     /// Returns whether the current drain was refused too recently to be tried again.
@@ -144,15 +144,15 @@ impl PlannedMoves {
     /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). Returns the move's
     /// step-down reason if the move is refused now, because vip-manager has not removed the VIP in
     /// time.
-    pub(crate) fn looked(
+    pub(crate) fn address_checked(
         &mut self,
         core: &MachineContext,
         now: Timestamp,
         stays_for: Option<Duration>,
         is_seen: bool,
-    ) -> Option<Ending> {
+    ) -> Option<StepDownReason> {
         let pending = self.pending.as_mut()?;
-        if !pending.vacating.looked(now, stays_for) {
+        if !pending.vacating.address_checked(now, stays_for) {
             return None;
         }
         if !is_seen {
@@ -161,9 +161,9 @@ impl PlannedMoves {
         }
         let pause = self
             .preemption_pause
-            .map_or(FIRST_REST, |(_, pause)| (pause * 2).min(LONGEST_REST));
+            .map_or(FIRST_HOLD_DOWN, |(_, pause)| (pause * 2).min(MAX_HOLD_DOWN));
         self.preemption_pause = Some((now, pause));
         self.drain_retry_at = core.is_drained().then(|| now + DRAIN_RETRY_DELAY);
-        self.pending.take().map(|refused| refused.ending)
+        self.pending.take().map(|refused| refused.step_down_reason)
     }
 }

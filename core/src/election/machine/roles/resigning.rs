@@ -20,7 +20,7 @@ use core::time::Duration;
 
 use self::requests::Request;
 use super::joining::Joining;
-use super::notice::Notice;
+use super::handover_notification::HandoverNotification;
 use super::planned_move::HandoverPlan;
 use super::session::Session;
 use super::vacating::Vacating;
@@ -28,12 +28,12 @@ use crate::election::backoff::Backoff;
 use crate::election::call::OpId;
 use crate::election::machine::attempt::Attempt;
 use crate::election::machine::{DeadlineReason, MachineContext, State};
-use crate::election::note::SessionRecord;
+use crate::election::session_record::SessionRecord;
 use crate::election::pacing::Pacing;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::Ending;
+use crate::election::status::StepDownReason;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
@@ -75,9 +75,9 @@ pub(crate) struct Resigning {
     hurried: bool,
     /// Until when this host keeps sending heartbeats, so that no standby ends a session that other
     /// groups share.
-    heard_until: Option<Timestamp>,
+    heartbeats_until: Option<Timestamp>,
     /// Whether the store has applied the handover or the release.
-    has_given_away: bool,
+    has_released: bool,
     /// Whether the session is being destroyed although the muted VIP may still be on the interface.
     is_address_stuck: bool,
     /// How many attempts are left to mark the lock as `(vacant)` instead of releasing it. Zero for
@@ -97,7 +97,7 @@ enum Step {
     /// Waiting for the store.
     Store(Request, Attempt),
     /// Waiting for the successor to acknowledge the handover.
-    Receipt(Notice),
+    Acknowledgement(HandoverNotification),
     /// The session is gone, but the VIP is still on the interface. The host creates no new session
     /// meanwhile, because a host that cannot change its addresses must not get the lock again.
     Stuck,
@@ -121,7 +121,7 @@ impl Resigning {
         Self {
             name: session.name.clone(),
             registered: session.candidacy.registered,
-            heard_until: Some(now + MANY_TIMEOUT),
+            heartbeats_until: Some(now + MANY_TIMEOUT),
             plan,
             led_since,
             step: Step::AddressOff(now),
@@ -151,9 +151,9 @@ impl Resigning {
             backoff: Backoff::default(),
             tries: 0,
             hurried: false,
-            has_given_away: false,
+            has_released: false,
             is_address_stuck: false,
-            heard_until: None,
+            heartbeats_until: None,
             retractions: 0,
         }
     }
@@ -179,12 +179,12 @@ impl Resigning {
             }
             Step::Spend(_) | Step::Stuck => None,
             Step::Vacate(vacating) => vacating.deadline(),
-            Step::Receipt(notice) => Some((notice.due, DeadlineReason::Retry)),
+            Step::Acknowledgement(notice) => Some((notice.due, DeadlineReason::Retry)),
             Step::Store(_, attempt) => attempt.deadline(DeadlineReason::Retry),
         };
         let beat = core
             .beat_deadline()
-            .filter(|(at, _)| self.is_heard(core, *at));
+            .filter(|(at, _)| self.sends_heartbeats(core, *at));
         [next, beat].into_iter().flatten().min()
     }
 
@@ -194,8 +194,8 @@ impl Resigning {
     /// it dead meanwhile would end the session that all these groups share. The heartbeats stop
     /// after a while, because this host may be cut off. The wait for vip-manager has its own time
     /// limit.
-    fn is_heard(&self, core: &MachineContext, at: Timestamp) -> bool {
-        let until = self.heard_until.filter(|_| self.holds_the_lock());
+    fn sends_heartbeats(&self, core: &MachineContext, at: Timestamp) -> bool {
+        let until = self.heartbeats_until.filter(|_| self.holds_the_lock());
         core.params.pacing.shares_heartbeats && until.is_some_and(|until| at < until)
             || matches!(self.step, Step::Vacate(_))
     }
@@ -208,7 +208,7 @@ impl Resigning {
                 request,
                 Request::HandOver(_) | Request::Retract(_) | Request::Release
             ),
-            Step::Receipt(_) | Step::Stuck => false,
+            Step::Acknowledgement(_) | Step::Stuck => false,
         }
     }
 
@@ -220,14 +220,14 @@ impl Resigning {
     /// Returns whether this group still needs its handover permit, because the store or the
     /// successor is still busy with the handover. A group that has to retry destroying its session
     /// no longer blocks other groups.
-    pub(crate) fn uses_turn(&self) -> bool {
-        matches!(self.step, Step::Receipt(_)) || !self.has_given_away && self.tries == 0
+    pub(crate) fn uses_permit(&self) -> bool {
+        matches!(self.step, Step::Acknowledgement(_)) || !self.has_released && self.tries == 0
     }
 
-    /// Proceeds to destroy the session if `said` is the successor's acknowledgement of the
+    /// Proceeds to destroy the session if `datagram` is the successor's acknowledgement of the
     /// handover.
-    pub(crate) fn heard(&mut self, core: &MachineContext, now: Timestamp, said: &Datagram) {
-        if matches!(&self.step, Step::Receipt(notice) if notice.is_answered_by(core, said)) {
+    pub(crate) fn handle_datagram(&mut self, core: &MachineContext, now: Timestamp, datagram: &Datagram) {
+        if matches!(&self.step, Step::Acknowledgement(notice) if notice.is_answered_by(core, datagram)) {
             self.step = Step::send(Request::Destroy, now);
         }
     }
@@ -237,7 +237,7 @@ impl Resigning {
         core: &mut MachineContext,
         now: Timestamp,
     ) -> Option<State> {
-        let terms = core.params.terms;
+        let terms = core.params.lease_params;
         if let Step::AddressOff(_) = self.step
             && (core.vip.is_off() || !terms.keeps(Rule::ReleaseAfterAddressOff))
         {
@@ -270,14 +270,14 @@ impl Resigning {
     }
 
     pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp) {
-        if self.is_heard(core, now) {
+        if self.sends_heartbeats(core, now) {
             core.beat(now, &self.session);
         } else {
             // A process that was frozen may have missed its last heartbeat. Clear the deadline,
             // because that heartbeat is no longer due.
-            self.heard_until = None;
+            self.heartbeats_until = None;
         }
-        if let Step::Receipt(notice) = &mut self.step
+        if let Step::Acknowledgement(notice) = &mut self.step
             && !notice.repeat(core, now, &self.session)
         {
             self.step = Step::send(Request::Destroy, now);
@@ -302,9 +302,9 @@ impl Resigning {
         // probes.
         let was_refused = matches!(
             core.departure.reason(),
-            Some(Ending::Blocked(Blocker::Refused(_)))
+            Some(StepDownReason::Blocked(Blocker::Refused(_)))
         );
-        let has_had_it = !was_refused && (self.led_since.is_some() || !core.asks_for_old_holder());
+        let has_had_it = !was_refused && (self.led_since.is_some() || !core.probes_for_old_holder());
         let may_hand_over = has_had_it && !core.vip.has_foreign_copy();
         let successor =
             (core.has_candidates() && may_hand_over).then(|| core.successor(&self.session, to));
@@ -324,7 +324,7 @@ impl Resigning {
         if !matches!(self.step, Step::Spend(waiting) if waiting == op) {
             return;
         }
-        let must_vacate = core.is_beside_manager() && !self.plan.has_vacated;
+        let must_vacate = core.is_alongside_vip_manager() && !self.plan.has_vacated;
         // A release declares that no host has the VIP. After a restore of the store, a leader that
         // the store has forgotten may still have it.
         let may_release = kept && now >= core.history.forgotten_until();
@@ -335,7 +335,7 @@ impl Resigning {
         };
     }
 
-    pub(crate) fn looked(
+    pub(crate) fn address_checked(
         &mut self,
         core: &mut MachineContext,
         now: Timestamp,
@@ -343,10 +343,10 @@ impl Resigning {
         is_seen: bool,
     ) {
         if let Step::Vacate(vacating) = &mut self.step
-            && vacating.looked(now, stays_for)
+            && vacating.address_checked(now, stays_for)
         {
             core.vip.set_left_behind(is_seen);
-            self.heard_until = Some(now + MANY_TIMEOUT);
+            self.heartbeats_until = Some(now + MANY_TIMEOUT);
             self.step = self.give_away(core, now);
         }
     }
@@ -355,6 +355,6 @@ impl Resigning {
 /// Returns when to stop waiting for a removal of the VIP that was requested at `since`. Returns
 /// `None` (wait forever) if no fence mutes the VIP.
 fn removal_deadline(core: &MachineContext, since: Timestamp) -> Option<Timestamp> {
-    let is_mute = core.params.terms.is_muted_until_gone();
+    let is_mute = core.params.lease_params.is_muted_until_gone();
     is_mute.then(|| since + core.queued_timeout(REMOVAL_TIMEOUT))
 }

@@ -23,7 +23,7 @@ pub(crate) struct Session {
     pub(crate) candidacy: Candidacy,
     /// The send time of the last successful renewal, or of the request that created the session.
     /// `None` if neither is known.
-    proven_at: Option<Timestamp>,
+    confirmed_at: Option<Timestamp>,
     /// Since when renewals have succeeded without a break.
     renewed_since: Timestamp,
     renewal: Series,
@@ -44,7 +44,7 @@ impl Session {
             name,
             is_adopted: false,
             candidacy: Candidacy::new(now),
-            proven_at: made_at,
+            confirmed_at: made_at,
             renewed_since: now,
             renewal: Series::due(made_at.map_or(now, |at| at + core.renewal_interval())),
             backoff: Backoff::default(),
@@ -76,7 +76,7 @@ impl Session {
     /// Makes a renewal due now, unless one is in flight, to find out whether the session still
     /// exists.
     pub(crate) fn renew_now(&mut self, now: Timestamp) {
-        if !self.renewal.is_under_way() {
+        if !self.renewal.is_in_flight() {
             self.renewal.hurry(now);
         }
     }
@@ -93,7 +93,7 @@ impl Session {
     ) -> Option<bool> {
         let sent = self.renewal.answered_by(op)?;
         let failed = result.as_ref().err().map(|failure| failure.kind);
-        if failed == Some(FailureKind::Unavailable) && self.proven_at > Some(sent.issued_at) {
+        if failed == Some(FailureKind::Unavailable) && self.confirmed_at > Some(sent.issued_at) {
             // Ignore the failure, because a renewal that was sent later has already succeeded.
             return Some(false);
         }
@@ -101,11 +101,11 @@ impl Session {
         let next = match failed {
             None => {
                 self.backoff.reset();
-                if self.is_proof_old(core, now) {
+                if self.is_confirmation_old(core, now) {
                     self.renewed_since = now;
                 }
                 core.liveness.record_sign_of_life();
-                self.proven_at = self.proven_at.max(Some(sent.issued_at));
+                self.confirmed_at = self.confirmed_at.max(Some(sent.issued_at));
                 let interval = renewal_interval(core, leads);
                 match core.params.pacing.aligns_renewals {
                     // Align the renewal with those of the other groups, whenever they got their
@@ -126,8 +126,8 @@ impl Session {
 
     /// Returns whether a successful renewal is overdue, which suggests that the store is
     /// unreachable.
-    pub(crate) fn is_proof_old(&self, core: &MachineContext, now: Timestamp) -> bool {
-        self.proven_at
+    pub(crate) fn is_confirmation_old(&self, core: &MachineContext, now: Timestamp) -> bool {
+        self.confirmed_at
             .is_none_or(|at| now >= at + core.renewal_interval() * 2)
     }
 
@@ -139,13 +139,13 @@ impl Session {
         now: Timestamp,
         time: Duration,
     ) -> bool {
-        !self.is_proof_old(core, now) && self.proven_at >= Some(self.renewed_since + time)
+        !self.is_confirmation_old(core, now) && self.confirmed_at >= Some(self.renewed_since + time)
     }
 
     /// Renews the session if that is due. A renewal may take as long as a leader's confirmation, so
     /// a store that is fast enough for leading is also fast enough for keeping the session.
     pub(crate) fn renew(&mut self, core: &mut MachineContext, now: Timestamp) {
-        let terms = core.params.terms;
+        let terms = core.params.lease_params;
         let pace = (terms.ttl() / 5).min(core.renewal_interval());
         let renewal = || Call::RenewSession(self.id.clone());
         let counts = core.vip.longest_answer(&terms);
@@ -160,8 +160,8 @@ impl Session {
     /// Handles a renewal that has failed or is overdue. Keeps the liveness check passing until the
     /// session's TTL has elapsed since the last successful renewal.
     fn handle_late_renewal(&self, core: &mut MachineContext, now: Timestamp) {
-        let ttl = core.params.terms.ttl();
-        if self.proven_at.is_some_and(|at| now < at + ttl) {
+        let ttl = core.params.lease_params.ttl();
+        if self.confirmed_at.is_some_and(|at| now < at + ttl) {
             core.liveness.record_sign_of_life();
         }
     }
@@ -170,7 +170,7 @@ impl Session {
 /// Returns the interval between two renewals. A leader renews less often if its lock confirmations
 /// are frequent enough to keep the liveness check passing.
 fn renewal_interval(core: &MachineContext, leads: bool) -> Duration {
-    let terms = &core.params.terms;
+    let terms = &core.params.lease_params;
     match leads && terms.confirm_interval() <= core.renewal_interval() {
         true => terms.ttl() / 3,
         false => core.renewal_interval(),

@@ -1,6 +1,6 @@
 //! Pure: the standby's role. A standby watches the lock, and acquires it when that is safe.
 
-mod answers;
+mod responses;
 mod lapse;
 mod requests;
 mod takeover;
@@ -20,10 +20,10 @@ use super::member::Next;
 use crate::election::backoff::Backoff;
 use crate::election::call::{OpId, Pending};
 use crate::election::lease::Lease;
-use crate::election::lock::{LockProof, LockRead, LockState, NotALock};
+use crate::election::lock::{ConfirmedLock, LockRead, LockState, NotALock};
 use crate::election::machine::MachineContext;
 
-use crate::election::machine::times::DELAY_AFTER_SETBACK;
+use crate::election::machine::times::DELAY_AFTER_FLAP;
 use crate::election::machine::voters::tenure::Tenure;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -32,17 +32,17 @@ use crate::election::time::Timestamp;
 
 /// How many confirmations in a row may arrive too late for holding the VIP before this host gives
 /// the lock to another candidate.
-const LATE_PROOFS: u32 = 3;
+const LATE_CONFIRMATIONS: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct Standby {
     view: View,
-    under_way: Option<(Pending, Request)>,
-    /// Consistent reads that were sent before the request in `under_way`, and are still in flight.
+    in_flight: Option<(Pending, Request)>,
+    /// Consistent reads that were sent before the request in `in_flight`, and are still in flight.
     /// The first successful response to any of the reads is used.
     earlier: Vec<Pending>,
     /// When the last consistent read was sent.
-    asked_at: Option<Timestamp>,
+    requested_at: Option<Timestamp>,
     /// The last request that was sent right after a successful probe for an old holder of the VIP.
     /// This host may lead on that request's response without probing again.
     cleared: Option<OpId>,
@@ -62,7 +62,7 @@ pub(crate) struct Standby {
     held_at: Option<u64>,
     /// The send time of the last consistent read which showed that our session does not hold the
     /// lock.
-    proven_at: Option<Timestamp>,
+    confirmed_at: Option<Timestamp>,
     /// Whether Consul has refused the last acquire because of its own lock-delay, and no consistent
     /// read has completed since.
     delayed: bool,
@@ -100,7 +100,7 @@ enum View {
 enum Claim {
     /// Another consistent read, because no probe for an old holder of the VIP preceded the last
     /// one.
-    Proof,
+    Confirmation,
     /// A write that checks this index. A read gives no lease here, because the voter list may
     /// permit a fast takeover.
     Write(u64),
@@ -155,7 +155,7 @@ impl Standby {
     /// index check.
     pub(crate) fn after(
         core: &mut MachineContext,
-        LockProof { read, answered }: LockProof,
+        ConfirmedLock { read, answered }: ConfirmedLock,
     ) -> Self {
         let mut standby = Self::unknown(answered);
         standby.prove(core, answered, read.state);
@@ -171,19 +171,19 @@ impl Standby {
     ///
     /// A restore of the store may give the lock back to our session. A release would then wrongly
     /// declare that the other leader's VIP is gone.
-    pub(crate) fn notice_successor(&mut self, own: &SessionId) {
+    pub(crate) fn record_successor(&mut self, own: &SessionId) {
         self.may_hold &= self.holder().is_none_or(|holder| holder.session == *own);
     }
 
     pub(crate) fn may_hold(&self) -> bool {
-        let under_way = self.under_way.as_ref();
-        self.may_hold || under_way.is_some_and(|(_, request)| request.takes_lock())
+        let in_flight = self.in_flight.as_ref();
+        self.may_hold || in_flight.is_some_and(|(_, request)| request.takes_lock())
     }
 
     /// Returns whether our session holds the lock, but the store's confirmations keep arriving too
     /// late for holding the VIP.
-    pub(crate) fn proofs_come_too_late(&self) -> bool {
-        self.late >= LATE_PROOFS
+    pub(crate) fn confirmations_are_late(&self) -> bool {
+        self.late >= LATE_CONFIRMATIONS
     }
 
     pub(crate) const fn sees_leader(&self) -> bool {
@@ -222,8 +222,8 @@ impl Standby {
         matches!(&self.abandoned, Some((seen, _)) if **seen == *state)
     }
 
-    pub(crate) fn is_proven_since(&self, then: Timestamp) -> bool {
-        self.proven_at >= Some(then)
+    pub(crate) fn is_confirmed_since(&self, then: Timestamp) -> bool {
+        self.confirmed_at >= Some(then)
     }
 
     /// Returns the trigger value of a sessionless leader whose lease this host is still extending
@@ -248,7 +248,7 @@ impl Standby {
     /// Records the lock's state from a consistent read. If the lock is newly abandoned, this starts
     /// the wait for the lock-delay.
     fn prove(&mut self, core: &mut MachineContext, now: Timestamp, state: LockState) {
-        let each = core.params.terms.keeps(Rule::EachEndingWaitedOut);
+        let each = core.params.lease_params.keeps(Rule::EachEndingWaitedOut);
         if let LockState::Abandoned { .. } = state
             && (self.abandoned.is_none() || each && !self.waits_out(&state))
         {
@@ -266,7 +266,7 @@ impl Standby {
         if matches!(state, LockState::Released { .. }) && lets_others_go_first {
             // Let other hosts acquire the lock first, because this host has recently failed to hold
             // the VIP, or is cut off.
-            core.flaps.delay_campaign(now + DELAY_AFTER_SETBACK);
+            core.flaps.delay_campaign(now + DELAY_AFTER_FLAP);
         }
         if let LockState::Released { index } = state
             && self.released.is_none_or(|(seen, _)| seen != index)
@@ -308,17 +308,17 @@ impl Standby {
     ) -> Option<Next> {
         self.hint = read.index;
         let state = &read.state;
-        if core.carried.is_some() && !matches!(&self.view, View::Known(known) if known == state) {
+        if core.sessionless.is_some() && !matches!(&self.view, View::Known(known) if known == state) {
             // Only a consistent read may decide whether a sessionless leader keeps leading.
-            self.look_again(now);
+            self.read_again(now);
             return None;
         }
         let ours = own.is_some() && state.holder() == own;
-        if ours && !core.params.terms.keeps(Rule::HandedOverLockIsConfirmed) {
-            let lease = Lease::from_confirm(core.params.terms, now, now);
+        if ours && !core.params.lease_params.keeps(Rule::HandedOverLockIsConfirmed) {
+            let lease = Lease::from_confirm(core.params.lease_params, now, now);
             return Some(Next::Lead(Leading::new(Tenure::new(lease, None))));
         }
-        if self.under_way.is_some() {
+        if self.in_flight.is_some() {
             // Wait for the response to the request in flight, which is more reliable than a watch.
             // If that response is a read with a lower index than the watch's, the key is read
             // again.
@@ -355,9 +355,9 @@ impl Standby {
 
     /// Reads the key again at once, cancelling any backoff. Does nothing while a request is in
     /// flight.
-    pub(crate) fn look_again(&mut self, now: Timestamp) {
+    pub(crate) fn read_again(&mut self, now: Timestamp) {
         self.invalidate(now);
-        if self.under_way.is_none() {
+        if self.in_flight.is_none() {
             self.not_before = now;
         }
     }
@@ -365,7 +365,7 @@ impl Standby {
     /// Forgets the lock's state, so that the key is read again after any backoff. Does nothing
     /// while a request is in flight.
     pub(crate) fn invalidate(&mut self, now: Timestamp) {
-        if self.under_way.is_none() {
+        if self.in_flight.is_none() {
             self.view = View::Unknown;
             self.not_before = self.not_before.max(now);
         }
@@ -376,7 +376,7 @@ impl Standby {
     pub(crate) fn restored(&mut self, now: Timestamp) {
         self.invalidate(now);
         self.earlier.clear();
-        self.hint = match self.under_way {
+        self.hint = match self.in_flight {
             Some(_) => u64::MAX,
             None => 0,
         };
@@ -392,8 +392,8 @@ impl Standby {
 
     /// Discards the running wait for an abandoned or held lock, because the lock has changed since.
     /// If a restore of the store brings the old state back, the wait must start over.
-    fn forget_ending(&mut self, core: &MachineContext) {
-        let terms = &core.params.terms;
+    fn discard_wait(&mut self, core: &MachineContext) {
+        let terms = &core.params.lease_params;
         if terms.keeps(Rule::EachEndingWaitedOut) && terms.keeps(Rule::RestoredStateIsWaitedOut) {
             self.abandoned = None;
             self.held = None;

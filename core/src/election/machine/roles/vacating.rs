@@ -15,7 +15,7 @@ use crate::election::status::StoreOperation;
 use crate::election::time::Timestamp;
 
 /// The pause between two checks of whether the VIP is still on this host.
-const LOOK_PAUSE: Duration = Duration::from_millis(25);
+const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 
 /// How long vip-manager needs to add the VIP after the key has changed. An earlier check would
 /// wrongly find that there is no VIP to remove.
@@ -33,8 +33,8 @@ pub(crate) struct Vacating {
 
 #[derive(Debug)]
 enum Step {
-    Look(Timestamp),
-    Looking,
+    CheckAt(Timestamp),
+    Checking,
     Write(Attempt),
 }
 
@@ -42,7 +42,7 @@ impl Vacating {
     /// Starts the wait. `named_at` is when this host learned that the trigger key names it.
     pub(crate) fn new(now: Timestamp, named_at: Timestamp) -> Self {
         Self {
-            step: Step::Look(named_at + ADDING),
+            step: Step::CheckAt(named_at + ADDING),
             written_at: None,
             renewal: Attempt::Due(now),
         }
@@ -50,16 +50,16 @@ impl Vacating {
 
     pub(crate) fn deadline(&self) -> Option<(Timestamp, DeadlineReason)> {
         match self.step {
-            Step::Look(at) => Some((at, DeadlineReason::Retry)),
-            Step::Looking | Step::Write(_) => None,
+            Step::CheckAt(at) => Some((at, DeadlineReason::Retry)),
+            Step::Checking | Step::Write(_) => None,
         }
     }
 
     pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         match &mut self.step {
-            Step::Look(at) if *at <= now => {
-                self.step = Step::Looking;
-                core.outbox.push(Action::LookForAddress);
+            Step::CheckAt(at) if *at <= now => {
+                self.step = Step::Checking;
+                core.outbox.push(Action::CheckAddress);
             }
             Step::Write(attempt) => {
                 let timeout = core.queued_timeout(core.params.pacing.handover_timeout);
@@ -67,7 +67,7 @@ impl Vacating {
                     Call::Change(Change::Vacate(own.clone()))
                 });
             }
-            Step::Look(_) | Step::Looking => {}
+            Step::CheckAt(_) | Step::Checking => {}
         }
     }
 
@@ -84,16 +84,16 @@ impl Vacating {
                 .send_if_due(&mut core.outbox, now, CALL_TIMEOUT, || {
                     Call::RenewSession(own.clone())
                 });
-            core.feed(now, true);
+            core.refresh_liveness(now, true);
         }
     }
 
     /// Handles the result of a check for the VIP on this host. Returns whether the wait is over,
     /// because the VIP is gone or vip-manager's time is up.
-    pub(crate) fn looked(&mut self, now: Timestamp, stays_for: Option<Duration>) -> bool {
+    pub(crate) fn address_checked(&mut self, now: Timestamp, stays_for: Option<Duration>) -> bool {
         self.step = match (stays_for, self.written_at) {
             (Some(_), None) => Step::Write(Attempt::Due(now)),
-            (Some(time), Some(since)) if now < since + time => Step::Look(now + LOOK_PAUSE),
+            (Some(time), Some(since)) if now < since + time => Step::CheckAt(now + CHECK_INTERVAL),
             (_, _) => return true,
         };
         false
@@ -113,7 +113,7 @@ impl Vacating {
             core.liveness.record_sign_of_life();
         } else if matches!(&self.step, Step::Write(attempt) if attempt.answered_by(op).is_some()) {
             core.problems.record(StoreOperation::Locking, result);
-            (self.step, self.written_at) = (Step::Look(now), Some(now));
+            (self.step, self.written_at) = (Step::CheckAt(now), Some(now));
             return result.is_ok();
         }
         true

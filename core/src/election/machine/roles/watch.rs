@@ -15,7 +15,7 @@ use crate::election::backoff::Backoff;
 use crate::election::call::{Answer, Call, Failure, OpId};
 use crate::election::lock::{LockRead, LockState};
 use crate::election::machine::attempt::Attempt;
-use crate::election::machine::times::{WATCH_DELAY_AFTER_NEWS, WATCH_PACE};
+use crate::election::machine::times::{WATCH_DELAY_AFTER_CHANGE, WATCH_INTERVAL};
 use crate::election::machine::{DeadlineReason, MachineContext};
 use crate::election::time::Timestamp;
 
@@ -40,7 +40,7 @@ struct Watch {
 /// The result of a watch. It is only a hint, because it may be out of date.
 pub(crate) enum Hint {
     /// The index has risen, so the key may have changed.
-    News(LockRead),
+    MayHaveChanged(LockRead),
     /// The index has fallen. A snapshot was restored, or a lagging server has answered.
     Restored(LockRead),
     /// The index is the same, but the key may still be different. If two snapshots are restored one
@@ -64,7 +64,7 @@ impl Watches {
     }
 
     /// Makes the watches continue from the index that a consistent read has returned.
-    pub(crate) fn proven(&mut self, index: u64) {
+    pub(crate) fn confirmed(&mut self, index: u64) {
         self.seen = self.seen.max(index);
         for watch in &mut self.all {
             watch.index = watch.index.max(index);
@@ -118,16 +118,16 @@ impl Watches {
         // ends it.
         let at_once = risen && read.state != LockState::Missing;
         watch.attempt = Attempt::Due(if at_once {
-            now + WATCH_DELAY_AFTER_NEWS
+            now + WATCH_DELAY_AFTER_CHANGE
         } else {
-            sent.issued_at + WATCH_PACE
+            sent.issued_at + WATCH_INTERVAL
         });
-        let news = read.index > self.seen;
-        if news || fallen {
+        let has_risen = read.index > self.seen;
+        if has_risen || fallen {
             self.seen = watch.index;
         }
-        Some(match (news, fallen) {
-            (true, _) => Some(Hint::News(read.clone())),
+        Some(match (has_risen, fallen) {
+            (true, _) => Some(Hint::MayHaveChanged(read.clone())),
             (false, true) => Some(Hint::Restored(read.clone())),
             (false, false) => Some(Hint::Same(read.clone())),
         })

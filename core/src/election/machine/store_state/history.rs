@@ -21,8 +21,8 @@ use core::time::Duration;
 
 use super::group::Group;
 use crate::election::candidate::GroupRead;
-use crate::election::lease::{LeaseTerms, MAX_LOCK_DELAY};
-use crate::election::lock::{COUNTS_AGAIN, FORCED, LockRead, LockState, VACANT};
+use crate::election::lease::{LeaseParams, MAX_LOCK_DELAY};
+use crate::election::lock::{REUSES_INDEXES, FORCED, LockRead, LockState, VACANT};
 use crate::election::machine::times::WAIT_EXTRA;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -72,7 +72,7 @@ pub(crate) struct History {
     /// The highest index of any read of the group, and the voter list that this read has shown.
     newest_list: (u64, Option<ListNumber>),
     /// The voter list under which the last leader was seen holding the lock.
-    held_beside: Option<ListNumber>,
+    held_under: Option<ListNumber>,
     /// The lock's index when a leader was last seen holding it.
     held_at: u64,
     /// The most recent voter lists that named this host.
@@ -91,14 +91,14 @@ pub(crate) struct History {
     has_trace: bool,
     /// The host that a switchover has named as the key's first leader, as long as no other host has
     /// led. That host may still reset the lock to `(vacant)`.
-    heir: Option<String>,
+    switchover_target: Option<String>,
 }
 
 /// The inputs, apart from the history itself, that decide how long to wait for a leader that a
 /// restored store has forgotten.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WaitBasis {
-    pub(crate) terms: LeaseTerms,
+    pub(crate) lease_params: LeaseParams,
     /// The longest known lock-delay, with its margin.
     pub(crate) longest_wait: Duration,
     /// Whether a holder was seen whose lock-delay is still unknown.
@@ -166,15 +166,15 @@ impl History {
     }
 
     /// Records that the key was missing at the store index `index`.
-    fn note_deletion(&mut self, index: u64) {
+    fn record_deletion(&mut self, index: u64) {
         let Some((last, known)) = self.newest else {
             return;
         };
         self.newest = Some((Version::GONE, known));
-        self.heir.take_if(|_| self.has_trace);
+        self.switchover_target.take_if(|_| self.has_trace);
         // A store that reuses indexes (etcd) reports no creation index. Only an index above that of
         // the deletion then distinguishes a recreated key from a restored one.
-        if last.created == COUNTS_AGAIN {
+        if last.created == REUSES_INDEXES {
             let changed = index;
             self.remember_version(Version { changed, ..last });
         }
@@ -182,7 +182,7 @@ impl History {
 
     /// Records the voter list from a read of the group, unless the read is older than an earlier
     /// one.
-    pub(crate) fn note_list(&mut self, read: &GroupRead) {
+    pub(crate) fn record_list(&mut self, read: &GroupRead) {
         if read.index >= self.newest_list.0 {
             self.newest_list = (
                 read.index,
@@ -200,27 +200,27 @@ impl History {
         matches!(state, LockState::Held { by, is_marked: false, .. } if is_other(by))
     }
 
-    fn note_trace(&mut self, state: &LockState) {
+    fn record_trace(&mut self, state: &LockState) {
         match state {
             LockState::Abandoned {
                 value, list: None, ..
-            } if value == VACANT => self.has_trace &= self.heir.is_none(),
+            } if value == VACANT => self.has_trace &= self.switchover_target.is_none(),
             LockState::Held { value, .. } | LockState::Abandoned { value, .. } => {
                 self.has_trace = true;
-                self.heir.take_if(|heir| heir != value && value != VACANT);
+                self.switchover_target.take_if(|switchover_target| switchover_target != value && value != VACANT);
             }
-            LockState::Released { .. } => (self.has_trace, self.heir) = (true, None),
+            LockState::Released { .. } => (self.has_trace, self.switchover_target) = (true, None),
             LockState::Missing | LockState::NotALock { .. } => {}
         }
     }
 
     /// Records the holder, the voter list and the other details of the key's newest state.
-    fn note(&mut self, read: &LockRead) {
+    fn record_state(&mut self, read: &LockRead) {
         let state = &read.state;
-        if read.created == COUNTS_AGAIN {
+        if read.created == REUSES_INDEXES {
             remember(&mut self.states, state.clone());
         }
-        self.note_trace(state);
+        self.record_trace(state);
         if let LockState::Held { by, index, .. } = state
             && !self.sessions.contains(by)
         {
@@ -242,7 +242,7 @@ impl History {
             } => {
                 self.held_at = *index;
                 self.guarded_by = *list;
-                self.held_beside = *list;
+                self.held_under = *list;
                 self.lock = Some(SeenLock {
                     holder: Some(by.clone()),
                 });
@@ -251,12 +251,12 @@ impl History {
                 self.guarded_by = *list;
                 // A `(vacant)` lock was overwritten or deleted, and then repaired. Its last leader
                 // may not have used the voter list that now guards it.
-                self.held_beside.take_if(|_| value == VACANT);
+                self.held_under.take_if(|_| value == VACANT);
                 self.lock = Some(SeenLock { holder: None });
             }
             LockState::Released { .. } => {
                 self.guarded_by = None;
-                self.held_beside = None;
+                self.held_under = None;
                 self.lock = Some(SeenLock { holder: None });
             }
             LockState::Missing | LockState::NotALock { .. } => {}
@@ -280,7 +280,7 @@ impl History {
         if self.is_brought_back(&read.state) {
             self.wait_for_forgotten_leader(now, highest, basis);
         }
-        self.note(read);
+        self.record_state(read);
         Sighting::Newer
     }
 
@@ -306,7 +306,7 @@ impl History {
         if !self.has_trace
             && let Some(request) = group.request()
         {
-            self.heir.clone_from(&request.to);
+            self.switchover_target.clone_from(&request.to);
         }
         if let Some(number) = list_with_us {
             remember(&mut self.voter_on, number);
@@ -324,8 +324,8 @@ impl History {
 
     /// Returns whether this host has seen the last leader hold the lock under the voter list
     /// `list`. If not, the list may come from a snapshot, and may not be that leader's.
-    pub(crate) fn was_held_beside(&self, list: Option<ListNumber>) -> bool {
-        list.is_some() && self.held_beside == list
+    pub(crate) fn was_held_under(&self, list: Option<ListNumber>) -> bool {
+        list.is_some() && self.held_under == list
     }
 
     /// Returns whether the voters may take the lock from `leader` by a fast takeover, or have
@@ -335,10 +335,10 @@ impl History {
     /// while its own takeover is still in flight. So any list that is not known to forbid a fast
     /// takeover is assumed to permit one.
     pub(crate) fn is_for_voters_to_take(&self, leader: &SessionId, group: &Group) -> bool {
-        let (lock, held_beside) = (&self.lock, self.held_beside);
+        let (lock, held_under) = (&self.lock, self.held_under);
         let list = group.voters().map(|read| &read.voters);
         let is_plain = |number| list.is_some_and(|list| list.number == number && !list.is_direct);
-        held_beside.is_some_and(|number| !is_plain(number))
+        held_under.is_some_and(|number| !is_plain(number))
             || lock
                 .as_ref()
                 .is_some_and(|lock| lock.holder.as_ref() != Some(leader))
@@ -351,7 +351,7 @@ impl History {
         let is_replaced = list_index > Some(self.held_at);
         !is_replaced
             && self
-                .held_beside
+                .held_under
                 .is_some_and(|list| !self.was_voter_on(list))
     }
 
@@ -370,25 +370,25 @@ impl History {
     }
 
     /// Returns whether a switchover has named the first leader, and no other host has led.
-    pub(crate) const fn has_only_heir_led(&self) -> bool {
-        self.heir.is_some()
+    pub(crate) const fn has_only_target_led(&self) -> bool {
+        self.switchover_target.is_some()
     }
 
     /// Forgets that a switchover has named the first leader, so that this leader can no longer
     /// reset the lock to `(vacant)`.
-    pub(crate) fn forget_heir(&mut self) {
-        self.heir = None;
+    pub(crate) fn forget_switchover_target(&mut self) {
+        self.switchover_target = None;
     }
 
     /// Returns whether this host has seen the key as a lock. If so, a key that is no lock now was
     /// overwritten, and may be repaired.
-    pub(crate) fn was_lock(&self, terms: &LeaseTerms) -> bool {
-        self.lock.is_some() && terms.keeps(Rule::GuardIsRestored)
+    pub(crate) fn was_lock(&self, lease_params: &LeaseParams) -> bool {
+        self.lock.is_some() && lease_params.keeps(Rule::GuardIsRestored)
     }
 
     /// Records a consistent read that was sent at `asked_at`. Only such a read can show
     /// that the store has gone back in time.
-    pub(crate) fn record_proof(
+    pub(crate) fn record_confirmation(
         &mut self,
         now: Timestamp,
         asked_at: Timestamp,
@@ -398,7 +398,7 @@ impl History {
         let newest = self.newest;
         let was_known = newest.is_some_and(|(_, known)| known <= asked_at);
         if was_known && read.state == LockState::Missing {
-            self.note_deletion(read.index);
+            self.record_deletion(read.index);
         }
         // A read that a watch has overtaken looks old without any restore. But such a read cannot
         // have a higher index than the watch, so an old state with a higher index does show a
@@ -413,11 +413,11 @@ impl History {
             }
             return sighting;
         };
-        if !basis.terms.keeps(Rule::RestoredStateIsWaitedOut) {
+        if !basis.lease_params.keeps(Rule::RestoredStateIsWaitedOut) {
             return Sighting::Ignored;
         }
         let mut highest = 0;
-        if shown.created == COUNTS_AGAIN {
+        if shown.created == REUSES_INDEXES {
             // This store reuses indexes. Forget the old ones, or each change would look like
             // another restore until the index has caught up.
             self.highest.clear();
@@ -431,7 +431,7 @@ impl History {
         self.newest = Some((shown, now));
         self.led_elsewhere_at = 0;
         self.restored_list = read.state.list();
-        self.note(read);
+        self.record_state(read);
         Sighting::Restored
     }
 
@@ -458,7 +458,7 @@ impl History {
         match self.highest.iter().find(of_this_key) {
             // That incarnation of the key was deleted or replaced, so only a restore can bring it
             // back.
-            Some(_) if shown.created != newest.created && shown.created != COUNTS_AGAIN => true,
+            Some(_) if shown.created != newest.created && shown.created != REUSES_INDEXES => true,
             Some(seen) => shown.changed <= seen.changed,
             None => {
                 let is_older = |seen: &Version| shown.created <= seen.changed;
@@ -486,7 +486,7 @@ impl History {
         let is_unlisted = list.is_some_and(|list| !self.was_voter_on(list))
             || self.was_led_without_us(basis.list_index);
         if is_unlisted {
-            wait = wait.max(basis.terms.unlisted_wait());
+            wait = wait.max(basis.lease_params.unlisted_wait());
         }
         let until = self.forgotten_until().max(now + wait);
         self.restored = Some(Restored {
@@ -533,8 +533,8 @@ impl History {
     /// `index` in between. That leader may still have a lease, so this starts the wait for it.
     pub(crate) fn record_acquire(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
         self.has_trace = true;
-        let terms = &basis.terms;
-        if self.led_elsewhere_at > index && terms.keeps(Rule::RestoredStateIsWaitedOut) {
+        let lease_params = &basis.lease_params;
+        if self.led_elsewhere_at > index && lease_params.keeps(Rule::RestoredStateIsWaitedOut) {
             let forgotten = core::mem::take(&mut self.led_elsewhere_at);
             self.wait_for_forgotten_leader(now, forgotten, basis);
         }
@@ -601,7 +601,7 @@ mod tests {
 
     fn basis() -> WaitBasis {
         WaitBasis {
-            terms: terms(),
+            lease_params: terms(),
             longest_wait: Duration::from_secs(3),
             lacks_lock_delay: false,
             list_index: None,
@@ -617,7 +617,7 @@ mod tests {
             Sighting::Newer
         );
         assert_eq!(
-            history.record_proof(at(20), at(10), &released(5), basis()),
+            history.record_confirmation(at(20), at(10), &released(5), basis()),
             Sighting::Restored
         );
         assert_eq!(history.forgotten_until(), at(3020));
@@ -628,7 +628,7 @@ mod tests {
         let mut history = History::default();
         history.record_lock_state(at(15), &held(9, "theirs"), basis());
         assert_eq!(
-            history.record_proof(at(20), at(10), &released(5), basis()),
+            history.record_confirmation(at(20), at(10), &released(5), basis()),
             Sighting::Ignored
         );
         assert!(!history.is_restored());

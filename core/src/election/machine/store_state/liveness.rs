@@ -13,7 +13,7 @@
 use core::time::Duration;
 
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId, Pending};
-use crate::election::lease::LeaseTerms;
+use crate::election::lease::LeaseParams;
 use crate::election::machine::CALL_TIMEOUT;
 use crate::election::machine::outbox::Outbox;
 use crate::election::time::Timestamp;
@@ -25,10 +25,10 @@ pub(crate) struct Liveness {
     registered_leads: Option<bool>,
     /// Whether the check may exist on an agent, even if we believe that the agent has lost it.
     may_exist: bool,
-    fed_at: Option<Timestamp>,
+    refreshed_at: Option<Timestamp>,
     /// The request in flight. If it registers the check, the second value is whether it describes
     /// this host as the leader.
-    under_way: Option<(Pending, Option<bool>)>,
+    in_flight: Option<(Pending, Option<bool>)>,
     due: bool,
 }
 
@@ -37,7 +37,7 @@ impl Liveness {
     pub(crate) fn registered(&mut self, at: Timestamp) {
         self.registered_leads = Some(false);
         self.may_exist = true;
-        self.fed_at = Some(at);
+        self.refreshed_at = Some(at);
     }
 
     /// Records that the agent may no longer know the check.
@@ -74,10 +74,10 @@ impl Liveness {
         now: Timestamp,
         leads: bool,
         ttl: Option<Duration>,
-        terms: &LeaseTerms,
+        terms: &LeaseParams,
         outbox: &mut Outbox,
     ) {
-        if self.under_way.is_some() {
+        if self.in_flight.is_some() {
             // Keep any new sign of life until the request in flight has completed.
             return;
         }
@@ -85,11 +85,11 @@ impl Liveness {
         let Some(ttl) = ttl else {
             return;
         };
-        let interval = terms.feed_interval(ttl);
+        let interval = terms.refresh_interval(ttl);
         let wrong = self.registered_leads != Some(leads);
         // There is about one sign of life per interval. Accept one that is slightly early, because
         // waiting for the next one would refresh the check too late.
-        let due = self.fed_at.is_none_or(|at| now >= at + interval * 3 / 4);
+        let due = self.refreshed_at.is_none_or(|at| now >= at + interval * 3 / 4);
         if !alive || !(due || wrong) {
             return;
         }
@@ -98,7 +98,7 @@ impl Liveness {
         } else {
             Call::PassLivenessCheck
         };
-        self.fed_at = Some(now);
+        self.refreshed_at = Some(now);
         // With the fast takeover, the check is refreshed more often. Derive the timeout from the
         // TTL then, so that a slow store has no less time to respond.
         let timeout = match terms.may_be_direct() {
@@ -106,12 +106,12 @@ impl Liveness {
             false => interval,
         };
         let pending = outbox.call(now, timeout.min(CALL_TIMEOUT / 2), call);
-        self.under_way = Some((pending, wrong.then_some(leads)));
+        self.in_flight = Some((pending, wrong.then_some(leads)));
     }
 
     /// Handles a response from the store. Returns whether `op` is a request for the liveness check.
     pub(crate) fn completed(&mut self, op: OpId, result: &Result<Answer, Failure>) -> bool {
-        let Some((_, registered_leads)) = self.under_way.take_if(|(pending, _)| pending.op == op)
+        let Some((_, registered_leads)) = self.in_flight.take_if(|(pending, _)| pending.op == op)
         else {
             return false;
         };
@@ -125,7 +125,7 @@ impl Liveness {
             Err(failure) if failure.kind == FailureKind::CheckMissing => self.forget(),
             // Retry even if the request was refused, because a session that is bound to the check
             // ends without it.
-            Err(_) => self.fed_at = None,
+            Err(_) => self.refreshed_at = None,
         }
         true
     }

@@ -11,7 +11,7 @@ use core::time::Duration;
 
 use crate::election::backoff::jitter;
 use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
-use crate::election::lease::LeaseTerms;
+use crate::election::lease::LeaseParams;
 use crate::election::machine::attempt::Attempt;
 use crate::election::machine::outbox::Outbox;
 use crate::election::machine::times::WAIT_EXTRA;
@@ -100,7 +100,7 @@ impl LockDelays {
 
     /// Returns how long any earlier leader's lease may still last after a consistent read has shown
     /// the lock as free: the longest known lock-delay, plus a margin.
-    pub(crate) fn longest_wait(&self, terms: &LeaseTerms) -> Duration {
+    pub(crate) fn longest_wait(&self, terms: &LeaseParams) -> Duration {
         let others = match terms.keeps(Rule::LongestLockDelayWaited) {
             true => self.longest,
             false => Duration::ZERO,

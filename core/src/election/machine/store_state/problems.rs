@@ -77,7 +77,7 @@ impl StoreProblems {
     /// Disables a feature that the store has refused.
     pub(crate) fn disable(&mut self, feature: Feature, failure: &Failure) {
         self.disabled.insert(feature);
-        self.current.remove(&feature.doing());
+        self.current.remove(&feature.operation());
         self.lost
             .entry(feature)
             .or_insert_with(|| failure.message.clone());

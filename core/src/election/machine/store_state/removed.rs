@@ -34,7 +34,7 @@ pub fn is_removed(read: &GroupRead, address: IpAddr) -> bool {
 /// the tombstones have been read.
 pub fn removed_addresses(machine: &Machine) -> Option<&[IpAddr]> {
     let core = &machine.core;
-    (!core.lacks_marks()).then_some(core.group.tombstones().addresses())
+    (!core.lacks_tombstones()).then_some(core.group.tombstones().addresses())
 }
 
 /// The tombstones that the last read of the group has shown for this host's VIPs.

@@ -8,7 +8,7 @@ use alloc::string::String;
 
 use crate::election::candidate::{Candidate, Contact};
 use crate::election::machine::Params;
-use crate::election::note::PreviousSession;
+use crate::election::session_record::PreviousSession;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
 
@@ -95,7 +95,7 @@ impl OwnSessions {
         // session that it names.
         if core::mem::replace(&mut self.has_searched, true)
             || params.previous_session != PreviousSession::Nothing
-            || !params.terms.keeps(Rule::PredecessorIsEnded)
+            || !params.lease_params.keeps(Rule::PredecessorIsEnded)
         {
             return None;
         }

@@ -5,8 +5,8 @@ use super::*;
 
 #[test]
 fn restarted_leader_reuses_its_session_and_leads_once_a_read_shows_its_lock() {
-    let mut bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
-    let target = |bench: &Bench| bench.machine.vip_order().unwrap().target;
+    let mut bench = Bench::after(LeaseParams::managed(D, T), adoptable());
+    let target = |bench: &Bench| bench.machine.desired_vip_state().unwrap().target;
     assert_eq!(target(&bench), VipTarget::Kept);
     bench.on();
     let found = Ok(Answer::Found(Some(SessionId::new("ours"))));
@@ -29,14 +29,14 @@ fn restarted_leader_reuses_its_session_and_leads_once_a_read_shows_its_lock() {
 #[test]
 fn vip_is_removed_if_adopted_session_lacks_lock() {
     for answer in [held(9, "theirs"), missing(9), abandoned(9), released(9)] {
-        let mut bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
+        let mut bench = Bench::after(LeaseParams::managed(D, T), adoptable());
         bench.on();
         bench.answer(
             Kind::FindSession,
             Ok(Answer::Found(Some(SessionId::new("ours")))),
         );
         bench.answer_read(answer.clone());
-        let target = bench.machine.vip_order().unwrap().target;
+        let target = bench.machine.desired_vip_state().unwrap().target;
         assert_eq!(target, VipTarget::Absent, "{answer:?}");
     }
 }
@@ -44,10 +44,10 @@ fn vip_is_removed_if_adopted_session_lacks_lock() {
 #[test]
 fn previous_session_is_left_alone_if_it_is_missing_or_does_not_match() {
     for found in [None, Some(SessionId::new("somebody's"))] {
-        let mut bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
+        let mut bench = Bench::after(LeaseParams::managed(D, T), adoptable());
         bench.on();
         bench.answer(Kind::FindSession, Ok(Answer::Found(found)));
-        let target = bench.machine.vip_order().unwrap().target;
+        let target = bench.machine.desired_vip_state().unwrap().target;
         assert_eq!(target, VipTarget::Absent);
         bench.off();
         assert!(bench.asks(Kind::Read) && !bench.asks(Kind::DestroySession));
@@ -57,11 +57,11 @@ fn previous_session_is_left_alone_if_it_is_missing_or_does_not_match() {
 #[test]
 fn vip_is_removed_during_adoption_unless_kernel_enforces_lease() {
     for terms in [
-        LeaseTerms::managed(ms(1000), T),
-        LeaseTerms::managed(D, T).without_kernel_lease(),
+        LeaseParams::managed(ms(1000), T),
+        LeaseParams::managed(D, T).without_kernel_lease(),
     ] {
         let bench = Bench::after(terms, adoptable());
-        let target = bench.machine.vip_order().unwrap().target;
+        let target = bench.machine.desired_vip_state().unwrap().target;
         assert_eq!(target, VipTarget::Absent);
         assert!(bench.asks(Kind::FindSession));
     }
@@ -74,7 +74,7 @@ fn leftover_session_is_destroyed_before_new_one_is_created() {
         name: name(),
         session: Some(SessionId::new("old")),
     };
-    let mut bench = Bench::after(LeaseTerms::managed(D, T), before);
+    let mut bench = Bench::after(LeaseParams::managed(D, T), before);
     bench.off();
     bench.answer_read(missing(5));
     assert!(
@@ -98,7 +98,7 @@ fn leftover_session_is_destroyed_before_new_one_is_created() {
 
 #[test]
 fn session_state_is_saved_at_creation_release_and_destruction() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.step(Event::Stop);
     bench.off();
     assert!(bench.asks(Kind::Release));
@@ -125,7 +125,7 @@ fn session_state_is_saved_at_creation_release_and_destruction() {
 
 #[test]
 fn stopping_leader_destroys_session_instead_of_releasing_if_state_file_is_unwritable() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.remembers = false;
     bench.step(Event::Stop);
     bench.off();

@@ -37,11 +37,11 @@ pub(super) struct Bench {
 }
 
 impl Bench {
-    pub(super) fn start(terms: LeaseTerms) -> Self {
+    pub(super) fn start(terms: LeaseParams) -> Self {
         Self::after(terms, PreviousSession::Nothing)
     }
 
-    pub(super) fn after(terms: LeaseTerms, before: PreviousSession) -> Self {
+    pub(super) fn after(terms: LeaseParams, before: PreviousSession) -> Self {
         Self::of(Params {
             previous_session: before,
             ..params(terms)
@@ -55,11 +55,11 @@ impl Bench {
     }
 
     pub(super) fn paced_with(pacing: Pacing, options: Options, candidates: Vec<Candidate>) -> Self {
-        Self::with_terms(LeaseTerms::managed(D, T), pacing, options, candidates)
+        Self::with_terms(LeaseParams::managed(D, T), pacing, options, candidates)
     }
 
     fn with_terms(
-        terms: LeaseTerms,
+        terms: LeaseParams,
         pacing: Pacing,
         options: Options,
         candidates: Vec<Candidate>,
@@ -86,11 +86,11 @@ impl Bench {
 
     /// Returns a host like `with` does, but one that has just become the leader.
     pub(super) fn leading(options: Options, candidates: Vec<Candidate>) -> Self {
-        Self::leading_by(LeaseTerms::managed(D, T), options, candidates)
+        Self::leading_by(LeaseParams::managed(D, T), options, candidates)
     }
 
     pub(super) fn leading_by(
-        terms: LeaseTerms,
+        terms: LeaseParams,
         options: Options,
         candidates: Vec<Candidate>,
     ) -> Self {
@@ -128,7 +128,7 @@ impl Bench {
     }
 
     /// Returns a standby with the session `ours` whose first consistent read is in flight.
-    pub(super) fn standby(terms: LeaseTerms) -> Self {
+    pub(super) fn standby(terms: LeaseParams) -> Self {
         let mut bench = Self::start(terms);
         bench.off();
         bench.answer_read(held(5, "theirs"));
@@ -140,7 +140,7 @@ impl Bench {
     }
 
     /// Returns a leader that has just started to lead. Its acquire took no time.
-    pub(super) fn leader(terms: LeaseTerms) -> Self {
+    pub(super) fn leader(terms: LeaseParams) -> Self {
         let mut bench = Self::standby(terms);
         bench.answer_read(released(6));
         bench.answer(Kind::Acquire, Ok(Answer::Done));
@@ -156,7 +156,7 @@ impl Bench {
 
     /// Disables a rule of the protocol from now on, so that a test can show that the rule matters.
     pub(super) fn break_rule(&mut self, rule: Option<Rule>) {
-        let terms = &mut self.machine.core.params.terms;
+        let terms = &mut self.machine.core.params.lease_params;
         *terms = rule.map_or(*terms, |rule| terms.breaking(rule));
     }
 
@@ -168,7 +168,7 @@ impl Bench {
     /// Passes an event to the machine. A datagram's arrival time of `Duration::MAX` is replaced by
     /// the current time.
     pub(super) fn step(&mut self, mut event: Event) {
-        if let Event::Heard { at, .. } = &mut event
+        if let Event::Received { at, .. } = &mut event
             && at.since_boot() == Duration::MAX
         {
             *at = self.now;
@@ -188,15 +188,15 @@ impl Bench {
                     self.sent_to.push(contact.address);
                     self.sent.push(datagram);
                 }
-                Action::Vouch { question, .. } => self.vouched.push(question),
+                Action::Vouch { vouch_request: question, .. } => self.vouched.push(question),
                 Action::ProbeNewAddresses { is_urgent, .. } => {
                     self.new_address_probe = Some(is_urgent)
                 }
-                Action::AskNeighbours { .. } => self.asked_neighbours += 1,
-                Action::Probe { .. } | Action::AskForHolder { .. } | Action::LookForAddress => {
+                Action::ProbeNeighbours { .. } => self.asked_neighbours += 1,
+                Action::Probe { .. } | Action::ProbeForHolder { .. } | Action::CheckAddress => {
                     self.probe = Some(action)
                 }
-                Action::Remember { op, note } => {
+                Action::Remember { op, record: note } => {
                     let kept = self.remembers;
                     if kept {
                         self.notes.push(note);
@@ -273,7 +273,7 @@ impl Bench {
     }
 
     pub(super) fn report(&mut self, held: bool, blocker: Option<Blocker>) {
-        if let Some(order) = self.machine.vip_order() {
+        if let Some(order) = self.machine.desired_vip_state() {
             self.step(Event::Vip(VipReport {
                 version: order.version,
                 held,

@@ -30,7 +30,7 @@ fn leader_does_not_probe_neighbours_while_standby_replies_or_no_standby_exists()
 #[test]
 fn partitioned_leader_keeps_leading_and_deletes_its_candidate_entry() {
     for (found, is_cut_off) in [
-        (Neighbours::Nobody, true),
+        (Neighbours::NoReplies, true),
         (Neighbours::Alone, true),
         (Neighbours::LeaderHost, false),
     ] {
@@ -99,7 +99,7 @@ fn connected_standby_deposes_partitioned_leader_that_sent_no_heartbeats() {
     assert!(deposes(&mut standby(true), false, Neighbours::Others));
     assert!(!deposes(&mut standby(false), false, Neighbours::Others));
     for found in [
-        Neighbours::Nobody,
+        Neighbours::NoReplies,
         Neighbours::Alone,
         Neighbours::LeaderHost,
     ] {
@@ -132,7 +132,7 @@ fn leader_without_session_does_not_busy_loop_after_late_neighbour_probe_result()
     let mut bench = leader(all());
     confirmed_for(&mut bench, 5_200);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
-    bench.step(Event::Neighbours(Neighbours::Nobody));
+    bench.step(Event::Neighbours(Neighbours::NoReplies));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.answer(
         Kind::CreateSession,
@@ -159,7 +159,7 @@ fn partitioned_host_deletes_its_candidate_entry_even_if_writing_it_timed_out() {
         Kind::RegisterCandidate,
         Err(failure(FailureKind::Unavailable)),
     );
-    bench.step(Event::Neighbours(Neighbours::Nobody));
+    bench.step(Event::Neighbours(Neighbours::NoReplies));
     bench.pass(ms(1_000));
     bench.answer_group(9, all(), None);
     assert!(bench.asks(Kind::UnregisterCandidate));
@@ -173,7 +173,7 @@ fn isolated_standby_reports_itself_partitioned_even_while_heartbeats_arrive() {
     for is_isolated in [true, false] {
         bench.step(heartbeat(bench.now.sequence()));
         bench.step(isolation(is_isolated));
-        assert!(!deposes(&mut bench, true, |_| Neighbours::Nobody));
+        assert!(!deposes(&mut bench, true, |_| Neighbours::NoReplies));
         assert_eq!(bench.machine.status().cut_off, is_isolated);
     }
 }
@@ -182,9 +182,9 @@ fn isolated_standby_reports_itself_partitioned_even_while_heartbeats_arrive() {
 fn standby_stays_partitioned_despite_heartbeats_while_no_neighbour_replies() {
     // Without a third machine to probe, this host cannot tell whether its own network port or the
     // leader's is dead.
-    for (found, stays) in [(Neighbours::Nobody, true), (Neighbours::Alone, false)] {
+    for (found, stays) in [(Neighbours::NoReplies, true), (Neighbours::Alone, false)] {
         let mut bench = standby(false);
-        bench.step(Event::Neighbours(Neighbours::Nobody));
+        bench.step(Event::Neighbours(Neighbours::NoReplies));
         assert!(!deposes(&mut bench, true, |_| found));
         assert_eq!(bench.machine.status().cut_off, stays, "{found:?}");
         let (leader, found) = (SessionId::new("theirs"), Some(Reachability::Answers));
@@ -219,10 +219,10 @@ fn leader_probes_its_neighbours_once_when_a_standby_suspects_it_has_failed() {
             from: voter(2).session,
             leader: ours().session,
             sequence: 1,
-            message: Message::Question,
+            message: Message::LeaderQuery,
         };
         let (at, from) = (bench.now, voter(2).contact.unwrap().address);
-        bench.step(Event::Heard { at, from, said });
+        bench.step(Event::Received { at, from, received: said });
     }
     assert_eq!(bench.asked_neighbours, 1);
 }

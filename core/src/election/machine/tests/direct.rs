@@ -10,8 +10,8 @@ use crate::election::peer::Message;
 use crate::election::status::LongLeaseReason;
 use crate::election::voters::{ListNumber, VoterKind};
 
-pub(super) fn terms() -> LeaseTerms {
-    LeaseTerms::managed(D, T)
+pub(super) fn terms() -> LeaseParams {
+    LeaseParams::managed(D, T)
         .with_fence()
         .with_direct_lock_delay(DIRECT_LOCK_DELAY)
 }
@@ -29,7 +29,7 @@ pub(super) fn announced(bench: &Bench) -> Option<Duration> {
 
 /// Reports to the machine that the kernel will mute the VIP when the current lease ends.
 pub(super) fn fenced(bench: &mut Bench) {
-    let version = bench.machine.vip_order().unwrap().version;
+    let version = bench.machine.desired_vip_state().unwrap().version;
     bench.step(Event::Vip(VipReport {
         version,
         held: true,
@@ -43,7 +43,7 @@ pub(super) fn fenced(bench: &mut Bench) {
 fn short_lock_delay_is_published_only_after_nftables_enforces_the_short_lease() {
     let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
-    assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
+    assert_eq!(bench.lease().params().lock_delay(), DIRECT_LOCK_DELAY);
     assert_eq!(announced(&bench), None);
     fenced(&mut bench);
     silence(&mut bench, ms(100), &[2, 3]);
@@ -54,7 +54,7 @@ fn short_lock_delay_is_published_only_after_nftables_enforces_the_short_lease() 
 /// for enforcing the short lease.
 #[test]
 fn short_lock_delay_is_not_published_while_nftables_enforces_only_the_long_lease() {
-    let terms = LeaseTerms::managed(ms(2_400), T).with_fence();
+    let terms = LeaseParams::managed(ms(2_400), T).with_fence();
     let terms = terms.with_direct_lock_delay(DIRECT_LOCK_DELAY);
     let mut bench = leading_beside_voters(terms);
     fenced(&mut bench);
@@ -69,15 +69,15 @@ fn short_lock_delay_is_not_published_while_nftables_enforces_only_the_long_lease
     bench.answer(Kind::SetVoters, Ok(Answer::Done));
     bench.answer_read(guarded(9, "ours", number));
     silence(&mut bench, ms(200), &[2, 3]);
-    assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
+    assert_eq!(bench.lease().params().lock_delay(), DIRECT_LOCK_DELAY);
     assert_eq!(announced(&bench), None);
 }
 
 #[test]
 fn lock_delay_stays_long_without_nftables_fence() {
-    let (mut bench, _) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
+    let (mut bench, _) = backed_by(LeaseParams::managed(D, T), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
-    assert_eq!(bench.lease().terms().lock_delay(), D);
+    assert_eq!(bench.lease().params().lock_delay(), D);
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn status_reports_voter_that_replies_seldom() {
     assert_eq!(seen(&bench), (D, Some(LongLeaseReason::SeldomVoter)));
     calm(&mut bench, number, ms(500), &[2, 3]);
     assert_eq!(
-        bench.machine.status().caution,
+        bench.machine.status().long_lease_reason,
         Some(LongLeaseReason::NotYet)
     );
 }
@@ -107,8 +107,8 @@ fn calm_at(bench: &mut Bench, read: LockRead, time: Duration, hosts: &[u8]) {
 }
 
 fn seen(bench: &Bench) -> (Duration, Option<LongLeaseReason>) {
-    let lock_delay = bench.lease().terms().lock_delay();
-    (lock_delay, bench.machine.status().caution)
+    let lock_delay = bench.lease().params().lock_delay();
+    (lock_delay, bench.machine.status().long_lease_reason)
 }
 
 /// Applies the voter list in flight, and shows it at `index` in the next read. Returns the list's
@@ -171,7 +171,7 @@ fn leader_switches_to_long_lease_when_one_voter_stops_replying() {
     // The short lease returns once all voters have replied for about a second.
     for (time, lock_delay) in [(ms(700), D), (ms(500), DIRECT_LOCK_DELAY)] {
         calm_at(&mut bench, guarded(11, "ours", long), time, &[2, 3]);
-        assert_eq!(bench.lease().terms().lock_delay(), lock_delay);
+        assert_eq!(bench.lease().params().lock_delay(), lock_delay);
     }
 }
 
@@ -189,11 +189,11 @@ fn leader_rewrites_voter_list_whenever_host_stops_replying() {
 
 #[test]
 fn status_names_candidate_that_does_not_reply() {
-    let (mut bench, number) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
+    let (mut bench, number) = backed_by(LeaseParams::managed(D, T), VoterKind::Prompt);
     bench.step(Event::Moved(voter(1).contact));
     for expected in [&[][..], &["web3"]] {
         calm(&mut bench, number, ms(1_200), &[2]);
-        assert_eq!(bench.machine.status().silent_hosts, expected);
+        assert_eq!(bench.machine.status().unreachable_hosts, expected);
     }
 }
 
@@ -207,12 +207,12 @@ fn leader_needs_a_successful_write_to_lead_again_after_short_lease_expires() {
     bench.sent.clear();
     bench.pass(ms(100));
     let asks_nothing =
-        |said: &Datagram| matches!(said.message, Message::Heartbeat { question: 0, .. });
+        |said: &Datagram| matches!(said.message, Message::Heartbeat { vouch_request: 0, .. });
     assert!(!bench.sent.is_empty() && bench.sent.iter().all(asks_nothing));
     bench.answer_read(guarded(10, "ours", number));
     assert!(!bench.leads());
     bench.answer(Kind::SetVoters, Ok(Answer::Done));
-    assert_eq!(bench.lease().terms().lock_delay(), D);
+    assert_eq!(bench.lease().params().lock_delay(), D);
 }
 
 /// The store might still apply a voter list whose write got no response, until the lock's index
@@ -223,14 +223,14 @@ fn timed_out_write_of_voter_list_is_overwritten_when_list_becomes_outdated() {
     bench.answer(Kind::SetVoters, Err(failure(FailureKind::Unavailable)));
     calm(&mut bench, number, ms(500), &[2]);
     assert_eq!(announced(&bench), Some(D));
-    assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
+    assert_eq!(bench.lease().params().lock_delay(), DIRECT_LOCK_DELAY);
     bench.answer(Kind::SetVoters, Ok(Answer::Done));
-    assert_eq!(bench.lease().terms().lock_delay(), D);
+    assert_eq!(bench.lease().params().lock_delay(), D);
 }
 
 #[test]
 fn leader_reads_lock_right_after_first_voter_list() {
-    let mut bench = leading_beside_voters(LeaseTerms::managed(D, T));
+    let mut bench = leading_beside_voters(LeaseParams::managed(D, T));
     bench.pass(ms(350));
     for host in [2, 3] {
         bench.step(vouches(host, bench.now));
@@ -288,10 +288,10 @@ fn lease_stays_short_while_timed_out_write_may_have_enabled_fast_takeover() {
     let old = super::takeover::candidate("old", 0);
     bench.answer_group(50, vec![super::takeover::ours(), old], None);
     silence(&mut bench, ms(50), &[2, 3]);
-    assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
+    assert_eq!(bench.lease().params().lock_delay(), DIRECT_LOCK_DELAY);
     bench.answer_read(guarded(10, "ours", number));
     bench.pass(ms(10));
-    assert_eq!(bench.lease().terms().lock_delay(), D);
+    assert_eq!(bench.lease().params().lock_delay(), D);
 }
 
 #[test]
@@ -316,7 +316,7 @@ fn leader_that_hears_no_peer_keeps_fast_takeover_enabled_until_store_responds() 
 
 #[test]
 fn stopping_leader_releases_lock_if_no_standby_replies() {
-    let (mut bench, number) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
+    let (mut bench, number) = backed_by(LeaseParams::managed(D, T), VoterKind::Prompt);
     calm(&mut bench, number, ms(700), &[]);
     bench.step(Event::Stop);
     bench.off();
@@ -325,7 +325,7 @@ fn stopping_leader_releases_lock_if_no_standby_replies() {
 
 #[test]
 fn switchover_waits_until_target_replies_to_heartbeats() {
-    let (mut bench, number) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
+    let (mut bench, number) = backed_by(LeaseParams::managed(D, T), VoterKind::Prompt);
     calm(&mut bench, number, ms(700), &[3]);
     let to = Some("web2".to_owned());
     bench.answer_group(20, all(), Some(Request { index: 20, to }));
@@ -337,7 +337,7 @@ fn switchover_waits_until_target_replies_to_heartbeats() {
 #[test]
 fn leader_that_hears_no_peer_disables_fast_takeover_at_once_if_store_is_slow() {
     let (mut bench, _) = direct_leader();
-    bench.machine.core.backing.record_proof_time(ms(450));
+    bench.machine.core.voter_support.record_confirmation_time(ms(450));
     silence(&mut bench, ms(600), &[]);
     assert_eq!(announced(&bench), Some(D));
 }
@@ -345,10 +345,10 @@ fn leader_that_hears_no_peer_disables_fast_takeover_at_once_if_store_is_slow() {
 #[test]
 fn silent_standby_is_not_presumed_dead_if_leader_health_is_stale_or_silence_is_long() {
     for (health, time) in [(Health::Stale, ms(700)), (Health::Good, T + ms(200))] {
-        let (bench, _) = backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt);
+        let (bench, _) = backed_by(LeaseParams::managed(D, T), VoterKind::Prompt);
         let mut core = bench.machine.core;
         core.health.record_checks(bench.now, health);
-        core.backing.record_heartbeat(bench.now + time);
-        assert!(!core.has_fallen_silent(&voter(2)));
+        core.voter_support.record_heartbeat(bench.now + time);
+        assert!(!core.has_stopped_replying(&voter(2)));
     }
 }

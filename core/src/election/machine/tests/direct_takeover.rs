@@ -96,9 +96,9 @@ fn standby_status_names_leader_whose_heartbeats_are_missing() {
     for (contact, expected) in [(fixtures::voter(1).contact, &["web2"][..]), (None, &[])] {
         let mut bench = voter(false);
         bench.step(Event::Moved(contact));
-        assert_eq!(bench.machine.status().silent_hosts, [""; 0]);
+        assert_eq!(bench.machine.status().unreachable_hosts, [""; 0]);
         bench.pass(ms(2_500));
-        assert_eq!(bench.machine.status().silent_hosts, expected);
+        assert_eq!(bench.machine.status().unreachable_hosts, expected);
     }
 }
 
@@ -126,11 +126,11 @@ fn standby_delays_takeover_if_it_hears_leader_again_after_network_outage() {
         }
         bench.answer_read(guarded(7, "theirs", NUMBER));
         if is_heard {
-            let Event::Heard { at, from, mut said } = heartbeat(0) else {
+            let Event::Received { at, from, received: mut said } = heartbeat(0) else {
                 unreachable!()
             };
             said.sequence = bench.now.sequence();
-            bench.step(Event::Heard { at, from, said });
+            bench.step(Event::Received { at, from, received: said });
         }
         assert_eq!(takes_over_after(&mut bench, 7), Some(expected));
     }

@@ -8,7 +8,7 @@ use crate::election::candidate::Request;
 fn before_the_first_look() -> Bench {
     let mut bench = Bench::of(Params {
         options: options(),
-        ..params(LeaseTerms::managed(D, T))
+        ..params(LeaseParams::managed(D, T))
     });
     bench.off();
     bench.answer_read(released(5));
@@ -27,8 +27,8 @@ fn drained_leader_hands_over_and_reports_reason() {
     bench.answer_drained(8, others(), &["web1"]);
     assert!(!bench.leads());
     let status = bench.machine.status();
-    assert_eq!(status.ending, Some(Ending::Drained));
-    assert_eq!(status.ending.unwrap().to_string(), "drained");
+    assert_eq!(status.step_down_reason, Some(StepDownReason::Drained));
+    assert_eq!(status.step_down_reason.unwrap().to_string(), "drained");
     assert!(status.drained);
     bench.off();
     assert_eq!(successor(&bench).as_deref(), Some("web3"));
@@ -151,7 +151,7 @@ fn restarted_leader_keeps_leading_until_it_learns_that_it_is_drained() {
     let mut bench = Bench::of(Params {
         options: options(),
         previous_session: adoptable(),
-        ..params(LeaseTerms::managed(D, T))
+        ..params(LeaseParams::managed(D, T))
     });
     bench.on();
     bench.answer(
@@ -161,7 +161,7 @@ fn restarted_leader_keeps_leading_until_it_learns_that_it_is_drained() {
     bench.answer_read(held(9, "ours"));
     assert!(bench.leads());
     bench.answer_drained(10, others(), &["web1"]);
-    assert_eq!(bench.machine.status().ending, Some(Ending::Drained));
+    assert_eq!(bench.machine.status().step_down_reason, Some(StepDownReason::Drained));
 }
 
 #[test]

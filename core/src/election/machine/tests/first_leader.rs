@@ -19,7 +19,7 @@ fn seeing(lock: LockRead) -> Bench {
 }
 
 fn seeing_with(lock: LockRead, liveness_ttl: Option<Duration>) -> Bench {
-    let mut params = params(LeaseTerms::managed(D, T));
+    let mut params = params(LeaseParams::managed(D, T));
     params.options.probes = true;
     params.options.liveness_ttl = liveness_ttl;
     let mut bench = Bench::of(params);
@@ -46,9 +46,9 @@ fn asks_within(bench: &mut Bench, millis: u64, answers: bool) -> bool {
     for _ in 0..millis / 10 {
         let (asked_at, found) = (bench.now, answers.then_some(RIVAL));
         match bench.probe.take() {
-            Some(Action::AskForHolder { hosts, .. }) => {
+            Some(Action::ProbeForHolder { hosts, .. }) => {
                 let found = found.filter(|_| hosts.is_none());
-                bench.step(Event::HolderAnswer { asked_at, found });
+                bench.step(Event::HolderAnswer { requested_at: asked_at, found });
             }
             Some(_) => bench.step(Event::Probed(found)),
             None => {}
@@ -124,7 +124,7 @@ fn store_outage_between_probes_restarts_wait_before_first_election() {
 
 #[test]
 fn wait_before_first_election_is_long_if_liveness_check_is_denied() {
-    let mut params = params(LeaseTerms::managed(D, T));
+    let mut params = params(LeaseParams::managed(D, T));
     (params.options.probes, params.options.liveness_ttl) = (true, Some(D));
     let mut bench = Bench::of(params);
     bench.off();
@@ -161,7 +161,7 @@ fn probe_is_skipped_if_key_has_had_a_leader() {
 /// Returns a host on which another program has the VIP, and that sees a switchover request for
 /// `to`.
 fn beside_keepalived(to: Option<&str>) -> Bench {
-    let mut params = params(LeaseTerms::managed(D, T));
+    let mut params = params(LeaseParams::managed(D, T));
     (params.options.probes, params.options.candidates) = (true, true);
     let mut bench = Bench::of(params);
     bench.report(false, Some(Blocker::Foreign));
@@ -207,7 +207,7 @@ fn switchover_target_waits_one_lock_delay_if_lock_key_is_recreated() {
 
 fn prepared() -> Bench {
     let mut bench = beside_keepalived(Some("web1"));
-    bench.machine.core.params.options.asks_before_adding = true;
+    bench.machine.core.params.options.probes_before_adding = true;
     bench.machine.core.old_holder.meet([10, 0, 0, 2].into());
     assert!(!asks_within(&mut bench, 60_000, false));
     bench
@@ -329,7 +329,7 @@ fn standby_repeats_initial_wait_when_switchover_target_resets_the_lock() {
 fn standby_yields_to_unknown_vip_owner_if_first_leader_lasted_only_briefly() {
     for (seconds, heeds) in [(1, true), (700, false)] {
         let mut bench = beside_keepalived(Some("web2"));
-        bench.machine.core.params.options.asks_before_adding = true;
+        bench.machine.core.params.options.probes_before_adding = true;
         bench.machine.core.old_holder.meet([10, 0, 0, 2].into());
         bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
         bench.machine.core.old_holder.hear_leader();

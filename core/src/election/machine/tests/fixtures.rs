@@ -20,13 +20,13 @@ pub(crate) fn at(millis: u64) -> Timestamp {
 }
 
 /// Returns lease parameters with a lock-delay of 3 s and a TTL of 10 s.
-pub(crate) fn terms() -> LeaseTerms {
-    LeaseTerms::managed(D, T)
+pub(crate) fn terms() -> LeaseParams {
+    LeaseParams::managed(D, T)
 }
 
 pub(crate) fn failover_times() -> FailoverTimes {
     FailoverTimes {
-        terms: terms(),
+        lease_params: terms(),
         liveness_ttl: None,
     }
 }

@@ -23,8 +23,8 @@ fn vouches_for_theirs(bench: &mut Bench) -> bool {
 
 fn hear_giving_way(bench: &mut Bench) {
     let mut event = heartbeat(1);
-    if let Event::Heard { said, .. } = &mut event {
-        said.message = Message::GivingWay {
+    if let Event::Received { received: said, .. } = &mut event {
+        said.message = Message::SteppingDown {
             group: bench.machine.core.params.group,
         };
     }
@@ -60,7 +60,7 @@ fn leader_with_stale_health_leads_until_handover_is_possible() {
         bench
             .sent
             .iter()
-            .any(|said| matches!(said.message, Message::GivingWay { .. }))
+            .any(|said| matches!(said.message, Message::SteppingDown { .. }))
     );
     bench.lose(Kind::Read);
     let leads_after = [2, 4].map(|seconds| {
@@ -121,7 +121,7 @@ fn standby_stops_extending_old_leaders_lease_after_seeing_a_new_leader() {
 fn standby_extends_lease_of_unknown_leader_until_read_shows_different_lock_holder() {
     let mut bench = Bench::of(Params {
         options: vouching(),
-        ..params(LeaseTerms::managed(D, T))
+        ..params(LeaseParams::managed(D, T))
     });
     bench.off();
     assert!(vouches_for_theirs(&mut bench));
@@ -145,7 +145,7 @@ fn new_standby_refuses_to_extend_lease_if_abandoned_lock_has_no_voter_list() {
     for (list, vouches) in [(Some(NUMBER), true), (None, false)] {
         let mut bench = Bench::of(Params {
             options: vouching(),
-            ..params(LeaseTerms::managed(D, T))
+            ..params(LeaseParams::managed(D, T))
         });
         bench.off();
         bench.answer_read(left(8, "web2", list));
@@ -189,7 +189,7 @@ fn standby_keeps_refusing_to_extend_old_leaders_lease_after_another_host_takes_l
     for (holder, vouches) in [("next", false), ("theirs", true)] {
         let mut bench = Bench::of(Params {
             options: vouching(),
-            ..params(LeaseTerms::managed(D, T))
+            ..params(LeaseParams::managed(D, T))
         });
         bench.off();
         bench.answer_read(left(8, VACANT, None));
@@ -208,7 +208,7 @@ fn standby_keeps_refusing_to_extend_old_leaders_lease_after_another_host_takes_l
 fn standby_counts_lock_delay_from_arrival_time_of_last_heartbeat() {
     let mut bench = after_a_loss(&BOTH);
     let mut late = heartbeat(1);
-    if let Event::Heard { at, .. } = &mut late {
+    if let Event::Received { at, .. } = &mut late {
         *at = bench.now + ms(500);
     }
     bench.step(late);
@@ -228,7 +228,7 @@ fn former_leader_that_shares_its_session_tells_peers_to_stop_extending_its_lease
     silence(&mut bench, ms(2_900), &[2]);
     assert_eq!(bench.sent, [], "it may lead again");
     silence(&mut bench, ms(300), &[2]);
-    assert!(matches!(bench.sent[0].message, Message::GivingWay { .. }));
+    assert!(matches!(bench.sent[0].message, Message::SteppingDown { .. }));
     assert_eq!(bench.sent[0].leader.as_str(), "ours");
 }
 
@@ -279,7 +279,7 @@ fn non_voting_standby_tells_voters_when_leaders_network_link_is_dead() {
         let bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
         let bench = after_finding(bench, Reachability::SilentSince(Timestamp::ZERO), is_missed);
         let tells = bench.sent.iter().any(|said| {
-            matches!(said.message, Message::GivingWay { .. }) && said.leader.as_str() == "theirs"
+            matches!(said.message, Message::SteppingDown { .. }) && said.leader.as_str() == "theirs"
         });
         assert_eq!(tells, is_missed);
     }

@@ -8,7 +8,7 @@ use crate::election::lock::VACANT;
 use crate::election::pacing::Pacing;
 use crate::election::peer::Message;
 
-const GIVEN: Message = Message::Given { group: GroupId(1) };
+const GIVEN: Message = Message::HandedOver { group: GroupId(1) };
 
 fn large() -> Options {
     Options {
@@ -34,7 +34,7 @@ fn hear_given(bench: &mut Bench, from: &str, to: &str) {
         message: GIVEN,
     };
     let (at, from) = (bench.now, FROM);
-    bench.step(Event::Heard { at, from, said });
+    bench.step(Event::Received { at, from, received: said });
 }
 
 /// Returns the new lock holders that this host has named in its handover notifications and
@@ -47,7 +47,7 @@ fn said_given(bench: &Bench) -> Vec<&str> {
 fn handed_over() -> Bench {
     let mut bench = standby(others()).elected();
     bench.step(Event::Stop);
-    bench.step(Event::Turn);
+    bench.step(Event::Permit);
     bench.off();
     bench.answer(Kind::HandOver, Ok(Answer::Done));
     bench
@@ -60,7 +60,7 @@ fn leader_keeps_its_candidate_entry_while_waiting_for_its_turn_to_hand_over() {
         bench.step(reason);
         bench.pass(ms(300));
         assert!(bench.leads() && !bench.asks(Kind::UnregisterCandidate));
-        bench.step(Event::Turn);
+        bench.step(Event::Permit);
         bench.off();
         let deletes_entry = |(_, call): &(OpId, Call)| {
             matches!(
@@ -85,9 +85,9 @@ fn concurrency_permit_is_held_until_successor_acknowledges_handover() {
     let mut bench = handed_over();
     hear_given(&mut bench, "of web2", "of web2");
     bench.pass(ms(100));
-    assert!(bench.machine.uses_turn());
+    assert!(bench.machine.uses_permit());
     hear_given(&mut bench, "of web3", "of web3");
-    assert!(!bench.machine.uses_turn() && bench.asks(Kind::DestroySession));
+    assert!(!bench.machine.uses_permit() && bench.asks(Kind::DestroySession));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn unacknowledged_handover_notification_is_sent_three_times() {
     let mut bench = handed_over();
     bench.pass(ms(600));
     assert_eq!(said_given(&bench), ["of web3"; 3]);
-    assert!(!bench.machine.uses_turn() && bench.asks(Kind::DestroySession));
+    assert!(!bench.machine.uses_permit() && bench.asks(Kind::DestroySession));
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn stopping_standby_deregisters_when_it_gets_its_turn_or_times_out() {
         bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
         assert!(!bench.asks(Kind::UnregisterCandidate) && !bench.asks(Kind::Acquire));
         match has_turn {
-            true => bench.step(Event::Turn),
+            true => bench.step(Event::Permit),
             false => bench.pass(T),
         }
         assert!(bench.asks(Kind::UnregisterCandidate));
@@ -131,7 +131,7 @@ fn stopping_standby_deregisters_when_it_gets_its_turn_or_times_out() {
 fn stopping_standby_waits_for_slow_store_in_case_lock_was_just_handed_to_it() {
     let mut bench = registered(Bench::paced_with(Pacing::SEVERAL, large(), others()));
     // The longest response time of the store at which a leader can still hold the VIP.
-    let slowest = bench.machine.core.params.terms.longest_answer();
+    let slowest = bench.machine.core.params.lease_params.longest_answer();
     let newest_timeout = |bench: &Bench| *bench.timeouts.values().last().unwrap();
     bench.step(Event::Stop);
     assert!(newest_timeout(&bench) >= slowest);
@@ -170,7 +170,7 @@ fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
     let mut bench = Bench::of(Params {
         pacing: Pacing::LARGE.into(),
         options: large(),
-        ..params(LeaseTerms::managed(D, T))
+        ..params(LeaseParams::managed(D, T))
     });
     bench.off();
     bench.answer_read(vacant());

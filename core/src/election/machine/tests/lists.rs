@@ -42,7 +42,7 @@ fn outdated_read_does_not_lengthen_lease_while_fast_takeover_is_being_enabled() 
         // read arrives, and shows no list at all.
         let result = Ok(Answer::Lock(held(8, "ours")));
         bench.step(Event::Completed { op, result });
-        bench.lease().terms().lock_delay()
+        bench.lease().params().lock_delay()
     };
     assert_eq!(
         [None, Some(Rule::OvertakenProofIsIgnored)].map(lock_delay),
@@ -88,9 +88,9 @@ fn leader_keeps_short_lease_when_it_reacquires_lock_after_lease_expiry() {
     bench.pass(bench.lease().left(bench.now));
     assert!(!bench.leads());
     bench.answer(Kind::Acquire, Ok(Answer::Done));
-    assert_eq!(bench.lease().terms().lock_delay(), DIRECT_LOCK_DELAY);
+    assert_eq!(bench.lease().params().lock_delay(), DIRECT_LOCK_DELAY);
     assert_eq!(
-        bench.machine.vip_order().unwrap().target,
+        bench.machine.desired_vip_state().unwrap().target,
         VipTarget::HeldUntil(bench.lease())
     );
 }

@@ -1,7 +1,7 @@
 //! Tests of a standby's wait for the lock-delay, and of how the status reports that wait.
 
 use super::*;
-use crate::election::lock::LockProof;
+use crate::election::lock::ConfirmedLock;
 use crate::election::status::LockDelay;
 
 fn said(bench: &Bench) -> Option<LockDelay> {
@@ -10,7 +10,7 @@ fn said(bench: &Bench) -> Option<LockDelay> {
 
 #[test]
 fn status_reports_end_of_wait_and_consul_lock_delay() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     assert_eq!(said(&bench), None);
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(7))));
@@ -46,11 +46,11 @@ fn status_reports_end_of_wait_and_consul_lock_delay() {
 
 /// Returns a standby whose process has read the lock as abandoned at index 8 before the machine
 /// started, and the time of that read's response.
-fn after_proof(terms: LeaseTerms) -> (Bench, Timestamp) {
+fn after_proof(terms: LeaseParams) -> (Bench, Timestamp) {
     let answered = Timestamp::from_boot(Duration::from_secs(998));
     let read = abandoned(8);
     let mut bench = Bench::of(Params {
-        proven: Some(LockProof { read, answered }),
+        confirmed_lock: Some(ConfirmedLock { read, answered }),
         ..params(terms)
     });
     bench.off();
@@ -63,7 +63,7 @@ fn after_proof(terms: LeaseTerms) -> (Bench, Timestamp) {
 
 #[test]
 fn lock_delay_is_counted_from_read_made_before_election_started() {
-    let (mut bench, answered) = after_proof(LeaseTerms::managed(D, T));
+    let (mut bench, answered) = after_proof(LeaseParams::managed(D, T));
     assert!(!bench.asks(Kind::Read), "it need not look again");
     let left = (answered + D).since(bench.now);
     assert!(left < D && left > ms(500), "{left:?}");
@@ -75,7 +75,7 @@ fn lock_delay_is_counted_from_read_made_before_election_started() {
 
 #[test]
 fn startup_read_does_not_shorten_wait_after_lock_changes() {
-    let (mut bench, _) = after_proof(LeaseTerms::managed(D, T));
+    let (mut bench, _) = after_proof(LeaseParams::managed(D, T));
     // Another host has led meanwhile.
     bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(9))));
     bench.answer_read(abandoned(9));
@@ -87,7 +87,7 @@ fn startup_read_does_not_shorten_wait_after_lock_changes() {
 
 #[test]
 fn unhealthy_host_reports_no_lock_delay_wait() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
     assert!(said(&bench).is_some());
     bench.step(Event::Health(Health::Bad("disk full".into())));

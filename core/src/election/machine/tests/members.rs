@@ -204,8 +204,8 @@ fn member_that_was_never_candidate_becomes_voter() {
     bench.step(vouches(2, bench.now));
     bench.step(Event::Vouched(vec![VoterAnswer {
         by: Secret([3; 32]),
-        question: bench.now.sequence(),
-        voter: VoterKind::BesideStoreLeader,
+        vouch_request: bench.now.sequence(),
+        voter: VoterKind::RunsStoreLeader,
     }]));
     bench.answer_read(held(8, "ours"));
     assert_eq!(written(&bench).unwrap().1, ["web1", "web2", "web3"]);

@@ -10,7 +10,7 @@ use crate::election::lock::FORCED;
 use crate::election::status::Occupant;
 
 fn asking(mut bench: Bench) -> Bench {
-    bench.machine.core.params.options.asks_before_adding = true;
+    bench.machine.core.params.options.probes_before_adding = true;
     bench
 }
 
@@ -19,7 +19,7 @@ fn voter() -> Bench {
 }
 
 fn new_process() -> Bench {
-    asking(Bench::standby(LeaseTerms::managed(D, T)))
+    asking(Bench::standby(LeaseParams::managed(D, T)))
 }
 
 /// Completes the probe in flight after `HOLDER_ANSWER_TIME`. With `is_held`, another host replies
@@ -29,7 +29,7 @@ fn answer(bench: &mut Bench, is_held: bool) {
     let (address, mac) = ([10, 0, 0, 9].into(), [2; 6]);
     let (asked_at, found) = (bench.now, is_held.then_some(Occupant { address, mac }));
     bench.pass(HOLDER_ANSWER_TIME);
-    bench.step(Event::HolderAnswer { asked_at, found });
+    bench.step(Event::HolderAnswer { requested_at: asked_at, found });
 }
 
 /// Returns after how many milliseconds this host tries to take the lock, or `None` if it does not
@@ -113,7 +113,7 @@ fn probe_replies_from_unknown_machines_count_until_all_group_hosts_are_known() {
         let hosts = knows.then(|| vec![Ipv4Addr::LOCALHOST.into()]);
         assert_eq!(
             bench.probe,
-            Some(Action::AskForHolder { hosts, last: None })
+            Some(Action::ProbeForHolder { hosts, last: None })
         );
     }
 }
@@ -126,7 +126,7 @@ fn probe_result_from_before_process_pause_is_discarded() {
     let asked_at = bench.now;
     bench.now = asked_at + ms(1_000);
     bench.step(Event::HolderAnswer {
-        asked_at,
+        requested_at: asked_at,
         found: None,
     });
     assert!(!bench.asks(Kind::Acquire));
@@ -242,7 +242,7 @@ fn leader_releases_lock_without_handover_if_another_program_added_the_vip() {
             confirmed_for(&mut bench, 400);
             resign(&mut bench);
             bench.step(Event::Vip(VipReport {
-                version: bench.machine.vip_order().unwrap().version,
+                version: bench.machine.desired_vip_state().unwrap().version,
                 held: false,
                 is_fenced: false,
                 is_bypassed,

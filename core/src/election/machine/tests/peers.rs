@@ -21,11 +21,11 @@ fn listening() -> Options {
 }
 
 fn said(from: &str, sequence: u64, message: Message) -> Event {
-    Event::Heard {
+    Event::Received {
         // `Bench::step` replaces this with the current time.
         at: Timestamp::from_boot(Duration::MAX),
         from: FROM,
-        said: Datagram {
+        received: Datagram {
             from: SessionId::new(from),
             leader: SessionId::new("theirs"),
             sequence,
@@ -40,8 +40,8 @@ fn heartbeat(sequence: u64) -> Event {
         "theirs",
         sequence,
         Message::Heartbeat {
-            patience,
-            question: 0,
+            heartbeat_timeout: patience,
+            vouch_request: 0,
         },
     )
 }
@@ -62,16 +62,16 @@ fn standby_stops_monitoring_heartbeats_when_its_group_watch_is_denied() {
 #[test]
 fn standby_monitors_new_leader_whose_heartbeat_arrived_before_the_lock_changed() {
     let mut bench = Bench::with(listening(), others());
-    bench.step(Event::Heard {
+    bench.step(Event::Received {
         at: bench.now,
         from: FROM,
-        said: Datagram {
+        received: Datagram {
             from: SessionId::new("of web2"),
             leader: SessionId::new("of web2"),
             sequence: 1,
             message: Message::Heartbeat {
-                patience: Duration::ZERO,
-                question: 0,
+                heartbeat_timeout: Duration::ZERO,
+                vouch_request: 0,
             },
         },
     });
@@ -79,7 +79,7 @@ fn standby_monitors_new_leader_whose_heartbeat_arrived_before_the_lock_changed()
     bench.sent.clear();
     bench.pass(ms(100));
     let asked = bench.sent.iter().map(|said| (&said.leader, said.message));
-    let question = (&SessionId::new("of web2"), Message::Question);
+    let question = (&SessionId::new("of web2"), Message::LeaderQuery);
     assert_eq!(asked.collect::<Vec<_>>(), [question]);
 }
 
@@ -123,7 +123,7 @@ fn candidate_gets_heartbeats_briefly_after_its_entry_vanishes() {
 /// earlier.
 fn answered(bench: &Bench, ago: Duration) -> Event {
     let question = bench.sent.last().expect("a question").sequence;
-    let message = Message::Heard { question, ago };
+    let message = Message::LeaderHeard { vouch_request: question, ago };
     said("of web2", 1, message)
 }
 
@@ -156,7 +156,7 @@ fn leader_is_deposed_if_other_candidate_also_misses_heartbeats() {
     let asked = bench.sent.iter().map(|said| said.message);
     assert_eq!(
         asked.collect::<Vec<_>>(),
-        [Message::Question, Message::Question]
+        [Message::LeaderQuery, Message::LeaderQuery]
     );
     bench.answer_read(held(6, "theirs"));
     bench.step(answered(&bench, ms(100)));
@@ -218,7 +218,7 @@ fn partitioned_standby_withdraws_candidacy_until_a_neighbour_replies() {
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Neighbours(Neighbours::LeaderHost));
     assert!(!bench.asks(Kind::UnregisterCandidate));
-    bench.step(Event::Neighbours(Neighbours::Nobody));
+    bench.step(Event::Neighbours(Neighbours::NoReplies));
     bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     assert!(bench.machine.status().cut_off);
     let asked = bench.asked_neighbours;
@@ -240,7 +240,7 @@ fn standby_without_any_heartbeat_probes_its_neighbours() {
     assert_eq!(bench.asked_neighbours, 1, "heartbeats may be kept away");
     bench.pass(Duration::from_secs(1));
     assert_eq!(bench.asked_neighbours, 2);
-    bench.step(Event::Neighbours(Neighbours::Nobody));
+    bench.step(Event::Neighbours(Neighbours::NoReplies));
     assert!(bench.machine.status().cut_off);
     bench.pass(Duration::from_secs(1));
     assert_eq!(bench.asked_neighbours, 3);
@@ -248,7 +248,7 @@ fn standby_without_any_heartbeat_probes_its_neighbours() {
 
 #[test]
 fn partitioned_standby_lets_other_hosts_acquire_abandoned_lock_first() {
-    for (neighbours, last) in [(Neighbours::Nobody, true), (Neighbours::LeaderHost, false)] {
+    for (neighbours, last) in [(Neighbours::NoReplies, true), (Neighbours::LeaderHost, false)] {
         let mut bench = in_doubt();
         bench.answer_read(held(6, "theirs"));
         bench.step(Event::Neighbours(neighbours));
@@ -263,7 +263,7 @@ fn partitioned_standby_lets_other_hosts_acquire_abandoned_lock_first() {
 
 #[test]
 fn partitioned_standby_lets_other_hosts_acquire_released_lock_first() {
-    for (neighbours, last) in [(Neighbours::Nobody, true), (Neighbours::LeaderHost, false)] {
+    for (neighbours, last) in [(Neighbours::NoReplies, true), (Neighbours::LeaderHost, false)] {
         let mut bench = in_doubt();
         bench.answer_read(held(6, "theirs"));
         bench.step(Event::Neighbours(neighbours));
@@ -329,8 +329,8 @@ fn reply_with_wrong_query_id_is_ignored() {
     bench.answer_read(held(6, "theirs"));
     let question = bench.sent[0].sequence;
     for other in [question - 1, question + 1] {
-        let message = Message::Heard {
-            question: other,
+        let message = Message::LeaderHeard {
+            vouch_request: other,
             ago: ms(300),
         };
         bench.step(said("of web2", 1, message));
@@ -357,7 +357,7 @@ fn standby_does_not_depose_leader_for_heartbeats_missed_after_own_address_change
     );
     bench.step(heartbeat(2));
     bench.pass(ms(100));
-    assert_eq!(bench.sent.last().unwrap().message, Message::Question);
+    assert_eq!(bench.sent.last().unwrap().message, Message::LeaderQuery);
 }
 
 #[test]
@@ -370,7 +370,7 @@ fn candidates_are_asked_again_after_store_outage() {
         bench.sent.clear();
         bench.answer_read(held(6, "theirs"));
         let asked = bench.sent.first().map(|said| said.message);
-        assert_eq!(asked, Some(Message::Question));
+        assert_eq!(asked, Some(Message::LeaderQuery));
         bench.answer_read(held(6, "theirs"));
         bench.step(answered(&bench, ms(800)));
         bench.pass(ms(190));
@@ -418,20 +418,20 @@ fn replayed_heartbeat_does_not_keep_leader_alive() {
 #[test]
 fn standby_that_hears_leader_answers_each_peer_query_about_it_once() {
     let mut bench = Bench::with(listening(), others());
-    bench.step(said("of web2", 3, Message::Question));
+    bench.step(said("of web2", 3, Message::LeaderQuery));
     assert!(bench.sent.is_empty(), "it does not hear it");
     bench.step(heartbeat(1));
     bench.pass(ms(40));
-    bench.step(said("of web2", 4, Message::Question));
-    bench.step(said("of web2", 4, Message::Question));
-    bench.step(said("of nobody", 5, Message::Question));
+    bench.step(said("of web2", 4, Message::LeaderQuery));
+    bench.step(said("of web2", 4, Message::LeaderQuery));
+    bench.step(said("of nobody", 5, Message::LeaderQuery));
     let answers = bench
         .sent
         .iter()
         .map(|said| said.message)
         .collect::<Vec<_>>();
     let (question, ago) = (4, ms(40));
-    assert_eq!(answers, [Message::Heard { question, ago }]);
+    assert_eq!(answers, [Message::LeaderHeard { vouch_request, ago }]);
 }
 
 #[test]
@@ -495,28 +495,28 @@ fn heartbeat_timeout_covers_daemon_restart_and_vip_expiry() {
         (3_000, 600, 0),
         (10_000, 600, 0),
     ] {
-        let terms = LeaseTerms::managed(ms(lock_delay), T);
-        assert_eq!(terms.patience(INTERVAL), ms(patience), "{lock_delay} ms");
+        let terms = LeaseParams::managed(ms(lock_delay), T);
+        assert_eq!(terms.heartbeat_timeout(INTERVAL), ms(patience), "{lock_delay} ms");
         assert_eq!(
             terms.least_liveness_ttl(),
             ms(liveness_ttl),
             "{lock_delay} ms"
         );
     }
-    assert_eq!(LeaseTerms::managed(D, T).patience(ms(50)), ms(600));
-    assert_eq!(LeaseTerms::managed(D, T).patience(ms(500)), ms(3_000));
+    assert_eq!(LeaseParams::managed(D, T).heartbeat_timeout(ms(50)), ms(600));
+    assert_eq!(LeaseParams::managed(D, T).heartbeat_timeout(ms(500)), ms(3_000));
 }
 
 #[test]
 fn handover_notification_makes_successor_read_the_lock_before_leading() {
-    let given = |from: &str, to: &str, group| Event::Heard {
+    let given = |from: &str, to: &str, group| Event::Received {
         at: Timestamp::from_boot(Duration::MAX),
         from: FROM,
-        said: Datagram {
+        received: Datagram {
             from: SessionId::new(from),
             leader: SessionId::new(to),
             sequence: 9,
-            message: Message::Given {
+            message: Message::HandedOver {
                 group: GroupId(group),
             },
         },
@@ -551,7 +551,7 @@ fn leader_notifies_successor_after_handover() {
         .map(|said| (said.leader.as_str(), said.message))
         .collect();
     let group = GroupId(1);
-    assert_eq!(said, [("of web3", Message::Given { group })]);
+    assert_eq!(said, [("of web3", Message::HandedOver { group })]);
 }
 
 #[test]
@@ -565,10 +565,10 @@ fn resigning_leader_keeps_sending_heartbeats_briefly_if_its_session_is_shared() 
         bench.step(Event::Stop);
         if has_others {
             bench.pass(ms(500));
-            assert!(bench.machine.wants_turn() && bench.leads());
-            bench.step(Event::Turn);
+            assert!(bench.machine.wants_permit() && bench.leads());
+            bench.step(Event::Permit);
         }
-        assert!(!bench.machine.wants_turn() && !bench.leads());
+        assert!(!bench.machine.wants_permit() && !bench.leads());
         bench.sent.clear();
         bench.pass(ms(1_000));
         let first = beats(&bench);

@@ -12,7 +12,7 @@ struct Leader {
     bench: Bench,
     index: u64,
     is_leaving: bool,
-    /// The fields of [`Event::Looked`].
+    /// The fields of [`Event::AddressChecked`].
     vip: (Option<Duration>, bool),
     /// The times at which the leader has removed its name from the trigger key.
     vacated_at: Vec<Timestamp>,
@@ -26,7 +26,7 @@ impl Leader {
             ..options()
         };
         let mut leader = Self {
-            bench: Bench::leading_by(LeaseTerms::companion(D, T), options, others()),
+            bench: Bench::leading_by(LeaseParams::companion(D, T), options, others()),
             index: 9,
             is_leaving: false,
             vip: (Some(REMOVAL_TIME), true),
@@ -55,7 +55,7 @@ impl Leader {
             self.bench.pass(ms(25));
             if self.bench.probe.take().is_some() {
                 let (stays_for, is_seen) = self.vip;
-                self.bench.step(Event::Looked { stays_for, is_seen });
+                self.bench.step(Event::AddressChecked { stays_for, is_seen });
             }
             for (write, is_leaving) in [(Kind::Vacate, true), (Kind::Restore, false)] {
                 if self.bench.asks(write) {
@@ -118,7 +118,7 @@ fn switchover_proceeds_after_one_wait_if_remaining_vip_copy_is_harmless() {
 fn leader_keeps_lock_and_retries_if_write_that_starts_switchover_fails() {
     let mut leader = Leader::switching_over();
     let (stays_for, is_seen) = leader.vip;
-    leader.bench.step(Event::Looked { stays_for, is_seen });
+    leader.bench.step(Event::AddressChecked { stays_for, is_seen });
     let lost = Err(failure(FailureKind::Unavailable));
     leader.bench.answer(Kind::Vacate, lost);
     leader.run(1_500);

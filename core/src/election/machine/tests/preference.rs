@@ -50,8 +50,8 @@ fn leader_with_failing_check_hands_over_only_to_standby_whose_check_passes() {
         bench.off();
         assert_eq!(successor(&bench).as_deref(), Some("web2"));
         assert_eq!(
-            bench.machine.status().ending,
-            Some(Ending::Unhealthy("disk full".into()))
+            bench.machine.status().step_down_reason,
+            Some(StepDownReason::Unhealthy("disk full".into()))
         );
     }
 }

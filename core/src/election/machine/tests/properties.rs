@@ -119,7 +119,7 @@ struct Watcher {
 }
 
 impl Watcher {
-    fn new(terms: LeaseTerms, before: PreviousSession) -> Self {
+    fn new(terms: LeaseParams, before: PreviousSession) -> Self {
         Self {
             bench: Bench::after(terms, before),
             issued: BTreeMap::new(),
@@ -198,7 +198,7 @@ impl Watcher {
                 blocked,
                 stale,
             } => {
-                let order = self.bench.machine.vip_order().unwrap();
+                let order = self.bench.machine.desired_vip_state().unwrap();
                 let version = order.version.saturating_sub(u64::from(stale));
                 if version == order.version {
                     self.off_since_order = (!held).then_some(version);
@@ -220,7 +220,7 @@ impl Watcher {
 
     fn check(&mut self) {
         let now = self.bench.now;
-        let order = self.bench.machine.vip_order().unwrap();
+        let order = self.bench.machine.desired_vip_state().unwrap();
         if let VipTarget::HeldUntil(lease) = order.target {
             assert!(lease.is_live(now), "held without a live lease");
             assert!(
@@ -311,7 +311,7 @@ proptest! {
         lock_delay in prop_oneof![Just(ms(1000)), Just(ms(3000)), Just(ms(12_000))],
         before in prop_oneof![Just(PreviousSession::Nothing), Just(adoptable()), Just(PreviousSession::Leftover { name: "before-0".into(), session: None })],
     ) {
-        let mut watcher = Watcher::new(LeaseTerms::managed(lock_delay, T), before);
+        let mut watcher = Watcher::new(LeaseParams::managed(lock_delay, T), before);
         watcher.check();
         for op in ops {
             watcher.apply(op);

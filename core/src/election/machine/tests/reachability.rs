@@ -13,7 +13,7 @@ const GROUP: GroupId = GroupId(1);
 fn giving_up() -> Options {
     Options {
         peer_interval: Some(ms(100)),
-        gives_up_unanswered: true,
+        hands_over_if_unreachable: true,
         ..options()
     }
 }
@@ -27,21 +27,21 @@ fn told(bench: &mut Bench, by: &str, silence: u64) {
 
 fn tell(bench: &mut Bench, by: &str, sequence: u64, group: GroupId, silence: u64) {
     let silence = Duration::from_secs(silence);
-    bench.step(Event::Heard {
+    bench.step(Event::Received {
         at: bench.now,
         from: FROM,
-        said: Datagram {
+        received: Datagram {
             from: SessionId::new(by),
             leader: SessionId::new("ours"),
             sequence,
-            message: Message::Asked { group, silence },
+            message: Message::ProbeReport { group, silence },
         },
     });
 }
 
 fn unanswered(bench: &Bench) -> Option<(usize, usize)> {
     let unanswered = bench.machine.status().unanswered;
-    unanswered.map(|Unanswered { silent, asking }| (silent, asking))
+    unanswered.map(|Unanswered { silent, probing: asking }| (silent, asking))
 }
 
 /// Returns the host to which this leader hands over once the VIP is removed, or `None` if it still
@@ -62,7 +62,7 @@ fn said(bench: &Bench, leader: &str) -> Vec<u64> {
         .iter()
         .filter(|said| said.leader.as_str() == leader);
     let said = said.filter_map(|said| {
-        if let Message::Asked { silence, group } = said.message {
+        if let Message::ProbeReport { silence, group } = said.message {
             return (group == GROUP).then_some(silence.as_secs());
         }
         None
@@ -117,7 +117,7 @@ fn standby_reports_no_vip_reachability_until_it_has_probed_current_leader() {
     let all = bench.sent.iter().map(|said| said.message);
     assert!(
         !all.into_iter()
-            .any(|said| matches!(said, Message::Asked { .. })),
+            .any(|said| matches!(said, Message::ProbeReport { .. })),
         "{:?}",
         bench.sent
     );
@@ -133,7 +133,7 @@ fn leader_counts_unreachable_reports_and_expires_old_ones() {
     assert_eq!(unanswered(&bench), None);
 
     let keeping = Options {
-        gives_up_unanswered: false,
+        hands_over_if_unreachable: false,
         ..giving_up()
     };
     let mut bench = Bench::leading(keeping, others());
@@ -167,8 +167,8 @@ fn leader_hands_over_after_vip_stays_unreachable_for_all_standbys() {
     assert!(bench.leads(), "it may pass");
     confirmed_for(&mut bench, 1_000);
     assert_eq!(handed_to(&mut bench).as_deref(), Some("web3"));
-    let ending = bench.machine.status().ending;
-    assert_eq!(ending, Some(Ending::Unanswered("web3".to_owned())));
+    let ending = bench.machine.status().step_down_reason;
+    assert_eq!(ending, Some(StepDownReason::Unanswered("web3".to_owned())));
 }
 
 #[test]
@@ -182,7 +182,7 @@ fn leader_keeps_vip_if_one_standby_reaches_it_or_handover_is_impossible() {
     assert!(bench.leads(), "it answers web3");
 
     let keeping = Options {
-        gives_up_unanswered: false,
+        hands_over_if_unreachable: false,
         ..giving_up()
     };
     let mut bench = Bench::leading(keeping, others());
@@ -281,7 +281,7 @@ fn restarted_leader_does_not_move_unreachable_vip() {
     let mut bench = Bench::of(Params {
         options: giving_up(),
         previous_session: adoptable(),
-        ..params(LeaseTerms::managed(D, T))
+        ..params(LeaseParams::managed(D, T))
     });
     bench.on();
     bench.answer(

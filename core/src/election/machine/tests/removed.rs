@@ -11,7 +11,7 @@ fn host(previous_session: PreviousSession) -> Bench {
     Bench::of(Params {
         options: Options { vips, ..options() },
         previous_session,
-        ..params(LeaseTerms::managed(D, T))
+        ..params(LeaseParams::managed(D, T))
     })
 }
 

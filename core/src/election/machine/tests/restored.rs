@@ -8,13 +8,13 @@ use super::vouching::{NUMBER, after_a_loss, all, guarded, heartbeat, left, show_
 use super::*;
 use crate::election::candidate::Candidate;
 use crate::election::lease::MAX_LOCK_DELAY;
-use crate::election::lock::COUNTS_AGAIN;
+use crate::election::lock::REUSES_INDEXES;
 use crate::election::voters::{MachineId, UNLISTED_WAIT};
 
 /// Returns a standby that has waited for an abandoned lock at index 6, and has then seen another
 /// host acquire the lock at index 9.
 fn standby() -> Bench {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D + ms(10));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
@@ -42,7 +42,7 @@ fn standby_waits_lock_delay_again_when_restore_brings_back_abandoned_lock() {
 
 #[test]
 fn lock_delay_restarts_when_acquire_is_refused_because_lock_is_held() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D + ms(10));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
@@ -75,7 +75,7 @@ fn host_waits_lock_delay_before_leading_when_restore_gives_it_the_lock() {
 #[test]
 fn standby_waits_maximum_lock_delay_after_restore_if_leaders_delay_is_unknown() {
     for key in [released(6), abandoned(5)] {
-        let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+        let mut bench = Bench::standby(LeaseParams::managed(D, T));
         bench.answer_read(held(9, "theirs"));
         bench.answer(
             Kind::SessionLockDelay,
@@ -102,7 +102,7 @@ fn host_waits_before_leading_if_its_acquire_succeeded_only_because_of_a_restore(
         },
     ];
     for answer in answers {
-        let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+        let mut bench = Bench::standby(LeaseParams::managed(D, T));
         bench.answer_read(abandoned(6));
         bench.pass(D + ms(10));
         assert!(bench.asks(Kind::Acquire));
@@ -119,7 +119,7 @@ fn host_waits_before_leading_if_its_acquire_succeeded_only_because_of_a_restore(
 /// No process uses the restored session any more, and all hosts would have to wait for its TTL.
 #[test]
 fn host_destroys_its_old_session_when_restore_revives_it_as_lock_holder() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.pass(T);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
@@ -193,7 +193,7 @@ fn host_destroys_session_of_its_previous_process_when_restore_revives_it() {
 /// store forgot. This host need not wait any longer.
 #[test]
 fn wait_after_snapshot_restore_ends_once_another_host_has_led() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.answer(
         Kind::SessionLockDelay,
@@ -210,7 +210,7 @@ fn wait_after_snapshot_restore_ends_once_another_host_has_led() {
 
 #[test]
 fn read_in_flight_during_restore_is_repeated() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(missing(12))));
     assert!(bench.asks(Kind::Read));
@@ -297,14 +297,14 @@ fn non_voter_keeps_its_long_wait_after_key_is_overwritten_and_store_is_wiped() {
 }
 
 fn again(read: LockRead) -> LockRead {
-    let created = COUNTS_AGAIN;
+    let created = REUSES_INDEXES;
     LockRead { created, ..read }
 }
 
 /// Returns a standby that sees another host lead after the restore of a store that reuses its
 /// indexes, as etcd does.
 fn counted_again() -> Bench {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(again(released(899)));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
     bench.answer_read(again(held(900, "theirs")));
@@ -339,7 +339,7 @@ fn host_waits_again_when_second_restore_brings_back_state_undone_by_the_first() 
 /// This host has missed the restore, and the later tenure that has reused the same indexes.
 #[test]
 fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(again(abandoned(6)));
     bench.pass(D - ms(100));
     let state = LockState::Abandoned {
@@ -362,7 +362,7 @@ fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
 /// Deleting a key manually uncovers an older key of this host, whose index is slightly higher.
 #[test]
 fn wait_after_restore_is_not_ended_by_lock_that_predates_the_restore() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(again(held(20, "theirs")));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     let at = |index, read| LockRead {
@@ -400,7 +400,7 @@ fn host_waits_lock_delay_when_snapshot_from_before_store_wipe_is_restored() {
 /// forgotten.
 #[test]
 fn lock_freed_after_restore_still_needs_lock_delay_wait() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(20, "theirs"));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     for read in [held(8, "earlier"), released(30)] {
@@ -417,7 +417,7 @@ fn lock_freed_after_restore_still_needs_lock_delay_wait() {
 #[test]
 fn standby_waits_lock_delay_if_another_host_led_without_changing_lock_index() {
     for free in [released, abandoned] {
-        let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+        let mut bench = Bench::standby(LeaseParams::managed(D, T));
         bench.answer_read(abandoned(6));
         let shown = |index, read| Ok(Answer::Lock(LockRead { index, ..read }));
         bench.answer(Kind::Watch, shown(7, held(6, "theirs")));
@@ -460,7 +460,7 @@ fn wait_after_restore_continues_when_another_hosts_delayed_acquire_succeeds() {
 
 #[test]
 fn host_does_not_release_lock_if_stopped_while_waiting_after_restore() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
     bench.pass(D + ms(10));
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "theirs"))));
@@ -494,7 +494,7 @@ fn standby_honours_lease_it_extended_even_if_its_delayed_acquire_succeeds() {
 /// response.
 #[test]
 fn wait_after_suspected_restore_ends_once_another_host_has_led() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
     bench.pass(ms(100));
@@ -518,7 +518,7 @@ fn wait_after_suspected_restore_ends_once_another_host_has_led() {
 
 #[test]
 fn former_leader_that_saw_successor_sends_no_release_on_stop() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.pass(D / 4);
     bench.answer_read(held(9, "theirs"));
     bench.off();
@@ -529,7 +529,7 @@ fn former_leader_that_saw_successor_sends_no_release_on_stop() {
 
 #[test]
 fn former_leader_sends_no_release_if_watch_shows_lock_restored() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.pass(D / 4);
     bench.answer_read(held(9, "theirs"));
     bench.off();

@@ -20,7 +20,7 @@ fn standby_without_rights() -> Bench {
     bench.pass(ms(100));
     let status = bench.machine.status();
     assert!(status.lost.contains_key(&Feature::Candidates));
-    assert_eq!(status.trouble.unwrap().kind, FailureKind::Denied);
+    assert_eq!(status.problem.unwrap().kind, FailureKind::Denied);
     bench
 }
 
@@ -31,7 +31,7 @@ fn permission_errors_are_cleared_from_status_when_new_session_starts() {
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.answer(Kind::CreateSession, created());
     let status = bench.machine.status();
-    assert_eq!((status.lost.len(), status.trouble), (0, None));
+    assert_eq!((status.lost.len(), status.problem), (0, None));
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn feature_that_is_still_denied_is_reported_again_and_not_retried() {
 
 #[test]
 fn denied_acquire_is_cleared_from_status_when_permissions_return() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, denied());
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
@@ -77,12 +77,12 @@ fn denied_acquire_is_cleared_from_status_when_permissions_return() {
     bench.answer(Kind::RenewSession, denied());
     bench.pass(ms(100));
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
-    assert_eq!(bench.machine.status().trouble, None);
+    assert_eq!(bench.machine.status().problem, None);
 }
 
 #[test]
 fn permission_error_of_ended_session_does_not_hide_critical_check_in_status() {
-    let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+    let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, denied());
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
@@ -91,12 +91,12 @@ fn permission_error_of_ended_session_does_not_hide_critical_check_in_status() {
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     let kind = FailureKind::CheckCritical;
     bench.answer(Kind::CreateSession, Err(failure(kind)));
-    assert_eq!(bench.machine.status().trouble.unwrap().kind, kind);
+    assert_eq!(bench.machine.status().problem.unwrap().kind, kind);
 }
 
 /// Returns a host without a session whose liveness check has been denied.
 fn joining_without_liveness_check() -> Bench {
-    let mut params = params(LeaseTerms::companion(D, T));
+    let mut params = params(LeaseParams::companion(D, T));
     params.options.liveness_ttl = Some(D);
     let mut bench = Bench::of(params);
     bench.answer_read(missing(5));

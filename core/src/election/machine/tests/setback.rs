@@ -98,7 +98,7 @@ fn host_that_repeatedly_lost_vip_lets_others_acquire_free_lock_first() {
 }
 
 /// Returns a former leader that stepped down 3 s ago, and whose kernel has not removed the VIP.
-fn stuck(terms: LeaseTerms) -> Bench {
+fn stuck(terms: LeaseParams) -> Bench {
     let mut bench = Bench::leading_by(terms, options(), vec![candidate("web2", 0)]);
     bench.report(true, Some(Blocker::Refused("busy".to_owned())));
     bench.pass(ms(2_900));
@@ -110,7 +110,7 @@ fn stuck(terms: LeaseTerms) -> Bench {
 
 #[test]
 fn host_gives_up_its_session_while_fenced_vip_cannot_be_removed() {
-    let mut bench = stuck(LeaseTerms::managed(D, T).with_fence());
+    let mut bench = stuck(LeaseParams::managed(D, T).with_fence());
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.pass(T);
     assert!(!bench.asks(Kind::CreateSession) && bench.machine.takes_part());
@@ -120,7 +120,7 @@ fn host_gives_up_its_session_while_fenced_vip_cannot_be_removed() {
 
 #[test]
 fn shutdown_does_not_wait_for_fenced_vip_that_cannot_be_removed() {
-    let mut bench = stuck(LeaseTerms::managed(D, T).with_fence());
+    let mut bench = stuck(LeaseParams::managed(D, T).with_fence());
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.step(Event::Stop);
     assert!(matches!(bench.machine.status().phase, Phase::Stopped(_)));
@@ -128,7 +128,7 @@ fn shutdown_does_not_wait_for_fenced_vip_that_cannot_be_removed() {
 
 #[test]
 fn host_keeps_its_session_while_unfenced_vip_cannot_be_removed() {
-    let mut bench = stuck(LeaseTerms::managed(D, T));
+    let mut bench = stuck(LeaseParams::managed(D, T));
     bench.pass(T);
     assert!(!bench.asks(Kind::DestroySession));
 }

@@ -67,12 +67,12 @@ fn answer(call: &Call) -> Option<Answer> {
 #[test]
 fn leader_survives_any_latency_within_lease_limit() {
     for terms in [
-        LeaseTerms::managed(D, T),
-        LeaseTerms::managed(ms(5000), T),
-        LeaseTerms::managed(T, T),
-        LeaseTerms::managed(ms(1000), T),
-        LeaseTerms::managed(D, T).without_kernel_lease(),
-        LeaseTerms::companion(D, T),
+        LeaseParams::managed(D, T),
+        LeaseParams::managed(ms(5000), T),
+        LeaseParams::managed(T, T),
+        LeaseParams::managed(ms(1000), T),
+        LeaseParams::managed(D, T).without_kernel_lease(),
+        LeaseParams::companion(D, T),
     ] {
         for tenths in 1..=9 {
             let late = terms.longest_answer() * tenths / 10;
@@ -87,8 +87,8 @@ fn leader_survives_any_latency_within_lease_limit() {
 
 #[test]
 fn lost_lock_check_response_does_not_delay_next_check() {
-    let mut bench = Bench::leader(LeaseTerms::managed(D, T));
-    let interval = LeaseTerms::managed(D, T).confirm_interval();
+    let mut bench = Bench::leader(LeaseParams::managed(D, T));
+    let interval = LeaseParams::managed(D, T).confirm_interval();
     let reads = |bench: &Bench| {
         let all = bench.under_way.iter();
         all.filter(|(_, call)| *call == Call::Read).count()
@@ -110,7 +110,7 @@ fn lost_lock_check_response_does_not_delay_next_check() {
     let op = bench.remove(Kind::Read).unwrap();
     let result = Err(failure(FailureKind::Unavailable));
     bench.step(Event::Completed { op, result });
-    assert_eq!(bench.machine.status().trouble, None);
+    assert_eq!(bench.machine.status().problem, None);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn liveness_check_is_still_refreshed_when_every_session_renewal_is_slow() {
     };
     let mut bench = Bench::of(Params {
         options: alive,
-        ..params(LeaseTerms::managed(ms(5000), T))
+        ..params(LeaseParams::managed(ms(5000), T))
     });
     bench.off();
     bench.answer_read(held(5, "theirs"));
@@ -145,7 +145,7 @@ fn liveness_check_is_still_refreshed_when_every_session_renewal_is_slow() {
 
 #[test]
 fn restarted_daemon_reuses_its_session_even_if_lookup_is_slow() {
-    let bench = Bench::after(LeaseTerms::managed(D, T), adoptable());
+    let bench = Bench::after(LeaseParams::managed(D, T), adoptable());
     let mut slow = Slow::new(bench, ms(600));
     slow.pass(ms(700));
     assert_eq!(slow.bench.machine.status().phase, Phase::Standby);
@@ -159,9 +159,9 @@ fn lock_holder_hands_over_to_standby_if_store_responses_are_always_too_late() {
         let mut bench = Bench::with(options(), candidates);
         bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "ours"))));
         let mut slow = Slow::new(bench, ms(800));
-        slow.bench.machine.core.params.words = &StoreWords {
+        slow.bench.machine.core.params.nouns = &StoreNouns {
             store: "etcd",
-            ..StoreWords::CONSUL
+            ..StoreNouns::CONSUL
         };
         slow.pass(ms(700));
         assert!(slow.bench.asks(Kind::Read));
@@ -169,12 +169,12 @@ fn lock_holder_hands_over_to_standby_if_store_responses_are_always_too_late() {
         let status = slow.bench.machine.status();
         assert!(!slow.bench.leads());
         if gives_up {
-            let slow_consul = Some(Ending::Blocked(Blocker::SlowConsul));
-            assert_eq!(status.ending, slow_consul);
+            let slow_consul = Some(StepDownReason::Blocked(Blocker::SlowConsul));
+            assert_eq!(status.step_down_reason, slow_consul);
             assert!(slow.bench.asks(Kind::HandOver));
         } else {
             assert_eq!(status.phase, Phase::Standby, "nobody else would have it");
-            let trouble = status.trouble.unwrap().message;
+            let trouble = status.problem.unwrap().message;
             assert!(trouble.starts_with("etcd takes "), "{trouble}");
             assert!(
                 trouble.ends_with("why etcd is slow, or raise --lock-delay"),
@@ -189,7 +189,7 @@ fn lock_holder_hands_over_to_standby_if_store_responses_are_always_too_late() {
 
 #[test]
 fn slow_acquire_makes_host_leader_only_if_nftables_fence_works() {
-    let plain = LeaseTerms::managed(D, T);
+    let plain = LeaseParams::managed(D, T);
     for (terms, works, leads) in [
         (plain.with_fence(), true, true),
         (plain.with_fence(), false, false),
@@ -216,7 +216,7 @@ fn slow_acquire_makes_host_leader_only_if_nftables_fence_works() {
 /// Each lease ends before the next confirmation arrives, so the VIP would otherwise flap forever.
 #[test]
 fn leader_gives_up_lock_if_lease_keeps_expiring_before_store_responds() {
-    let terms = LeaseTerms::managed(D, T).with_fence();
+    let terms = LeaseParams::managed(D, T).with_fence();
     let mut bench = Bench::leading_by(terms, options(), takeover::others());
     bench.machine.observe(Observation::Fence { works: true });
     // The first lease expires before any confirmation arrives.
@@ -224,6 +224,6 @@ fn leader_gives_up_lock_if_lease_keeps_expiring_before_store_responds() {
     slow.pass(D);
     slow.late = ms(1800);
     slow.pass(ms(20_000));
-    let ending = slow.bench.machine.status().ending;
-    assert_eq!(ending, Some(Ending::Blocked(Blocker::SlowConsul)));
+    let ending = slow.bench.machine.status().step_down_reason;
+    assert_eq!(ending, Some(StepDownReason::Blocked(Blocker::SlowConsul)));
 }

@@ -26,14 +26,14 @@ fn hear(bench: &mut Bench, patience: Duration) {
 
 fn hear_from(bench: &mut Bench, session: &str, patience: Duration) {
     let question = bench.now.sequence();
-    bench.step(Event::Heard {
+    bench.step(Event::Received {
         at: bench.now,
         from: SocketAddr::from((Ipv4Addr::LOCALHOST, 2)),
-        said: Datagram {
+        received: Datagram {
             from: SessionId::new(session),
             leader: SessionId::new(session),
             sequence: question,
-            message: Message::Heartbeat { patience, question },
+            message: Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question },
         },
     });
 }
@@ -50,7 +50,7 @@ fn hearing(voter: (&str, u64), patience: Duration) -> Bench {
 
 #[test]
 fn standby_delays_its_shutdown_if_leaders_short_lease_depends_on_it() {
-    let backs = |voter, patience| hearing(voter, patience).machine.backs_quick_leader();
+    let backs = |voter, patience| hearing(voter, patience).machine.vouches_for_short_lease();
     assert!(backs(OURS, ms(400)));
     assert!(!backs(OURS, ms(600)));
     assert!(!backs(("web3", 3), ms(400)));
@@ -64,8 +64,8 @@ fn standby_still_knows_that_leader_depends_on_it_when_a_heartbeat_is_late() {
     for _ in 0..35 {
         bench.pass(ms(10));
     }
-    assert_eq!(bench.sent[0].message, Message::Question);
-    assert!(bench.machine.backs_quick_leader());
+    assert_eq!(bench.sent[0].message, Message::LeaderQuery);
+    assert!(bench.machine.vouches_for_short_lease());
 }
 
 #[test]
@@ -99,6 +99,6 @@ fn drained_host_learns_from_voter_list_that_leaders_short_lease_depends_on_it() 
             .retain(|candidate| candidate.session != ours().session);
         bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
         hear(&mut bench, ms(400));
-        assert_eq!(bench.machine.backs_quick_leader(), backs);
+        assert_eq!(bench.machine.vouches_for_short_lease(), backs);
     }
 }

@@ -19,8 +19,8 @@ fn group(bench: &mut Bench, drained: &[&str]) {
     }
 }
 
-fn terms() -> LeaseTerms {
-    LeaseTerms::managed(D, T)
+fn terms() -> LeaseParams {
+    LeaseParams::managed(D, T)
 }
 
 const STATES: &[(&str, Make)] = &[
@@ -304,7 +304,7 @@ const EVENTS: &[(&str, Do)] = &[
 ];
 
 fn phase(bench: &Bench) -> String {
-    let held = match bench.machine.vip_order().unwrap().target {
+    let held = match bench.machine.desired_vip_state().unwrap().target {
         VipTarget::Absent => "",
         VipTarget::Kept => " VIP kept",
         VipTarget::HeldUntil(_) => " VIP",

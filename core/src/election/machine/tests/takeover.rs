@@ -134,7 +134,7 @@ fn host_reports_full_group_and_registers_when_slot_frees() {
     }
     let status = bench.machine.status();
     let why = status
-        .trouble
+        .problem
         .map(|trouble| trouble.message)
         .unwrap_or_default();
     assert!(
@@ -146,7 +146,7 @@ fn host_reports_full_group_and_registers_when_slot_frees() {
     bench.answer_group(100, many(GroupRead::MAX_CANDIDATES - 1), None);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     let status = bench.machine.status();
-    assert!(status.candidate && status.trouble.is_none(), "{status:?}");
+    assert!(status.candidate && status.problem.is_none(), "{status:?}");
 }
 
 #[test]
@@ -202,8 +202,8 @@ fn unhealthy_leader_hands_over_and_does_not_reacquire() {
     bench.off();
     bench.answer(Kind::HandOver, Ok(Answer::Done));
     assert_eq!(
-        bench.machine.status().ending,
-        Some(Ending::Unhealthy("no answer".into()))
+        bench.machine.status().step_down_reason,
+        Some(StepDownReason::Unhealthy("no answer".into()))
     );
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.answer(
@@ -291,11 +291,11 @@ fn switchover_waits_for_concurrency_permit() {
     bench.answer_read(held(30, "ours"));
     let (index, to) = (35, Some("web2".to_owned()));
     bench.answer_group(36, others(), Some(Request { index, to }));
-    assert!(bench.machine.wants_turn() && bench.leads());
+    assert!(bench.machine.wants_permit() && bench.leads());
     assert!(!bench.asks(Kind::DropSwitchover));
     let (at, _) = bench.machine.deadline().unwrap();
     assert!(at > bench.now, "it would look again and again");
-    bench.step(Event::Turn);
+    bench.step(Event::Permit);
     bench.off();
     assert_eq!(successor(&bench).as_deref(), Some("web2"));
 }
@@ -466,7 +466,7 @@ fn session_is_created_without_denied_liveness_check() {
             liveness_ttl: Some(D),
             ..options()
         },
-        ..params(LeaseTerms::managed(D, T))
+        ..params(LeaseParams::managed(D, T))
     });
     bench.off();
     bench.answer_read(held(5, "theirs"));
@@ -487,7 +487,7 @@ fn groups_align_their_lock_checks_to_the_same_instants() {
         confirm_slots: 4,
         ..Pacing::SEVERAL
     };
-    let interval = LeaseTerms::managed(D, T).confirm_interval();
+    let interval = LeaseParams::managed(D, T).confirm_interval();
     for late in [0, 7, 61, 139] {
         let mut bench = Bench::paced_with(many.clone(), options(), vec![]);
         bench.pass(ms(late));
@@ -562,7 +562,7 @@ fn stop_before_session_deregisters_liveness_check() {
                 liveness_ttl: Some(D),
                 ..options()
             },
-            ..params(LeaseTerms::managed(D, T))
+            ..params(LeaseParams::managed(D, T))
         });
         bench.off();
         bench.answer_read(held(5, "theirs"));

@@ -10,7 +10,7 @@ fn stopped() -> Bench {
         liveness_ttl: Some(D),
         ..options()
     };
-    let mut bench = Bench::leading_by(LeaseTerms::companion(D, T), options, others());
+    let mut bench = Bench::leading_by(LeaseParams::companion(D, T), options, others());
     bench.step(Event::Stop);
     bench.pass(ms(90));
     assert_eq!(bench.probe, None, "vip-manager may be adding the address");
@@ -19,8 +19,8 @@ fn stopped() -> Bench {
 
 fn look(bench: &mut Bench, is_here: bool) {
     bench.pass(ms(25));
-    assert_eq!(bench.probe.take(), Some(Action::LookForAddress));
-    bench.step(Event::Looked {
+    assert_eq!(bench.probe.take(), Some(Action::CheckAddress));
+    bench.step(Event::AddressChecked {
         stays_for: is_here.then_some(T),
         is_seen: is_here,
     });

@@ -58,7 +58,7 @@ pub(super) fn all() -> Vec<Candidate> {
 pub(super) fn vouches(number: u8, question: Timestamp) -> Event {
     Event::Vouched(vec![VoterAnswer {
         by: Secret([number; 32]),
-        question: question.sequence(),
+        vouch_request: question.sequence(),
         voter: VoterKind::Prompt,
     }])
 }
@@ -105,24 +105,24 @@ pub(super) fn left(index: u64, value: &str, list: Option<ListNumber>) -> LockRea
 
 const fn kind(beside_store_leader: bool) -> VoterKind {
     match beside_store_leader {
-        true => VoterKind::BesideStoreLeader,
+        true => VoterKind::RunsStoreLeader,
         false => VoterKind::Prompt,
     }
 }
 
 /// Returns a leader whose voters are web2 and web3, and the number of its voter list.
 pub(super) fn backed() -> (Bench, ListNumber) {
-    backed_by(LeaseTerms::managed(D, T), VoterKind::Prompt)
+    backed_by(LeaseParams::managed(D, T), VoterKind::Prompt)
 }
 
 /// Returns a new leader whose standbys can vouch, but that has no voter list yet.
-pub(super) fn leading_beside_voters(terms: LeaseTerms) -> Bench {
+pub(super) fn leading_beside_voters(terms: LeaseParams) -> Bench {
     Bench::leading_by(terms, vouching(), all())
 }
 
 /// Like `backed`, with the given lease parameters. `voter` is the kind of voter that the hosts
 /// declare in their replies.
-pub(super) fn backed_by(terms: LeaseTerms, voter: VoterKind) -> (Bench, ListNumber) {
+pub(super) fn backed_by(terms: LeaseParams, voter: VoterKind) -> (Bench, ListNumber) {
     with_voters(leading_beside_voters(terms), voter)
 }
 
@@ -132,7 +132,7 @@ pub(super) fn with_voters(mut bench: Bench, voter: VoterKind) -> (Bench, ListNum
     for host in [2, 3] {
         bench.step(Event::Vouched(vec![VoterAnswer {
             by: Secret([host; 32]),
-            question: bench.now.sequence(),
+            vouch_request: bench.now.sequence(),
             voter,
         }]));
     }
@@ -154,7 +154,7 @@ fn peer_acknowledgement_with_future_timestamp_does_not_extend_lease() {
         let before = bench.machine.status().phase;
         let answer = |number, question: Timestamp| VoterAnswer {
             by: Secret([number; 32]),
-            question: question.sequence(),
+            vouch_request: question.sequence(),
             voter: VoterKind::Prompt,
         };
         let both = vec![answer(2, bench.now + early), answer(3, bench.now)];
@@ -200,9 +200,9 @@ fn leader_survives_store_outage_while_all_voters_reply() {
     let Some(VoterSupport::Voters {
         needed: true,
         hosts,
-    }) = bench.machine.status().backing
+    }) = bench.machine.status().voter_support
     else {
-        panic!("{:?}", bench.machine.status().backing)
+        panic!("{:?}", bench.machine.status().voter_support)
     };
     assert_eq!(*hosts, ["web2", "web3"]);
     // One missing voter is enough to end the lease.
@@ -218,7 +218,7 @@ fn leader_stopping_during_store_outage_steps_down_without_waiting_for_its_turn()
     *bench.pacing() = Pacing::SEVERAL;
     bench.step(Event::Stop);
     silence(&mut bench, ms(500), &[2, 3]);
-    assert!(bench.leads() && bench.machine.wants_turn());
+    assert!(bench.leads() && bench.machine.wants_permit());
     silence(&mut bench, D, &[2, 3]);
     assert!(!bench.leads());
 }
@@ -235,7 +235,7 @@ fn leader_steps_down_after_maximum_store_outage_even_if_all_peers_reply() {
 #[test]
 fn leader_that_lost_its_session_reacquires_lock_without_dropping_vip() {
     let (mut bench, list) = backed();
-    let version = bench.machine.vip_order().unwrap().version;
+    let version = bench.machine.desired_vip_state().unwrap().version;
     end_session(&mut bench, list);
     bench.answer(
         Kind::CreateSession,
@@ -253,7 +253,7 @@ fn leader_that_lost_its_session_reacquires_lock_without_dropping_vip() {
     assert!(again, "{:?}", bench.under_way);
     bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert!(bench.leads());
-    assert_eq!(bench.machine.vip_order().unwrap().version, version);
+    assert_eq!(bench.machine.desired_vip_state().unwrap().version, version);
 }
 
 #[test]
@@ -309,14 +309,14 @@ fn lock_holder_overwrites_voter_list_left_by_another_process_before_leading() {
 
 #[test]
 fn leader_uses_new_peer_address_of_a_reinstalled_host() {
-    let mut bench = leading_beside_voters(LeaseTerms::managed(D, T));
+    let mut bench = leading_beside_voters(LeaseParams::managed(D, T));
     let anew = Candidate {
         value: "web2".to_owned(),
         ..voter(4)
     };
     bench.pass(ms(20));
     bench.answer_group(20, vec![ours(), anew, voter(3)], None);
-    let contacts = bench.machine.core.backing.contacts();
+    let contacts = bench.machine.core.voter_support.contacts();
     let ports: Vec<_> = contacts.map(|contact| contact.address.port()).collect();
     assert_eq!(ports, [4, 3]);
 }
@@ -331,8 +331,8 @@ fn leader_writes_no_voter_list_if_a_candidate_cannot_extend_leases() {
     assert_eq!(written(&bench), None);
     let why = NoVotersReason::CannotVouch("old".to_owned());
     assert_eq!(
-        bench.machine.status().backing,
-        Some(VoterSupport::Nobody(why))
+        bench.machine.status().voter_support,
+        Some(VoterSupport::NoVoters(why))
     );
 }
 
@@ -344,7 +344,7 @@ fn host_running_raft_leader_is_not_chosen_as_voter_if_another_host_replies() {
         for host in others {
             bench.step(Event::Vouched(vec![VoterAnswer {
                 by: Secret([host; 32]),
-                question: bench.now.sequence(),
+                vouch_request: bench.now.sequence(),
                 voter: kind(host == 2),
             }]));
         }
@@ -362,7 +362,7 @@ fn raft_leader_host_is_last_choice_as_successor() {
         for host in [2, 3] {
             bench.step(Event::Vouched(vec![VoterAnswer {
                 by: Secret([host; 32]),
-                question: bench.now.sequence(),
+                vouch_request: bench.now.sequence(),
                 voter: kind(host == beside),
             }]));
         }
@@ -435,16 +435,16 @@ pub(super) fn listing(
 }
 
 pub(super) fn heartbeat(question: u64) -> Event {
-    Event::Heard {
+    Event::Received {
         at: Timestamp::from_boot(Duration::MAX),
         from: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2),
-        said: Datagram {
+        received: Datagram {
             from: SessionId::new("theirs"),
             leader: SessionId::new("theirs"),
             sequence: question,
             message: Message::Heartbeat {
-                patience: Duration::ZERO,
-                question,
+                heartbeat_timeout: Duration::ZERO,
+                vouch_request: question,
             },
         },
     }
@@ -483,7 +483,7 @@ fn heartbeat_replies_are_delegated_to_socket_only_while_lock_holder_is_heard() {
             doubting.pass(ms(10));
         }
     }
-    assert_eq!(doubting.sent[0].message, Message::Question);
+    assert_eq!(doubting.sent[0].message, Message::LeaderQuery);
     assert!(!doubting.machine.only_vouches(), "a heartbeat is news");
 
     let mut left = after_a_loss(&[("web2", 2), ("web1", 1)]);
@@ -673,7 +673,7 @@ fn better_host_that_stopped_replying_does_not_preempt() {
         priority: 9,
         ..voter(3)
     };
-    let terms = LeaseTerms::managed(D, T);
+    let terms = LeaseParams::managed(D, T);
     let mut bench = Bench::leading_by(terms, options, vec![ours(), voter(2), better]);
     silence(&mut bench, ms(300), &[2, 3]);
     silence(&mut bench, ms(1_100), &[2]);

@@ -6,7 +6,7 @@
 //! may be active in the store has vouched since that instant. [`voters`](crate::election::voters)
 //! has the safety argument.
 
-mod alone;
+mod leader_only;
 mod direct;
 mod hosts;
 
@@ -17,11 +17,11 @@ use core::net::{Ipv4Addr, SocketAddr};
 use core::num::NonZero;
 use core::time::Duration;
 
-use self::alone::Warning;
+use self::leader_only::Warning;
 use self::hosts::KnownHost;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Pending};
 use crate::election::candidate::Contact;
-use crate::election::lease::LeaseTerms;
+use crate::election::lease::LeaseParams;
 use crate::election::lock::LockState;
 use crate::election::machine::outbox::Outbox;
 use crate::election::machine::{CALL_TIMEOUT, Params};
@@ -33,11 +33,11 @@ use crate::election::voters::{Host, ListNumber, Voters};
 
 /// How long a host may fail to reply before the leader removes it from the voter list. A restarted
 /// daemon replies again within this time.
-pub(crate) const SILENT_FOR: Duration = Duration::from_secs(2);
+pub(crate) const VOTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The shortest interval between two writes of the voter list. It does not apply to a write that
 /// enables or disables the fast takeover.
-const LIST_PACE: Duration = Duration::from_secs(1);
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct VoterSupport {
@@ -48,7 +48,7 @@ pub(crate) struct VoterSupport {
     lists: Vec<SentList>,
     /// The number of the active voter list, according to the last consistent read or successful
     /// write.
-    in_force: Option<ListNumber>,
+    active_list: Option<ListNumber>,
     /// The lock's index at the last consistent read. `None` if this host has written since. The
     /// write of a new voter list checks this index.
     lock_index: Option<u64>,
@@ -60,7 +60,7 @@ pub(crate) struct VoterSupport {
     writing: Option<(Pending, u64, Option<ListNumber>)>,
     /// Whether a consistent read is needed to learn the lock's index, because a write has completed
     /// or this host has just begun to lead.
-    wants_proof: bool,
+    wants_confirmation: bool,
     /// The earliest time for the next write of the voter list.
     change_at: Timestamp,
     /// Whether to write the voter list even if its content is unchanged, to show the other hosts
@@ -78,9 +78,9 @@ pub(crate) struct VoterSupport {
     silent_since: Option<Timestamp>,
     /// When the last heartbeat was due. A leader whose voter list names only itself vouches for
     /// itself at that instant.
-    asked_at: Option<Timestamp>,
+    requested_at: Option<Timestamp>,
     /// How long the store took for the last confirmation of the lock.
-    proof_took: Duration,
+    confirmation_took: Duration,
     warning: Option<Warning>,
 }
 
@@ -125,7 +125,7 @@ impl VoterSupport {
 
     /// Returns whether the host with this trigger value has reported that it also runs the store's
     /// raft leader.
-    pub(crate) fn is_beside_store_leader(&self, value: &str) -> bool {
+    pub(crate) fn runs_store_leader(&self, value: &str) -> bool {
         let mut known = self.known.iter();
         known.any(|known| known.host.value == value && !known.is_apart())
     }
@@ -153,7 +153,7 @@ impl VoterSupport {
     }
 
     fn enforce(&mut self, now: Timestamp, number: Option<ListNumber>) {
-        if core::mem::replace(&mut self.in_force, number).is_none() && number.is_some() {
+        if core::mem::replace(&mut self.active_list, number).is_none() && number.is_some() {
             // Allow the next write at once, because the first voter list may name only the host
             // that replied first.
             self.change_at = now;
@@ -161,8 +161,8 @@ impl VoterSupport {
     }
 
     /// Returns whether a consistent read of the lock is needed, and clears that flag.
-    pub(crate) fn wants_proof(&mut self) -> bool {
-        core::mem::take(&mut self.wants_proof)
+    pub(crate) fn wants_confirmation(&mut self) -> bool {
+        core::mem::take(&mut self.wants_confirmation)
     }
 
     pub(crate) fn contacts(&self) -> impl Iterator<Item = Contact> {
@@ -183,11 +183,11 @@ impl VoterSupport {
     /// one of our lists.
     pub(crate) fn backed(
         &self,
-        terms: &LeaseTerms,
+        terms: &LeaseParams,
         address: Option<SocketAddr>,
     ) -> Option<Timestamp> {
-        let in_force = self.in_force?;
-        if !self.wrote(Some(in_force)) {
+        let active_list = self.active_list?;
+        if !self.wrote(Some(active_list)) {
             // The previous process wrote the active list. Another of its lists may still be in
             // flight, so no promise extends the lease until this process has written a list.
             return None;
@@ -196,7 +196,7 @@ impl VoterSupport {
         let lists = self
             .lists
             .iter()
-            .filter(|list| each || list.number == Some(in_force));
+            .filter(|list| each || list.number == Some(active_list));
         // Do not rely on a list that has this leader's former IP address. A clone may get that
         // address, and would then consider itself listed.
         let has_moved = |list: &SentList| list.address.is_some() && list.address != address;
@@ -206,8 +206,8 @@ impl VoterSupport {
         {
             return None;
         }
-        if self.lists_nobody_else(terms) {
-            return self.asked_at;
+        if self.lists_no_other_host(terms) {
+            return self.requested_at;
         }
         let voters = lists.flat_map(|list| &list.others);
         let answers = voters.map(|host| self.known(host)?.answered);
@@ -227,7 +227,7 @@ impl VoterSupport {
         &self,
         sent: Pending,
         state: &LockState,
-        terms: &LeaseTerms,
+        terms: &LeaseParams,
     ) -> bool {
         let known = self.least_index.zip(state.index());
         known.is_some_and(|((least, came_at), index)| index < least && sent.issued_at <= came_at)
@@ -237,16 +237,16 @@ impl VoterSupport {
     /// Records that this host has just acquired the lock, and that no voter list guards the lock.
     pub(crate) fn forget_lists(&mut self) {
         self.lists.clear();
-        self.in_force = None;
+        self.active_list = None;
     }
 
     /// Forgets the lock's index, because this host begins to lead after a time in which it did not
     /// hold the lock, or was not sure of it.
-    pub(crate) fn forget_lock_index(&mut self, terms: &LeaseTerms) {
+    pub(crate) fn forget_lock_index(&mut self, terms: &LeaseParams) {
         (self.lock_index, self.least_index) = (None, None);
         // Read the index at once. No voter list can be written without it, and a failover takes the
         // long lock-delay until a list permits the fast takeover.
-        self.wants_proof |= terms.may_be_direct();
+        self.wants_confirmation |= terms.may_be_direct();
     }
 
     /// Resets the state of the fast takeover and any quorum warning, because a new tenure begins.
@@ -285,14 +285,14 @@ impl VoterSupport {
         needed: bool,
     ) -> Shown {
         let lists = &mut self.lists.iter();
-        let list = lists.find(|list| list.number.is_some() && list.number == self.in_force);
+        let list = lists.find(|list| list.number.is_some() && list.number == self.active_list);
         match (list, self.wanted_voters(now, params, basis)) {
             (Some(list), wanted) if wanted.is_ok() || list.others.is_empty() => Shown::Voters {
                 hosts: Arc::clone(&list.names),
                 needed,
             },
-            (_, Err(why)) => Shown::Nobody(why),
-            (_, Ok(_)) => Shown::Nobody(NoVotersReason::NotYet),
+            (_, Err(why)) => Shown::NoVoters(why),
+            (_, Ok(_)) => Shown::NoVoters(NoVotersReason::NotYet),
         }
     }
 
@@ -309,24 +309,24 @@ impl VoterSupport {
         let Some(index) = self.lock_index else {
             return;
         };
-        if self.writing.is_some() || self.may_be_deaf(now, params) {
+        if self.writing.is_some() || self.may_not_receive(now, params) {
             return;
         }
-        let usual = params.terms;
+        let usual = params.lease_params;
         let direct = usual.direct();
         let is_kept = basis.is_fenced || !usual.keeps(Rule::LeaseFollowsList);
         // Write a direct list (one that permits a fast takeover) only over another list. A
         // restarted daemon that finds no list takes a long lease, which would be unsafe if a direct
         // list were still in flight.
-        let in_force = self.in_force;
-        let follows_list = in_force.is_some() || !usual.keeps(Rule::ShortListFollowsList);
+        let active_list = self.active_list;
+        let follows_list = active_list.is_some() || !usual.keeps(Rule::ShortListFollowsList);
         let is_direct = self.wants_direct && is_kept && follows_list;
         let becomes_direct = is_direct && !self.may_have_direct_list();
         if now < self.change_at && !becomes_direct {
             return;
         }
         let wanted = self.wanted_voters(now, params, basis).unwrap_or_default();
-        let is_guarded = !wanted.is_empty() || self.wants_lone_list(now, params, basis);
+        let is_guarded = !wanted.is_empty() || self.wants_leader_only_list(now, params, basis);
         let lock_delay = if is_direct { direct } else { usual }.lock_delay();
         let address = basis.address;
         let is_as_wanted = |list: &SentList| {
@@ -337,9 +337,9 @@ impl VoterSupport {
         };
         // Compare all sent lists. One whose write got no response may still be applied until the
         // lock's index changes, so it must be superseded too.
-        let is_right = match self.wrote(in_force) {
+        let is_right = match self.wrote(active_list) {
             true => self.lists.iter().all(is_as_wanted) && !self.must_write,
-            false => in_force.is_none() && !is_guarded,
+            false => active_list.is_none() && !is_guarded,
         };
         if is_right {
             return;
@@ -349,7 +349,7 @@ impl VoterSupport {
         // The new list needs another number than the active one, or the write would not change the
         // lock's index.
         let drawn = NonZero::new(rng.u32(1..)).map(ListNumber);
-        if drawn == in_force {
+        if drawn == active_list {
             return;
         }
         let number = drawn.filter(|_| is_guarded);
@@ -386,7 +386,7 @@ impl VoterSupport {
         let pending = outbox.call(now, CALL_TIMEOUT, Call::Change(change));
         self.writing = Some((pending, index, number));
         self.must_write = false;
-        self.change_at = now + LIST_PACE * params.pacing.voter_time_factor;
+        self.change_at = now + LIST_INTERVAL * params.pacing.voter_time_factor;
     }
 
     /// Handles the response to the write of a voter list. Returns `None` if `op` is another
@@ -406,7 +406,7 @@ impl VoterSupport {
         // The request may have been sent twice, through two endpoints, and refused only because the
         // first copy was applied.
         if result.is_err() || self.lock_index != Some(index) {
-            self.wants_proof |=
+            self.wants_confirmation |=
                 matches!(result, Err(failure) if failure.kind == FailureKind::Changed);
             return Some(None);
         }
@@ -416,7 +416,7 @@ impl VoterSupport {
             .retain(|list| number.is_some() && list.number == number);
         self.enforce(now, number);
         (self.lock_index, self.least_index) = (None, Some((index + 1, now)));
-        self.wants_proof = true;
+        self.wants_confirmation = true;
         Some(Some(sent))
     }
 
@@ -435,7 +435,7 @@ impl VoterSupport {
         if let Some(obstacle) = &basis.obstacle {
             return Err(obstacle.clone());
         }
-        let silent_for = SILENT_FOR * params.pacing.voter_time_factor;
+        let silent_for = VOTER_TIMEOUT * params.pacing.voter_time_factor;
         let answering = |known: &&KnownHost| known.answered.is_some_and(|at| now < at + silent_for);
         let mut voters: Vec<&KnownHost> = self.known.iter().collect();
         voters.retain(answering);
@@ -450,26 +450,26 @@ impl VoterSupport {
             voters.retain(|voter| voter.is_apart());
         }
         match voters.is_empty() {
-            true => Err(NoVotersReason::NobodyAnswers),
+            true => Err(NoVotersReason::NoHostReplies),
             false => Ok(voters),
         }
     }
 
     /// Records that a heartbeat with a vouch request was due.
     pub(crate) const fn record_heartbeat(&mut self, now: Timestamp) {
-        self.asked_at = Some(now);
+        self.requested_at = Some(now);
     }
 
-    pub(crate) const fn asked_at(&self) -> Option<Timestamp> {
-        self.asked_at
+    pub(crate) const fn requested_at(&self) -> Option<Timestamp> {
+        self.requested_at
     }
 
-    pub(crate) const fn record_proof_time(&mut self, took: Duration) {
-        self.proof_took = took;
+    pub(crate) const fn record_confirmation_time(&mut self, took: Duration) {
+        self.confirmation_took = took;
     }
 
-    pub(crate) const fn proof_took(&self) -> Duration {
-        self.proof_took
+    pub(crate) const fn confirmation_took(&self) -> Duration {
+        self.confirmation_took
     }
 }
 

@@ -5,7 +5,7 @@
 
 use core::time::Duration;
 
-use crate::election::lease::{Lease, LeaseTerms};
+use crate::election::lease::{Lease, LeaseParams};
 use crate::election::rules::Rule;
 
 use crate::election::time::Timestamp;
@@ -16,7 +16,7 @@ pub(crate) struct Tenure {
     /// Since when this host has led.
     since: Timestamp,
     /// The send time of the last request whose response confirmed that our session holds the lock.
-    proven_at: Timestamp,
+    confirmed_at: Timestamp,
     /// The index at which the lock was first seen as ours. An older switchover request was not
     /// meant for this leader.
     taken_at: Option<u64>,
@@ -26,7 +26,7 @@ impl Tenure {
     pub(crate) const fn new(lease: Lease, taken_at: Option<u64>) -> Self {
         Self {
             since: lease.confirmed_at(),
-            proven_at: lease.confirmed_at(),
+            confirmed_at: lease.confirmed_at(),
             lease,
             taken_at,
         }
@@ -34,21 +34,21 @@ impl Tenure {
 
     /// Recomputes the lease with the parameters `terms`. Returns whether the lease now ends earlier
     /// than before.
-    pub(crate) fn follow(&mut self, terms: LeaseTerms) -> bool {
+    pub(crate) fn follow(&mut self, terms: LeaseParams) -> bool {
         let before = self.lease;
-        if *before.terms() != terms {
+        if *before.params() != terms {
             // The lease may rest on the voters' promises, so apply the vouching limit. Longer
             // parameters must not extend the lease beyond that limit.
-            self.lease = Lease::vouched(terms, before.confirmed_at(), self.proven_at);
+            self.lease = Lease::vouched(terms, before.confirmed_at(), self.confirmed_at);
         }
         self.lease.end() < before.end()
     }
 
     /// Records a confirmation of the lock that was requested at `sent_at`. Switches to the
     /// parameters `terms`, and extends the lease from `sent_at` unless it already ends later.
-    pub(crate) fn prove(&mut self, terms: LeaseTerms, sent_at: Timestamp, now: Timestamp) {
+    pub(crate) fn prove(&mut self, terms: LeaseParams, sent_at: Timestamp, now: Timestamp) {
         self.follow(terms);
-        self.proven_at = self.proven_at.max(sent_at);
+        self.confirmed_at = self.confirmed_at.max(sent_at);
         let proven = Lease::from_confirm(terms, sent_at, now);
         if proven.end() > self.lease.end() {
             self.lease = proven;
@@ -61,8 +61,8 @@ impl Tenure {
     /// An expired lease is not revived. Another host may have led in the meantime, which may be the
     /// very reason why the voters vouch again.
     pub(crate) fn vouch(&mut self, now: Timestamp, backed: Timestamp) {
-        let terms = *self.lease.terms();
-        let lease = Lease::vouched(terms, backed, self.proven_at);
+        let terms = *self.lease.params();
+        let lease = Lease::vouched(terms, backed, self.confirmed_at);
         // Each extension causes a refresh of the VIP in the kernel, so extend about as often as
         // confirmations would. If the VIP relies on the fence, use every reply: the lease is short,
         // and an extension is cheap.
@@ -84,8 +84,8 @@ impl Tenure {
         self.since
     }
 
-    pub(crate) const fn proven_at(&self) -> Timestamp {
-        self.proven_at
+    pub(crate) const fn confirmed_at(&self) -> Timestamp {
+        self.confirmed_at
     }
 
     pub(crate) const fn taken_at(&self) -> Option<u64> {
@@ -95,7 +95,7 @@ impl Tenure {
     /// Records a consistent read, sent at `sent_at`, that has shown the lock as ours but gives no
     /// lease. The read only restarts the vouching limit.
     pub(crate) fn record_read(&mut self, sent_at: Timestamp) {
-        self.proven_at = self.proven_at.max(sent_at);
+        self.confirmed_at = self.confirmed_at.max(sent_at);
     }
 
     /// Records the index at which the lock was first seen as ours. Later calls have no effect.
@@ -114,13 +114,13 @@ mod tests {
     #[test]
     fn switching_to_long_lease_does_not_exceed_maximum_time_without_store() {
         let seconds = Duration::from_secs;
-        let long = LeaseTerms::managed(seconds(3), seconds(10))
+        let long = LeaseParams::managed(seconds(3), seconds(10))
             .with_fence()
             .with_direct_lock_delay(seconds(1))
             .with_unlisted_wait(seconds(25));
         let limit = Timestamp::ZERO + long.unlisted_wait();
         let mut tenure = Tenure::new(Lease::new(long.direct(), Timestamp::ZERO), None);
-        tenure.lease = Lease::vouched(long.direct(), limit, tenure.proven_at);
+        tenure.lease = Lease::vouched(long.direct(), limit, tenure.confirmed_at);
         tenure.follow(long);
         assert!(tenure.lease.end() < limit, "{:?}", tenure.lease.end());
     }

@@ -32,7 +32,7 @@ pub(crate) struct Vouching {
     over: VecDeque<SessionId>,
     /// A session that sends vouch requests although another session was seen holding the lock, and
     /// since when it has done so.
-    stranger: Option<(SessionId, Timestamp)>,
+    unknown_leader: Option<(SessionId, Timestamp)>,
     /// A session that holds the lock although its leader wants to step down, and until when that
     /// session gets no promises.
     suspended: Option<(SessionId, Timestamp)>,
@@ -108,9 +108,9 @@ impl Vouching {
 
     /// Records that `leader` sends vouch requests although another session holds the lock. Returns
     /// since when it has done so.
-    pub(crate) fn meet_stranger(&mut self, now: Timestamp, leader: &SessionId) -> Timestamp {
-        self.stranger.take_if(|(session, _)| session != leader);
-        self.stranger.get_or_insert_with(|| (leader.clone(), now)).1
+    pub(crate) fn record_unknown_leader(&mut self, now: Timestamp, leader: &SessionId) -> Timestamp {
+        self.unknown_leader.take_if(|(session, _)| session != leader);
+        self.unknown_leader.get_or_insert_with(|| (leader.clone(), now)).1
     }
 
     /// Stops vouching for `leader` until it is seen to hold the lock.

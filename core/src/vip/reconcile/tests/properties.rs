@@ -55,7 +55,7 @@ proptest! {
         detects: bool,
         lock_delay in prop_oneof![Just(2500u64), Just(3000), Just(5000), Just(10_000), Just(20_000)],
     ) {
-        let terms = LeaseTerms::managed(ms(lock_delay), ms(10_000));
+        let terms = LeaseParams::managed(ms(lock_delay), ms(10_000));
         let mut world = World::new();
         world.asks = asking_takes.is_some();
         world.asking_takes = ms(asking_takes.unwrap_or_default());

@@ -6,7 +6,7 @@ use super::*;
 /// Returns a leader whose configured lock-delay is `lock_delay` milliseconds. Its current lease
 /// outlasts each test.
 fn leader(lock_delay: u64) -> World {
-    let terms = LeaseTerms::managed(ms(30_000), ms(30_000)).with_fence();
+    let terms = LeaseParams::managed(ms(30_000), ms(30_000)).with_fence();
     let mut world = World::new();
     world.has_own_address = true;
     world.hold(terms.with_direct_lock_delay(ms(lock_delay)));
@@ -75,7 +75,7 @@ fn host_is_temporarily_unfit_when_interface_loses_all_addresses() {
 
 #[test]
 fn missing_host_address_is_polled_for() {
-    for (after, within) in [(ms(100), RETRY_PAUSE), (ms(1_000), BLIND_LOOKS)] {
+    for (after, within) in [(ms(100), RETRY_PAUSE), (ms(1_000), POLL_INTERVAL)] {
         let mut world = emptied(250);
         world.pass(after);
         let (_, wake_at) = world.rest.clone().unwrap();

@@ -2,7 +2,7 @@
 //! test.
 
 use super::*;
-use crate::vip::reconcile::put_back::OwnAddress;
+use crate::vip::reconcile::restore::OwnAddress;
 
 const ADDRESS: &str = "192.0.2.1";
 const FOR_EVER: Timestamp = Timestamp::from_boot(Duration::MAX);
@@ -18,7 +18,7 @@ pub(super) const UP: Option<ObservedLink> = Some(ObservedLink {
 pub(super) struct World {
     pub(super) now: Timestamp,
     reconciler: Reconciler,
-    pub(super) order: VipOrder,
+    pub(super) order: DesiredVipState,
     pub(super) link: Option<ObservedLink>,
     /// When the kernel removes the daemon's VIP at the latest. `None` if the VIP is absent.
     pub(super) ours_until: Option<Timestamp>,
@@ -52,7 +52,7 @@ impl World {
         Self {
             now: Timestamp::from_boot(Duration::from_secs(100)),
             reconciler: Reconciler::new(Announcing::of(ADDRESS.parse().unwrap())),
-            order: VipOrder {
+            order: DesiredVipState {
                 version: 0,
                 target: VipTarget::Absent,
             },
@@ -76,7 +76,7 @@ impl World {
         }
     }
 
-    pub(super) fn hold(&mut self, terms: LeaseTerms) -> Lease {
+    pub(super) fn hold(&mut self, terms: LeaseParams) -> Lease {
         let lease = Lease::new(terms, self.now);
         self.order.version += u64::from(matches!(self.order.target, VipTarget::Absent));
         self.order.target = VipTarget::HeldUntil(lease);
@@ -112,7 +112,7 @@ impl World {
             link: self.link,
             vips: ours.into_iter().chain(foreign).collect(),
             prefix: 32,
-            asks: self.asks,
+            probes_first: self.asks,
             detects: self.detects,
             lacks_ipv6: self.lacks_ipv6,
             duplicates: self.duplicates,
@@ -126,21 +126,21 @@ impl World {
         self.reconciler.begin();
         for _ in 0..20 {
             match self.reconciler.next(self.now, &self.order) {
-                Next::Look => {
+                Next::Read => {
                     let seen = self.seen();
                     self.looks += 1;
                     let own = OwnAddress {
                         is_there: self.has_own_address,
                         carrier_delay: ms(300),
                     };
-                    self.reconciler.looked(self.now, seen, own);
+                    self.reconciler.record_observed(self.now, seen, own);
                 }
                 Next::Do(step) => {
                     self.steps.push(step);
                     let result = self.carry_out(step);
                     self.reconciler.done(self.now, &self.order, step, result);
                 }
-                Next::Rest { report, wake_at } => {
+                Next::Idle { report, wake_at } => {
                     assert!(wake_at.is_none_or(|at| at > self.now), "busy");
                     self.rest = Some((report, wake_at));
                     return;
@@ -190,7 +190,7 @@ impl World {
                 let unusable = matches!(self.state, VipState::Tentative | VipState::Duplicate);
                 assert!(!unusable, "announced and not usable");
             }
-            Step::Ask => {
+            Step::Probe => {
                 assert!(self.ours_until.is_none(), "asked for what it has");
                 self.now = self.now + self.asking_takes;
                 if self.answered {

@@ -16,7 +16,7 @@ use vip_lab::process::Process;
 use super::contender::{PRINTER, failure_file};
 use super::results::Cost;
 use super::row::Row;
-use crate::private::{Host, Role, Site, WITNESS, drop_incoming, flush_firewall, patiently};
+use crate::private::{Host, Role, Site, WITNESS, drop_incoming, flush_firewall, retry_until};
 
 /// How long a healthy cluster runs undisturbed before the fault.
 const CALM: Duration = Duration::from_secs(2);
@@ -73,7 +73,7 @@ impl Play {
             self.site.settle()?;
         }
         if row == Row::PreferredStalls {
-            patiently("the preferred host to lead", || {
+            retry_until("the preferred host to lead", || {
                 ensure!(self.site.leader()? == 0, "the other one leads");
                 Ok(())
             })?;

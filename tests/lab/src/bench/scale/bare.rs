@@ -22,7 +22,7 @@ pub(super) const AT_ONCE: usize = OPERATIONS / FOR_EACH;
 const RUNS: usize = 5;
 /// Timeout of each request.
 const TIMEOUT: Duration = Duration::from_secs(10);
-const FOLDER: &str = "bench/bare/";
+const KEY_PREFIX: &str = "bench/bare/";
 
 /// Hands over `locks` locks several times, by a client on `host`, and returns how long each time
 /// took.
@@ -94,7 +94,7 @@ impl Client {
         self.namespace.enter(|| {
             let numbers: Vec<usize> = (0..locks).collect();
             numbers.chunks(at_once).try_for_each(|chunk| {
-                let keys = chunk.iter().map(|number| format!("{FOLDER}{number:04}"));
+                let keys = chunk.iter().map(|number| format!("{KEY_PREFIX}{number:04}"));
                 let body: Vec<Value> = keys.flat_map(|key| operations(&key)).collect();
                 self.put_here("txn", &Value::from(body).to_string())
                     .map(drop)
@@ -103,7 +103,7 @@ impl Client {
     }
 
     fn clean_up(&self, sessions: &[String]) -> anyhow::Result<()> {
-        let delete = json!([{ "KV": { "Verb": "delete-tree", "Key": FOLDER } }]);
+        let delete = json!([{ "KV": { "Verb": "delete-tree", "Key": KEY_PREFIX } }]);
         self.put("txn", &delete.to_string())?;
         for session in sessions {
             self.put(&format!("session/destroy/{session}"), "")?;

@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 
 use super::STOP_LIMIT;
 use crate::clock::Clock;
-use crate::cluster::{Cluster, Error, Host, Program, Trouble, tasks};
+use crate::cluster::{Cluster, Error, Host, Program, ProxyFault, tasks};
 use crate::netns::Bridge;
 use crate::observer::measure::Span;
 use crate::process::Log;
@@ -100,7 +100,7 @@ impl Cluster {
         let disk = self.host(host)?.daemon().disk().ok_or_else(|| {
             Error::Impossible("the daemon's log is on no disk that can stand still".to_owned())
         })?;
-        disk.stand_still(time);
+        disk.stall(time);
         Ok(())
     }
 
@@ -160,8 +160,8 @@ impl Cluster {
 
     /// Sets the fault that the proxy injects between the daemon and the store. It only affects a
     /// daemon that is [proxied](crate::cluster::Program::proxied).
-    pub fn trouble(&mut self, host: &str, trouble: Trouble) -> Result<(), Error> {
-        self.host(host).map(|host| host.proxy().set(trouble))
+    pub fn set_proxy_fault(&mut self, host: &str, set_proxy_fault: ProxyFault) -> Result<(), Error> {
+        self.host(host).map(|host| host.proxy().set(set_proxy_fault))
     }
 
     /// Fills the host's runtime directory.

@@ -8,36 +8,36 @@ use crate::cluster::{Cluster, Error, StoreClient};
 impl Cluster {
     /// Deletes the trigger key.
     pub fn delete_key(&mut self) -> Result<(), Error> {
-        self.ask(|store| store.delete(self.key()))
+        self.try_each_server(|store| store.delete(self.key()))
     }
 
     /// Deletes all keys of the lock. On etcd, these are the trigger key and its `/lock` and
     /// `/holder` keys.
     pub fn delete_lock(&mut self) -> Result<(), Error> {
-        self.ask(|store| store.delete_lock(self.key()))
+        self.try_each_server(|store| store.delete_lock(self.key()))
     }
 
     /// Deletes a host's candidate entry.
     pub fn delete_candidate(&mut self, host: &str) -> Result<(), Error> {
         let key = format!("{}/candidates/{host}", self.key());
-        self.ask(|store| store.delete(&key))
+        self.try_each_server(|store| store.delete(&key))
     }
 
     /// Asks the leader to hand over to `successor`, as an operator does: with a key below the
     /// trigger key.
     pub fn switch_over(&mut self, successor: &str) -> Result<(), Error> {
         let key = format!("{}/switchover", self.key());
-        self.ask(|store| store.write(&key, successor))
+        self.try_each_server(|store| store.write(&key, successor))
     }
 
     /// Overwrites the trigger key with a value that names no host, as an operator might by mistake.
     pub fn overwrite_key(&mut self) -> Result<(), Error> {
-        self.ask(|store| store.write(self.key(), "vandal"))
+        self.try_each_server(|store| store.write(self.key(), "vandal"))
     }
 
     /// Destroys the session that holds the lock, if one does. On etcd, revokes its lease.
     pub fn destroy_session(&mut self) -> Result<(), Error> {
-        self.ask(|store| {
+        self.try_each_server(|store| {
             let holder = store.key(self.key())?.and_then(|key| key.session);
             holder.map_or(Ok(()), |session| store.destroy(&session))
         })
@@ -69,7 +69,7 @@ impl Cluster {
     }
 
     /// Tries a request on each host's server in turn. Returns the first success, or the last error.
-    pub(super) fn ask<T>(
+    pub(super) fn try_each_server<T>(
         &self,
         question: impl Fn(&StoreClient) -> Result<T, Error>,
     ) -> Result<T, Error> {

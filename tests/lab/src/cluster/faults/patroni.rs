@@ -22,9 +22,9 @@ const ELECTION: Duration = Duration::from_secs(5);
 const LONG_RETRY: Duration = Duration::from_secs(9);
 
 /// How long a replica is cut off from the network.
-const BLINK: Duration = Duration::from_secs(4);
+const SHORT_PARTITION: Duration = Duration::from_secs(4);
 
-/// A value for Patroni's `loop_wait` that lets a replica's outage (`BLINK`) fit between two of
+/// A value for Patroni's `loop_wait` that lets a replica's outage (`SHORT_PARTITION`) fit between two of
 /// Patroni's cycles.
 const LONG_LOOP: Duration = Duration::from_secs(10);
 
@@ -55,7 +55,7 @@ impl Cluster {
 
     /// Kills the store, and briefly disconnects a replica between two checks of Patroni's
     /// `failsafe_mode`. Returns after reconnecting the replica.
-    pub fn blink_in_failsafe(&mut self, primary: &str, replica: &str) -> Result<(), Error> {
+    pub fn partition_briefly_in_failsafe(&mut self, primary: &str, replica: &str) -> Result<(), Error> {
         self.configure_patroni(&json!({ "loop_wait": LONG_LOOP.as_secs() }))?;
         sleep(FOLLOWERS_LOOK);
         let log = self.host(primary)?.companion().log().clone();
@@ -71,11 +71,11 @@ impl Cluster {
             lines[from..].iter().position(ends_round)
         })?;
         self.partition(replica)?;
-        sleep(BLINK);
+        sleep(SHORT_PARTITION);
         self.reconnect(replica)
     }
 
-    /// Undoes [`blink_in_failsafe`](Self::blink_in_failsafe).
+    /// Undoes [`partition_briefly_in_failsafe`](Self::partition_briefly_in_failsafe).
     pub fn end_failsafe(&mut self) -> Result<(), Error> {
         self.start_every_store()?;
         self.configure_patroni(&json!({ "loop_wait": PATRONI_LOOP.as_secs() }))?;

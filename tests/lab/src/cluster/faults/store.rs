@@ -40,7 +40,7 @@ impl Cluster {
 
     /// Makes etcd reject writes, as it does when its database is full.
     pub fn fill_store(&mut self) -> Result<(), Error> {
-        self.ask(StoreClient::fill)
+        self.try_each_server(StoreClient::fill)
     }
 
     /// Sends a signal to every server.
@@ -68,7 +68,7 @@ impl Cluster {
 
     /// Returns the host of the store's raft leader, as reported by any server that answers.
     pub fn raft_leader(&self) -> Result<String, Error> {
-        self.ask(StoreClient::raft_leader).and_then(|address| {
+        self.try_each_server(StoreClient::raft_leader).and_then(|address| {
             let leads = |host: &&crate::cluster::Host| host.store_address() == address;
             let host = self.hosts().iter().find(leads);
             host.map(|host| host.name().to_owned())

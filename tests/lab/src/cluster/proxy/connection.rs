@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use nix::sys::socket::{setsockopt, sockopt};
 
-use super::Trouble;
+use super::ProxyFault;
 use crate::worker::{Ready, Stop};
 
 /// Forwards data in both directions until one side closes the connection, or until `stop`.
@@ -19,7 +19,7 @@ pub(super) fn serve(
     stop: &Stop,
     client: TcpStream,
     agent: SocketAddr,
-    trouble: impl Fn() -> Trouble,
+    trouble: impl Fn() -> ProxyFault,
     requests: &AtomicU64,
 ) -> io::Result<()> {
     client.set_nonblocking(false)?;
@@ -33,7 +33,7 @@ pub(super) fn serve(
         client,
         agent,
         asked: Vec::new(),
-        fate: Trouble::None,
+        fate: ProxyFault::None,
     };
     let mut block = vec![0; 1 << 16];
     loop {
@@ -67,35 +67,35 @@ struct Connection<'a> {
     /// Data that the client has sent and the agent has not yet received.
     asked: Vec<u8>,
     /// The fault to apply to the next response.
-    fate: Trouble,
+    fate: ProxyFault,
 }
 
 impl Connection<'_> {
     /// Forwards all complete requests. Returns whether the connection goes on.
-    fn pass_requests(&mut self, trouble: &impl Fn() -> Trouble) -> io::Result<bool> {
+    fn pass_requests(&mut self, trouble: &impl Fn() -> ProxyFault) -> io::Result<bool> {
         while let Some(length) = request_length(&self.asked) {
             let request: Vec<u8> = self.asked.drain(..length).collect();
             self.requests.fetch_add(1, Ordering::Relaxed);
             self.fate = trouble();
             match self.fate {
-                Trouble::LostRequests | Trouble::Silence => continue,
-                Trouble::Refused(status) => {
+                ProxyFault::LostRequests | ProxyFault::Silence => continue,
+                ProxyFault::Refused(status) => {
                     refuse(&mut self.client, status)?;
                     continue;
                 }
-                Trouble::Reset => {
+                ProxyFault::Reset => {
                     reset(&self.client)?;
                     return Ok(false);
                 }
-                Trouble::LateRequests(late) => {
+                ProxyFault::LateRequests(late) => {
                     if !self.stop.pause(late) {
                         return Ok(false);
                     }
                 }
-                Trouble::None
-                | Trouble::LateAnswers(_)
-                | Trouble::LostAnswers
-                | Trouble::CutAnswers => {}
+                ProxyFault::None
+                | ProxyFault::LateAnswers(_)
+                | ProxyFault::LostAnswers
+                | ProxyFault::CutAnswers => {}
             }
             self.agent.write_all(&request)?;
         }
@@ -103,30 +103,30 @@ impl Connection<'_> {
     }
 
     /// Forwards a part of an answer. Returns whether the connection goes on.
-    fn pass_answer(&mut self, part: &[u8], trouble: &impl Fn() -> Trouble) -> io::Result<bool> {
-        if trouble() == Trouble::Silence {
+    fn pass_answer(&mut self, part: &[u8], trouble: &impl Fn() -> ProxyFault) -> io::Result<bool> {
+        if trouble() == ProxyFault::Silence {
             return Ok(true);
         }
         match self.fate {
-            Trouble::LostAnswers => return Ok(true),
-            Trouble::CutAnswers => {
+            ProxyFault::LostAnswers => return Ok(true),
+            ProxyFault::CutAnswers => {
                 self.client.write_all(&part[..part.len() / 2])?;
                 self.client.shutdown(Shutdown::Both)?;
                 return Ok(false);
             }
-            Trouble::LateAnswers(late) => {
+            ProxyFault::LateAnswers(late) => {
                 if !self.stop.pause(late) {
                     return Ok(false);
                 }
                 // Only the beginning of an answer is delayed. The rest follows at once.
-                self.fate = Trouble::None;
+                self.fate = ProxyFault::None;
             }
-            Trouble::None
-            | Trouble::LateRequests(_)
-            | Trouble::LostRequests
-            | Trouble::Silence
-            | Trouble::Reset
-            | Trouble::Refused(_) => {}
+            ProxyFault::None
+            | ProxyFault::LateRequests(_)
+            | ProxyFault::LostRequests
+            | ProxyFault::Silence
+            | ProxyFault::Reset
+            | ProxyFault::Refused(_) => {}
         }
         self.client.write_all(part)?;
         Ok(true)

@@ -11,7 +11,7 @@ use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::Trouble;
+use super::ProxyFault;
 use super::connection::reset;
 use crate::worker::{Ready, Stop};
 
@@ -26,7 +26,7 @@ pub(super) fn serve(
     stop: &Stop,
     mut client: TcpStream,
     server: SocketAddr,
-    trouble: impl Fn() -> Trouble,
+    trouble: impl Fn() -> ProxyFault,
     count: &AtomicU64,
 ) -> io::Result<()> {
     client.set_nonblocking(false)?;
@@ -123,17 +123,17 @@ enum Fate {
 }
 
 /// Returns the effect of a fault on the request stream and on the response stream.
-fn fates(trouble: Trouble) -> (Fate, Fate) {
+fn fates(trouble: ProxyFault) -> (Fate, Fate) {
     let pass = Fate::After(Duration::ZERO);
     match trouble {
-        Trouble::None => (pass, pass),
-        Trouble::LateRequests(late) => (Fate::After(late), pass),
-        Trouble::LateAnswers(late) => (pass, Fate::After(late)),
-        Trouble::LostRequests => (Fate::Lost, pass),
-        Trouble::LostAnswers => (pass, Fate::Lost),
-        Trouble::CutAnswers => (pass, Fate::Cut),
-        Trouble::Silence => (Fate::Lost, Fate::Lost),
-        Trouble::Reset | Trouble::Refused(_) => (Fate::Reset, pass),
+        ProxyFault::None => (pass, pass),
+        ProxyFault::LateRequests(late) => (Fate::After(late), pass),
+        ProxyFault::LateAnswers(late) => (pass, Fate::After(late)),
+        ProxyFault::LostRequests => (Fate::Lost, pass),
+        ProxyFault::LostAnswers => (pass, Fate::Lost),
+        ProxyFault::CutAnswers => (pass, Fate::Cut),
+        ProxyFault::Silence => (Fate::Lost, Fate::Lost),
+        ProxyFault::Reset | ProxyFault::Refused(_) => (Fate::Reset, pass),
     }
 }
 

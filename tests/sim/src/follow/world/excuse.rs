@@ -48,11 +48,11 @@ impl World<'_> {
             );
             note(
                 &mut causes.two_leaders,
-                self.cluster.answer(now, host).says_yes() && self.cluster.leader == other,
+                self.cluster.answer(now, host).confirms_leader() && self.cluster.leader == other,
             );
             note(
                 &mut causes.in_office,
-                self.cluster.answer(now, host).says_yes() || self.cluster.is_in_failsafe(now, host),
+                self.cluster.answer(now, host).confirms_leader() || self.cluster.is_in_failsafe(now, host),
             );
             note(
                 &mut causes.apart,

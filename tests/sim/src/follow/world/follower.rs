@@ -5,7 +5,7 @@ use std::time::Duration;
 use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::heartbeat::PeerId;
-use vip_core::follow::{self, Abilities, Machine, Position, Terms};
+use vip_core::follow::{self, Abilities, Machine, Position, FollowerParams};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::Reconciler;
 
@@ -56,7 +56,7 @@ impl World<'_> {
         {
             return;
         }
-        let terms = Terms {
+        let terms = FollowerParams {
             source: self.schedule.source,
             lock_delay: self.schedule.lock_delays[host],
             interval: Duration::MAX,
@@ -75,7 +75,7 @@ impl World<'_> {
         let abilities = Abilities {
             may_be_short: host_state.kernel.setup.has_fence
                 && terms.lock_delay == follow::LOCK_DELAY,
-            asks_network: true,
+            probes_network: true,
             was_holder: memory.is_some_and(|memory| memory.was_holder),
         };
         let announcing = Announcing::of([192, 0, 2, 10].into());
@@ -147,7 +147,7 @@ impl World<'_> {
     }
 
     pub(super) fn deliver(&mut self, host: usize, number: Option<u64>, event: follow::Event) {
-        if let follow::Event::Heard(from, _) = event
+        if let follow::Event::Received(from, _) = event
             && !self.knows(host, from.0 as usize)
         {
             return self.refresh(host);
@@ -169,10 +169,10 @@ impl World<'_> {
             return self.plan_task(host, Duration::ZERO);
         }
         let (order, had_lease) = (
-            machine.vip_order(),
+            machine.desired_vip_state(),
             machine.lease().is_some_and(|lease| lease.is_live(now)),
         );
-        let how = if matches!(event, follow::Event::Given(_)) {
+        let how = if matches!(event, follow::Event::HandedOver(_)) {
             "leases handed over"
         } else if matches!(event, follow::Event::Vip { .. }) {
             "leases inherited"
@@ -196,7 +196,7 @@ impl World<'_> {
         let actions = Vec::from_iter(first.into_iter().flatten().chain(actions));
         let deadline = machine.deadline(now);
         let digest = &mut self.tally.digest;
-        digest.follower_step(self.now, host, &actions, machine.vip_order(), deadline);
+        digest.follower_step(self.now, host, &actions, machine.desired_vip_state(), deadline);
         let has_news = seen.is_some() && seen.as_ref() != machine.seen();
         let new_lease = machine
             .lease()
@@ -207,7 +207,7 @@ impl World<'_> {
         {
             process.remembers_at = self.now + MEMORY_INTERVAL;
             list.known = std::array::from_fn(|peer| {
-                list.listed[peer] || machine.counts(PeerId(peer as u64))
+                list.listed[peer] || machine.may_have_lease(PeerId(peer as u64))
             });
             host_state.memory = Some(Memory {
                 at: self.now,
@@ -225,11 +225,11 @@ impl World<'_> {
                 self.tally.saw("leases begun without a key");
             }
         }
-        let (has_order, number) = (order != machine.vip_order(), process.number);
+        let (has_order, number) = (order != machine.desired_vip_state(), process.number);
         if has_order {
             host_state
                 .kernel
-                .follow(self.now, &machine.vip_order(), &host_state.clock);
+                .follow(self.now, &machine.desired_vip_state(), &host_state.clock);
         }
         if let Some(at) = deadline
             && process.wakes_at.is_none_or(|planned| at < planned)
@@ -242,10 +242,10 @@ impl World<'_> {
             );
         }
         let has_fence = self.schedule.has_fence[host];
-        let is_look = machine.is_look(now);
+        let is_look = machine.is_stale_read(now);
         let timeouts = (
-            machine.terms().read_timeout(has_fence),
-            machine.terms().timeout(),
+            machine.params().read_timeout(has_fence),
+            machine.params().timeout(),
         );
         if has_order || position == Position::Stopped {
             self.plan_task(host, Duration::ZERO);
@@ -254,7 +254,7 @@ impl World<'_> {
             self.tally.saw("leases prolonged by the members' word");
             self.note_word(host);
         }
-        if new_lease.is_some_and(|lease| lease.terms().is_fenced()) {
+        if new_lease.is_some_and(|lease| lease.params().is_fenced()) {
             self.tally.saw("short leases");
         }
         if has_news {

@@ -7,7 +7,7 @@ use vip_core::election::machine::HOLDER_ANSWER_TIME;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::heartbeat::PeerId;
 use vip_core::follow::patroni::Answer;
-use vip_core::follow::{self, Action, Asker, Source};
+use vip_core::follow::{self, Action, Requester, Source};
 
 use super::{Event, World};
 use crate::follow::HOSTS;
@@ -27,27 +27,27 @@ impl World<'_> {
     pub(super) fn carry_out(&mut self, request: Request) {
         let host = request.host;
         let (event, to) = match request.action {
-            Action::AskNetwork { members_only } => return self.ping(request, members_only),
+            Action::PingVip { members_only } => return self.ping(request, members_only),
             Action::Send(to, beat) => (
-                follow::Event::Heard(PeerId(host as u64), beat),
+                follow::Event::Received(PeerId(host as u64), beat),
                 Some(to.0 as usize),
             ),
-            Action::AskMember(_) | Action::Read | Action::AskPatroni => {
+            Action::QueryMember(_) | Action::Read | Action::QueryPatroni => {
                 let way = self.stall(host).unwrap_or_else(|| self.latency(host));
                 let at = self.now + way + self.store_delay(request.action);
                 return self
                     .agenda
                     .push(at.min(request.times_out), Event::Arrive(request));
             }
-            Action::Ask(question) => {
+            Action::RequestHandover(question) => {
                 let address = SocketAddr::from(([192, 0, 2, 1], host as u16));
-                (follow::Event::Asked(Asker { address, question }), None)
+                (follow::Event::HandoverRequested(Requester { address, request_id: question }), None)
             }
             Action::Give(asker) => (
-                follow::Event::Given(asker.question),
+                follow::Event::HandedOver(asker.request_id),
                 Some(asker.address.port().into()),
             ),
-            Action::Notify => (follow::Event::Notice, None),
+            Action::Notify => (follow::Event::ReleaseNotification, None),
         };
         let all = self.list_of(host).unwrap_or_default().known;
         for other in
@@ -126,7 +126,7 @@ impl World<'_> {
             is_look,
         } = request;
         let is_key = action == Action::Read && self.schedule.source == Source::Key;
-        let whom = if let Action::AskMember(id) = action {
+        let whom = if let Action::QueryMember(id) = action {
             id.0 as usize
         } else {
             host
@@ -146,13 +146,13 @@ impl World<'_> {
             let answers = is_in_time && self.patroni_runs(other) && self.reaches(host, other);
             answers.then(|| self.cluster.answer(self.now, other))
         };
-        let event = if action == Action::AskPatroni {
+        let event = if action == Action::QueryPatroni {
             follow::Event::Patroni {
                 sent,
                 answer: ask(host),
                 is_failsafe: self.cluster.is_in_failsafe(self.now, host),
             }
-        } else if let Action::AskMember(id) = action {
+        } else if let Action::QueryMember(id) = action {
             follow::Event::Member {
                 id,
                 sent,

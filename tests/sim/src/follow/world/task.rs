@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use vip_core::election::target::{VipOrder, VipReport};
+use vip_core::election::target::{DesiredVipState, VipReport};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::{self, Position};
 use vip_core::vip::reconcile::{Next, OwnAddress, Step};
@@ -22,7 +22,7 @@ const STEPS_PER_PASS: usize = 32;
 pub(super) struct Pending {
     step: Step,
     /// The desired VIP state for which the step was planned.
-    order: VipOrder,
+    order: DesiredVipState,
     has_waited: bool,
     result: Option<Result<(), String>>,
 }
@@ -38,7 +38,7 @@ impl World<'_> {
             .as_mut()
             .filter(|process| process.task_plan == plan && !is_frozen)?;
         process.task_is_due = false;
-        let (now, mut order) = (host_state.clock.read(self.now), process.machine.vip_order());
+        let (now, mut order) = (host_state.clock.read(self.now), process.machine.desired_vip_state());
         match process.pending.take() {
             None => process.reconciler.begin(),
             Some(pending) => {
@@ -54,8 +54,8 @@ impl World<'_> {
             let host_state = &mut self.hosts[host];
             let reconciler = &mut host_state.process.as_mut()?.reconciler;
             match reconciler.next(now, &order) {
-                Next::Look => {
-                    reconciler.looked(now, host_state.kernel.observe(), OwnAddress::default())
+                Next::Read => {
+                    reconciler.record_observed(now, host_state.kernel.observe(), OwnAddress::default())
                 }
                 Next::Do(Step::Remove { .. })
                     if self.must_stay() && host == self.cluster.leader =>
@@ -71,7 +71,7 @@ impl World<'_> {
                         result: None,
                     },
                 )?,
-                Next::Rest { report, wake_at } => {
+                Next::Idle { report, wake_at } => {
                     self.rest(host, &report, wake_at);
                     break;
                 }

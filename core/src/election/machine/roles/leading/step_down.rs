@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::{Leading, NEWS_DELAY};
+use super::{Leading, MAX_VIEW_AGE};
 use crate::election::candidate::Candidate;
 use crate::election::health::Health;
 use crate::election::machine::MachineContext;
@@ -10,7 +10,7 @@ use crate::election::machine::attempt::Attempt;
 use crate::election::machine::roles::planned_move::HandoverPlan;
 use crate::election::machine::times::RECOVERY;
 use crate::election::session::SessionId;
-use crate::election::status::Ending;
+use crate::election::status::StepDownReason;
 use crate::election::time::Timestamp;
 
 impl Leading {
@@ -24,7 +24,7 @@ impl Leading {
         core: &mut MachineContext,
         now: Timestamp,
         own: &SessionId,
-    ) -> Option<(Ending, HandoverPlan)> {
+    ) -> Option<(StepDownReason, HandoverPlan)> {
         self.moves.update_drain_pause(core, now);
         let (ending, plan) = self.reason_to_resign(core, now, own)?;
         let may_refuse = core.may_refuse(&ending);
@@ -35,7 +35,7 @@ impl Leading {
             return None;
         }
         core.departure
-            .take_permit(&core.params.pacing, self.is_proof_old(now))?;
+            .take_permit(&core.params.pacing, self.is_confirmation_old(now))?;
         if !may_refuse {
             return Some((ending, plan));
         }
@@ -47,14 +47,14 @@ impl Leading {
     /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). If vip-manager has not
     /// removed the VIP in time, refuses the planned move: writes this host's name back into the
     /// trigger key, and deletes the switchover request.
-    pub(crate) fn looked(
+    pub(crate) fn address_checked(
         &mut self,
         core: &mut MachineContext,
         now: Timestamp,
         stays_for: Option<Duration>,
         is_seen: bool,
     ) {
-        let Some(refused) = self.moves.looked(core, now, stays_for, is_seen) else {
+        let Some(refused) = self.moves.address_checked(core, now, stays_for, is_seen) else {
             return;
         };
         core.notes.refused_move = Some(refused);
@@ -70,48 +70,48 @@ impl Leading {
         core: &mut MachineContext,
         now: Timestamp,
         own: &SessionId,
-    ) -> Option<(Ending, HandoverPlan)> {
+    ) -> Option<(StepDownReason, HandoverPlan)> {
         let to_any_host = |ending| Some((ending, HandoverPlan::default()));
         if let Some(blocker) = core.blocker() {
-            return to_any_host(Ending::Blocked(blocker.clone()));
+            return to_any_host(StepDownReason::Blocked(blocker.clone()));
         }
         if self.stands_on_voters(now) {
             // The store is unreachable, so the lock cannot be handed over. Step down only if the
             // health check has failed.
-            return to_any_host(core.health.illness(&core.params.terms)?);
+            return to_any_host(core.health.illness(&core.params.lease_params)?);
         }
         if let Health::Bad(reason) = core.fitness() {
             return to_any_host(match core.is_drained() {
-                true => Ending::Drained,
-                false => Ending::Unhealthy(reason),
+                true => StepDownReason::Drained,
+                false => StepDownReason::Unhealthy(reason),
             });
         }
-        if core.gives_way()
-            && self.tenure.proven_at() >= self.confirmed_since + RECOVERY
-            && !self.is_proof_old(now)
+        if core.should_step_down()
+            && self.tenure.confirmed_at() >= self.confirmed_since + RECOVERY
+            && !self.is_confirmation_old(now)
             && core.eligible(own, None).next().is_some()
         {
             let reason = "the health check has had no passing result for too long".into();
-            return to_any_host(Ending::Unhealthy(reason));
+            return to_any_host(StepDownReason::Unhealthy(reason));
         }
         if let Some(request) = self.new_request(core)
             && let Some(successor) = core.lasting_successor(own, request.to.as_deref())
         {
             let mut plan = HandoverPlan::to(&successor.value);
             plan.requested = true;
-            return Some((Ending::Switchover(successor.value), plan));
+            return Some((StepDownReason::Switchover(successor.value), plan));
         }
         if let Some(to) = core.reached_elsewhere(now, own) {
             let plan = HandoverPlan::to(&to);
-            return Some((Ending::Unanswered(to), plan));
+            return Some((StepDownReason::Unanswered(to), plan));
         }
         let due = self.challengers(core, own).filter(|(_, at)| *at <= now);
         let best = core.best_of(due.map(|(candidate, _)| candidate))?;
         let plan = HandoverPlan::to(&best.value);
         if let Health::Failing { reason, .. } = core.health.checks() {
-            return (!self.is_proof_old(now)).then(|| (Ending::Unhealthy(reason.clone()), plan));
+            return (!self.is_confirmation_old(now)).then(|| (StepDownReason::Unhealthy(reason.clone()), plan));
         }
-        Some((Ending::Preempted(best.value.clone()), plan))
+        Some((StepDownReason::Preempted(best.value.clone()), plan))
     }
 
     /// Returns the candidates that should replace this leader, each with the instant from which it
@@ -121,7 +121,7 @@ impl Leading {
         core: &'a MachineContext,
         own: &'a SessionId,
     ) -> impl Iterator<Item = (&'a Candidate, Timestamp)> {
-        let mut earliest = self.tenure.since() + NEWS_DELAY;
+        let mut earliest = self.tenure.since() + MAX_VIEW_AGE;
         if !core.health.is_failing() {
             earliest = earliest.max(self.moves.preemptible_from());
         }

@@ -4,7 +4,7 @@ use alloc::borrow::ToOwned;
 use alloc::format;
 use core::time::Duration;
 
-use super::{Leading, NEWS_DELAY};
+use super::{Leading, MAX_VIEW_AGE};
 use crate::election::candidate::Request;
 use crate::election::machine::MachineContext;
 use crate::election::machine::attempt::Attempt;
@@ -33,8 +33,8 @@ impl Leading {
         if core.departure.wants_permit()
             || self.moves.is_pending()
             || core
-                .backing
-                .is_unprepared_for(request, core.backed(), &core.params.terms)
+                .voter_support
+                .is_unprepared_for(request, core.backed(), &core.params.lease_params)
             || self.has_dropped(request)
         {
             return None;
@@ -43,10 +43,10 @@ impl Leading {
         // Keep a request whose target has stopped replying to heartbeats. The target will soon
         // either reply again or lose its candidate entry.
         let mut named = core.eligible(own, request.to.as_deref());
-        if !old && named.any(|candidate| core.has_fallen_silent(candidate)) {
+        if !old && named.any(|candidate| core.has_stopped_replying(candidate)) {
             return None;
         }
-        let at = self.tenure.since() + if old { NEWS_DELAY } else { Duration::ZERO };
+        let at = self.tenure.since() + if old { MAX_VIEW_AGE } else { Duration::ZERO };
         Some((request, at, old))
     }
 

@@ -5,10 +5,10 @@ use alloc::string::String;
 use super::{DEREGISTER_TIMEOUT, MANY_TIMEOUT, Resigning, Step};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Successor};
 use crate::election::machine::roles::joining::Joining;
-use crate::election::machine::roles::notice::Notice;
+use crate::election::machine::roles::handover_notification::HandoverNotification;
 use crate::election::machine::roles::session::Session;
 use crate::election::machine::{CALL_TIMEOUT, LOW_PRIORITY_DELAY, MachineContext, State};
-use crate::election::note::SessionRecord;
+use crate::election::session_record::SessionRecord;
 use crate::election::rules::Rule;
 use crate::election::status::{Outcome, StoreOperation};
 use crate::election::time::Timestamp;
@@ -46,7 +46,7 @@ impl Resigning {
             Request::HandOver(_) | Request::Release | Request::Retract(_) => {
                 core.queued_timeout(pacing.handover_timeout)
             }
-            Request::Destroy => self.backoff.patience(CALL_TIMEOUT / 2),
+            Request::Destroy => self.backoff.attempt_timeout(CALL_TIMEOUT / 2),
             Request::Deregister => DEREGISTER_TIMEOUT,
         };
         let (session, registered) = (self.session.clone(), self.registered);
@@ -99,7 +99,7 @@ impl Resigning {
             Request::Withdraw => Step::send(Request::ReadLock, now),
             Request::ReadLock => {
                 let own_index = self.own_lock_index(core, &result);
-                self.heard_until = own_index.map(|_| now + MANY_TIMEOUT);
+                self.heartbeats_until = own_index.map(|_| now + MANY_TIMEOUT);
                 own_index.map_or(destroy, |_| Step::AddressOff(now))
             }
             Request::Retract(_) => match self.own_lock_index(core, &result) {
@@ -112,7 +112,7 @@ impl Resigning {
             },
             Request::HandOver(_) | Request::Release => {
                 core.problems.record(StoreOperation::Locking, &result);
-                self.has_given_away = result.is_ok();
+                self.has_released = result.is_ok();
                 let leads_again = result.is_err() && !core.keeps(Rule::SpentSessionNeverLeads);
                 if leads_again && !core.departure.is_stopping() {
                     // Only the simulation gets here. The session is not recorded on disk, so it
@@ -120,7 +120,7 @@ impl Resigning {
                     let session = Session::adopted(core, String::new(), self.session.clone(), now);
                     return Some(State::InSession(session));
                 }
-                self.after_giving_away(core, now, failure)
+                self.after_release(core, now, failure)
             }
             Request::Destroy => {
                 core.problems.record(StoreOperation::Leaving, &result);
@@ -147,7 +147,7 @@ impl Resigning {
     }
 
     /// Returns the step that follows the response to a handover or a release.
-    fn after_giving_away(
+    fn after_release(
         &mut self,
         core: &mut MachineContext,
         now: Timestamp,
@@ -157,8 +157,8 @@ impl Resigning {
         match (&self.step, failure) {
             (Step::Store(Request::HandOver(successor), _), None) => {
                 core.notes.handed_to = Some(successor.value.clone());
-                Notice::send(core, now, &self.session, &successor.session)
-                    .map_or(destroy_later, Step::Receipt)
+                HandoverNotification::send(core, now, &self.session, &successor.session)
+                    .map_or(destroy_later, Step::Acknowledgement)
             }
             (_, None) => destroy_later,
             // The store has rejected the handover, so release the lock instead. `Unavailable` is

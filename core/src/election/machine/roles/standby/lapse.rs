@@ -24,7 +24,7 @@ impl Standby {
             beat_at: now,
         };
         Self {
-            lapse: core.backing.may_have_direct_list().then_some(lapse),
+            lapse: core.voter_support.may_have_direct_list().then_some(lapse),
             late,
             ..Self::in_doubt(now)
         }
@@ -38,14 +38,14 @@ impl Standby {
         core: &MachineContext,
     ) -> Option<(Timestamp, DeadlineReason)> {
         let Lapse { since, beat_at } = self.lapse.as_ref()?;
-        (*beat_at < *since + core.params.terms.lock_delay())
+        (*beat_at < *since + core.params.lease_params.lock_delay())
             .then_some((*beat_at, DeadlineReason::Heartbeat))
     }
 
     pub(super) fn beat(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         let is_due = self.beat_deadline(core).is_some_and(|(at, _)| at <= now);
         if let (true, Some(lapse)) = (is_due, &mut self.lapse) {
-            lapse.beat_at = now + core.beat_without_question(now, own);
+            lapse.beat_at = now + core.beat_without_vouch_request(now, own);
         }
     }
 }

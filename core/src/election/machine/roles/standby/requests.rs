@@ -7,7 +7,7 @@ use crate::election::call::{Call, Change, VotersChange};
 use crate::election::lock::{LockState, VACANT};
 use crate::election::machine::context::acquire_order::AFTER_ALL_RANKS;
 use crate::election::machine::probes::old_holder::Clearance;
-use crate::election::machine::times::GIVES_WAY_FOR;
+use crate::election::machine::times::MISMATCH_DELAY;
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -16,7 +16,7 @@ use crate::election::time::Timestamp;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
-    Proof,
+    Confirmation,
     /// Creates a missing key as an abandoned lock (`index` is `None`). With an index, turns an
     /// overwritten key back into an abandoned lock, guarded by the voter list if one exists.
     Mark {
@@ -64,7 +64,7 @@ impl Standby {
         if let Some((at, reason, request)) = self.wanted(core, own) {
             into.extend(match self.clearance(core, at, &request) {
                 None | Some(Clearance::Given) => Some((at, reason)),
-                Some(Clearance::AskAt(at)) => Some((at, DeadlineReason::WaitedOut)),
+                Some(Clearance::ProbeAt(at)) => Some((at, DeadlineReason::WaitedOut)),
                 Some(Clearance::Awaited) => None,
             });
         }
@@ -94,11 +94,11 @@ impl Standby {
         let clearance = self.clearance(core, at, &request);
         match clearance {
             None | Some(Clearance::Given) if now >= at => {}
-            Some(Clearance::AskAt(at)) if now >= at => return core.ask_for_old_holder(now),
+            Some(Clearance::ProbeAt(at)) if now >= at => return core.probe_for_old_holder(now),
             None | Some(_) => return,
         }
         let call = match request {
-            Request::Proof => Call::Read,
+            Request::Confirmation => Call::Read,
             Request::Mark { index } => Call::Change(Change::MarkAbandoned {
                 index,
                 voters: core.voters_when_marked(),
@@ -109,7 +109,7 @@ impl Standby {
                 voters,
             } => Call::Change(Change::Acquire {
                 session: session.clone(),
-                index: if core.params.terms.keeps(Rule::AcquireChecksIndex) {
+                index: if core.params.lease_params.keeps(Rule::AcquireChecksIndex) {
                     index
                 } else {
                     0
@@ -126,10 +126,10 @@ impl Standby {
                 index,
                 ref session,
             } => {
-                self.forget_holder_proof();
+                self.forget_holder_confirmation();
                 let entry = core.group.by_session(&holder.session);
                 let entry = entry.filter(|entry| entry.value != core.params.value);
-                let checks = core.params.terms.keeps(Rule::TakeoverChecksIndex);
+                let checks = core.params.lease_params.keeps(Rule::TakeoverChecksIndex);
                 Call::Change(Change::TakeOver {
                     holder: holder.session.clone(),
                     entry: entry.map(|entry| entry.value.clone()),
@@ -139,17 +139,17 @@ impl Standby {
             }
             Request::Free { index } => Call::Change(Change::Free { index }),
         };
-        if request == Request::Proof {
-            self.asked_at = Some(now);
+        if request == Request::Confirmation {
+            self.requested_at = Some(now);
             self.earlier
-                .extend(self.under_way.take().map(|(sent, _)| sent));
+                .extend(self.in_flight.take().map(|(sent, _)| sent));
         } else {
             self.earlier.clear();
         }
         let timeout = core.queued_timeout(CALL_TIMEOUT);
         let sent = core.outbox.call(now, timeout, call);
         self.cleared = clearance.map(|_| sent.op).or(self.cleared);
-        self.under_way = Some((sent, request));
+        self.in_flight = Some((sent, request));
     }
 
     /// Returns whether the probe for an old holder of the VIP allows a request that is due at `at`.
@@ -162,26 +162,26 @@ impl Standby {
         request: &Request,
     ) -> Option<Clearance> {
         let lock = match &self.view {
-            _ if self.has_address(core) || self.under_way.is_some() => return None,
+            _ if self.has_address(core) || self.in_flight.is_some() => return None,
             View::Ours(_) => None,
             View::Known(lock) if request.takes_lock() => Some(lock),
             View::Known(_) | View::Unknown => return None,
         };
-        Some(match core.asks_for_old_holder() {
+        Some(match core.probes_for_old_holder() {
             true => core.clearance(at, lock),
             false => Clearance::Given,
         })
     }
 
     pub(super) fn has_to_ask(&self, core: &MachineContext) -> bool {
-        core.asks_for_old_holder() && !self.has_address(core)
+        core.probes_for_old_holder() && !self.has_address(core)
     }
 
     /// Returns whether the VIP has stayed on this host throughout a change of session or a restart,
     /// which makes the probe for an old holder unnecessary.
     fn has_address(&self, core: &MachineContext) -> bool {
         let is_kept = self.adopted && !core.params.options.has_long_lifetime;
-        core.carried.is_some() || is_kept && core.vip.is_held()
+        core.sessionless.is_some() || is_kept && core.vip.is_held()
     }
 
     /// Returns the next request, with its due time and the reason for that time.
@@ -191,11 +191,11 @@ impl Standby {
         own: Option<&SessionId>,
     ) -> Option<(Timestamp, DeadlineReason, Request)> {
         let urgent = || {
-            let at = self.urgent_proof_at(core)?;
-            Some((at, DeadlineReason::Silence, Request::Proof))
+            let at = self.urgent_confirmation_at(core)?;
+            Some((at, DeadlineReason::Silence, Request::Confirmation))
         };
-        match &self.under_way {
-            Some((_, Request::Proof)) => return urgent(),
+        match &self.in_flight {
+            Some((_, Request::Confirmation)) => return urgent(),
             Some(_) => return None,
             None => {}
         }
@@ -204,8 +204,8 @@ impl Standby {
         match &self.view {
             View::Unknown => urgent()
                 .filter(|(urgent_at, ..)| *urgent_at < at)
-                .or(retry(Request::Proof)),
-            View::Ours(Claim::Proof) => retry(Request::Proof),
+                .or(retry(Request::Confirmation)),
+            View::Ours(Claim::Confirmation) => retry(Request::Confirmation),
             View::Ours(Claim::Write(index)) => retry(Request::Reclaim {
                 session: own?.clone(),
                 index: *index,
@@ -240,8 +240,8 @@ impl Standby {
                 index,
                 list: Some(number),
                 ..
-            } if core.carried.is_some() => {
-                core.carried.as_ref().filter(|carried| carried.is_backed)?;
+            } if core.sessionless.is_some() => {
+                core.sessionless.as_ref().filter(|carried| carried.is_backed)?;
                 let voters = VotersChange::Kept {
                     number: *number,
                     index: None,
@@ -256,9 +256,9 @@ impl Standby {
                     .max(core.flaps.campaign_after())
                     .max(core.history.forgotten_until());
                 let released = self.released.filter(|_| core.is_outvoted());
-                let at = released.map_or(at, |(_, since)| at.max(since + GIVES_WAY_FOR));
+                let at = released.map_or(at, |(_, since)| at.max(since + MISMATCH_DELAY));
                 let at = match self.released.filter(|_| core.health.is_failing()) {
-                    Some((_, since)) => at.max(core.turn_at(own?, since, false)),
+                    Some((_, since)) => at.max(core.ranked_acquire_at(own?, since, false)),
                     None => at,
                 };
                 let voters = core.voters_when_taken(false, true);
@@ -272,7 +272,7 @@ impl Standby {
                 index: Some(*index),
             }),
             LockState::NotALock { index, .. }
-                if core.history.was_lock(&core.params.terms) || core.has_lost_guard() =>
+                if core.history.was_lock(&core.params.lease_params) || core.has_lost_guard() =>
             {
                 retry(Request::Mark {
                     index: Some(*index),
@@ -285,7 +285,7 @@ impl Standby {
             {
                 let free_at = self.waited_out(core, *list).max(core.unused_at()?);
                 let free_at = core.after_last_leader(value, *list, free_at);
-                let turn_at = core.turn_at(own?, free_at, value == VACANT);
+                let turn_at = core.ranked_acquire_at(own?, free_at, value == VACANT);
                 let at = at.max(core.flaps.campaign_after()).max(turn_at);
                 let voters = core.voters_when_taken(list.is_some(), false);
                 Some((at, DeadlineReason::WaitedOut, acquire(index, voters)?))

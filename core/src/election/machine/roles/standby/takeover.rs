@@ -39,7 +39,7 @@ const LISTENS: u32 = 2;
 /// The shortest pause between two consistent reads while possibly no host has the VIP. The reads
 /// overlap, because a request that was sent during an outage may hang long after the outage has
 /// ended.
-const URGENT_PACE: Duration = Duration::from_millis(100);
+const URGENT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The pause between those reads grows with the outage: it is the outage's duration divided by this
 /// number.
@@ -54,7 +54,7 @@ pub(super) struct HeldLock {
     /// When a response of the store first showed this index.
     since: Timestamp,
     /// The send time and the response time of the consistent read that must precede the takeover.
-    proof: Option<(Timestamp, Timestamp)>,
+    confirmation: Option<(Timestamp, Timestamp)>,
 }
 
 impl HeldLock {
@@ -63,8 +63,8 @@ impl HeldLock {
     /// lock under this list.
     fn lock_delay(&self, core: &MachineContext) -> Option<Duration> {
         let voters = core.voters_of(self.list)?;
-        let is_direct = voters.is_direct || !core.params.terms.keeps(Rule::TakeoverNeedsDirectList);
-        (is_direct && core.history.was_held_beside(self.list) && core.carried.is_none())
+        let is_direct = voters.is_direct || !core.params.lease_params.keeps(Rule::TakeoverNeedsDirectList);
+        (is_direct && core.history.was_held_under(self.list) && core.sessionless.is_none())
             .then(|| core.lock_delay_of(voters))
     }
 
@@ -72,7 +72,7 @@ impl HeldLock {
     /// the same. That is one lock-delay after both this host's last promise and its first sight of
     /// the index. Returns `None` if this host may not use the fast takeover.
     fn lease_over_at(&self, core: &MachineContext) -> Option<Timestamp> {
-        let keeps = |rule| core.params.terms.keeps(rule);
+        let keeps = |rule| core.params.lease_params.keeps(rule);
         let vouched = core.vouching.last_at();
         let from = match (keeps(Rule::TakeoverWaitsForIndex), vouched) {
             (false, Some(vouched)) => vouched,
@@ -82,15 +82,15 @@ impl HeldLock {
         Some((from + self.lock_delay(core)? + WAIT_EXTRA).max(core.history.forgotten_until()))
     }
 
-    fn look_at(&self, core: &MachineContext) -> Option<Timestamp> {
+    fn read_at(&self, core: &MachineContext) -> Option<Timestamp> {
         Some(self.lease_over_at(core)?.before(listening(core)))
     }
 
     /// Returns when the response to the consistent read arrived, if that read was sent late enough
-    /// (at or after `look_at`) to precede a takeover.
-    fn proven_at(&self, core: &MachineContext) -> Option<Timestamp> {
-        let (sent, answered) = self.proof?;
-        (sent >= self.look_at(core)?).then_some(answered)
+    /// (at or after `read_at`) to precede a takeover.
+    fn confirmed_at(&self, core: &MachineContext) -> Option<Timestamp> {
+        let (sent, answered) = self.confirmation?;
+        (sent >= self.read_at(core)?).then_some(answered)
     }
 }
 
@@ -130,38 +130,38 @@ impl Standby {
             index: *index,
             list: *list,
             since: now,
-            proof: None,
+            confirmation: None,
         });
     }
 
     /// Records that a consistent read has shown the lock as held by another session.
     pub(super) fn prove_holder(&mut self, core: &MachineContext, now: Timestamp, sent: Pending) {
         if let Some(held) = &mut self.held
-            && held.proven_at(core).is_none()
+            && held.confirmed_at(core).is_none()
         {
-            held.proof = Some((sent.issued_at, now));
+            held.confirmation = Some((sent.issued_at, now));
         }
     }
 
     /// Makes the next attempt at a fast takeover start with another consistent read.
-    pub(super) fn forget_holder_proof(&mut self) {
+    pub(super) fn forget_holder_confirmation(&mut self) {
         if let Some(held) = &mut self.held {
-            held.proof = None;
+            held.confirmation = None;
         }
     }
 
     /// Returns the latest time to send the next consistent read, even if earlier reads are in
     /// flight or have failed. Returns `None` unless this host is preparing a fast takeover, or
     /// trying to regain its own expired lease.
-    pub(super) fn urgent_proof_at(&self, core: &MachineContext) -> Option<Timestamp> {
+    pub(super) fn urgent_confirmation_at(&self, core: &MachineContext) -> Option<Timestamp> {
         let unproven = self
             .held
             .as_ref()
-            .filter(|held| held.proven_at(core).is_none());
+            .filter(|held| held.confirmed_at(core).is_none());
         let lapsed = self.lapse.as_ref().map(|lapse| lapse.since);
-        let since = lapsed.or_else(|| unproven?.look_at(core))?;
-        Some(match self.asked_at.filter(|at| *at >= since) {
-            Some(at) => at + (at.since(since) / URGENT_SHARE).clamp(URGENT_PACE, CALL_TIMEOUT),
+        let since = lapsed.or_else(|| unproven?.read_at(core))?;
+        Some(match self.requested_at.filter(|at| *at >= since) {
+            Some(at) => at + (at.since(since) / URGENT_SHARE).clamp(URGENT_INTERVAL, CALL_TIMEOUT),
             None => since,
         })
     }
@@ -179,17 +179,17 @@ impl Standby {
             return None;
         };
         let over_at = held.lease_over_at(core).filter(|_| own != Some(&held.by))?;
-        let Some(proven_at) = held.proven_at(core) else {
-            let at = self.urgent_proof_at(core)?;
-            return Some((at, DeadlineReason::Silence, Request::Proof));
+        let Some(confirmed_at) = held.confirmed_at(core) else {
+            let at = self.urgent_confirmation_at(core)?;
+            return Some((at, DeadlineReason::Silence, Request::Confirmation));
         };
         // A leader that sends heartbeats without a vouch request is alive but has lost its lease.
         // Give it one lock-delay to regain the lease with a write.
-        let grace = match core.listener.heard_at() > core.vouching.last_at() {
+        let grace = match core.listener.last_heartbeat_at() > core.vouching.last_at() {
             true => held.lock_delay(core)?,
             false => listening(core),
         };
-        let free_at = over_at.max(proven_at + grace);
+        let free_at = over_at.max(confirmed_at + grace);
         let is_candidate = |own: &&SessionId| {
             core.may_lead() && !core.is_outvoted() && core.group.by_session(own).is_some()
         };
@@ -200,7 +200,7 @@ impl Standby {
             .is_some_and(|list| list.hosts.len() <= 2);
         let at = match session {
             Some(own) => core
-                .turn_at(own, free_at, false)
+                .ranked_acquire_at(own, free_at, false)
                 .max(core.flaps.campaign_after()),
             None if core.vip.is_off() && is_only_voter => free_at,
             // The voters that can lead go first.

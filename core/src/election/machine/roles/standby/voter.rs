@@ -28,7 +28,7 @@ impl Standby {
             return;
         }
         let proof_since = if self.sees_leader() && !core.vouching.is_in_tenure(leader) {
-            core.vouching.meet_stranger(now, leader)
+            core.vouching.record_unknown_leader(now, leader)
         } else if let Some((value, since)) = self.abandoned_by()
             && now >= since + loyalty
             && core.knows_fit_host_except(value)
@@ -37,7 +37,7 @@ impl Standby {
         } else {
             return;
         };
-        match self.is_proven_since(proof_since) {
+        match self.is_confirmed_since(proof_since) {
             true => core.vouching.dismiss(leader),
             false => self.invalidate(now),
         }
@@ -65,7 +65,7 @@ impl Standby {
         let group = core.params.group;
         match core.voters_of(list) {
             Some(_) => self.review_leader(core, now, leader, RECOVERY),
-            None => core.say_to_all(now, own, leader, Message::GivingWay { group }),
+            None => core.send_to_all(now, own, leader, Message::SteppingDown { group }),
         }
     }
 

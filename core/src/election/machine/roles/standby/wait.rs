@@ -23,7 +23,7 @@ impl Standby {
                 Some(LockDelay::Refused)
             }
             View::Known(LockState::Abandoned { list, .. })
-                if self.under_way.is_none() && core.may_lead() && !core.sessions.is_lacking() =>
+                if self.in_flight.is_none() && core.may_lead() && !core.sessions.is_lacking() =>
             {
                 let expected_at = core.first_leader.expected_unused_at(core.failover_times());
                 let unused_at = core.unused_at().or(expected_at).unwrap_or(Timestamp::ZERO);
@@ -74,7 +74,7 @@ impl Standby {
     /// the lock-delay after its last promise, and any other host waits for the much longer vouching
     /// limit.
     pub(super) fn waited_out(&self, core: &MachineContext, list: Option<ListNumber>) -> Timestamp {
-        let terms = &core.params.terms;
+        let terms = &core.params.lease_params;
         if !terms.keeps(Rule::UncleanEndingWaitedOut) {
             return self.not_before;
         }

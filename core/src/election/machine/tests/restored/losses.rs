@@ -13,7 +13,7 @@ fn former_leader_does_not_lead_at_once_when_restore_returns_lock_it_had_lost() {
         (abandoned(28), Kind::Acquire),
     ];
     let leads_at_once = losses.map(|(loss, request)| {
-        let mut bench = Bench::leader(LeaseTerms::managed(D, T));
+        let mut bench = Bench::leader(LeaseParams::managed(D, T));
         for read in [held(41, "ours"), loss] {
             bench.pass(ms(400));
             bench.answer_read(read);
@@ -34,7 +34,7 @@ fn standby_assumes_restore_when_deleted_key_reappears_in_a_state_it_never_saw() 
     let on_consul = [held(9, "theirs"), missing(1), released(10)];
     let on_etcd = [held(9, "theirs"), missing(12), released(10)].map(again);
     let asks = [on_consul, on_etcd].map(|[seen, deleted, unseen]| {
-        let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+        let mut bench = Bench::standby(LeaseParams::managed(D, T));
         bench.answer_read(seen);
         bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
         restored(&mut bench, deleted);
@@ -53,7 +53,7 @@ fn standby_assumes_restore_when_deleted_key_reappears_in_a_state_it_never_saw() 
 #[test]
 fn restore_of_deleted_key_is_detected_even_after_key_was_recreated() {
     let leads = [released(10), held(10, "ours")].map(|unseen| {
-        let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+        let mut bench = Bench::standby(LeaseParams::managed(D, T));
         bench.answer_read(held(9, "theirs"));
         bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
         restored(&mut bench, missing(12));
@@ -72,7 +72,7 @@ fn restore_of_deleted_key_is_detected_even_after_key_was_recreated() {
 #[test]
 fn restore_is_detected_by_read_sent_before_key_was_recreated() {
     let leads = [held(20, "ours"), overwritten(20)].map(|back| {
-        let mut bench = Bench::standby(LeaseTerms::managed(D, T));
+        let mut bench = Bench::standby(LeaseParams::managed(D, T));
         bench.answer_read(held(9, "theirs"));
         bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
         bench.answer(Kind::Watch, Ok(Answer::Lock(missing(12))));

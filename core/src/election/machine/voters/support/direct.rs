@@ -12,7 +12,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::{ListBasis, SentList, VoterSupport};
-use crate::election::lease::{Lease, LeaseTerms};
+use crate::election::lease::{Lease, LeaseParams};
 use crate::election::machine::Params;
 use crate::election::rules::Rule;
 use crate::election::status::LongLeaseReason;
@@ -26,7 +26,7 @@ const STEADY: Duration = Duration::from_millis(900);
 impl VoterSupport {
     /// Returns this leader's lease parameters: the short ones while a voter list that permits a
     /// fast takeover is wanted or may be active, and otherwise `usual`.
-    pub(crate) fn tenure_terms(&self, usual: LeaseTerms) -> LeaseTerms {
+    pub(crate) fn tenure_params(&self, usual: LeaseParams) -> LeaseParams {
         let is_direct = self.wants_direct || self.may_have_direct_list();
         match is_direct && usual.keeps(Rule::LeaseFollowsList) {
             true => usual.direct(),
@@ -45,29 +45,29 @@ impl VoterSupport {
     ///
     /// Under a list that permits one, a voter's takeover may already be in flight. Another
     /// process's list may permit one too, or may be about to be replaced by a list that does.
-    pub(crate) fn read_gives_lease(&self, list: Option<ListNumber>, terms: &LeaseTerms) -> bool {
+    pub(crate) fn read_gives_lease(&self, list: Option<ListNumber>, terms: &LeaseParams) -> bool {
         let is_plain = |sent: &SentList| sent.number == list && !sent.is_direct;
         list.is_none()
             || self.lists.iter().any(is_plain)
             || !terms.keeps(Rule::DirectLeaseNeedsWrite)
     }
 
-    pub(crate) fn is_foreign_list(&self, list: Option<ListNumber>, terms: &LeaseTerms) -> bool {
+    pub(crate) fn is_foreign_list(&self, list: Option<ListNumber>, terms: &LeaseParams) -> bool {
         list.is_some() && !self.wrote(list) && !self.read_gives_lease(list, terms)
     }
 
     /// Decides whether the voter list should permit a fast takeover, which also selects the short
     /// or the long lease.
-    pub(crate) fn choose_terms(
+    pub(crate) fn choose_params(
         &mut self,
         now: Timestamp,
         params: &Params,
         basis: &ListBasis,
         lease: &Lease,
     ) {
-        self.look_for_missed_voter(now, params, basis.address);
-        let usual = params.terms;
-        let is_first = self.in_force.is_none()
+        self.update_missed_voter(now, params, basis.address);
+        let usual = params.lease_params;
+        let is_first = self.active_list.is_none()
             && self.lock_index.is_some()
             && !usual.keeps(Rule::ShortListFollowsList);
         let voters = self.wanted_voters(now, params, basis);
@@ -99,7 +99,7 @@ impl VoterSupport {
     /// Whenever another host stops replying, also schedules a write of the voter list, even an
     /// unchanged one. That host may be missing our heartbeats, and the write shows it that this
     /// leader is alive.
-    fn look_for_missed_voter(
+    fn update_missed_voter(
         &mut self,
         now: Timestamp,
         params: &Params,
@@ -115,7 +115,7 @@ impl VoterSupport {
             .max();
         if silent_since > self.silent_since && params.pacing.allows_short_lease {
             self.silent_since = silent_since;
-            if self.in_force.is_some() {
+            if self.active_list.is_some() {
                 (self.must_write, self.change_at) = (true, now);
             }
         }
@@ -129,12 +129,12 @@ impl VoterSupport {
     /// the store, and make the other hosts wait out a long lease that this leader never got.
     /// Returns `false` if the store is slow, because the short lease leaves no time for that
     /// confirmation.
-    pub(crate) fn may_be_deaf(&self, now: Timestamp, params: &Params) -> bool {
+    pub(crate) fn may_not_receive(&self, now: Timestamp, params: &Params) -> bool {
         let store_heard_at = self.least_index.map(|(_, came_at)| came_at);
         let interval = params.options.peer_interval.unwrap_or_default();
         let silent_from = self.newest_answer().map(|at| at + interval * 2);
         self.may_have_direct_list()
-            && self.proof_took < params.voter_timeout()
+            && self.confirmation_took < params.voter_timeout()
             && store_heard_at < silent_from
             && silent_from < Some(now)
     }
@@ -163,7 +163,7 @@ impl VoterSupport {
     /// many groups, which processes too few of the replies to tell.
     fn voter_due_at(&self, params: &Params, address: Option<SocketAddr>) -> Option<Timestamp> {
         let backed = self
-            .backed(&params.terms, address)
+            .backed(&params.lease_params, address)
             .filter(|_| params.pacing.allows_short_lease)?;
         Some(backed + params.voter_timeout())
     }
@@ -171,7 +171,7 @@ impl VoterSupport {
     /// Returns why the fast takeover is unavailable, or is about to become so. Returns `None` if it
     /// is available.
     pub(crate) fn long_lease_reason(&self) -> Option<LongLeaseReason> {
-        let in_force = |list: &SentList| list.is_direct && list.number == self.in_force;
+        let in_force = |list: &SentList| list.is_direct && list.number == self.active_list;
         let is_direct = self.lists.iter().any(in_force);
         let reason = self.obstacle;
         reason.or((!is_direct).then_some(LongLeaseReason::NotYet))

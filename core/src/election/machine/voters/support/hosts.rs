@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::{SILENT_FOR, VoterSupport};
+use super::{VOTER_TIMEOUT, VoterSupport};
 use crate::election::candidate::{Candidate, Contact, Secret};
 use crate::election::machine::Params;
 use crate::election::machine::store_state::group::Group;
@@ -64,14 +64,14 @@ impl KnownHost {
 
     /// Returns `true` unless this host has reported that it also runs the store's raft leader.
     pub(super) fn is_apart(&self) -> bool {
-        self.voter != VoterKind::BesideStoreLeader
+        self.voter != VoterKind::RunsStoreLeader
     }
 }
 
 impl VoterSupport {
     /// Returns whether `candidate` has replied to heartbeats and then stopped. It is then probably
     /// dead, which the store notices only seconds later.
-    pub(crate) fn has_fallen_silent(
+    pub(crate) fn has_stopped_replying(
         &self,
         candidate: &Candidate,
         group: &Group,
@@ -86,8 +86,8 @@ impl VoterSupport {
         // cases: a process with many groups processes few of them, voters do not answer a leader
         // that wants to step down, and after a TTL a firewall is more likely than a crash.
         let expects_answers = params.pacing.allows_short_lease && !gives_way;
-        let is_recent = |at: &Timestamp| last > Some(at.before(params.terms.ttl()));
-        let asked_at = self.asked_at.filter(|at| expects_answers && is_recent(at));
+        let is_recent = |at: &Timestamp| last > Some(at.before(params.lease_params.ttl()));
+        let asked_at = self.requested_at.filter(|at| expects_answers && is_recent(at));
         let asked_at = asked_at.max(self.newest_answer());
         let silence = asked_at
             .zip(last)
@@ -98,13 +98,13 @@ impl VoterSupport {
 
     /// Returns the hosts that reach the store, but have not replied to this leader's heartbeats for
     /// a long time. `since` is the start of the tenure.
-    pub(crate) fn silent_hosts(
+    pub(crate) fn unreachable_hosts(
         &self,
         now: Timestamp,
         since: Timestamp,
         params: &Params,
     ) -> Vec<String> {
-        let silent_for = SILENT_FOR * params.pacing.voter_time_factor;
+        let silent_for = VOTER_TIMEOUT * params.pacing.voter_time_factor;
         let is_silent = |known: &&KnownHost| {
             let last = known.answered.max(known.met_at).unwrap_or(since);
             known.is_ready && now >= last.max(since) + silent_for
@@ -133,8 +133,8 @@ impl VoterSupport {
             entered.extend(member);
         }
         entered.retain(|known| known.host.value != params.value);
-        let silent_for = SILENT_FOR * params.pacing.voter_time_factor;
-        let keeps_rule = params.terms.keeps(Rule::SecretHasOneHost);
+        let silent_for = VOTER_TIMEOUT * params.pacing.voter_time_factor;
+        let keeps_rule = params.lease_params.keeps(Rule::SecretHasOneHost);
         let Self { known, lists, .. } = self;
         for old in known.drain(..) {
             let listed = lists.iter().any(|list| list.others.contains(&old.host));

@@ -1,0 +1,141 @@
+//! Pure: the settings of a follower, and the intervals and timeouts derived from them.
+
+use core::time::Duration;
+
+use super::rules::Rule;
+use crate::election::lease::LeaseParams;
+
+/// The default lock-delay. With it, the VIP survives 2.3 s without a confirmation, which covers the
+/// up to 1.9 s that etcd needs to elect a raft leader.
+pub const LOCK_DELAY: Duration = Duration::from_secs(4);
+
+/// The shortest configurable lock-delay. With it, the VIP's lifetime still ends within the lease,
+/// so a follower needs no fence.
+pub const LEAST_LOCK_DELAY: Duration = Duration::from_secs(3);
+
+/// The lock-delay of a short lease, which needs the fence. Another follower may shorten its wait to
+/// this value only if the holder has announced short leases to it.
+pub(crate) const SHORT_LOCK_DELAY: Duration = Duration::from_secs(1);
+
+/// The optional capabilities of this process, and the state that it inherits from the previous
+/// process.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Abilities {
+    /// Whether the process may use short leases: it has the fence, exchanges heartbeats with other
+    /// followers, and has no explicitly configured lock-delay.
+    pub may_be_short: bool,
+    /// Whether the process can ping the VIP, to check whether another machine has it.
+    pub probes_network: bool,
+    /// Whether this host was the last one to have the VIP. No safety rule depends on this.
+    pub was_holder: bool,
+}
+
+/// Where a follower learns who leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// Patroni's leader key in Consul or etcd. A watch reports changes of the key.
+    Key,
+    /// The REST API of this host's Patroni.
+    Patroni,
+}
+
+/// The shortest interval between two requests to Patroni, in milliseconds.
+const ALERT_INTERVAL: u64 = 50;
+
+/// The settings of a follower.
+#[derive(Clone, Copy, Debug)]
+pub struct FollowerParams {
+    pub source: Source,
+    pub lock_delay: Duration,
+    /// The `interval` option, as in vip-manager. It can make reads more frequent than the default,
+    /// but never less.
+    pub interval: Duration,
+    /// Whether the VIP is added to a local interface. If not, a hosting provider routes the VIP to
+    /// one host, so a new leader need not wait.
+    pub is_managed: bool,
+    /// The rule that the simulation breaks on purpose. The daemon never breaks one.
+    pub broken: Option<Rule>,
+}
+
+impl FollowerParams {
+    /// Returns the parameters of a long lease without the fence.
+    pub const fn of_lease(&self) -> LeaseParams {
+        LeaseParams::managed(self.lock_delay, self.lock_delay)
+    }
+
+    pub(super) const fn of_short_lease() -> LeaseParams {
+        LeaseParams::managed(SHORT_LOCK_DELAY, SHORT_LOCK_DELAY).with_fence()
+    }
+
+    /// Returns the parameters of a long lease. With the fence, the VIP can be added and kept until
+    /// the very end of the lease.
+    pub(super) const fn of_long_lease(&self, has_fence: bool) -> LeaseParams {
+        match has_fence {
+            true => self.of_lease().with_fence(),
+            false => self.of_lease(),
+        }
+    }
+
+    /// Returns the timeout of a request. A later response would leave too little of the lease for a
+    /// VIP lifetime of one second.
+    pub fn timeout(&self) -> Duration {
+        self.longest_gap()
+    }
+
+    /// Returns the timeout of [`Action::Read`](super::Action::Read). With a fence, the store may
+    /// take nearly the whole lease that its response grants.
+    pub fn read_timeout(&self, has_fence: bool) -> Duration {
+        match self.source == Source::Key && has_fence {
+            true => self
+                .of_long_lease(true)
+                .longest_fenced_answer()
+                .min(LOCK_DELAY),
+            false => self.timeout(),
+        }
+    }
+
+    /// Returns the longest time between the sending of two requests at which matching responses
+    /// still prove that nothing changed in between.
+    pub(super) fn longest_gap(&self) -> Duration {
+        self.of_lease().longest_answer().min(Duration::from_secs(2))
+    }
+
+    /// Returns the read interval of a host that has a lease or is waiting for one.
+    pub(super) fn often(&self) -> Duration {
+        self.at_most(250)
+    }
+
+    /// Returns the read interval of a standby. `is_alert` is true if a change of leader is
+    /// expected, as when the holder has just given up the VIP.
+    pub(super) fn seldom(&self, is_alert: bool) -> Duration {
+        self.at_most(match (self.source, is_alert) {
+            (Source::Key, _) => 2000,
+            (Source::Patroni, false) => 500,
+            (Source::Patroni, true) => ALERT_INTERVAL,
+        })
+    }
+
+    /// Returns the interval for polling a Patroni that is expected to report soon that it leads.
+    pub(super) fn alert(&self) -> Duration {
+        self.at_most(ALERT_INTERVAL)
+    }
+
+    /// Returns the maximum number of reads in flight. The limit for Patroni is low, because its API
+    /// has five threads, which the other members need too.
+    pub(super) const fn open_reads(&self) -> u32 {
+        match self.source {
+            Source::Key => 16,
+            Source::Patroni => 2,
+        }
+    }
+
+    pub(super) fn keeps(&self, rule: Rule) -> bool {
+        self.broken != Some(rule)
+    }
+
+    fn at_most(&self, milliseconds: u64) -> Duration {
+        let longest = Duration::from_millis(milliseconds);
+        self.interval
+            .clamp(Duration::from_millis(ALERT_INTERVAL), longest)
+    }
+}

@@ -1,0 +1,269 @@
+//! Pure: the holder probe, which finds out in a few rounds whether another machine's kernel has one
+//! of a group's VIPs.
+//!
+//! The probe is a ping, because proxies and switches answer ARP and NDP even for machines that are
+//! gone. Usually no machine replies, which ends the probe. A machine that does reply is an old
+//! holder only if two more things are true:
+//!
+//! - It answers ARP or NDP for the VIP. A server behind a load balancer has the VIP too, but
+//!   attracts no clients.
+//! - It also replies to a ping for a known host's own address, from the same MAC address. That
+//!   check needs neither a running daemon on the machine nor a secret.
+
+use alloc::collections::BTreeSet;
+use alloc::vec;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+
+use super::duplicates::{Reply, are_all_held, holders};
+use crate::election::status::Occupant;
+
+/// The maximum number of a group's VIPs that are probed at once.
+pub const MOST_ADDRESSES: usize = 8;
+
+/// The maximum number of machines whose replies to one probe are recorded.
+pub const MOST_MACHINES: usize = 256;
+
+/// The last round in which a machine that answers pings can be confirmed by ARP or NDP. Retries are
+/// needed because a frame may be lost, or the VIP may be moving between two hosts.
+const LAST_CHANCE: u32 = 3;
+
+type Mac = [u8; 6];
+
+/// The kind of request that a machine has replied to.
+#[derive(Clone, Copy, Debug)]
+pub enum ReplyKind {
+    /// A ping of the VIP.
+    Ping,
+    /// An ARP or NDP request for the VIP.
+    Claim,
+    /// A ping of a known host's own address.
+    AsHost,
+}
+
+/// The requests that one round sends for a VIP, in addition to pinging the VIP.
+#[derive(Clone, Copy, Debug)]
+pub struct RoundRequests {
+    /// Whether to send an ARP or NDP request for the VIP.
+    pub requests_claim: bool,
+    /// Whether to ping the known hosts' own addresses on the VIP's interface.
+    pub pings_hosts: bool,
+}
+
+/// The state of one holder probe, which searches for other machines that have a group's VIPs.
+#[derive(Debug)]
+pub struct HolderProbe {
+    all: Vec<VipReplies>,
+    /// The machine that the previous holder probe found, and that has delayed the takeover so far.
+    last: Option<Occupant>,
+    rounds: u32,
+    is_over: bool,
+    /// Whether the machine in `last` has replied again, and is treated as a known host without
+    /// being checked again.
+    is_held_back: bool,
+}
+
+/// The MAC addresses that have replied for one VIP in any round, by kind of request.
+#[derive(Debug)]
+struct VipReplies {
+    address: IpAddr,
+    is_sent: bool,
+    by_ping: Vec<Mac>,
+    by_claim: Vec<Mac>,
+    as_host: Vec<Mac>,
+}
+
+impl HolderProbe {
+    /// Begins a holder probe of the first [`MOST_ADDRESSES`] VIPs. Other methods refer to a VIP by
+    /// its index in `addresses`.
+    pub fn new(addresses: impl Iterator<Item = IpAddr>, last: Option<Occupant>) -> Self {
+        let all = addresses.take(MOST_ADDRESSES).map(|address| VipReplies {
+            address,
+            is_sent: false,
+            by_ping: Vec::new(),
+            by_claim: Vec::new(),
+            as_host: Vec::new(),
+        });
+        Self {
+            all: all.collect(),
+            last,
+            rounds: 0,
+            is_over: false,
+            is_held_back: false,
+        }
+    }
+
+    /// Returns the next round's requests for each VIP, or `None` when the probe is finished.
+    /// `may_recheck` returns whether the rate limit allows checking an already known machine again.
+    pub fn next_round(
+        &mut self,
+        may_recheck: impl FnOnce() -> bool,
+    ) -> Option<Vec<RoundRequests>> {
+        self.rounds += 1;
+        self.is_held_back |= self.rounds == 2 && self.has_last_replied() && !may_recheck();
+        if self.is_over || self.is_held_back {
+            return None;
+        }
+        let mut doubtful = self.unconfirmed();
+        if self.rounds > 1 && (doubtful.is_empty() || self.rounds > LAST_CHANCE) {
+            self.is_over = true;
+            doubtful = self.silent_if_only_unknown_hosts()?;
+        }
+        let question = |vip_replies: &VipReplies| RoundRequests {
+            requests_claim: doubtful.contains(&vip_replies.address),
+            pings_hosts: !vip_replies.by_ping.is_empty(),
+        };
+        Some(self.all.iter().map(question).collect())
+    }
+
+    /// Records that the ping for the VIP at this index was sent successfully.
+    pub fn record_sent(&mut self, number: usize) {
+        self.all[number].is_sent = true;
+    }
+
+    /// Records that the machine with this MAC address has replied to a request for the VIP at index
+    /// `number`.
+    pub fn hear(&mut self, number: usize, way: ReplyKind, mac: Mac) {
+        let vip_replies = &mut self.all[number];
+        let machines = match way {
+            ReplyKind::Ping => &mut vip_replies.by_ping,
+            ReplyKind::Claim => &mut vip_replies.by_claim,
+            ReplyKind::AsHost => &mut vip_replies.as_host,
+        };
+        if machines.len() < MOST_MACHINES && !machines.contains(&mac) {
+            machines.push(mac);
+        }
+    }
+
+    /// Returns the result for each VIP whose ping could be sent.
+    pub fn replies(&self) -> Vec<(IpAddr, Reply)> {
+        if let Some(last) = self.last.filter(|_| self.is_held_back) {
+            return vec![(last.address, Reply::Host(last.mac))];
+        }
+        let is_known = |mac: &Mac| self.all.iter().any(|vip_replies| vip_replies.as_host.contains(mac));
+        let reply = |vip_replies: &VipReplies| {
+            let machines = vip_replies.by_ping.iter().chain(&vip_replies.by_claim);
+            let holders = machines.filter(|mac| self.is_holder(mac));
+            match holders.max_by_key(|mac| is_known(mac)) {
+                Some(mac) if is_known(mac) => Reply::Host(*mac),
+                Some(mac) => Reply::UnknownHost(*mac),
+                None if vip_replies.by_claim.is_empty() => Reply::Silence,
+                None => Reply::Claim,
+            }
+        };
+        let asked = self.all.iter().filter(|vip_replies| vip_replies.is_sent);
+        asked.map(|vip_replies| (vip_replies.address, reply(vip_replies))).collect()
+    }
+
+    fn has_last_replied(&self) -> bool {
+        let has = |last: Occupant, vip_replies: &VipReplies| {
+            vip_replies.address == last.address && vip_replies.by_ping.contains(&last.mac)
+        };
+        self.last
+            .is_some_and(|last| self.all.iter().any(|vip_replies| has(last, vip_replies)))
+    }
+
+    /// Returns whether the machine has answered both a ping and ARP or NDP for the same VIP. For
+    /// its other VIPs, either kind of reply is then enough.
+    fn is_holder(&self, mac: &Mac) -> bool {
+        let mut all = self.all.iter();
+        all.any(|vip_replies| vip_replies.by_ping.contains(mac) && vip_replies.by_claim.contains(mac))
+    }
+
+    /// Returns one VIP for each machine that has answered only pings so far, and so still needs an
+    /// ARP or NDP check.
+    fn unconfirmed(&self) -> BTreeSet<IpAddr> {
+        let machines = self.all.iter().flat_map(|vip_replies| &vip_replies.by_ping);
+        machines
+            .filter(|mac| !self.is_holder(mac))
+            .filter_map(|mac| self.all.iter().find(|vip_replies| vip_replies.by_ping.contains(mac)))
+            .map(|vip_replies| vip_replies.address)
+            .collect()
+    }
+
+    /// If only unknown machines have replied, and not for all VIPs, returns the VIPs without a
+    /// reply. These are about to be added, and need an ARP or NDP check, because such a machine may
+    /// have them too and drop their pings.
+    fn silent_if_only_unknown_hosts(&self) -> Option<BTreeSet<IpAddr>> {
+        let found = self.replies();
+        let has_only_strangers =
+            holders(&found, true).next().is_some() && holders(&found, false).next().is_none();
+        let silent = found.iter().filter(|(_, reply)| *reply == Reply::Silence);
+        (has_only_strangers && !are_all_held(&found)).then(|| silent.map(|entry| entry.0).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MACHINE: Mac = [2; 6];
+
+    /// Runs a holder probe against one simulated machine, and returns the results and the number of
+    /// rounds. `machine` has one word per VIP, whose letters are the requests that it answers: `p`
+    /// ping, `c` ARP or NDP, and `h` ping of a known host's address.
+    fn survey(machine: &str, was_found: bool, may_recheck: bool) -> (Vec<Reply>, usize) {
+        let ways = Vec::from_iter(machine.split(' '));
+        let address = |number: usize| IpAddr::from([10, 0, 0, number as u8]);
+        let last = was_found.then_some(Occupant {
+            address: address(0),
+            mac: MACHINE,
+        });
+        let (mut survey, mut rounds) = (HolderProbe::new((0..ways.len()).map(address), last), 0);
+        while let Some(questions) = survey.next_round(|| may_recheck) {
+            rounds += 1;
+            for (number, question) in questions.into_iter().enumerate() {
+                survey.record_sent(number);
+                for (letter, way, is_sent) in [
+                    ('p', ReplyKind::Ping, true),
+                    ('c', ReplyKind::Claim, question.requests_claim),
+                    ('h', ReplyKind::AsHost, question.pings_hosts),
+                ] {
+                    if is_sent && ways[number].contains(letter) {
+                        survey.hear(number, way, MACHINE);
+                    }
+                }
+            }
+        }
+        (
+            survey.replies().into_iter().map(|reply| reply.1).collect(),
+            rounds,
+        )
+    }
+
+    #[test]
+    fn machine_answering_for_vip_is_classified_by_its_ping_and_arp_replies() {
+        let (silence, host, stranger) = (
+            Reply::Silence,
+            Reply::Host(MACHINE),
+            Reply::UnknownHost(MACHINE),
+        );
+        for (what, machine, replies, rounds) in [
+            ("nobody", "-", vec![silence], 1),
+            ("a proxy", "c", vec![silence], 1),
+            ("a server behind a balancer", "ph", vec![silence], 3),
+            ("an old holder", "pch", vec![host], 2),
+            ("one with two addresses", "pch p", vec![host, host], 2),
+            ("a stranger", "pc", vec![stranger], 2),
+            ("a printer", "pc -", vec![stranger, silence], 3),
+            (
+                "one that drops some pings",
+                "pc c",
+                vec![stranger, stranger],
+                3,
+            ),
+        ] {
+            assert_eq!(survey(machine, false, true), (replies, rounds), "{what}");
+        }
+    }
+
+    #[test]
+    fn previous_vip_owner_is_assumed_to_be_group_host_until_rechecked() {
+        assert_eq!(survey("pc", true, false), (vec![Reply::Host(MACHINE)], 1));
+        assert_eq!(
+            survey("pc", true, true),
+            (vec![Reply::UnknownHost(MACHINE)], 2)
+        );
+        assert_eq!(survey("-", true, false), (vec![Reply::Silence], 1));
+    }
+}

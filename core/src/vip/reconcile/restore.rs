@@ -1,0 +1,93 @@
+//! Pure: decides when to add the VIP again after another program has removed it.
+//!
+//! A network manager that takes a connection down removes all addresses from the interface. If an
+//! address then appears there, NetworkManager creates a second profile for it, and the host comes
+//! up without its own address. So the VIP is added again only once the host's own address is back,
+//! or after a timeout.
+//!
+//! This only delays an add. It never removes a VIP or extends a lease.
+
+use core::time::Duration;
+
+use super::{POLL_INTERVAL, REFUSED_PAUSE, RETRY_PAUSE};
+use crate::election::time::Timestamp;
+
+/// The blocker's message while this host waits for its own address to return.
+pub(super) const EMPTIED: &str = "the interface has just lost this host's own IP address; if its network connection was taken \
+     down, bring it up again";
+
+/// Whether the host's own (non-VIP) address is on the interface, and how long its absence is
+/// tolerated.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct OwnAddress {
+    /// Whether the interface has an own address of the same family as the VIP.
+    pub is_there: bool,
+    /// The option `carrier-delay`. A leader tolerates the loss of its own address for at least as
+    /// long as a loss of the carrier.
+    pub carrier_delay: Duration,
+}
+
+/// The stage of the wait for the host's own address to return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Wait {
+    /// The loss is recent, so the leader keeps the lock.
+    Tolerated,
+    /// The loss has lasted too long, so this host reports a blocker and another host should lead.
+    Blocked,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RestoreWait {
+    own: OwnAddress,
+    /// When the host's own address disappeared, if that happened while the VIP was meant to be up.
+    lost_at: Option<Timestamp>,
+    /// The configured lock-delay of the last lease. An outage of up to that length disturbs clients
+    /// less than moving the VIP.
+    pub(super) lock_delay: Duration,
+    /// Whether the VIP was up at the last read of the kernel, or after the last step.
+    pub(super) is_up: bool,
+}
+
+impl RestoreWait {
+    /// Returns the stage of the wait if the VIP is down and must wait for the host's own address,
+    /// and `None` otherwise.
+    ///
+    /// The wait times out, because the interface may be meant to have no address of its own, and no
+    /// other host may be able to lead.
+    pub(super) fn wait(&self, now: Timestamp) -> Option<Wait> {
+        let since = now.since(self.lost_at.filter(|_| !self.is_up)?);
+        match since.checked_sub(self.own.carrier_delay.max(self.lock_delay)) {
+            None => Some(Wait::Tolerated),
+            Some(blocked) => (blocked < REFUSED_PAUSE).then_some(Wait::Blocked),
+        }
+    }
+
+    /// Returns when to read the kernel's state again during the wait. Polling is needed because
+    /// notifications wake the task only for addresses in the VIP's subnet.
+    pub(super) fn read_at(&self, now: Timestamp) -> Option<Timestamp> {
+        Some(match self.wait(now)? {
+            Wait::Tolerated => now + RETRY_PAUSE,
+            Wait::Blocked => now + POLL_INTERVAL,
+        })
+    }
+
+    /// Records a read of the kernel's state. `is_lent` is true if the VIP is meant to be up.
+    /// Returns whether another program has just removed the VIP while the host's own address is
+    /// still there.
+    pub(super) fn record(
+        &mut self,
+        now: Timestamp,
+        own: OwnAddress,
+        is_lent: bool,
+        is_up: bool,
+    ) -> bool {
+        if own.is_there {
+            self.lost_at = None;
+        } else if self.own.is_there && is_lent {
+            self.lost_at = Some(now);
+        }
+        let was_removed = own.is_there && is_lent && self.is_up && !is_up;
+        (self.own, self.is_up) = (own, is_up);
+        was_removed
+    }
+}

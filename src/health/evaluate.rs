@@ -1,0 +1,443 @@
+//! Pure: derives this host's health from its checks in Consul.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use vip_core::election::check::Seen;
+use vip_core::election::health::Health;
+use vip_store::admin::{Check, CheckState};
+use vip_store::consul::agent::Scripts;
+use vip_store::consul::rule::Rule;
+use vip_store::explanation::Explanation;
+use vip_store::text::is_unprintable;
+
+use crate::config::{CheckMode, duration};
+
+/// The configured Consul check, if any, and whether it is polled or bound to the session.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Wanted {
+    pub(super) check_id: Option<String>,
+    pub(super) mode: CheckMode,
+}
+
+impl Wanted {
+    /// Returns a copy that ignores the check's state, so that only maintenance mode affects the
+    /// health.
+    pub(super) fn maintenance(&self) -> Self {
+        Self {
+            check_id: self.check_id.clone(),
+            mode: CheckMode::Session,
+        }
+    }
+}
+
+/// The state of the configured health check according to Consul's catalog.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Listed {
+    pub(super) id: Option<String>,
+    /// This host's health according to the catalog alone.
+    pub(super) health: Health,
+    /// The check's state. `None` if no check is configured, or the catalog does not list the node,
+    /// as after its agent has left.
+    pub(super) seen: Option<Seen>,
+}
+
+impl Listed {
+    /// Derives the configured check's state from the catalog's list of this node's checks.
+    pub(super) fn of(of_node: &[Check], wanted: &Wanted) -> Self {
+        let shown = wanted.check_id.as_ref().filter(|_| !of_node.is_empty());
+        Self {
+            id: wanted.check_id.clone(),
+            health: checks(of_node, wanted),
+            seen: shown.map(|id| seen(of_node, id)),
+        }
+    }
+
+    /// Returns the state to assume when Consul denies access to the checks.
+    pub(super) fn hidden(wanted: &Wanted) -> Self {
+        Self {
+            id: wanted.check_id.clone(),
+            health: hidden(wanted),
+            seen: None,
+        }
+    }
+}
+
+/// The health checks reported by the local Consul agent.
+pub(super) struct Shown {
+    /// The state of each check, by check ID.
+    pub(super) states: BTreeMap<String, Seen>,
+    /// The checks in Consul's `warning` state, by check ID. They appear as passing in `states`.
+    pub(super) warnings: BTreeMap<String, Warning>,
+}
+
+impl Shown {
+    pub(super) fn of(checks: &[Check], scripts: &Scripts) -> Self {
+        let states = checks.iter().map(|check| (check.id.clone(), state(check)));
+        let warning_checks = checks
+            .iter()
+            .filter(|check| check.state == CheckState::Warning);
+        let warnings = warning_checks.map(|check| {
+            let interval = scripts.get(&check.id);
+            let warning = Warning {
+                interval: interval.and_then(|text| duration::parse(text).ok()),
+                ..Warning::of(check, interval.is_some())
+            };
+            (check.id.clone(), warning)
+        });
+        Self {
+            states: states.collect(),
+            warnings: warnings.collect(),
+        }
+    }
+}
+
+/// A Consul check in the state `warning`, which does not invalidate a session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Warning {
+    pub(crate) what: Explanation,
+    /// Whether this is a script check. A script gets `warning` by exiting with 1, which is how most
+    /// programs fail, so it is treated as a failure under `health-mode: prefer`. Other checks warn
+    /// of load, as with HTTP 429, and moving the VIP would only move that load.
+    pub(crate) is_failure: bool,
+    /// The time between two runs of a script, if the agent reports it.
+    pub(crate) interval: Option<Duration>,
+}
+
+impl Warning {
+    pub(crate) fn of(check: &Check, is_script: bool) -> Self {
+        let how = if is_script { "exits with 1" } else { "warns" };
+        Self {
+            what: with_output(about_check(&check.id, how), &check.output),
+            is_failure: is_script,
+            interval: None,
+        }
+    }
+}
+
+// The IDs of Consul's gossip check and of the checks that `consul maint` creates; see
+// <https://developer.hashicorp.com/consul/api-docs/agent>.
+pub(super) const SERF_HEALTH: &str = "serfHealth";
+const NODE_MAINTENANCE: &str = "_node_maintenance";
+const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+
+/// How many characters of a check's output or notes are copied into a reason.
+const SHOWN: usize = 200;
+
+/// Combines several results. All must be good; the reason is that of the first bad one.
+pub(super) fn sum(parts: impl IntoIterator<Item = Health>) -> Health {
+    let mut sum = Health::Good;
+    for part in parts {
+        match part {
+            Health::Failing { .. } if sum == Health::Good => sum = part,
+            Health::Good | Health::Failing { .. } => {}
+            Health::Unknown if sum == Health::Stale => {}
+            Health::Unknown | Health::Stale => sum = part,
+            Health::Bad(_) | Health::Drained => return part,
+        }
+    }
+    sum
+}
+
+/// Derives this host's health from its node's Consul checks.
+///
+/// A check in the state `warning` is treated as passing, as Consul does for sessions. A [`Warning`]
+/// is evaluated separately, from the agent's responses.
+pub(super) fn checks(checks: &[Check], wanted: &Wanted) -> Health {
+    let find = |id: &str| checks.iter().find(|check| check.id == id);
+    if let Some(node) = find(NODE_MAINTENANCE) {
+        return bad("node maintenance is on", &node.notes);
+    }
+    let Some(id) = &wanted.check_id else {
+        return Health::Good;
+    };
+    let check = find(id);
+    let owner = check.and_then(|check| check.service.as_deref());
+    if let Some(owner) = owner
+        && let Some(service) = find(&format!("{SERVICE_MAINTENANCE}{owner}"))
+    {
+        let what = format!("maintenance of service '{owner}' is on");
+        return bad(&what, &service.notes);
+    }
+    match (wanted.mode, check.map(|check| check.state)) {
+        (CheckMode::Session, _)
+        | (CheckMode::Watch, Some(CheckState::Passing | CheckState::Warning)) => Health::Good,
+        (CheckMode::Watch, Some(CheckState::Critical)) => {
+            let output = check.map_or("", |check| &check.output);
+            critical(id, output)
+        }
+        (CheckMode::Watch, None) => missing(id),
+    }
+}
+
+/// Returns the state of the check `id`, or `Missing` if it is not in `checks`.
+fn seen(checks: &[Check], id: &str) -> Seen {
+    let check = checks.iter().find(|check| check.id == id);
+    check.map_or(Seen::Missing, state)
+}
+
+fn state(check: &Check) -> Seen {
+    match check.state {
+        CheckState::Passing | CheckState::Warning => Seen::Passing,
+        CheckState::Critical => Seen::Critical {
+            output: check.output.clone(),
+        },
+    }
+}
+
+/// Returns the health of a host whose check fails.
+pub(super) fn critical(id: &str, output: &str) -> Health {
+    Health::Bad(with_output(about_check(id, "is critical"), output))
+}
+
+/// The prefix of every health reason that concerns a Consul check. Version 0.8 also writes and
+/// parses it.
+const CHECK_PREFIX: &str = "check '";
+
+/// Formats a reason that is about the check with this ID.
+fn about_check(id: &str, state: &str) -> String {
+    format!("{CHECK_PREFIX}{id}' {state}")
+}
+
+/// Returns whether the `health` text in a daemon's status report concerns a Consul check. The
+/// report has no structured field for this.
+pub(crate) fn is_of_check(health: &str) -> bool {
+    health.starts_with(CHECK_PREFIX)
+}
+
+/// Returns the bad health, with advice, for a Consul check that cannot be found.
+pub(super) fn missing(id: &str) -> Health {
+    let state = format!(
+        "is not visible: register it with this host's agent; if it is registered, the token needs \
+         {} and {}",
+        Rule::read("node_prefix", ""),
+        Rule::read("service_prefix", "")
+    );
+    Health::Bad(about_check(id, &state).into())
+}
+
+/// Returns a message if `serfHealth` or the session's check is missing from `checks`. Consul before
+/// 1.11 silently hides checks that a token may not read. Every node with an agent has `serfHealth`,
+/// so if it is hidden, others may be too.
+///
+/// Returns `None` if [`checks`] already reports the missing check as bad health.
+pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
+    let sees = |id: &str| checks.iter().any(|check| check.id == id);
+    if !sees(SERF_HEALTH) {
+        return Some(format!(
+            "check '{SERF_HEALTH}' of this host's node is not visible: the token needs {}, unless the node \
+             is new",
+            Rule::read("node_prefix", "")
+        ));
+    }
+    match (&wanted.check_id, wanted.mode) {
+        (Some(id), CheckMode::Session) if !sees(id) => Some(format!(
+            "check '{id}' is not visible: register it with this host's agent; if it is \
+             registered, the token needs {}",
+            Rule::read("service_prefix", "")
+        )),
+        (Some(_), CheckMode::Session | CheckMode::Watch) | (None, _) => None,
+    }
+}
+
+/// Returns this host's health when Consul denies access to the checks.
+///
+/// A check that is bound to the session is still enforced by Consul, so only maintenance mode is
+/// missed. With a polled check, this host must not lead, because it cannot see the result.
+fn hidden(wanted: &Wanted) -> Health {
+    match (wanted.mode, &wanted.check_id) {
+        (CheckMode::Session, _) | (CheckMode::Watch, None) => Health::Good,
+        (CheckMode::Watch, Some(id)) => {
+            Health::Bad(about_check(id, "cannot be read: Consul denies access").into())
+        }
+    }
+}
+
+fn bad(what: &str, why: &str) -> Health {
+    Health::Bad(quoting(what, why).into())
+}
+
+fn with_output(what: String, output: &str) -> Explanation {
+    Explanation::quoting_output(quoting(&what, output), what)
+}
+
+fn quoting(what: &str, why: &str) -> String {
+    let mut line = why.split_whitespace().collect::<Vec<_>>().join(" ");
+    line.retain(|c| !is_unprintable(c));
+    if let Some((end, _)) = line.char_indices().nth(SHOWN) {
+        line.truncate(end);
+        line.push('…');
+    }
+    match line.as_str() {
+        "" => what.to_owned(),
+        line => format!("{what}: {line}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(id: &str, service: Option<&str>, state: CheckState) -> Check {
+        Check {
+            id: id.to_owned(),
+            node: "n".to_owned(),
+            service: service.map(str::to_owned),
+            state,
+            output: "HTTP 503\n  <html>\u{7}".to_owned(),
+            notes: "new disks".to_owned(),
+        }
+    }
+
+    fn wanted(mode: CheckMode, id: &str) -> Wanted {
+        let check_id = Some(id.to_owned()).filter(|id| !id.is_empty());
+        Wanted { check_id, mode }
+    }
+
+    #[test]
+    fn consul_check_warning_includes_script_interval_reported_by_agent() {
+        let check = |id: &str| Check {
+            id: id.to_owned(),
+            node: "web1".to_owned(),
+            service: None,
+            state: CheckState::Warning,
+            output: String::new(),
+            notes: String::new(),
+        };
+        let scripts = [("new", "1m30s"), ("old", "")];
+        let scripts = scripts.map(|(id, interval)| (id.to_owned(), interval.to_owned()));
+        let shown = Shown::of(&["new", "old", "http"].map(check), &scripts.into());
+        let read = |id: &str| (shown.warnings[id].is_failure, shown.warnings[id].interval);
+        assert_eq!(read("new"), (true, Some(Duration::from_secs(90))));
+        assert_eq!(read("old"), (true, None));
+        assert_eq!(read("http"), (false, None));
+    }
+
+    #[test]
+    fn combined_health_is_good_only_if_all_parts_are() {
+        let (good, unknown) = (Health::Good, Health::Unknown);
+        let bad = |why: &str| Health::Bad(why.into());
+        for (parts, expected) in [
+            ([good.clone(), good.clone()], good.clone()),
+            ([good.clone(), unknown.clone()], unknown.clone()),
+            ([unknown.clone(), good.clone()], unknown.clone()),
+            ([unknown.clone(), bad("b")], bad("b")),
+            ([bad("a"), unknown], bad("a")),
+            ([bad("a"), bad("b")], bad("a")),
+            ([good, bad("b")], bad("b")),
+        ] {
+            assert_eq!(sum(parts.clone()), expected, "{parts:?}");
+        }
+    }
+
+    #[test]
+    fn health_reflects_check_state_and_maintenance() {
+        use CheckMode::{Session, Watch};
+        use CheckState::{Critical, Passing, Warning};
+        let serf = || check("serfHealth", None, Critical);
+        let web = |state| check("web-http", Some("web"), state);
+        let node = || check("_node_maintenance", None, Critical);
+        let service = |of: &str| {
+            let id = format!("_service_maintenance:{of}");
+            check(&id, Some(of), Critical)
+        };
+        for (mode, id, seen, expected) in [
+            (Session, "", vec![], ""),
+            (Session, "", vec![serf(), service("web")], ""),
+            (
+                Session,
+                "",
+                vec![node()],
+                "node maintenance is on: new disks",
+            ),
+            (Session, "web-http", vec![], ""),
+            (Session, "web-http", vec![web(Critical)], ""),
+            (
+                Session,
+                "web-http",
+                vec![web(Passing), service("web")],
+                "maintenance of service 'web' is on: new disks",
+            ),
+            (Session, "web-http", vec![web(Passing), service("db")], ""),
+            (Session, "serfHealth", vec![serf(), service("web")], ""),
+            (Watch, "web-http", vec![serf(), web(Passing)], ""),
+            (Watch, "web-http", vec![web(Warning)], ""),
+            (
+                Watch,
+                "web-http",
+                vec![web(Critical)],
+                "check 'web-http' is critical: HTTP 503 <html>",
+            ),
+            (
+                Watch,
+                "web-http",
+                vec![serf()],
+                "check 'web-http' is not visible: register it with this host's agent; if it is registered, the token \
+                 needs node_prefix \"\" { policy = \"read\" } and service_prefix \"\" { policy = \"read\" }",
+            ),
+            (
+                Watch,
+                "web-http",
+                vec![web(Critical), node()],
+                "node maintenance is on: new disks",
+            ),
+        ] {
+            let found = match checks(&seen, &wanted(mode, id)) {
+                Health::Good => String::new(),
+                Health::Bad(reason) => reason.text,
+                Health::Unknown | Health::Stale | Health::Drained | Health::Failing { .. } => {
+                    panic!("the checks were seen")
+                }
+            };
+            assert_eq!(found, expected, "{mode:?} {id}: {seen:?}");
+        }
+    }
+
+    #[test]
+    fn message_for_check_hidden_by_acl_names_the_missing_rule() {
+        use CheckMode::{Session, Watch};
+        let serf = || check("serfHealth", None, CheckState::Passing);
+        let web = || check("web-http", Some("web"), CheckState::Passing);
+        let nodes = r#"the token needs node_prefix "" { policy = "read" }"#;
+        let services = r#"the token needs service_prefix "" { policy = "read" }"#;
+        for (mode, id, seen, expected) in [
+            (Session, "", vec![], nodes),
+            (Session, "", vec![web()], nodes),
+            (Session, "", vec![serf()], ""),
+            (Session, "web-http", vec![web()], nodes),
+            (Session, "web-http", vec![serf()], services),
+            (Session, "web-http", vec![serf(), web()], ""),
+            (Session, "serfHealth", vec![serf()], ""),
+            (Watch, "web-http", vec![], nodes),
+            // No message is needed here, because `checks` already makes this host unhealthy.
+            (Watch, "web-http", vec![serf()], ""),
+        ] {
+            let message = unseen(&seen, &wanted(mode, id)).unwrap_or_default();
+            let as_expected = if expected.is_empty() {
+                message.is_empty()
+            } else {
+                message.contains(expected)
+            };
+            assert!(as_expected, "{mode:?} {id} {seen:?}: {message}");
+        }
+    }
+
+    #[test]
+    fn unreadable_consul_check_makes_host_unhealthy_in_watch_mode_but_not_session_mode() {
+        let session = hidden(&wanted(CheckMode::Session, "web"));
+        assert_eq!(session, Health::Good);
+        let watch = hidden(&wanted(CheckMode::Watch, "web"));
+        assert!(matches!(watch, Health::Bad(_)), "{watch:?}");
+    }
+
+    #[test]
+    fn long_check_output_is_truncated() {
+        let mut long = check("x", None, CheckState::Critical);
+        long.output = "ä".repeat(1000);
+        let Health::Bad(reason) = checks(&[long], &wanted(CheckMode::Watch, "x")) else {
+            panic!("it is critical");
+        };
+        let expected = format!("check 'x' is critical: {}…", "ä".repeat(SHOWN));
+        assert_eq!(reason.text, expected);
+    }
+}

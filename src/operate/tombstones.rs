@@ -1,0 +1,118 @@
+//! Driver: `retire --ip` writes a tombstone that stops all hosts from adding a VIP, and
+//! `resume --ip` deletes that tombstone.
+
+use std::net::IpAddr;
+
+use vip_core::election::candidate::GroupRead;
+use vip_core::election::machine::new_addresses::was_held;
+use vip_core::election::machine::removed::is_removed;
+use vip_store::admin::Admin;
+use vip_store::entries::removed_key;
+
+use super::group::inspect::REQUEST_TIMEOUT;
+use super::{Error, runtime, warn, write};
+use crate::config::{Config, Group};
+use crate::daemon::store::AdminClient;
+
+/// Writes the VIP's tombstone if `is_retire` is set, or else deletes it, in each group that knows the
+/// VIP. With `is_named`, a configuration's only group is changed even if it does not know the VIP.
+///
+/// # Errors
+///
+/// Fails if a write fails or no group knows the VIP. A failed read is an error only if an unread
+/// group's file has the VIP, or if no other group knows it.
+pub(crate) fn set_tombstone(
+    targets: &[(AdminClient, Config)],
+    address: IpAddr,
+    is_retire: bool,
+    is_named: bool,
+) -> Result<(), Error> {
+    runtime()?.block_on(async {
+        let (mut is_known, mut unread) = (false, None);
+        for (store, Config { groups, .. }) in targets {
+            for (position, group) in groups.iter().enumerate() {
+                let read = match store.read_entries(group.name(), REQUEST_TIMEOUT).await {
+                    Ok(entries) => entries.read,
+                    Err(failure) => {
+                        let mut skipped = groups.iter().skip(position);
+                        if skipped.any(|group| group.unmanaged.contains(&address)) {
+                            return Err(failure.into());
+                        }
+                        // Skip this store's remaining groups, whose reads would each time out in
+                        // the same way.
+                        unread = Some(failure);
+                        break;
+                    }
+                };
+                let has_run = !read.known.is_empty() || !read.candidates.is_empty();
+                if knows(group, &read, address) || is_named && groups.len() == 1 && has_run {
+                    is_known = true;
+                    write(&change(store, group.name(), &read, address, is_retire).await?)?;
+                }
+            }
+        }
+        match (is_known, unread) {
+            (true, None) => {}
+            (true, Some(failure)) => warn(&format!(
+                "WARNING: could not check all other groups for {address}: {}",
+                failure.message
+            )),
+            (false, Some(failure)) => return Err(failure.into()),
+            (false, None) => {
+                return Err(Error::NoSuchGroup(format!(
+                    "nothing was changed: no group here has had {address}; if the VIP's daemon is not running on this host, name its config file with --config"
+                )));
+            }
+        }
+        Ok(())
+    })
+}
+
+fn knows(group: &Group, read: &GroupRead, address: IpAddr) -> bool {
+    group.unmanaged.contains(&address)
+        || !hosts_with(read, address).is_empty()
+        || was_held(read, address).is_some()
+        || is_removed(read, address)
+}
+
+/// Returns the candidates that still have the VIP `address` in their configuration.
+fn hosts_with(read: &GroupRead, address: IpAddr) -> Vec<&str> {
+    let all = read.candidates.iter();
+    let with = all.filter(|candidate| read.vips.of(&candidate.session).contains(&address));
+    with.map(|candidate| candidate.value.as_str()).collect()
+}
+
+/// Writes or deletes the VIP's tombstone in one group, and returns the message to print.
+async fn change(
+    store: &AdminClient,
+    group: &str,
+    read: &GroupRead,
+    address: IpAddr,
+    is_retire: bool,
+) -> Result<String, Error> {
+    if is_removed(read, address) == is_retire {
+        let state = if is_retire {
+            "removed already"
+        } else {
+            "not removed"
+        };
+        return Ok(format!("{group}: {address} is {state}\n"));
+    }
+    let set_tombstone = removed_key(group, address);
+    if !is_retire {
+        // Another server may have taken the VIP while it was retired, so clear the group's record
+        // of it. The daemons then probe it like a new VIP.
+        store.set_held(group, address, false, REQUEST_TIMEOUT).await?;
+        store.write_or_delete(group, &set_tombstone, None, REQUEST_TIMEOUT).await?;
+        return Ok(format!("{group}: {address} may be added again\n"));
+    }
+    store.write_or_delete(group, &set_tombstone, Some(&[]), REQUEST_TIMEOUT).await?;
+    let mut message = format!("{group}: {address} is removed; no host will add it again");
+    if let hosts @ [_, ..] = &hosts_with(read, address)[..] {
+        let hosts = hosts.join(" and ");
+        message += &format!(
+            ". The leader keeps the VIP while its config file lists it; remove it from the file on {hosts}"
+        );
+    }
+    Ok(format!("{message}\n"))
+}

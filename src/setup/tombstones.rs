@@ -1,0 +1,314 @@
+//! Applier: writes a tombstone to etcd for each VIP that a group has given up, and resets the lock
+//! of a removed group whose name is reused.
+//!
+//! Machines may join with files of any age, and an old file does not show that a later one has
+//! added the VIP again. Each write therefore has a sequence number derived from the site's list of
+//! changes, and [`STEPS`] stores the highest number applied so far. No write is repeated, or undone
+//! by an older one. Daemons read only the tombstones, not these numbers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::{Value, json};
+use vip_core::election::lock::VACANT;
+use vip_core::election::machine::new_addresses::HELD;
+use vip_core::election::machine::removed::REMOVED;
+use vip_store::entries::{held_key, prefix, removed_key, voters_key};
+use vip_store::etcd::lock::LockNames;
+
+use super::change::Change;
+use super::etcd::Etcd;
+use super::group::trigger_key;
+use super::retry::retry_briefly;
+use super::site::JoinFile;
+use super::{files, system};
+use crate::status::verdict::{HostReport, Kind, Reason};
+
+/// The key prefix of the sequence numbers. Each group has one key for every VIP that it has ever
+/// given up, and one (`name`) for the reuse of its name.
+const STEPS: &str = "vip-elector-steps";
+
+/// The number of steps per transaction. etcd allows 128 operations in a transaction, including
+/// nested ones.
+const BATCH_SIZE: usize = 16;
+
+/// Returns the index in the site's changes of the last removal of a whole group called `name`.
+pub(super) fn last_removal(join: &JoinFile, name: &str) -> Option<usize> {
+    let mut changes = join.site.changes.iter();
+    changes.rposition(|change| change.group == name && change.removed_group().is_some())
+}
+
+/// Updates the tombstones in etcd to match the `.join` file. Call it after this host has applied
+/// its VIP changes. `first` is the index of the first change that the current run has applied.
+pub(super) async fn write(join: &JoinFile, etcd: &Etcd<'_>, first: usize) -> anyhow::Result<()> {
+    let mut steps = Vec::new();
+    for group in &join.machine.groups {
+        let renewal = |position: usize| {
+            let operation = forget_leader(&group.name, &join.site.changes[position].hosts);
+            once(&group.name, "name", position, &operation)
+        };
+        steps.extend(last_removal(join, &group.name).map(renewal));
+    }
+    let mut removed_vips = BTreeMap::new();
+    for (position, change) in join.site.changes.iter().enumerate() {
+        for address in change.removed_vips() {
+            removed_vips.insert((change.group.as_str(), address), position);
+        }
+    }
+    for ((name, address), position) in removed_vips {
+        let key = removed_key(&trigger_key(name), address);
+        let (number, operation) = match is_readded(join, name, address) {
+            false if position < first && is_in_use(join, etcd, name, address).await? => continue,
+            false => (2 * position, put(&key, "")),
+            true => (2 * position + 1, clear_tombstone(name, address)),
+        };
+        steps.push(once(name, &address.to_string(), number, &operation));
+    }
+    execute(etcd, &steps).await
+}
+
+/// Returns whether a removed VIP is in use again, according to the local config file or the group's
+/// leader. The operator may have re-added it manually.
+async fn is_in_use(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    name: &str,
+    address: IpAddr,
+) -> anyhow::Result<bool> {
+    if is_installed(name, address, |_| true) {
+        return Ok(true);
+    }
+    let keys = retry_briefly(async || GroupKeys::read(etcd, name).await).await?;
+    Ok(match keys.leader() {
+        // Ignore this host's own tenure: its daemon is about to reload the config file without the
+        // VIP, as when an interrupted `join` is repeated.
+        Some(host) => host != join.machine.name && Leader::of(&keys).may_have(address),
+        // With no lock holder, check the last leader, which may still have the VIP without a
+        // session, and the candidates, one of which will lead next.
+        None => keys.named_addresses(true).contains(&address),
+    })
+}
+
+/// Deletes the tombstones and sequence numbers of `changes`, which had been applied only by a
+/// machine that has since been replaced.
+pub(super) async fn revert_changes(etcd: &Etcd<'_>, changes: &[Change]) -> anyhow::Result<()> {
+    let mut operations = Vec::new();
+    for change in changes {
+        let clear_tombstone = |address| clear_tombstone(&change.group, address);
+        operations.extend(change.removed_vips().into_iter().map(clear_tombstone));
+        let steps = prefix_range(&format!("{STEPS}/{}", change.group));
+        operations.push(json!({"request_delete_range": steps}));
+    }
+    execute(etcd, &operations).await
+}
+
+/// Returns a transaction that deletes a VIP's tombstone. It also clears the record that the group
+/// has held the VIP, because another server may have been given the VIP in the meantime.
+fn clear_tombstone(name: &str, address: IpAddr) -> Value {
+    let [tombstone, held] = [removed_key, held_key].map(|key| key(&trigger_key(name), address));
+    json!({"request_txn": {
+        "compare": [{"key": encode(&held), "target": "VERSION", "result": "GREATER", "version": "0"}],
+        "success": [put(&held, ""), delete(&tombstone)],
+        "failure": [delete(&tombstone)],
+    }})
+}
+
+/// Returns whether a removed VIP was added to the group again, in the `.join` file or manually in
+/// the installed config file. A shared config file is ignored, since it may be an outdated copy.
+fn is_readded(join: &JoinFile, name: &str, address: IpAddr) -> bool {
+    let mut listed = join
+        .machine
+        .groups
+        .iter()
+        .filter(|group| group.name == name);
+    listed.any(|group| group.addresses().any(|vip| vip == address))
+        || is_installed(name, address, |text| !files::is_shared(text))
+}
+
+fn is_installed(name: &str, address: IpAddr, applies: fn(&str) -> bool) -> bool {
+    system::installed_groups()
+        .get(name)
+        .filter(|text| applies(text))
+        .and_then(|text| system::load_group(name, text).ok())
+        .is_some_and(|group| group.addresses().contains(&address))
+}
+
+/// Returns a transaction that resets a group's lock to vacant, so that the next leader first waits
+/// for the VIP to be unused, as in a new group.
+///
+/// It applies only if the lock was released, or was abandoned by one of `hosts` that had no voters
+/// (peers that extend its lease); a vacant lock enforces the same wait as that one. Any other lock
+/// is left unchanged, because its leader may still be active.
+fn forget_leader(name: &str, hosts: &[String]) -> Value {
+    let key = trigger_key(name);
+    let LockNames { holder, lock, .. } = LockNames::of(&key);
+    let record = |value: &str| json!({"value": value}).to_string();
+    let if_left_by = |host: &str, otherwise: &[Value]| {
+        json!({"request_txn": {
+            "compare": [
+                {"key": encode(&holder), "target": "VALUE", "result": "EQUAL", "value": encode(&record(host))},
+                {"key": encode(&lock), "target": "VERSION", "result": "EQUAL", "version": "0"},
+            ],
+            "success": [put(&holder, &record(VACANT)), delete(&voters_key(&key))],
+            "failure": otherwise,
+        }})
+    };
+    let if_released = if_left_by("", &[]);
+    hosts.iter().fold(if_released, |otherwise, host| {
+        if_left_by(host, &[otherwise])
+    })
+}
+
+/// Wraps `operation` in a transaction that skips it if a step with this `number` or a higher one
+/// was already applied to `subject` (a VIP or the group's name).
+fn once(group: &str, subject: &str, number: usize, operation: &Value) -> Value {
+    let key = format!("{STEPS}/{group}/{subject}");
+    // Zero-pad the numbers, because etcd compares values bytewise. The write is in the failure
+    // branch, because any comparison with a missing key fails.
+    let [this, next] = [number, number + 1].map(|number| format!("{number:08}"));
+    json!({"request_txn": {
+        "compare": [{"key": encode(&key), "target": "VALUE", "result": "GREATER", "value": encode(&this)}],
+        "failure": [put(&key, &next), operation],
+    }})
+}
+
+async fn execute(etcd: &Etcd<'_>, operations: &[Value]) -> anyhow::Result<()> {
+    for some in operations.chunks(BATCH_SIZE) {
+        retry_briefly(async || etcd.post("kv/txn", json!({"success": some})).await).await?;
+    }
+    Ok(())
+}
+
+/// The keys under a group's trigger key, by relative name. Each value is the parsed JSON, `true`
+/// for other content, or null if the key is empty.
+pub(super) struct GroupKeys(BTreeMap<String, Value>);
+
+impl GroupKeys {
+    #[cfg(test)]
+    pub(super) fn of(entries: impl IntoIterator<Item = (String, Value)>) -> Self {
+        Self(entries.into_iter().collect())
+    }
+
+    pub(super) async fn read(etcd: &Etcd<'_>, name: &str) -> anyhow::Result<Self> {
+        let key = trigger_key(name);
+        let response = etcd.post("kv/range", prefix_range(&key)).await?;
+        let decode = |field: &Value| BASE64_STANDARD.decode(field.as_str()?).ok();
+        let read = |entry: &Value| {
+            let name = String::from_utf8(decode(&entry["key"])?).ok()?;
+            // etcd omits the `value` field if the value is empty.
+            let content = decode(&entry["value"]).filter(|bytes| !bytes.is_empty());
+            let content =
+                content.map(|bytes| serde_json::from_slice(&bytes).unwrap_or(Value::Bool(true)));
+            Some((
+                name.strip_prefix(&prefix(&key))?.to_owned(),
+                content.unwrap_or_default(),
+            ))
+        };
+        let entries = response["kvs"].as_array().into_iter().flatten();
+        Ok(Self(entries.filter_map(read).collect()))
+    }
+
+    pub(super) fn is_removed(&self, address: IpAddr) -> bool {
+        self.0.contains_key(&format!("{REMOVED}{address}"))
+    }
+
+    /// Returns whether a leader has recorded any VIP under `held/` as served by this group.
+    fn has_records(&self) -> bool {
+        self.0.keys().any(|name| name.starts_with(HELD))
+    }
+
+    /// Returns whether `address` is missing from the group's `held/` records, so that a host with a
+    /// shared config file would probe for conflicts before adding it.
+    pub(super) fn is_new(&self, address: IpAddr) -> bool {
+        let record = self.0.get(&format!("{HELD}{address}"));
+        self.has_records() && record.is_none_or(Value::is_null)
+    }
+
+    pub(super) fn leader(&self) -> Option<&str> {
+        self.0.get("lock").and(self.0.get("holder"))?["value"].as_str()
+    }
+
+    /// Returns whether `host` is a candidate that has `address` among its VIPs. A candidate with
+    /// very many VIPs lists none, and is assumed to have it.
+    pub(super) fn is_candidate_with(&self, host: &str, address: IpAddr) -> bool {
+        let entry = self.0.get(&format!("candidates/{host}"));
+        entry.is_some_and(|content| vips(content).is_none_or(|all| all.contains(&address)))
+    }
+
+    /// Returns the verdict reason of the given `kind` from the report that `host` has published, if
+    /// there is one.
+    pub(super) fn reason(&self, host: &str, kind: Kind) -> Option<Reason> {
+        let report = self.0.get(&format!("reports/{host}"))?;
+        let report: HostReport = serde_json::from_value(report.clone()).ok()?;
+        report.reasons.into_iter().find(|reason| reason.is(kind))
+    }
+
+    /// Returns the sorted VIPs that the group's candidates list and, if `with_leader` is set, also
+    /// those in the last leader's voter list.
+    pub(super) fn named_addresses(&self, with_leader: bool) -> Vec<IpAddr> {
+        let keys = self
+            .0
+            .iter()
+            .filter(|(name, _)| with_leader || *name != "voters");
+        let all = BTreeSet::from_iter(keys.filter_map(|(_, content)| vips(content)).flatten());
+        all.into_iter().collect()
+    }
+}
+
+fn vips(content: &Value) -> Option<Vec<IpAddr>> {
+    serde_json::from_value(content.get("vips")?.clone()).ok()
+}
+
+/// The state of a group's leader according to etcd, used to decide whether the group itself may be
+/// holding a VIP.
+pub(super) enum Leader {
+    /// The group has never had a leader, or its last leader has released the lock after removing
+    /// its VIPs.
+    Vacant,
+    /// A host holds the lock. Contains that host's VIPs, if it has published them.
+    With(Option<Vec<IpAddr>>),
+    /// The last leader's session ended without a release. That host may be dead, so a reply from
+    /// the VIP may come from another machine.
+    Lost,
+}
+
+impl Leader {
+    pub(super) async fn read(etcd: &Etcd<'_>, name: &str) -> anyhow::Result<Self> {
+        Ok(Self::of(&GroupKeys::read(etcd, name).await?))
+    }
+
+    fn of(keys: &GroupKeys) -> Self {
+        let holder = keys.0.get("holder").cloned().unwrap_or_default();
+        let host = holder["value"].as_str().unwrap_or_default();
+        let vips = |name: &str| vips(keys.0.get(name)?);
+        if keys.0.contains_key("lock") {
+            Self::With(vips(&format!("candidates/{host}")).or_else(|| vips("voters")))
+        } else if ["", VACANT].contains(&host) {
+            Self::Vacant
+        } else {
+            Self::Lost
+        }
+    }
+
+    pub(super) fn may_have(&self, address: IpAddr) -> bool {
+        matches!(self, Self::With(named) if named.as_ref().is_none_or(|all| all.contains(&address)))
+    }
+}
+
+fn put(key: &str, value: &str) -> Value {
+    json!({"request_put": {"key": encode(key), "value": encode(value)}})
+}
+
+fn delete(key: &str) -> Value {
+    json!({"request_delete_range": {"key": encode(key)}})
+}
+
+fn prefix_range(name: &str) -> Value {
+    let [key, end] = ['/', '0'].map(|last| encode(&format!("{name}{last}")));
+    json!({"key": key, "range_end": end})
+}
+
+fn encode(text: &str) -> String {
+    BASE64_STANDARD.encode(text)
+}

@@ -1,0 +1,364 @@
+//! Applier: applies the site's VIP changes that this machine has not applied yet.
+//!
+//! Each change is appended to [`CHANGES`] as soon as it is done. An interrupted `join` therefore
+//! repeats at most one change, which is harmless, and a `.join` file from before a change cannot
+//! bring the old VIP back.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+
+use super::change::{Change, Kind};
+use super::etcd::Etcd;
+use super::files::{self, CHANGES};
+use super::group::{Group, address_of};
+use super::tombstones::{self, Leader};
+use super::progress::Progress;
+use super::site::JoinFile;
+use super::system::{self, systemctl};
+use super::{checks, print_line};
+use crate::operate::failover::locate_vip;
+
+pub(super) struct Pending<'a> {
+    join: &'a JoinFile,
+    done: usize,
+    /// Whether this machine joins for the first time. Any config files on it were copied by the
+    /// operator, and already include all changes.
+    is_new_machine: bool,
+}
+
+impl<'a> Pending<'a> {
+    pub(super) fn find(join: &'a JoinFile) -> anyhow::Result<Self> {
+        let done: Vec<Change> = match Path::new(CHANGES).exists() {
+            true => system::read_json(CHANGES.as_ref())?,
+            false => Vec::new(),
+        };
+        for (position, change) in done.iter().enumerate() {
+            ensure!(
+                join.site.changes.get(position) == Some(change),
+                "nothing was changed: this .join file lacks a change that this machine has \
+                 already applied ({change}); create a new file with `init --update` from the ca \
+                 directory that came with this machine's last .join file, or see \"Files that \
+                 do not fit\" in setup.md"
+            );
+        }
+        Ok(Self {
+            join,
+            done: done.len(),
+            is_new_machine: system::is_new_machine(&system::installed_groups()),
+        })
+    }
+
+    fn changes(&self) -> &'a [Change] {
+        &self.join.site.changes[self.done..]
+    }
+
+    /// Returns the index of the first change that this run applies to the config files.
+    pub(super) const fn first(&self) -> usize {
+        match self.is_new_machine {
+            true => self.join.site.changes.len(),
+            false => self.done,
+        }
+    }
+
+    /// Returns each replacement VIP that this run writes into a shared config file, as
+    /// `(change index, group name, new VIP)`.
+    pub(super) fn new_addresses(&self) -> Vec<(usize, &'a str, IpAddr)> {
+        let files = self.installed_afterwards();
+        let changes = self.join.site.changes.iter().enumerate();
+        let new = changes.skip(self.first()).filter_map(|(position, change)| {
+            let Kind::Replace { new, .. } = &change.kind else {
+                return None;
+            };
+            let (group, address) = (change.group.as_str(), address_of(new)?);
+            let text = files.get(group).filter(|text| files::is_shared(text))?;
+            has(group, text, address).then_some((position, group, address))
+        });
+        new.collect()
+    }
+
+    /// Returns whether this run removes `group` from this machine. The `.join` file may still list
+    /// a new group with the same name.
+    pub(super) fn removes(&self, group: &str) -> bool {
+        let mut removed = self.changes().iter().filter_map(Change::removed_group);
+        !self.is_new_machine && removed.any(|(name, _)| name == group)
+    }
+
+    /// Returns each installed group's config text as it will be after the pending changes, by group
+    /// name.
+    pub(super) fn installed_afterwards(&self) -> BTreeMap<String, String> {
+        let mut texts = system::installed_groups();
+        for change in self.changes().iter().filter(|_| !self.is_new_machine) {
+            let edited = texts
+                .remove(&change.group)
+                .and_then(|text| change.edit(&text));
+            texts.extend(edited.map(|text| (change.group.clone(), text)));
+        }
+        texts
+    }
+
+    /// Returns the config files to which the pending changes apply; none on a new machine.
+    fn installed(&self) -> BTreeMap<String, String> {
+        match self.is_new_machine {
+            true => BTreeMap::new(),
+            false => system::installed_groups(),
+        }
+    }
+
+    /// Checks that the VIPs in the `.join` file are safe to use, and dry-runs the pending changes
+    /// on the installed config files. Returns the problems found.
+    pub(super) async fn problems(&self, etcd: &Etcd<'_>, new: &[Group]) -> Vec<String> {
+        let mut texts = self.installed();
+        let mut problems = Vec::new();
+        if !texts.is_empty() && self.join.site.changes.is_empty() {
+            return Vec::new();
+        }
+        let progress = Progress::read(self.join, etcd).await;
+        problems.extend(progress.check_file(texts.is_empty()).err());
+        for (position, change) in self.join.site.changes.iter().enumerate() {
+            if let Some(address) = self.taken_over(change, &texts) {
+                let checked = progress.check_hosts(position, etcd).await;
+                problems.extend(
+                    checked
+                        .with_context(|| {
+                            format!("{address} previously belonged to {}", change.group)
+                        })
+                        .err(),
+                );
+            }
+        }
+        for group in new.iter().filter(|_| !self.join.machine.is_witness) {
+            problems.extend(self.check_return(group, &progress, etcd).await.err());
+        }
+        for (position, change) in (self.done..).zip(self.changes()) {
+            let Some(text) = texts.remove(&change.group) else {
+                continue;
+            };
+            let (path, checked) = (
+                files::configuration(&change.group),
+                self.check(position, &text, &texts, &progress, etcd).await,
+            );
+            problems.extend(
+                checked
+                    .with_context(|| format!("cannot update {path} ({change})"))
+                    .err(),
+            );
+            texts.extend(change.edit(&text).map(|text| (change.group.clone(), text)));
+        }
+        problems.iter().map(|why| format!("{why:#}")).collect()
+    }
+
+    /// Checks that applying the change at index `position` to the config file `text` has the
+    /// intended effect and no other. `others` are the config files of the other groups.
+    async fn check(
+        &self,
+        position: usize,
+        text: &str,
+        others: &BTreeMap<String, String>,
+        progress: &Progress<'_>,
+        etcd: &Etcd<'_>,
+    ) -> anyhow::Result<()> {
+        let (earlier, change) = (
+            &self.join.site.changes[..position],
+            &self.join.site.changes[position],
+        );
+        let (removed_vips, before) = (change.removed_vips(), system::load_group(&change.group, text)?);
+        let Some(edited) = change.edit(text) else {
+            for address in before.addresses() {
+                ensure!(
+                    removed_vips.contains(&address),
+                    "the file also has {address}, which would be removed too; if that is intended, delete the file manually"
+                );
+            }
+            return Ok(());
+        };
+        let after = system::load_group(&change.group, &edited)?;
+        ensure!(
+            (&after.trigger_key, &after.trigger_value)
+                == (&before.trigger_key, &before.trigger_value)
+                && !after.vips.iter().any(|vip| removed_vips.contains(&vip.address)),
+            "join cannot edit this file's layout; make the change manually"
+        );
+        if let Kind::Replace { new, .. } = &change.kind
+            && !self.join.machine.is_witness
+        {
+            let vip = after
+                .vips
+                .iter()
+                .find(|vip| Some(vip.address) == address_of(new));
+            let vip =
+                vip.context("the file has neither the old nor the new VIP; add one of them")?;
+            if let Some(prefix) = change.new_prefix() {
+                ensure!(
+                    vip.prefix == prefix,
+                    "the prefix length would remain {}; set the VIP with /{prefix} in the file manually",
+                    vip.prefix
+                );
+            }
+            for (name, text) in others {
+                ensure!(
+                    !has(name, text, vip.address),
+                    "{} also has the new VIP; first remove the VIP from that file on all hosts",
+                    files::configuration(name)
+                );
+            }
+            let mut wanted = self.join.machine.groups.iter().flat_map(Group::addresses);
+            let old = before
+                .vips
+                .iter()
+                .find(|old| removed_vips.contains(&old.address));
+            // Skip the network checks if the operator has already made the change manually, or a
+            // later change supersedes it.
+            if let Some(old) = old
+                && wanted.any(|address| address == vip.address)
+            {
+                checks::interface(old, vip).await?;
+                // A reply from the new VIP is acceptable if it can come from the group's own
+                // leader, as when a half-applied change is reverted.
+                let removed_at = earlier.iter().rposition(|previous| {
+                    previous.group == change.group && previous.given_up().contains(&vip.address)
+                });
+                let may_be_ours =
+                    removed_at >= Some(self.done) || progress.expects(position, removed_at);
+                if let Some(location) = locate_vip(vip.address, Some(vip.interface.clone())).await {
+                    let leader = Leader::read(etcd, &change.group).await.ok();
+                    ensure!(
+                        may_be_ours && leader.is_none_or(|leader| leader.may_have(vip.address)),
+                        "{} is in use {location}; free that IP address, or create new .join files with another VIP",
+                        vip.address
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that no other machine uses the VIPs of a group that is about to be installed. Only
+    /// doubtful VIPs are probed: those of a group that was removed before or whose change was
+    /// reverted, and replacement VIPs that no other host has checked. A VIP in use is accepted if
+    /// it may be on the group's own leader, or if the next leader will wait for it to be free.
+    async fn check_return(
+        &self,
+        group: &Group,
+        progress: &Progress<'_>,
+        etcd: &Etcd<'_>,
+    ) -> anyhow::Result<()> {
+        let name = &group.name;
+        let removal = tombstones::last_removal(self.join, name);
+        let is_reverted = progress
+            .reverted_changes()
+            .iter()
+            .any(|change| change.group == *name);
+        let is_unchecked = |address: IpAddr| {
+            (0..).zip(&self.join.site.changes).any(|(position, change)| {
+                matches!(&change.kind, Kind::Replace { new, .. } if address_of(new) == Some(address))
+                    && !progress.expects(position, None)
+            })
+        };
+        for address in group
+            .addresses()
+            .filter(|address| is_reverted || removal.is_some() || is_unchecked(*address))
+        {
+            let Some(location) = locate_vip(address, group.interface_of(address)).await else {
+                continue;
+            };
+            let is_safe = match tokio::try_join!(Leader::read(etcd, name), etcd.running()) {
+                // A daemon that has been running since before the group's removal remembers a
+                // previous leader, and so would skip the first leader's wait.
+                Ok((Leader::Vacant, running)) => {
+                    !is_reverted
+                        && removal.is_none_or(|position| {
+                            let mut hosts = running.get(name).into_iter().flatten();
+                            !hosts.any(|host| progress.is_behind(host, position))
+                        })
+                }
+                Ok((leader, _)) => leader.may_have(address),
+                // An etcd error is acceptable only during the initial setup, when etcd cannot
+                // contain old keys.
+                Err(_) => !system::has_data() && etcd.served().await.is_empty(),
+            };
+            ensure!(
+                is_safe,
+                "cannot add {name}: {address} is in use {location}; free that IP address, or create new .join files with another VIP"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns a VIP that `change` removed from one group, and that this `join` would add to a
+    /// different group.
+    fn taken_over(&self, change: &Change, installed: &BTreeMap<String, String>) -> Option<IpAddr> {
+        let (groups, removed_vips) = (self.join.machine.groups.iter(), change.removed_vips());
+        groups
+            .filter(|group| group.name != change.group)
+            .find_map(|group| {
+                let is_new = |address: &IpAddr| {
+                    !installed
+                        .get(&group.name)
+                        .is_some_and(|text| has(&group.name, text, *address))
+                };
+                group
+                    .addresses()
+                    .find(|address| removed_vips.contains(address) && is_new(address))
+            })
+    }
+
+    /// Applies the pending changes by editing or removing config files. The caller must then reload
+    /// the remaining daemons.
+    pub(super) async fn apply(&self) -> anyhow::Result<()> {
+        ensure!(
+            Self::find(self.join)?.done == self.done,
+            "another join has changed this machine in the meantime"
+        );
+        for (count, change) in (self.done + 1..).zip(self.changes()) {
+            let text = self.installed().remove(&change.group);
+            match text.as_deref().and_then(|text| change.edit(text)) {
+                Some(edited) => system::put(&(files::configuration(&change.group), edited))?,
+                None if change.removed_group().is_some() => remove(change, text).await?,
+                None => {}
+            }
+            let (path, made) = files::changes(&self.join.site.changes[..count]);
+            system::write(path.as_ref(), &made, 0o644, None)?;
+        }
+        Ok(())
+    }
+}
+
+fn has(group: &str, text: &str, address: IpAddr) -> bool {
+    system::load_group(group, text).is_ok_and(|group| group.addresses().contains(&address))
+}
+
+/// Stops and disables a removed group's service, and moves its config file to a backup.
+async fn remove(change: &Change, text: Option<String>) -> anyhow::Result<()> {
+    let (name, unit) = (&change.group, files::unit(&change.group));
+    // A daemon can still run after its config file was deleted, so a missing file does not end this
+    // function. But if the file exists and is for another store, the service is not this site's,
+    // and is left alone.
+    if text.is_none() && system::has_configuration(name) {
+        return Ok(());
+    }
+    if system::is_active(&unit) || system::is_enabled(&unit) || text.is_some() {
+        systemctl(&["disable", "--now", &unit])?;
+    }
+    system::unmute(|address| change.removed_vips().contains(&address)).await?;
+    if let Some(text) = text {
+        let copy = format!("{}/removed-{name}.yml", files::DIRECTORY);
+        system::write(copy.as_ref(), &text, 0o600, None)?;
+        if let Ok(drop_in) = system::read(files::scripts_drop_in(name).as_ref()) {
+            system::write(
+                &Path::new(&copy).with_extension("conf"),
+                &drop_in,
+                0o600,
+                None,
+            )?;
+        }
+        system::remove(&files::scripts_drop_in(name))?;
+        system::remove(&files::configuration(name))?;
+        print_line(format!(
+            "{change} from this machine; its config is saved as {copy}"
+        ));
+    }
+    Ok(())
+}

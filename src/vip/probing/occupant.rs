@@ -1,0 +1,111 @@
+//! Applier: finds the machine that has a VIP by ARP or NDP, for a group's first leader, `doctor`
+//! and `failover`. [`Answered`] distinguishes a real holder from an ARP or NDP proxy.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use vip_core::vip::proxy::{Answered, far_from};
+use vip_netlink::{Claim, Error, Link, Mac, Tables};
+
+use super::request::{Prober, answers_probe};
+use super::source;
+
+/// How long the daemon waits for a VIP's holder to reply to a probe.
+const ANSWER_TIME: Duration = Duration::from_millis(100);
+
+/// How long to wait for a reply from an ARP or NDP proxy. Linux delays these by up to 0.8 s
+/// (`proxy_delay`).
+const PROXY_ANSWER_TIME: Duration = Duration::from_secs(1);
+
+/// The total time that a CLI command waits for replies, and how many probes it sends in that time.
+/// Unlike the daemon, it cannot retry later.
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_millis(1500);
+pub(super) const COMMAND_TRIES: u32 = 3;
+
+/// The purpose of a probe, which determines its rate limit, retries and strictness.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProbeMode {
+    /// The initial probe by a host that is about to become a group's first leader.
+    Urgent,
+    /// A repeated probe by a host that is waiting to become a group's first leader.
+    Routine,
+    /// A probe by a CLI command that only reports whether the VIP is in use.
+    Report,
+    /// A probe by a CLI command that lets a host add the VIP immediately. It also sends ARP probes
+    /// from 0.0.0.0, which reveal a holder that is an ARP proxy as well.
+    Strict,
+}
+
+impl Prober {
+    /// Returns the MAC address of a machine that has `address`, ignoring ARP and NDP proxies.
+    pub(crate) async fn occupant(
+        &self,
+        link: &Link,
+        address: IpAddr,
+        is_vip: impl Fn(&IpAddr) -> bool,
+        mode: ProbeMode,
+    ) -> Result<Option<Mac>, Error> {
+        let sources = |tables: &Tables| {
+            let own = source::unique(tables, link.index, address, &is_vip);
+            (
+                own,
+                own.and_then(|own| source::neutral(tables, link.index, own)),
+            )
+        };
+        let (own, neutral) = self.netlink.read_fresh(sources).await?;
+        let (tries, within) = match mode {
+            ProbeMode::Urgent | ProbeMode::Routine => (1, ANSWER_TIME),
+            ProbeMode::Report | ProbeMode::Strict => (COMMAND_TRIES, COMMAND_TIMEOUT),
+        };
+        let pace = match mode {
+            ProbeMode::Routine => &self.paces.routine,
+            ProbeMode::Urgent | ProbeMode::Report | ProbeMode::Strict => &self.paces.urgent,
+        };
+        let ask = async |is_wanted: bool, source, asked, within: Duration| {
+            let mut claims = Vec::new();
+            for _ in (0..tries).filter(|_| is_wanted) {
+                pace.wait().await;
+                let answers = self.who_answers(link, source, asked, within / tries, |_| false);
+                claims.extend(answers.await?);
+            }
+            Ok::<_, Error>(claims)
+        };
+        let probes = mode == ProbeMode::Strict && address.is_ipv4();
+        // Send from this host's own IP, because some switches drop ARP probes from 0.0.0.0.
+        let (named, probed) = tokio::try_join!(
+            ask(true, own, address, within),
+            ask(probes, None, address, within)
+        )?;
+        if named.is_empty() && probed.is_empty() {
+            return Ok(None);
+        }
+        let [first, second] = far_from(address, &is_vip);
+        // In strict mode, only test for a proxy if an ARP probe was sent. Without one, a proxy that
+        // really holds the VIP would be dismissed.
+        let asks = |other| !is_vip(other) && (probes || mode != ProbeMode::Strict);
+        let (for_own, for_first, for_second) = tokio::join!(
+            ask(
+                neutral.is_some(),
+                neutral,
+                own.unwrap_or(address),
+                PROXY_ANSWER_TIME
+            ),
+            ask(asks(&first), own, first, PROXY_ANSWER_TIME),
+            ask(asks(&second), own, second, PROXY_ANSWER_TIME)
+        );
+        let answered = |mac: Mac| {
+            let has = |claims: &Result<Vec<Claim>, _>| {
+                claims.iter().flatten().any(|claim| claim.mac == mac)
+            };
+            Answered {
+                for_own: has(&for_own),
+                for_others: has(&for_first) && has(&for_second),
+                to_probe: probed
+                    .iter()
+                    .any(|claim| claim.mac == mac && answers_probe(claim)),
+            }
+        };
+        let mut machines = named.iter().chain(&probed).map(|claim| claim.mac);
+        Ok(machines.find(|mac| !answered(*mac).is_proxy()))
+    }
+}

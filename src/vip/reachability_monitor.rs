@@ -1,0 +1,424 @@
+//! Applier: probes from a standby whether each group's VIPs respond on the leader.
+//!
+//! One task per address family sends probes on a timetable that all standbys share. After an
+//! unexpected result, it probes every second until [`LeaderWatch`] reaches a conclusion. The tasks
+//! are spawned with the monitor and end with it. Aborting them loses nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::debug;
+use vip_base::clock;
+use vip_base::lock::lock;
+use vip_core::election::peer::{Neighbours, Reachability};
+use vip_core::election::session::SessionId;
+use vip_core::vip::reachability::Outcome;
+use vip_core::vip::leader_watch::{Answerer, ProbeRecord, LeaderWatch};
+use vip_core::vip::holder_probe::MOST_ADDRESSES;
+use vip_core::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
+use vip_netlink::{Claim, Netlink, Tables};
+
+use crate::config::{Group, Vip};
+use crate::peers::UNKNOWN_LEADER;
+use crate::vip::announcement_queue::AnnouncementQueue;
+use crate::vip::probing::service::connect;
+use crate::vip::probing::{Prober, source};
+use crate::vip::reach::Reach;
+
+/// The minimum interval between repeated ARP probes. It prevents a burst when all VIPs stop
+/// responding at once.
+const REPEAT_GAP: Duration = Duration::from_millis(200);
+
+/// How long a reply stays valid after the next probe was due. This is enough time to detect that
+/// the VIP has stopped responding.
+const ANSWER_GRACE: Duration = Duration::from_secs(5);
+
+/// The timeout for an ARP or NDP reply, and for connecting to the service.
+const WITHIN: Duration = Duration::from_millis(300);
+
+/// Probes whether VIPs that other hosts hold are reachable from this host.
+pub(crate) struct AnswerMonitor {
+    shared: Arc<Shared>,
+    // Dropping this ends the tasks.
+    _tasks: JoinSet<()>,
+}
+
+/// The result of probing a leader's VIPs from this host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Finding {
+    /// The session of the leader whose VIPs were probed.
+    pub leader: SessionId,
+    /// The probe result. `None` if this host cannot probe, or is itself cut off from the VIP's
+    /// network.
+    pub found: Option<Reachability>,
+}
+
+/// A group's handle for choosing which leader's VIPs to probe, and for receiving the results.
+pub(crate) struct WatchedGroup {
+    state: Arc<GroupState>,
+    bell: watch::Sender<()>,
+    findings: watch::Receiver<Option<Finding>>,
+}
+
+struct GroupState {
+    name: String,
+    vips: Vec<Vip>,
+    seat: Mutex<Seat>,
+    /// For each VIP, whether a series of probes is in progress.
+    is_busy: [AtomicBool; MOST_ADDRESSES],
+    watch: Arc<Mutex<LeaderWatch>>,
+    findings: watch::Sender<Option<Finding>>,
+}
+
+/// A scheduled probe: its delay, the group, and the index of the VIP in that group.
+type ScheduledProbe = (Duration, Arc<GroupState>, usize);
+
+struct Shared {
+    netlink: Arc<Netlink>,
+    prober: Arc<Prober>,
+    reach: Arc<Reach>,
+    /// The monitored groups, sorted by name so that all hosts compute the same probe timetable.
+    groups: Mutex<BTreeMap<String, Weak<GroupState>>>,
+    /// The TCP port of the service behind the VIP, by group name.
+    ports: Mutex<BTreeMap<String, u16>>,
+    /// Signalled when a group is added, or starts or stops probing a leader.
+    bell: watch::Sender<()>,
+    /// Notified when a group's VIPs start responding.
+    first_answer: Notify,
+    /// Held for [`REPEAT_GAP`] before each repeated ARP probe, to space them out.
+    repeating: tokio::sync::Mutex<()>,
+    /// For each interface, the time and result of the last check that other machines respond on its
+    /// network.
+    connected: tokio::sync::Mutex<BTreeMap<String, (Instant, Option<Neighbours>)>>,
+}
+
+impl AnswerMonitor {
+    /// Spawns the tasks on the current tokio runtime.
+    pub(crate) fn start(
+        netlink: Arc<Netlink>,
+        announcements: Arc<AnnouncementQueue>,
+        reach: Arc<Reach>,
+    ) -> Self {
+        let shared = Arc::new(Shared {
+            netlink,
+            prober: Arc::clone(&announcements.prober),
+            reach,
+            groups: Mutex::default(),
+            ports: Mutex::default(),
+            bell: watch::Sender::new(()),
+            first_answer: Notify::new(),
+            repeating: tokio::sync::Mutex::default(),
+            connected: tokio::sync::Mutex::default(),
+        });
+        let mut tasks = JoinSet::new();
+        for is_v4 in [true, false] {
+            tasks.spawn(Arc::clone(&shared).run(is_v4));
+        }
+        Self {
+            shared,
+            _tasks: tasks,
+        }
+    }
+
+    /// Updates each group's service port, which a reload may change while the group runs.
+    pub(crate) fn set_ports(&self, groups: &[Arc<Group>]) {
+        let ports = groups
+            .iter()
+            .filter_map(|group| Some((group.name().to_owned(), group.service_port?)));
+        *lock(&self.shared.ports) = ports.collect();
+    }
+
+    /// Returns which machine, if any, has recently replied to probes for all VIPs of a group.
+    pub(crate) fn answerer(&self, group: &str) -> Option<Answerer> {
+        let group = lock(&self.shared.groups).get(group)?.upgrade()?;
+        Some(lock(&group.watch).answerer(clock::now()))
+    }
+
+    /// Waits until [`answerer`](Self::answerer) finds a machine for a group that had none.
+    pub(crate) async fn first_answer(&self) {
+        self.shared.first_answer.notified().await;
+    }
+
+    /// Registers a group, and returns its handle. No probes are sent until a leader is set with
+    /// `follow`.
+    pub(crate) fn watch_group(&self, group: &Group) -> WatchedGroup {
+        let (sender, findings) = watch::channel(None);
+        let state = Arc::new(GroupState {
+            name: group.name().to_owned(),
+            vips: group.vips.clone(),
+            seat: Mutex::default(),
+            is_busy: Default::default(),
+            watch: Arc::new(Mutex::new(LeaderWatch::new(group.addresses().into_iter()))),
+            findings: sender,
+        });
+        lock(&self.shared.groups).insert(state.name.clone(), Arc::downgrade(&state));
+        self.shared.bell.send_replace(());
+        WatchedGroup {
+            state,
+            bell: self.shared.bell.clone(),
+            findings,
+        }
+    }
+}
+
+impl WatchedGroup {
+    /// Starts probing the VIPs of `leader`, or stops if it is `None`. Progress is kept if the same
+    /// leader is set again, as after a standby rereads the store.
+    pub(crate) fn follow(&self, leader: Option<&SessionId>) {
+        let mut watch = lock(&self.state.watch);
+        if watch.leader().is_some() != leader.is_some() {
+            self.bell.send_replace(());
+        }
+        watch.follow(leader);
+        // Discard results gathered while the leader was unknown, since they do not apply to the
+        // next store outage.
+        if leader.is_none() && watch.forget(UNKNOWN_LEADER) {
+            self.state.findings.send_replace(None);
+        }
+    }
+
+    pub(crate) fn leader_watch(&self) -> Arc<Mutex<LeaderWatch>> {
+        Arc::clone(&self.state.watch)
+    }
+
+    /// Sets the number of standbys that take turns to probe, and this host's position among them.
+    pub(crate) fn set_rank(&self, rank: u32, standbys: u32) {
+        *lock(&self.state.seat) = Seat { rank, standbys };
+    }
+
+    pub(crate) fn is_isolated(&self) -> bool {
+        lock(&self.state.watch).is_isolated()
+    }
+
+    pub(crate) fn is_missed(&self) -> bool {
+        lock(&self.state.watch).is_missed()
+    }
+
+    /// Returns the latest probe result, if it concerns this leader.
+    pub(crate) fn found_for(&self, leader: &SessionId) -> Option<Reachability> {
+        let last = self.findings.borrow();
+        last.as_ref()
+            .filter(|finding| finding.leader == *leader)?
+            .found
+    }
+
+    /// Waits until the probe result changes, and returns it. Cancel safe.
+    pub(crate) async fn next_update(&mut self) -> Finding {
+        loop {
+            if self.findings.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+            if let Some(finding) = self.findings.borrow_and_update().clone() {
+                return finding;
+            }
+        }
+    }
+}
+
+impl GroupState {
+    fn leader(&self) -> Option<SessionId> {
+        lock(&self.watch).leader().cloned()
+    }
+
+    fn probed_vips(&self) -> impl Iterator<Item = (usize, &Vip)> {
+        self.vips.iter().take(MOST_ADDRESSES).enumerate()
+    }
+
+    /// Records and publishes a probe's result. Returns whether the probe should be repeated soon.
+    fn record(&self, probed: &ProbeRecord, neighbours: Option<Neighbours>) -> bool {
+        let mut watch = lock(&self.watch);
+        if watch.record(probed, neighbours) {
+            let finding = watch.finding().cloned();
+            let finding = finding.map(|(leader, found)| Finding { leader, found });
+            self.findings.send_replace(finding);
+        }
+        watch.needs_another_probe(probed)
+    }
+}
+
+impl Shared {
+    async fn run(self: Arc<Self>, is_v4: bool) {
+        let slot = if is_v4 { ARP_SLOT } else { NDP_SLOT };
+        let mut bell = self.bell.subscribe();
+        let mut questions = JoinSet::new();
+        let mut from = Duration::ZERO;
+        loop {
+            while questions.try_join_next().is_some() {}
+            let now = clock::since_epoch();
+            // Each round starts where the last one ended. Resynchronise after a pause or a clock
+            // change.
+            if now.abs_diff(from) > ARP_SLOT {
+                from = now;
+            }
+            let begin = Instant::now() + from.saturating_sub(now) - now.saturating_sub(from);
+            let plan = self.plan(is_v4, slot, from);
+            let is_idle = plan.is_none();
+            let (round, plan) = plan.unwrap_or_default();
+            for (wait, group, number) in plan {
+                sleep_until(begin + wait).await;
+                // Skip probes that are overdue after a pause, since catching up would cause a
+                // burst.
+                if begin.elapsed() < wait + ARP_SLOT
+                    && !group.is_busy[number].swap(true, Ordering::Relaxed)
+                {
+                    questions.spawn(Arc::clone(&self).probe_until_conclusive(group, number, round));
+                }
+            }
+            from += ROUND;
+            sleep_until(begin + ROUND).await;
+            if is_idle {
+                let _ = bell.changed().await;
+            }
+        }
+    }
+
+    /// Returns the duration of a full cycle through all VIPs, and this host's probes for the next
+    /// second. Returns `None` if no VIP of this family is being probed.
+    fn plan(
+        &self,
+        is_v4: bool,
+        slot: Duration,
+        from: Duration,
+    ) -> Option<(Duration, Vec<ScheduledProbe>)> {
+        let groups = self.groups();
+        // Include the groups that this host leads, since other hosts use their slots to probe this
+        // one.
+        let mut addresses = Vec::new();
+        for group in &groups {
+            let vips = group
+                .probed_vips()
+                .filter(|(_, vip)| vip.address.is_ipv4() == is_v4);
+            addresses.extend(vips.map(|(number, _)| (group, number)));
+        }
+        addresses.iter().find_map(|(group, _)| group.leader())?;
+        let seats: Vec<_> = addresses
+            .iter()
+            .map(|(group, _)| *lock(&group.seat))
+            .collect();
+        let due = timetable::due(&seats, slot, from)
+            .into_iter()
+            .map(|(wait, index)| {
+                let (group, number) = addresses[index];
+                (wait, Arc::clone(group), number)
+            });
+        let slots: u32 = seats
+            .iter()
+            .map(|seat| seat.standbys.max(seat.rank + 1))
+            .sum();
+        Some((ROUND.max(slot * slots), due.collect()))
+    }
+
+    fn groups(&self) -> Vec<Arc<GroupState>> {
+        let mut groups = lock(&self.groups);
+        groups.retain(|_, group| group.strong_count() > 0);
+        groups.values().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Probes one VIP of a group and records the result, repeating until it is conclusive.
+    async fn probe_until_conclusive(
+        self: Arc<Self>,
+        group: Arc<GroupState>,
+        number: usize,
+        round: Duration,
+    ) {
+        let vip = &group.vips[number];
+        // If the VIP responds and only the service is in doubt, reuse the last ARP or NDP result.
+        // Only the final attempt probes again.
+        let mut found_on = None;
+        while let Some(leader) = group.leader() {
+            let (at, again) = (clock::now(), Instant::now() + ROUND);
+            let port = lock(&self.ports).get(&group.name).copied();
+            let found = match found_on.filter(|_| !lock(&group.watch).is_in_doubt(number)) {
+                Some(found) => Some(found),
+                None => self.find(&group, number).await,
+            };
+            found_on = port
+                .and(found.clone())
+                .filter(|(_, machines)| !machines.is_empty());
+            let service = match found_on.as_ref().zip(port) {
+                Some(((interface, _), port)) => {
+                    Some(connect(*interface, vip.address, port, WITHIN).await)
+                }
+                None => None,
+            };
+            let probed = ProbeRecord {
+                leader,
+                number,
+                at,
+                recent_until: at + round + ANSWER_GRACE,
+                machines: found.map(|(_, machines)| machines),
+                service,
+            };
+            if service == Some(Outcome::Missed)
+                || probed.machines.as_ref().is_some_and(Vec::is_empty)
+            {
+                debug!(address = %vip.address, port, "the VIP on the leader does not respond");
+            }
+            let needs_neighbours = lock(&group.watch).needs_neighbours(&probed);
+            let neighbours = match needs_neighbours {
+                true => self.neighbours(&group).await,
+                false => None,
+            };
+            let is_answered = || lock(&group.watch).answerer(at) != Answerer::NoMachine;
+            let (was_answered, asks_again) = (is_answered(), group.record(&probed, neighbours));
+            if !was_answered && is_answered() {
+                self.first_answer.notify_one();
+            }
+            if !asks_again {
+                break;
+            }
+            if vip.address.is_ipv4() && found_on.is_none() {
+                sleep_until(again - REPEAT_GAP).await;
+                let _turn = self.repeating.lock().await;
+                sleep(REPEAT_GAP).await;
+            }
+            sleep_until(again).await;
+        }
+        group.is_busy[number].store(false, Ordering::Relaxed);
+    }
+
+    /// Probes one of the leader's VIPs by ARP or NDP. Returns the interface index and the MAC
+    /// addresses that replied, or `None` if no probe could be sent.
+    async fn find(&self, group: &GroupState, number: usize) -> Option<(u32, Vec<[u8; 6]>)> {
+        let vip = &group.vips[lock(&group.watch)
+            .served()
+            .find(|served| *served == number)?];
+        let place = |tables: &Tables| {
+            let link = tables.link(&vip.interface)?;
+            Some((link.clone(), source::own(tables, link, vip.address)?))
+        };
+        let (link, own) = self.netlink.read_fresh(place).await.ok()??;
+        let is_enough = |claim: &Claim| lock(&group.watch).is_enough(&claim.mac.0);
+        let claims = self
+            .prober
+            .who_replies(&link, Some(own), vip.address, WITHIN, is_enough);
+        Some((
+            link.index,
+            claims.await.ok()?.iter().map(|claim| claim.mac.0).collect(),
+        ))
+    }
+
+    /// Checks whether any other machine responds on the network of the group's first active VIP. If
+    /// none does, this host may be the one that is cut off.
+    async fn neighbours(&self, group: &GroupState) -> Option<Neighbours> {
+        let vip = &group.vips[lock(&group.watch).served().next()?];
+        let mut connected = self.connected.lock().await;
+        if let Some((_, found)) = connected
+            .get(&vip.interface)
+            .filter(|(at, _)| at.elapsed() < ROUND)
+        {
+            return *found;
+        }
+        let groups = self.groups();
+        let vips = groups.iter().flat_map(|group| &group.vips);
+        let vips: BTreeSet<_> = vips.map(|vip| vip.address).collect();
+        let found = self.reach.probe_network(&vip.interface, None, &vips, WITHIN).await;
+        connected.insert(vip.interface.clone(), (Instant::now(), found));
+        found
+    }
+}
