@@ -6,19 +6,20 @@ use divan::Bencher;
 use vip_core::election::call::{Answer, Call, OpId};
 use vip_core::election::lease::{Lease, LeaseParams};
 use vip_core::election::machine::{Action, Event, Machine, Options, Params};
-use vip_core::election::session_record::PreviousSession;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::session::SessionId;
+use vip_core::election::session_record::PreviousSession;
+use vip_core::election::store_nouns::StoreNouns;
 use vip_core::election::target::{DesiredVipState, VipTarget};
 use vip_core::election::time::Timestamp;
-use vip_core::election::store_nouns::StoreNouns;
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Observed, ObservedLink, OwnAddress, Reconciler};
 use vip_store::consul::kv::{Entry, KeyRead};
 use vip_store::consul::lock::LOCK_FLAG;
 
-const TERMS: LeaseParams = LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10));
+const LEASE_PARAMS: LeaseParams =
+    LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10));
 const NOW: Timestamp = Timestamp::from_boot(Duration::from_secs(1000));
 
 fn main() {
@@ -60,7 +61,7 @@ fn standby() -> (Machine, OpId) {
     let params = Params {
         pacing: Pacing::SINGLE.into(),
         nouns: &StoreNouns::CONSUL,
-        lease_params: TERMS,
+        lease_params: LEASE_PARAMS,
         value: "web1".into(),
         session_name: "bench".into(),
         group: GroupId(1),
@@ -111,7 +112,7 @@ fn watch_to_acquire(bencher: Bencher) {
 fn lease_to_add(bencher: Bencher) {
     let terms = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
     let target = VipTarget::HeldUntil(Lease::new(terms, NOW));
-    let order = DesiredVipState { version: 1, target };
+    let desired = DesiredVipState { version: 1, target };
     let link = Some(ObservedLink {
         up: true,
         mac: None,
@@ -129,5 +130,5 @@ fn lease_to_add(bencher: Bencher) {
             reconciler.record_observed(NOW, seen.clone(), OwnAddress::default());
             reconciler
         })
-        .bench_values(|mut reconciler| reconciler.next(NOW, &order));
+        .bench_values(|mut reconciler| reconciler.next(NOW, &desired));
 }

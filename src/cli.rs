@@ -78,12 +78,12 @@ pub struct Cli {
 pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut arguments = syntax::with_two_dashes(arguments);
     if let Some(position) = syntax::first_word(&arguments) {
-        let word = arguments[position].to_string_lossy();
-        if syntax::is_command(&word) {
+        let argument_text = arguments[position].to_string_lossy();
+        if syntax::is_command(&argument_text) {
             // Flags may precede the subcommand, but clap expects them after it, so move the
             // subcommand to the front.
             arguments[1..=position].rotate_right(1);
-        } else if !syntax::resembles_command(&word)
+        } else if !syntax::resembles_command(&argument_text)
             && let Ok(cli) = parse_in_order(&arguments[..position])
             && !cli.flags.vip_manager_config.is_empty()
         {
@@ -136,8 +136,8 @@ impl Cli {
 
     /// Returns the VIP given to `retire --ip` or `resume --ip`.
     pub(crate) fn tombstone_address(&self) -> Option<IpAddr> {
-        let marked = self.tombstone_argument()?;
-        let (address, prefix) = marked.split_once('/').unwrap_or((marked, "0"));
+        let tombstone = self.tombstone_argument()?;
+        let (address, prefix) = tombstone.split_once('/').unwrap_or((tombstone, "0"));
         prefix.parse::<u8>().ok().and(address.parse().ok())
     }
 

@@ -8,13 +8,13 @@
 mod check;
 mod examine;
 mod key_only;
-mod tombstones;
+mod load_config;
 mod monitor;
 mod operator;
 mod serve;
 mod status;
 mod target;
-mod load_config;
+mod tombstones;
 
 use std::process::ExitCode;
 
@@ -76,7 +76,7 @@ pub fn run(cli: &Cli) -> anyhow::Result<ExitCode> {
 /// a fault may be the real cause: with a wrong clock, even loading the configuration fails.
 fn with_local_cause(error: anyhow::Error) -> anyhow::Error {
     match crate::private_etcd::local_problem() {
-        Some(trouble) => error.context(format!("{trouble}\nin addition")),
+        Some(problem) => error.context(format!("{problem}\nin addition")),
         None => error,
     }
 }

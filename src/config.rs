@@ -11,11 +11,11 @@ mod address_options;
 mod announce;
 pub mod change;
 mod describe;
+mod directory;
 pub mod duration;
 mod file;
 mod files;
 mod flags;
-mod directory;
 mod follow;
 mod group;
 mod hooks;
@@ -66,8 +66,8 @@ pub(crate) use self::access::patroni::LOCAL_API;
 pub(crate) use self::access::renewal::Disk;
 pub use self::address_options::AddressOptions;
 use self::describe::{Fixed, Lines};
-pub use self::flags::Flags;
 pub(crate) use self::directory::{DirectoryWarning, has_service};
+pub use self::flags::Flags;
 pub(crate) use self::follow::Follow;
 pub use self::hooks::{HookKind, Hooks};
 use self::loader::{Mode, load_up_to};
@@ -356,7 +356,7 @@ impl Config {
     /// Returns the store-specific terms (for Consul, etcd or Patroni) to use in messages.
     pub(crate) const fn wording(&self) -> &'static Wording {
         match self.store {
-            _ if matches!(&self.follow, Some(follow) if matches!(follow.terms.source, Source::Patroni)) => {
+            _ if matches!(&self.follow, Some(follow) if matches!(follow.params.source, Source::Patroni)) => {
                 &wording::PATRONI
             }
             StoreKind::Consul => &wording::CONSUL,

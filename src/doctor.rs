@@ -13,6 +13,7 @@ mod configuration;
 pub mod consul;
 mod election;
 mod etcd;
+mod etcd_version;
 mod examine;
 mod fence;
 mod finding;
@@ -27,7 +28,6 @@ mod pauses;
 mod repeats;
 pub mod report;
 pub(crate) mod restart;
-mod etcd_version;
 mod service;
 mod speed;
 mod subject;
@@ -155,7 +155,9 @@ pub(crate) fn failed_start_findings(failures: &[String]) -> Vec<report::Finding>
 
 /// Returns a problem finding for each other vip-elector service on this host that is enabled but
 /// not running.
-pub(crate) fn stopped_service_findings(services: &[crate::status::verdict::Reason]) -> Vec<report::Finding> {
+pub(crate) fn stopped_service_findings(
+    services: &[crate::status::verdict::Reason],
+) -> Vec<report::Finding> {
     let mut findings = Findings::of(None);
     for service in services {
         findings.problem(Subject::Service, &service.what, &service.remedy);

@@ -35,13 +35,13 @@ use vip_store::Store;
 pub(crate) use self::actions::Probes;
 pub use self::actions::SessionRecorder;
 use self::actions::{ActionRunner, next_answer, next_known};
-use crate::peers::{Received, PeerUpdate, Peers, UNKNOWN_LEADER};
+use crate::peers::{PeerUpdate, Peers, Received, UNKNOWN_LEADER};
 use crate::status::snapshot::{EventSummary, NOTICE_INTERVAL, Snapshot};
 use crate::system::keepalived;
 
 /// The maximum number of cached call results that one step feeds back into the machine. Each result
 /// may cause another call, so the chain must be bounded.
-const KNOWN_AT_ONCE: usize = 4;
+const MAX_KNOWN_RESULTS: usize = 4;
 
 /// The dependencies and channels that one group's driver uses.
 #[derive(Debug)]
@@ -65,14 +65,14 @@ pub struct Environment<S, C, M, O> {
     pub snapshot_tx: watch::Sender<Snapshot>,
     /// Limits how many of the process's groups give up their locks at once. Each needs a permit to
     /// do so.
-    pub turns: Arc<Semaphore>,
+    pub handover_permits: Arc<Semaphore>,
 }
 
 /// The driver's ends of the channels to and from the VIP task.
 #[derive(Debug)]
 pub struct Link {
     /// Sends the desired state of the VIP.
-    pub orders: watch::Sender<DesiredVipState>,
+    pub desired_tx: watch::Sender<DesiredVipState>,
     /// Receives the actual state of the VIP, as the kernel reports it.
     pub reports: watch::Receiver<Option<VipReport>>,
 }
@@ -99,7 +99,7 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         health,
         stop,
         snapshot_tx: snapshot,
-        turns,
+        handover_permits,
     } = world;
     let (pacing, group_id) = (Arc::clone(&params.pacing), params.group);
     let (machine, actions) = Machine::start(params, clock.now(), seed);
@@ -124,8 +124,8 @@ pub fn run<S: Store, C: Clock, M: SessionRecorder, O: Peers>(
         store_notice_due: Timestamp::ZERO,
         countdown: transition_log::Countdown::default(),
         snapshot_tx: snapshot,
-        turns,
-        turn: None,
+        handover_permits,
+        handover_permit: None,
         claims: None,
     };
     // Use an async block, because the future of an async function would store the arguments twice.
@@ -158,8 +158,8 @@ struct Driver<S, C, M, O> {
     store_notice_due: Timestamp,
     countdown: transition_log::Countdown,
     snapshot_tx: watch::Sender<Snapshot>,
-    turns: Arc<Semaphore>,
-    turn: Option<HandoverPermit>,
+    handover_permits: Arc<Semaphore>,
+    handover_permit: Option<HandoverPermit>,
     /// Receives the machines that claim one of the VIPs. Set only while such a claim would make
     /// this leader step down.
     claims: Option<mpsc::Receiver<Occupant>>,
@@ -219,11 +219,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             let is_over =
                 |at: &mut _| self.clock.now() >= *at || !self.machine.vouches_for_short_lease();
             if self.stop_deadline.take_if(is_over).is_some() {
-                self.turn(None, Some(Event::Stop));
+                self.handover_permit(None, Some(Event::Stop));
                 continue;
             }
             if self.stop_deadline.is_some() && !std::mem::replace(&mut self.has_withdrawn, true) {
-                self.turn(None, Some(Event::Withdraw));
+                self.handover_permit(None, Some(Event::Withdraw));
                 continue;
             }
             if self.machine.only_vouches() && !self.stopping {
@@ -252,7 +252,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 let until = self.clock.now();
                 self.machine.observe(Observation::Listened { until });
             }
-            self.turn(deadline.map(|(at, _)| at), event);
+            self.handover_permit(deadline.map(|(at, _)| at), event);
         }
     }
 
@@ -297,9 +297,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 self.runner.record_written(failure);
                 Some(Event::Remembered { op, kept })
             }
-            Some(rival) = async { self.claims.as_mut()?.recv().await } => Some(Event::Probed(Some(rival))),
+            Some(claimant) = async { self.claims.as_mut()?.recv().await } => Some(Event::Probed(Some(claimant))),
             report = next_report(self.link.as_mut()) => Some(Event::Vip(report)),
-            () = next_permit(&mut self.turn), if self.machine.wants_permit() => Some(Event::Permit),
+            () = next_permit(&mut self.handover_permit), if self.machine.wants_permit() => Some(Event::Permit),
             (op, result) = next_known(&mut self.runner.known) => Some(Event::Completed { op, result }),
             Some((op, took, result)) = self.runner.calls.next() => {
                 if let Some((timed, took)) = took {
@@ -312,7 +312,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             }
             health = next_health(&mut self.health) => Some(Event::Health(health)),
             news = self.runner.peers.next_update(listens_to) => match news {
-                PeerUpdate::Received(heard) => Some(heard.into()),
+                PeerUpdate::Received(peer_message) => Some(peer_message.into()),
                 PeerUpdate::Silence => None,
                 PeerUpdate::Moved(contact) => Some(Event::Moved(contact)),
                 PeerUpdate::Reachability { leader, found } => Some(self.record_finding(leader, found)),
@@ -342,18 +342,18 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
 
     /// Runs one iteration of the event loop: handles `event`, or the deadline if it is due and
     /// there is no event, and then publishes the status.
-    fn turn(&mut self, deadline: Option<Timestamp>, event: Option<Event>) {
+    fn handover_permit(&mut self, deadline: Option<Timestamp>, event: Option<Event>) {
         // Read the clock after the wait, so that `now` includes any time for which this process was
         // frozen. The machine checks its lease against `now` before it returns any action.
         let now = self.clock.now();
         let due = deadline.filter(|at| *at <= now);
         if due.is_some()
             && let Some(leader) = self.machine.listens_to()
-            && let Some(heard) = self.runner.peers.unheard(leader)
+            && let Some(peer_message) = self.runner.peers.unheard(leader)
         {
             // Deliver the newest unprocessed heartbeat first, so that the machine does not wrongly
             // conclude that the leader is dead.
-            self.step(now, heard.into());
+            self.step(now, peer_message.into());
             if event.is_none() && self.machine.deadline().is_none_or(|(at, _)| at > now) {
                 // The deadline was only the heartbeat timeout, which this heartbeat has reset. That
                 // happens several times a second in each group and changes no status, so skip
@@ -483,7 +483,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             .iter()
             .all(|action| matches!(action, Action::Send { .. }));
         self.runner.carry_out(&self.machine, actions);
-        for _ in 0..KNOWN_AT_ONCE {
+        for _ in 0..MAX_KNOWN_RESULTS {
             let Some((op, result)) = self.runner.known.pop_front() else {
                 break;
             };
@@ -498,23 +498,23 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
         // Publish the desired state after the actions, so that the heartbeat is sent before the
         // VIP's lifetime is refreshed.
-        if let (Some(link), Some(order)) = (&self.link, self.machine.desired_vip_state()) {
-            link.orders.send_if_modified(|last| {
-                let is_new = *last != order;
-                is_quiet &= !is_new || only_extends_lease(last, &order);
-                *last = order;
+        if let (Some(link), Some(desired)) = (&self.link, self.machine.desired_vip_state()) {
+            link.desired_tx.send_if_modified(|last| {
+                let is_new = *last != desired;
+                is_quiet &= !is_new || only_extends_lease(last, &desired);
+                *last = desired;
                 is_new
             });
         } else {
             is_quiet = false;
         }
         if self.machine.wants_permit() {
-            let turns = &self.turns;
-            self.turn.get_or_insert_with(|| {
-                HandoverPermit::Awaited(Arc::clone(turns).acquire_owned().boxed())
+            let handover_permits = &self.handover_permits;
+            self.handover_permit.get_or_insert_with(|| {
+                HandoverPermit::Awaited(Arc::clone(handover_permits).acquire_owned().boxed())
             });
         } else if !self.machine.uses_permit() {
-            self.turn = None;
+            self.handover_permit = None;
         }
         match is_quiet {
             true => Effect::OnlyDatagrams,
@@ -544,7 +544,10 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
     /// Updates only the leader's lease in the published status. A short lease would otherwise
     /// appear expired before the next full status is published.
     fn publish_lease(&self) {
-        let Some(VipTarget::HeldUntil(lease)) = self.machine.desired_vip_state().map(|order| order.target)
+        let Some(VipTarget::HeldUntil(lease)) = self
+            .machine
+            .desired_vip_state()
+            .map(|desired| desired.target)
         else {
             return;
         };
@@ -565,7 +568,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         let now = self.clock.time_of_day();
         let update = |snapshot: &mut Snapshot| {
             let is_in_use = snapshot.has_foreign_address || status.occupant.is_some();
-            snapshot.is_beside_keepalived = is_in_use && keepalived::runs();
+            snapshot.runs_with_keepalived = is_in_use && keepalived::runs();
             snapshot.update_status(now, summary, status)
         };
         if self.snapshot_tx.send_if_modified(update)
@@ -587,16 +590,26 @@ fn only_extends_lease(last: &DesiredVipState, next: &DesiredVipState) -> bool {
 }
 
 impl From<Received> for Event {
-    fn from(Received { at, from, datagram: summary }: Received) -> Self {
-        Self::Received { at, from, received: summary }
+    fn from(
+        Received {
+            at,
+            from,
+            datagram: summary,
+        }: Received,
+    ) -> Self {
+        Self::Received {
+            at,
+            from,
+            received: summary,
+        }
     }
 }
 
 /// Waits for the permit that this group needs to give up its lock. Cancel safe.
-async fn next_permit(turn: &mut Option<HandoverPermit>) {
-    match turn {
+async fn next_permit(handover_permit: &mut Option<HandoverPermit>) {
+    match handover_permit {
         Some(HandoverPermit::Awaited(permit)) => {
-            *turn = Some(HandoverPermit::Taken(permit.await.ok()))
+            *handover_permit = Some(HandoverPermit::Taken(permit.await.ok()))
         }
         Some(HandoverPermit::Taken(_)) => {}
         None => std::future::pending().await,

@@ -5,13 +5,13 @@
 //! to the store and to Patroni, using the member list in `cluster.rs`. `peers.rs` exchanges
 //! datagrams with the daemons on the other members. `report.rs` produces the status and the log.
 
-pub(crate) mod reachability;
 mod cluster;
 pub(crate) mod driver;
 pub(crate) mod hetzner;
 pub(crate) mod memory;
 pub(crate) mod network;
 pub(crate) mod peers;
+pub(crate) mod reachability;
 mod replicas;
 mod report;
 mod source;

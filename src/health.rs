@@ -12,8 +12,8 @@
 mod checks;
 mod command;
 mod drain;
-mod host;
 mod evaluate;
+mod host;
 mod parts;
 mod poll;
 mod polled;

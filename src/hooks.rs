@@ -39,7 +39,7 @@ const FAULT_SETTLES: Duration = Duration::from_secs(2);
 const KILLED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The maximum number of output lines logged per hook run.
-const MOST_LINES: usize = 100;
+const MAX_LINES: usize = 100;
 
 /// The details of a group that are the same for every hook run.
 #[derive(Clone, Debug)]
@@ -222,9 +222,9 @@ pub(crate) async fn run_one(
     let (mut running, pipe) = Running::start_with(command, environment).await?;
     let mut lines = 0;
     let mut output = Output::new(pipe, move |line: &str| {
-        if lines < MOST_LINES {
+        if lines < MAX_LINES {
             info!(group, hook, line, "hook output");
-        } else if lines == MOST_LINES {
+        } else if lines == MAX_LINES {
             info!(group, hook, "further hook output is not logged");
         }
         lines += 1;

@@ -12,7 +12,6 @@ mod group;
 mod handovers;
 mod history;
 mod local;
-mod tombstones;
 mod pick;
 mod rebalance;
 mod refuse;
@@ -23,6 +22,7 @@ mod retire;
 mod status;
 mod switchover;
 mod text;
+mod tombstones;
 mod wait;
 
 use std::collections::BTreeSet;
@@ -38,16 +38,16 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_store::admin::Admin;
 
 pub(crate) use self::consent::Consent;
+pub use self::group::build_view::build_view;
 pub use self::group::data::GroupData;
 pub(crate) use self::group::inspect::Examined;
 pub use self::group::inspect::Inspector;
-pub use self::group::build_view::build_view;
 pub(crate) use self::group::view::HostRole;
-pub use self::group::view::{GroupView, HostView, GroupsReport};
+pub use self::group::view::{GroupView, GroupsReport, HostView};
 pub(crate) use self::history::show_history;
+use self::local::active_groups::{self, ActiveGroups};
 use self::local::control::directories;
 pub(crate) use self::local::daemon_files::loaded_configuration;
-use self::local::active_groups::{self, ActiveGroups};
 pub use self::local::names::known_names;
 pub(crate) use self::local::report as ask_daemon;
 pub use self::local::report_in;
@@ -56,7 +56,6 @@ pub(crate) use self::local::service::{failed_starts, installed_files, start_mach
 pub(crate) use self::local::settings::names_a_group;
 pub(crate) use self::local::settings::{Settings, SettingsError};
 pub(crate) use self::local::settings::{stopped_daemons, stopped_services};
-pub(crate) use self::tombstones::set_tombstone;
 pub(crate) use self::pick::listed;
 pub(crate) use self::reload::Reload;
 pub(crate) use self::render::reasons::without_numbers;
@@ -65,6 +64,7 @@ pub(crate) use self::render::summary::MAX_DETAILED_GROUPS;
 pub(crate) use self::status::page::open_page;
 pub(crate) use self::status::reader::StatusReader;
 pub(crate) use self::status::show_status;
+pub(crate) use self::tombstones::set_tombstone;
 use crate::cli::{Cli, output};
 use crate::config::{Config, Group, Problems};
 use crate::daemon::store::{self, AccessError};
@@ -197,21 +197,23 @@ pub(crate) fn run(
     config: &Config,
     config_errors: Option<&Problems>,
     command: &OperatorCommand,
-    place: &CommandContext<'_>,
+    command_context: &CommandContext<'_>,
 ) -> Result<bool, Error> {
     wording::choose(config.wording());
-    let active = active_groups(config, config_errors, place.has_daemon);
+    let active = active_groups(config, config_errors, command_context.has_daemon);
     if let Some(warning) = &active.warning {
         warn(warning);
     }
     let operator = Operator {
         inspector: Inspector::new(store?),
         groups: &active.groups,
-        context: place,
+        context: command_context,
     };
     match runtime()?.block_on(operator.execute(command)) {
         Ok(has_worked) => Ok(has_worked && (active.missing == 0 || !command.is_for_all())),
-        Err(error @ Error::NoSuchGroup(_)) if active.missing > 0 => Err(error.and(TRIGGER_KEY_HINT)),
+        Err(error @ Error::NoSuchGroup(_)) if active.missing > 0 => {
+            Err(error.and(TRIGGER_KEY_HINT))
+        }
         Err(error @ Error::Unreachable(_)) => Err(error.and(&store_outage_warning())),
         Err(error) => Err(error),
     }
@@ -227,15 +229,15 @@ pub(crate) fn check_drain(
     config: &Config,
     config_errors: Option<&Problems>,
     named: Option<&str>,
-    place: &CommandContext<'_>,
+    command_context: &CommandContext<'_>,
 ) -> Result<Consent, Error> {
     wording::choose(config.wording());
-    let active = active_groups(config, config_errors, place.has_daemon);
+    let active = active_groups(config, config_errors, command_context.has_daemon);
     let operator = Operator {
         // A client's connections belong to one runtime, so the real drain cannot share this client.
         inspector: Inspector::new(store::client(config)?),
         groups: &active.groups,
-        context: place,
+        context: command_context,
     };
     runtime()?.block_on(operator.check_drain(named))
 }
@@ -249,7 +251,11 @@ pub(crate) fn verdicts(
 }
 
 /// Returns the groups in `config`, adjusted to match what this host's daemon is actually running.
-fn active_groups(config: &Config, config_errors: Option<&Problems>, has_daemon: bool) -> ActiveGroups {
+fn active_groups(
+    config: &Config,
+    config_errors: Option<&Problems>,
+    has_daemon: bool,
+) -> ActiveGroups {
     // In Patroni mode there is only the configured group, so the daemon is not queried.
     let elected = config.groups.iter().filter(|_| config.follow.is_none());
     let keys = Vec::from_iter(elected.map(|group| group.name()));

@@ -83,7 +83,8 @@ pub trait Peers: Send {
 
     /// Waits for the next update. Heartbeats from sessions other than `leader` are ignored. Cancel
     /// safe.
-    fn next_update(&mut self, leader: Option<SessionId>) -> impl Future<Output = PeerUpdate> + Send;
+    fn next_update(&mut self, leader: Option<SessionId>)
+    -> impl Future<Output = PeerUpdate> + Send;
 
     /// Returns the newest heartbeat of `leader`, if the group has not received it yet. Call this
     /// before concluding that the leader's heartbeats have stopped.
@@ -201,9 +202,9 @@ impl<P: Peers> Peers for Option<P> {
         leader: Option<IpAddr>,
         within: Duration,
     ) -> impl Future<Output = Option<Neighbours>> + Send + 'static {
-        let asking = self
+        let inquiry = self
             .as_ref()
             .map(|peers| peers.probe_neighbours(leader, within));
-        async move { asking?.await }
+        async move { inquiry?.await }
     }
 }

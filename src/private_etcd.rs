@@ -5,8 +5,8 @@
 //! disk.
 
 mod diagnosis;
-mod gather;
 mod exit_cause;
+mod gather;
 pub(crate) mod minor_version;
 #[cfg(test)]
 mod tests;
@@ -17,7 +17,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub(crate) use self::diagnosis::{Effect, FREE_DISK_SPACE, RENEW, EtcdProblem};
+pub(crate) use self::diagnosis::{Effect, EtcdProblem, FREE_DISK_SPACE, RENEW};
 pub(crate) use self::gather::{address_in, has_log, wrong_source};
 use crate::system::disk::Disk;
 use crate::system::etcd;
@@ -71,7 +71,9 @@ impl Diagnosis {
 /// fix it; `None` if no cause is found.
 pub(crate) fn local_problem() -> Option<String> {
     let problems = Diagnosis::begin(None, Vec::new()).finish();
-    let problem = problems.iter().find(|problem| !problem.effect.is_latent())?;
+    let problem = problems
+        .iter()
+        .find(|problem| !problem.effect.is_latent())?;
     Some(format!("{}; {}", problem.what, problem.remedy))
 }
 

@@ -162,14 +162,14 @@ impl RuntimeDirectory {
     fn make(&self) -> io::Result<()> {
         // Follow a dangling symlink: systemd leaves one behind when a service with `DynamicUser=`
         // stops.
-        let place = match fs::read_link(&self.path) {
+        let location = match fs::read_link(&self.path) {
             Ok(target) => self.path.with_file_name(target),
             Err(_) => self.path.to_path_buf(),
         };
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o755)
-            .create(place)
+            .create(location)
     }
 }
 

@@ -3,26 +3,27 @@
 //! Field names are in kebab-case. Readers must ignore unknown fields: later versions add fields
 //! under new names, and existing fields keep their meaning.
 
-pub mod registry;
 pub mod change;
 pub(crate) mod checks;
 pub mod counters;
+pub mod host_reasons;
 pub mod hosts;
 pub mod http;
 pub(crate) mod leader;
 mod metrics;
 pub(crate) mod mistakes;
+pub(crate) mod observed_hosts;
 pub(crate) mod overview;
 mod page;
 mod page_context;
 mod pauses;
 mod problems;
 mod readiness;
+pub mod registry;
 pub(crate) mod reported;
 mod roster;
 pub mod routes;
 pub mod serve;
-pub(crate) mod observed_hosts;
 pub(crate) mod since;
 pub mod snapshot;
 pub mod socket;
@@ -32,7 +33,6 @@ mod tests;
 pub mod totals;
 pub mod verdict;
 pub(crate) mod why;
-pub mod host_reasons;
 
 use std::collections::BTreeMap;
 use std::fmt;

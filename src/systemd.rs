@@ -24,7 +24,7 @@ use tracing::{debug, warn};
 use vip_base::clock;
 use vip_core::election::time::Timestamp;
 
-use crate::status::registry::{StatusRegistry, GroupSnapshots};
+use crate::status::registry::{GroupSnapshots, StatusRegistry};
 use crate::status::snapshot::Snapshot;
 use crate::status::{GroupReport, Role};
 
@@ -165,9 +165,11 @@ impl Systemd {
             let known = groups.iter_mut();
             let reports: Vec<GroupReport> = known
                 .map(|group| {
-                    group
-                        .borrow_and_update()
-                        .report_with_verdict(now, &checks.borrow(), BTreeMap::new())
+                    group.borrow_and_update().report_with_verdict(
+                        now,
+                        &checks.borrow(),
+                        BTreeMap::new(),
+                    )
                 })
                 .collect();
             let mut line = line::line(&reports);
@@ -195,7 +197,7 @@ impl Systemd {
             let before: Vec<Timestamp> = groups.iter().map(turned_at).collect();
             tokio::time::sleep(interval / 2).await;
             let mut since = groups.iter().zip(before);
-            if since.all(|(group, before)| turns(group, before, clock::now())) {
+            if since.all(|(group, before)| is_loop_running(group, before, clock::now())) {
                 self.send_notification(&Notification::Alive);
             } else {
                 warn!(
@@ -235,7 +237,7 @@ fn turned_at(group: &watch::Receiver<Snapshot>) -> Timestamp {
 
 /// Returns whether a group's event loop is making progress: it has run since `before`, or is not
 /// overdue yet. Always `true` for a stopped group.
-fn turns(group: &watch::Receiver<Snapshot>, before: Timestamp, now: Timestamp) -> bool {
+fn is_loop_running(group: &watch::Receiver<Snapshot>, before: Timestamp, now: Timestamp) -> bool {
     if group.has_changed().is_err() {
         return true;
     }

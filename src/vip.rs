@@ -3,18 +3,18 @@
 
 pub mod add_permits;
 pub(crate) mod announcement_queue;
-pub(crate) mod reachability_monitor;
-pub(crate) mod probing;
-pub(crate) mod manual;
+mod change_log;
 pub(crate) mod conflict_monitor;
 pub(crate) mod conflict_probes;
 pub(crate) mod duplicates;
 pub mod fence;
-mod change_log;
 pub mod kernel;
+pub(crate) mod manual;
 pub(crate) mod own_routes;
 pub(crate) mod probe;
+pub(crate) mod probing;
 pub(crate) mod reach;
+pub(crate) mod reachability_monitor;
 pub(crate) mod route;
 pub(crate) mod shared_kernel;
 pub(crate) mod takeover;

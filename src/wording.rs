@@ -266,22 +266,22 @@ impl Wording {
 
 #[cfg(test)]
 mod tests {
-    use vip_core::election::status::{StepDownReason, NoVotersReason};
+    use vip_core::election::status::{NoVotersReason, StepDownReason};
     use vip_core::election::target::Blocker;
 
     use super::*;
 
     #[test]
     fn core_messages_name_etcd_when_store_is_etcd() {
-        for ending in [
+        for reason in [
             StepDownReason::LeaseExpired,
             StepDownReason::KeyDeleted,
             StepDownReason::Unlocked,
             StepDownReason::Blocked(Blocker::SlowConsul),
         ] {
-            let said = ETCD.render(&ending);
-            assert!(said.contains("etcd"), "{said}");
-            assert_eq!(said, ending.to_string().replace("Consul", "etcd"));
+            let rendered = ETCD.render(&reason);
+            assert!(rendered.contains("etcd"), "{rendered}");
+            assert_eq!(rendered, reason.to_string().replace("Consul", "etcd"));
         }
         assert_eq!(
             ETCD.render(&StepDownReason::SessionGone),

@@ -30,14 +30,14 @@
 
 pub mod heartbeat;
 pub(crate) mod machine;
+pub(crate) mod params;
 pub mod patroni;
 mod rules;
-pub(crate) mod params;
 #[cfg(test)]
 mod tests;
 
-pub use self::machine::{Action, Requester, Event, Machine, Position};
+pub use self::machine::{Action, Event, Machine, Position, Requester};
+pub use self::params::Abilities;
+pub use self::params::{FollowerParams, LOCK_DELAY, MIN_LOCK_DELAY, Source};
 pub use self::patroni::Seen;
 pub use self::rules::Rule;
-pub use self::params::Abilities;
-pub use self::params::{LEAST_LOCK_DELAY, LOCK_DELAY, Source, FollowerParams};

@@ -16,14 +16,14 @@
 //!
 //! Sharing does affect the rule that a session which has sent a release never leads again
 //! ([`Rule::SpentSessionNeverLeads`]). That rule is enforced per group. A group that gives up a
-//! session has *left* it, and is never given it again ([`Rule::LeftSessionIsNotReturned`]). A
+//! session has *left* it, and is never given it again ([`Rule::DetachedSessionIsNotReused`]). A
 //! release that the store applies late then finds another session on the key, and fails. After a
 //! group has ended, no new group with the same trigger key is given its session either.
 //!
 //! A group that gives up a session which other groups keep using *detaches* from it. The group must
 //! not destroy the session ([`Rule::OneGroupEndsNoOther`]). Nor may it leave its key locked,
 //! because the session lives on. So the group has left the session only once the store has shown
-//! all of the following ([`Rule::LeavingIsProven`]):
+//! all of the following ([`Rule::DetachIsConfirmed`]):
 //!
 //! - The session does not hold the group's lock.
 //! - The session holds no candidate entry of the group, so no leader can hand over to it.
@@ -58,8 +58,8 @@ use self::session_pool::SessionPool;
 use self::shared_calls::SharedCalls;
 use self::withdrawals::Withdrawals;
 use crate::election::call::{Answer, Call, Change, Failure};
-use crate::election::session_record::PreviousSession;
 use crate::election::rules::Rule;
+use crate::election::session_record::PreviousSession;
 use crate::election::time::Timestamp;
 
 /// The maximum number of operations in a transaction that every supported store accepts. Consul
@@ -209,7 +209,7 @@ impl Sharing {
         }
         let class = *self.classes.get(&group)?;
         if let Call::CreateSession { liveness, .. } = call {
-            let returns = !self.keeps(Rule::LeftSessionIsNotReturned);
+            let returns = !self.keeps(Rule::DetachedSessionIsNotReused);
             let session = self.sessions.current(group, class, *liveness, returns)?;
             return Some(Ok(Answer::Created(session)));
         }
@@ -323,7 +323,9 @@ impl Sharing {
             (_, _) => Some(call),
         };
         match needed {
-            Some(call) => self.shared_calls.enqueue(ticket, group, class, call, timeout),
+            Some(call) => self
+                .shared_calls
+                .enqueue(ticket, group, class, call, timeout),
             None => self.answers.push((ticket, Ok(Answer::Done))),
         }
     }

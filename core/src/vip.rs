@@ -3,15 +3,15 @@
 
 pub(crate) mod aggregate;
 pub mod announce;
-pub mod reachability;
 pub mod carrier;
 pub mod conflict;
 pub mod duplicates;
+pub mod holder_probe;
 pub mod leader_watch;
 pub mod other_machines;
-pub mod rate_limit;
 pub mod proxy;
+pub mod rate_limit;
+pub mod reachability;
 pub mod reconcile;
-pub mod holder_probe;
 pub mod timetable;
 pub mod watchdog;

@@ -34,7 +34,7 @@ pub(crate) fn take(input: &[u8]) {
     let Ok(cli) = host.cli() else {
         return;
     };
-    let said = match host.load(&cli) {
+    let output = match host.load(&cli) {
         Ok(config) => {
             assert_usable(&config);
             let described = config.describe();
@@ -47,13 +47,13 @@ pub(crate) fn take(input: &[u8]) {
             problems.to_string()
         }
     };
-    assert!(!said.trim().is_empty());
-    for line in said.lines() {
+    assert!(!output.trim().is_empty());
+    for line in output.lines() {
         let control = line.chars().any(char::is_control);
         assert!(!control, "a control character stands in {line:?}");
     }
     for secret in [TOKEN, TOKEN_FILE.1] {
-        assert!(!said.contains(secret), "a secret is shown");
+        assert!(!output.contains(secret), "a secret is shown");
     }
 }
 
@@ -63,8 +63,8 @@ fn assert_timed_well(config: &Config, group: &Group) {
     assert!(session.lock_delay <= Duration::from_secs(60));
     if config.manage_vip {
         assert!(session.lock_delay >= Duration::from_secs(1));
-        let terms = LeaseParams::managed(session.lock_delay, session.ttl);
-        assert!(terms.span() >= Duration::from_secs(1));
+        let params = LeaseParams::managed(session.lock_delay, session.ttl);
+        assert!(params.span() >= Duration::from_secs(1));
     }
     let liveness = group.liveness_ttl;
     assert!(liveness.is_none_or(|ttl| ttl >= Duration::from_secs(1)));
@@ -104,8 +104,8 @@ fn assert_usable(config: &Config) {
     }
 }
 
-fn within(time: Duration, least: u64, most: u64) -> bool {
-    (Duration::from_secs(least)..=Duration::from_secs(most)).contains(&time)
+fn within(time: Duration, min: u64, max: u64) -> bool {
+    (Duration::from_secs(min)..=Duration::from_secs(max)).contains(&time)
 }
 
 /// A host as the input describes it.

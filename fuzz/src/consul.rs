@@ -13,7 +13,7 @@ use vip_store::connection::Published;
 use vip_store::consul::ConsulGroup;
 
 use self::agent::{Agent, TIMEOUT};
-use crate::election::{LONGEST_LOCK_DELAY, assert_answer, calls, terms};
+use crate::election::{LONGEST_LOCK_DELAY, assert_answer, binding_settings, calls};
 use crate::text::{assert_line, assert_name};
 
 /// The session IDs of this host and of a successor, as they appear in the seed corpus.
@@ -25,46 +25,49 @@ pub(crate) fn take(input: &[u8]) {
         return;
     };
     let answers = agent::answers(answers);
-    let heard: Vec<u8> = answers.concat();
+    let responses: Vec<u8> = answers.concat();
     Agent::with(|agent| {
         agent.answer_with(answers);
         match choice {
-            b'A'..=b'Z' => look(agent, choice),
+            b'A'..=b'Z' => read_state(agent, choice),
             _ => elect(
                 agent,
                 calls(choice, [OURS, THEIRS].map(SessionId::new)),
-                &heard,
+                &responses,
             ),
         }
     });
 }
 
 /// Makes one of the election's store calls, and checks its result.
-fn elect(agent: &Agent, call: Call, heard: &[u8]) {
-    let binding = ConsulGroup::new(agent.client(), terms(), Published::default());
+fn elect(agent: &Agent, call: Call, responses: &[u8]) {
+    let binding = ConsulGroup::new(agent.client(), binding_settings(), Published::default());
     let (answer, took) = agent.run(binding.call(call.clone(), TIMEOUT));
     assert!(took <= TIMEOUT * 2, "{call:?} took {took:?}");
-    let says_ours = heard
+    let names_our_session = responses
         .windows(OURS.len())
         .any(|window| window == OURS.as_bytes());
     match answer {
         Err(failure) => assert_failure(&failure),
         Ok(answer) => {
-            let proves = matches!(
+            let confirms = matches!(
                 call,
                 Call::RenewSession(_)
                     | Call::Change(Change::Acquire { .. })
                     | Call::Change(Change::Restore(_))
                     | Call::Change(Change::RegisterCandidate(_) | Change::RegisterDemoted(_))
             );
-            assert!(!proves || says_ours, "{call:?} is done, and nobody said so");
+            assert!(
+                !confirms || names_our_session,
+                "{call:?} is done, and nobody said so"
+            );
             assert_answer(&answer);
         }
     }
 }
 
 /// Makes one of the store calls outside the election, and checks its result.
-fn look(agent: &Agent, choice: u8) {
+fn read_state(agent: &Agent, choice: u8) {
     let client = agent.client();
     match choice {
         b'A' => match agent.run(client.agent_node(TIMEOUT)).0 {

@@ -16,7 +16,7 @@ const SIGNED: usize = LENGTH - 32;
 const HEAD: usize = 38;
 const LIST: u8 = 5;
 /// The length of the common header of a vouch datagram, and the type byte of such a datagram.
-const SAID: usize = 22;
+const REPORT: usize = 22;
 const VOUCH: u8 = 6;
 const UUID: &str = "00000000-0000-0000-0000-000000000000";
 
@@ -95,22 +95,22 @@ fn envelope(key: &Key) -> [u8; LENGTH] {
 
 /// Signs and parses a vouch datagram whose body is the input, of any length.
 fn vouched(key: &Key, input: &[u8]) {
-    let mut bytes = envelope(key)[..SAID].to_vec();
+    let mut bytes = envelope(key)[..REPORT].to_vec();
     bytes[5] = VOUCH;
     bytes.extend(input);
     let hmac = hmac::Key::new(hmac::HMAC_SHA256, &SECRET.0);
     bytes.extend(hmac::sign(&hmac, &bytes).as_ref());
 
-    let said = vouch::Unverified::parse(&bytes).and_then(|sealed| {
+    let report = vouch::Unverified::parse(&bytes).and_then(|sealed| {
         assert_eq!(sealed.by(), key.id());
         sealed.open(key)
     });
-    let Some(said) = said else { return };
-    assert!(said.groups.len() <= vouch::MAX_GROUPS);
+    let Some(report) = report else { return };
+    assert!(report.groups.len() <= vouch::MAX_GROUPS);
     // Check that a parsed datagram survives a round trip through signing and parsing.
-    let again = said.sign(key);
+    let again = report.sign(key);
     let read = vouch::Unverified::parse(&again).and_then(|sealed| sealed.open(key));
-    assert_eq!(read, Some(said));
+    assert_eq!(read, Some(report));
     // Check that a key with another secret rejects the datagram.
     let other = Key::new(&Secret([8; 32]));
     assert!(vouch::Unverified::parse(&bytes).is_some_and(|sealed| sealed.open(&other).is_none()));

@@ -52,7 +52,7 @@ fn assert_group(group: &GroupRead) {
     }
 }
 
-pub(crate) fn terms() -> BindingSettings {
+pub(crate) fn binding_settings() -> BindingSettings {
     BindingSettings {
         key: "service/db/leader".to_owned(),
         value: "web1".to_owned(),

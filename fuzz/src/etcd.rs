@@ -21,7 +21,7 @@ use vip_store::etcd::lock::{last_index_at, session_of};
 use vip_store::etcd::{Client, EtcdConnection, Transport};
 use vip_store::renewal::Renewal;
 
-use crate::election::{assert_answer, calls, terms};
+use crate::election::{assert_answer, binding_settings, calls};
 use crate::text::assert_line;
 
 /// The trigger key. It does not look like another program's key, so the client sends no extra
@@ -56,13 +56,13 @@ pub fn run(choice: u8, answers: &[u8]) -> Result<(), Failure> {
             Transport::new(&access, &Renewal::default()).expect("a transport"),
             None,
         );
-        timeout(TIMEOUT * 8, ask(client, choice))
+        timeout(TIMEOUT * 8, send_request(client, choice))
             .await
             .expect("an end")
     })
 }
 
-async fn ask(client: Client, choice: u8) -> Result<(), Failure> {
+async fn send_request(client: Client, choice: u8) -> Result<(), Failure> {
     match choice {
         b'D' => {
             for daemon in client.list_daemons(TIMEOUT).await? {
@@ -86,7 +86,7 @@ async fn ask(client: Client, choice: u8) -> Result<(), Failure> {
         _ => {
             let settings = BindingSettings {
                 key: KEY.to_owned(),
-                ..terms()
+                ..binding_settings()
             };
             let published = Published {
                 addresses: None,

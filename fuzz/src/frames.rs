@@ -15,7 +15,7 @@ const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 /// Parses the input as a received frame, and then builds announcements from its first 6 bytes (a
 /// MAC address) and the next 16 (an IP address).
 pub(crate) fn take(input: &[u8]) {
-    hear(input);
+    parse_frame(input);
     let mut bytes = [0; 23];
     for (to, from) in bytes.iter_mut().zip(input) {
         *to = *from;
@@ -31,7 +31,7 @@ pub(crate) fn take(input: &[u8]) {
 
 /// Parses arbitrary bytes as a received frame. If it is accepted as a claim to an IP address, that
 /// address must not be unspecified.
-fn hear(input: &[u8]) {
+fn parse_frame(input: &[u8]) {
     if let Some(claim) = Claim::read(input).or(Claim::of_echo_reply(input)) {
         assert!(!claim.address.is_unspecified(), "{claim:?}");
     }

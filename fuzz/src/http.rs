@@ -10,7 +10,7 @@ use crate::text::assert_line;
 
 pub(crate) fn take(input: &[u8]) {
     Agent::with(|agent| {
-        agent.say(input);
+        agent.set_responses(input);
         let client = agent.client();
         let (read, took) = agent.run(client.read("k", Consistency::Consistent, TIMEOUT));
         assert!(took <= TIMEOUT * 2, "it took {took:?}");

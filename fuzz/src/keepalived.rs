@@ -15,15 +15,15 @@ pub(crate) fn take(input: &[u8]) {
         return;
     }
     let secret = format!("\n\nauth_pass {PASSWORD}\n");
-    let said = match import_bytes(&[secret.as_bytes(), input, secret.as_bytes()].concat()) {
+    let output = match import_bytes(&[secret.as_bytes(), input, secret.as_bytes()].concat()) {
         Ok(files) => {
             files.iter().for_each(|file| assert_accepted(file));
             files
         }
         Err(problems) => vec![problems],
     };
-    assert!(!said.is_empty());
-    for text in said {
+    assert!(!output.is_empty());
+    for text in output {
         assert!(!text.contains(PASSWORD), "a password is shown");
         assert!(
             !text.contains(|it: char| it.is_control() && it != '\n'),

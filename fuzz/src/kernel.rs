@@ -15,7 +15,7 @@ pub(crate) fn take(input: &[u8]) {
     for _ in 0..MESSAGES {
         let before = rest.len();
         match NetlinkCodec::decode::<RouteNetlinkMessage>(&mut rest) {
-            Ok(Some(read)) => look(read),
+            Ok(Some(read)) => check_message(read),
             Ok(None) => return,
             Err(_) => assert!(rest.len() < before, "the same bytes fail for ever"),
         }
@@ -23,7 +23,7 @@ pub(crate) fn take(input: &[u8]) {
     panic!("{} bytes are read for ever", input.len());
 }
 
-fn look(read: NetlinkMessage<RouteNetlinkMessage>) {
+fn check_message(read: NetlinkMessage<RouteNetlinkMessage>) {
     let NetlinkPayload::InnerMessage(inner) = read.payload else {
         return;
     };

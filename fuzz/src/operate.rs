@@ -11,7 +11,7 @@ use std::time::Duration;
 use vip_core::election::call::Failure;
 use vip_elector::cli::style::Style;
 use vip_elector::config::{Group, Session};
-use vip_elector::operate::{GroupView, Inspector, GroupsReport, report_in, show, build_view};
+use vip_elector::operate::{GroupView, GroupsReport, Inspector, build_view, report_in, show};
 use vip_elector::runtime::RuntimeDirectory;
 use vip_store::admin::{Admin, Attribution};
 
@@ -36,14 +36,14 @@ pub(crate) fn take(input: &[u8]) {
     Agent::with(|agent| {
         agent.answer_with(agent::answers(answers));
         match choice {
-            b's' | b'l' => look(agent, daemon),
-            _ => order(agent, choice),
+            b's' | b'l' => read_groups(agent, daemon),
+            _ => run_command(agent, choice),
         }
     });
 }
 
-fn look(agent: &Agent, daemon: &[u8]) {
-    let looker = Inspector {
+fn read_groups(agent: &Agent, daemon: &[u8]) {
+    let reader = Inspector {
         client: agent.client(),
         // Use a nonexistent directory, so that no real daemon's socket is found.
         directories: vec![RuntimeDirectory::of(Some("/nowhere"))],
@@ -70,7 +70,7 @@ fn look(agent: &Agent, daemon: &[u8]) {
         preempt_after: None,
         service_port: None,
     };
-    let (seen, took) = agent.run(looker.read_group(&group));
+    let (seen, took) = agent.run(reader.read_group(&group));
     assert!(took <= LONGEST, "it took {took:?}");
     match seen {
         Ok(mut seen) => {
@@ -103,10 +103,10 @@ fn assert_view(view: &GroupView) {
 }
 
 /// Asserts that the rendered status contains no terminal control characters from untrusted text.
-fn assert_shown(survey: GroupsReport) {
-    let plain = show(&survey, Style::Plain);
+fn assert_shown(report: GroupsReport) {
+    let plain = show(&report, Style::Plain);
     assert_harmless(&plain);
-    let coloured = show(&survey, Style::Coloured);
+    let coloured = show(&report, Style::Coloured);
     let colours = [
         "\x1b[0m", "\x1b[1m", "\x1b[2m", "\x1b[31m", "\x1b[32m", "\x1b[33m", "\x1b[36m",
     ];
@@ -121,7 +121,7 @@ fn assert_harmless(text: &str) {
     assert_eq!(text.chars().find(bad), None, "{text:?}");
 }
 
-fn order(agent: &Agent, choice: u8) {
+fn run_command(agent: &Agent, choice: u8) {
     let client = agent.client();
     let (done, took) = match choice {
         b'd' => agent.run(client.drain(KEY, "web2", &Attribution::default(), &[], TIMEOUT)),

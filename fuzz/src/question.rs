@@ -10,8 +10,8 @@ use tokio::sync::watch;
 use vip_core::election::lease::LeaseParams;
 use vip_core::election::time::Timestamp;
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::registry::{StatusRegistry, GroupSnapshots};
 use vip_elector::status::http::{self, MAX_HEAD, Response};
+use vip_elector::status::registry::{GroupSnapshots, StatusRegistry};
 use vip_elector::status::serve::respond;
 use vip_elector::status::snapshot::{About, Snapshot};
 use vip_elector::status::takeover::Obstacles;
@@ -70,7 +70,7 @@ fn board() -> StatusRegistry {
             group: name.to_owned(),
             value: "web1".to_owned(),
             priority: 0,
-            terms: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),
+            lease_params: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),
             vips: Vec::new(),
             address_counters: Arc::default(),
             hooks: Arc::default(),

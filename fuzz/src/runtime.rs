@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use std::fs;
 use std::net::IpAddr;
 
-use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_core::election::session::SessionId;
+use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_elector::runtime::RuntimeDirectory;
 use vip_elector::runtime::address::AddressFile;
 use vip_elector::runtime::session::SessionFile;
@@ -22,21 +22,21 @@ thread_local! {
 }
 
 pub(crate) fn take(input: &[u8]) {
-    FILES.with_borrow_mut(|files| look(files.get_or_insert_with(files_of_a_group), input));
+    FILES.with_borrow_mut(|files| read_files(files.get_or_insert_with(files_of_a_group), input));
 }
 
 fn files_of_a_group() -> Files {
     let directory = tempfile::tempdir().expect("a directory for files");
     let runtime = RuntimeDirectory::of(directory.path().to_str());
-    let terms = "ttl=10s lock-delay=3s check-id=".to_owned();
+    let params = "ttl=10s lock-delay=3s check-id=".to_owned();
     Files {
-        session: SessionFile::of(&runtime, "key", "web1", terms).expect("a name"),
+        session: SessionFile::of(&runtime, "key", "web1", params).expect("a name"),
         address: AddressFile::of(&runtime, "key", IpAddr::from([192, 0, 2, 1])),
         _directory: directory,
     }
 }
 
-fn look(files: &mut Files, input: &[u8]) {
+fn read_files(files: &mut Files, input: &[u8]) {
     // First parse the raw input as each file's content, and then round-trip records that are built
     // from it.
     fs::write(files.address.path(), input).expect("a file");

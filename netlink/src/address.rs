@@ -29,11 +29,11 @@ impl Label {
     /// Creates a label from 1 to 15 bytes without NUL; returns `None` for any other text.
     pub fn new(text: &str) -> Option<Self> {
         let mut bytes = [0; libc::IFNAMSIZ - 1];
-        let room = bytes.get_mut(..text.len())?;
+        let prefix_bytes = bytes.get_mut(..text.len())?;
         if text.is_empty() || text.contains('\0') {
             return None;
         }
-        room.copy_from_slice(text.as_bytes());
+        prefix_bytes.copy_from_slice(text.as_bytes());
         Some(Self(bytes))
     }
 
@@ -96,7 +96,10 @@ impl Vip {
     /// Returns this VIP with the given IPv6 options.
     #[must_use]
     pub const fn with_ipv6_options(self, ipv6_options: Ipv6Options) -> Self {
-        Self { ipv6_options, ..self }
+        Self {
+            ipv6_options,
+            ..self
+        }
     }
 
     /// Returns the options that apply if the VIP is an IPv6 address.
@@ -279,11 +282,11 @@ mod tests {
             (16, Some(15)),
             (u64::from(u32::MAX) + 1, Some(15)),
         ];
-        for (asked, got) in cases {
+        for (requested, got) in cases {
             assert_eq!(
-                Lifetime::seconds(asked).and_then(|l| l.as_secs()),
+                Lifetime::seconds(requested).and_then(|l| l.as_secs()),
                 got,
-                "{asked} s"
+                "{requested} s"
             );
         }
         assert_eq!(Lifetime::unlimited().as_secs(), None);

@@ -56,19 +56,15 @@ impl ChangeSocket {
     }
 
     /// Sends one change request, and returns its result.
-    pub(crate) fn carry_out(
-        &self,
-        message: RouteNetlinkMessage,
-        flags: u16,
-    ) -> Result<(), Failure> {
+    pub(crate) fn execute(&self, message: RouteNetlinkMessage, flags: u16) -> Result<(), Failure> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         *last = last.wrapping_add(1);
-        let mut order = NetlinkMessage::from(message);
-        order.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
-        order.header.sequence_number = *last;
-        order.finalize();
-        let mut bytes = vec![0; order.buffer_len()];
-        order.serialize(&mut bytes);
+        let mut request = NetlinkMessage::from(message);
+        request.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
+        request.header.sequence_number = *last;
+        request.finalize();
+        let mut bytes = vec![0; request.buffer_len()];
+        request.serialize(&mut bytes);
         send(self.socket.as_raw_fd(), &bytes, MsgFlags::empty())
             .map_err(|errno| Failure::Refused(errno.into()))?;
         self.answer(*last)

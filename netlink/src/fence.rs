@@ -18,8 +18,8 @@ pub(crate) mod message;
 mod renewal;
 mod rules;
 pub(crate) mod ruleset;
-mod steps;
 mod self_test;
+mod steps;
 mod watch;
 
 use std::net::IpAddr;

@@ -24,8 +24,8 @@ fn flags(interface: &str, new: Option<i32>) -> Option<i32> {
             ifru_flags: new.unwrap_or_default() as _,
         },
     };
-    for (place, byte) in request.ifr_name.iter_mut().zip(interface.bytes()) {
-        *place = byte as _;
+    for (slot, byte) in request.ifr_name.iter_mut().zip(interface.bytes()) {
+        *slot = byte as _;
     }
     let operation = new.map_or(libc::SIOCGIFFLAGS, |_| libc::SIOCSIFFLAGS);
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;

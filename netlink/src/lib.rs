@@ -22,6 +22,7 @@
 
 pub mod address;
 pub mod announce;
+mod change_socket;
 pub mod changes;
 mod claim;
 pub mod connections;
@@ -37,7 +38,6 @@ pub mod message;
 mod mirror;
 mod neighbours;
 mod netlink;
-mod change_socket;
 mod ping;
 mod prefix;
 mod request;

@@ -88,7 +88,7 @@ impl Listener {
             let mut ready = socket.readable().await.map_err(refused)?;
             for _ in 0..FRAMES {
                 match receive(socket, self.marks_all_answers) {
-                    Ok(Some(heard)) => return Ok((heard.interface, heard.claim)),
+                    Ok(Some(received)) => return Ok((received.interface, received.claim)),
                     Ok(None) => {}
                     Err(Errno::EAGAIN) => {
                         ready.clear_ready();
@@ -113,7 +113,7 @@ impl Listener {
         };
         for _ in 0..FRAMES {
             match receive(socket, self.marks_all_answers) {
-                Ok(heard) => heard.into_iter().for_each(&mut take),
+                Ok(received) => received.into_iter().for_each(&mut take),
                 Err(Errno::EAGAIN) => return Ok(true),
                 Err(error) => return Err(refused(error.into())),
             }
@@ -192,12 +192,14 @@ fn receive(
         ..claim
     });
     let interface = from.and_then(|from| u32::try_from(from.ifindex()).ok());
-    Ok(interface.zip(claim).map(|(interface, claim)| ReceivedClaim {
-        interface,
-        claim,
-        is_request: is_arp_request(frame),
-        is_announcement: is_announcement(frame),
-    }))
+    Ok(interface
+        .zip(claim)
+        .map(|(interface, claim)| ReceivedClaim {
+            interface,
+            claim,
+            is_request: is_arp_request(frame),
+            is_announcement: is_announcement(frame),
+        }))
 }
 
 // Classic BPF (Linux `networking/filter`): the few instructions that are used here.

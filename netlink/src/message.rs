@@ -57,14 +57,14 @@ pub(crate) fn add_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMe
     match vip.address() {
         IpAddr::V4(_) => times.ifa_preferred = valid,
         IpAddr::V6(_) => {
-            let manner = vip.ipv6_options();
+            let ipv6_options = vip.ipv6_options();
             // With a preferred lifetime of zero, the address is never chosen as the source of this
             // host's own connections.
-            times.ifa_preferred = if manner.is_source { valid } else { 0 };
+            times.ifa_preferred = if ipv6_options.is_source { valid } else { 0 };
             // The election already guarantees that no other host has the VIP. Duplicate address
             // detection would keep it unusable for 1 to 2 s, and delete it if the previous leader
             // still replies.
-            if !manner.detects {
+            if !ipv6_options.detects {
                 let skips = AddressFlags::Nodad;
                 message.attributes.push(AddressAttribute::Flags(skips));
             }
@@ -126,19 +126,22 @@ pub(crate) fn all_addresses() -> RouteNetlinkMessage {
 pub(crate) fn table_change(message: &RouteNetlinkMessage) -> Option<TableChange> {
     if let RouteNetlinkMessage::NewLink(message) = message {
         let link = link(message).filter(|_| is_of_links(message))?;
-        let asks_to_tell = asks_to_announce(message);
+        let needs_announcement = requests_announcement(message);
         Some(TableChange::Link {
             link,
-            asks_to_announce: asks_to_tell,
+            requests_announcement: needs_announcement,
         })
     } else if let RouteNetlinkMessage::DelLink(message) = message {
         is_of_links(message).then_some(TableChange::LinkGone(message.header.index))
     } else if let RouteNetlinkMessage::NewAddress(message) = message {
-        Some(TableChange::Address(address_key(message)?, address(message)?))
+        Some(TableChange::Address(
+            address_key(message)?,
+            address(message)?,
+        ))
     } else if let RouteNetlinkMessage::DelAddress(message) = message {
         let is_duplicate = flags(message).contains(AddressFlags::Dadfailed);
         address_key(message).map(|address_key| TableChange::AddressGone {
-            place: address_key,
+            key: address_key,
             is_duplicate,
         })
     } else {
@@ -165,7 +168,10 @@ pub(crate) fn lease_age(message: &RouteNetlinkMessage, now: u32) -> Option<(Addr
     // Allow one extra second: the kernel removes addresses late, and time has passed since the
     // dump.
     let is_lease = whole <= Lifetime::MAX.as_secs()? + 1;
-    is_lease.then_some((address_key(message)?, Duration::from_millis(u64::from(age) * 10)))
+    is_lease.then_some((
+        address_key(message)?,
+        Duration::from_millis(u64::from(age) * 10),
+    ))
 }
 
 fn times_of(message: &AddressMessage) -> Option<&CacheInfo> {
@@ -184,12 +190,13 @@ fn is_of_links(message: &LinkMessage) -> bool {
     message.header.interface_family == AddressFamily::Unspec
 }
 
-fn asks_to_announce(message: &LinkMessage) -> bool {
-    let asks = [LinkEvent::NotifyPeers, LinkEvent::BondingFailover].map(LinkAttribute::Event);
+fn requests_announcement(message: &LinkMessage) -> bool {
+    let announce_events =
+        [LinkEvent::NotifyPeers, LinkEvent::BondingFailover].map(LinkAttribute::Event);
     message
         .attributes
         .iter()
-        .any(|attribute| asks.contains(attribute))
+        .any(|attribute| announce_events.contains(attribute))
 }
 
 fn address_key(message: &AddressMessage) -> Option<AddressKey> {
@@ -443,13 +450,13 @@ mod tests {
             message.attributes.extend(event.map(LinkAttribute::Event));
             let parsed = table_change(&RouteNetlinkMessage::NewLink(message));
             let Some(TableChange::Link {
-                asks_to_announce: asks_to_tell,
+                requests_announcement: needs_announcement,
                 ..
             }) = parsed
             else {
                 panic!("{parsed:?}")
             };
-            assert_eq!(asks_to_tell, expected, "{event:?}");
+            assert_eq!(needs_announcement, expected, "{event:?}");
         }
     }
 

@@ -33,9 +33,9 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 use crate::address::Address;
+use crate::change_socket::route_socket;
 use crate::changes::{Changes, Readers};
 use crate::message;
-use crate::change_socket::route_socket;
 use crate::request::{Failure, Requests};
 use crate::stamp;
 use crate::tables::{AddressKey, TableChange, Tables};
@@ -74,7 +74,7 @@ struct State {
 /// Whether a removal was reported for an address while the request to add it was in flight.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PendingStatus {
-    Unheard,
+    Unnotified,
     Removed,
 }
 
@@ -125,7 +125,10 @@ impl Mirror {
 
     /// Calls `read` with up-to-date tables, dumping them from the kernel first if the cache is
     /// stale.
-    pub(crate) async fn read_fresh<T>(&self, read: impl FnOnce(&Tables) -> T) -> Result<T, Failure> {
+    pub(crate) async fn read_fresh<T>(
+        &self,
+        read: impl FnOnce(&Tables) -> T,
+    ) -> Result<T, Failure> {
         if let Some(state) = self.caught_up()? {
             return Ok(read(&state.tables));
         }
@@ -145,8 +148,8 @@ impl Mirror {
         state.replace(table_changes);
         let (stamp, now) = (stamp::now(), SystemTime::now());
         let leases = addresses.iter().filter_map(|address| {
-            let (place, age) = message::lease_age(address, stamp?)?;
-            Some((place, now.checked_sub(age)?))
+            let (key, age) = message::lease_age(address, stamp?)?;
+            Some((key, now.checked_sub(age)?))
         });
         state.tables.set_leases(leases.collect());
         // The dump is recent enough for this call, even if notifications are lost again here.
@@ -166,30 +169,30 @@ impl Mirror {
     }
 
     /// Records that an address is about to be added or refreshed.
-    pub(crate) fn anticipate(&self, place: AddressKey) -> PendingAddress<'_> {
+    pub(crate) fn anticipate(&self, key: AddressKey) -> PendingAddress<'_> {
         let mut state = self.lock();
         // Queued notifications predate this change, so process them first.
         let _ = state.catch_up(&self.socket);
-        state.expected.push((place, PendingStatus::Unheard));
+        state.expected.push((key, PendingStatus::Unnotified));
         PendingAddress {
             mirror: self,
-            place,
+            key,
             outcome: Outcome::Unknown,
         }
     }
 
     /// Records that an address was removed. Marks the cache as stale if it still has the address.
-    pub(crate) fn removed(&self, place: &AddressKey) {
+    pub(crate) fn removed(&self, key: &AddressKey) {
         let mut state = self.lock();
         let caught_up = state.catch_up(&self.socket);
-        if !matches!(caught_up, Ok(true)) || state.tables.has(place) {
+        if !matches!(caught_up, Ok(true)) || state.tables.has(key) {
             state.mark_stale();
         }
     }
 
     /// Records in the cache that this process owns an address.
-    pub(crate) fn claim(&self, place: AddressKey) {
-        self.lock().tables.claim(place);
+    pub(crate) fn claim(&self, key: AddressKey) {
+        self.lock().tables.claim(key);
     }
 
     /// Updates the cache in the background, and wakes the subscribers that each change affects.
@@ -285,23 +288,23 @@ impl State {
         if unreadable {
             self.mark_stale();
         }
-        for word in table_changes {
-            self.apply_change(word);
+        for table_change in table_changes {
+            self.apply_change(table_change);
         }
     }
 
-    fn apply_change(&mut self, word: TableChange) {
-        let gone = |place: &AddressKey| match &word {
-            TableChange::AddressGone { place: gone, .. } => gone == place,
-            TableChange::LinkGone(index) => *index == place.index,
+    fn apply_change(&mut self, table_change: TableChange) {
+        let gone = |key: &AddressKey| match &table_change {
+            TableChange::AddressGone { key: gone, .. } => gone == key,
+            TableChange::LinkGone(index) => *index == key.index,
             TableChange::Link { .. } | TableChange::Address(..) => false,
         };
-        for (place, fate) in &mut self.expected {
-            if gone(place) {
+        for (key, fate) in &mut self.expected {
+            if gone(key) {
                 *fate = PendingStatus::Removed;
             }
         }
-        if let Some(touched) = self.tables.apply(word) {
+        if let Some(touched) = self.tables.apply(table_change) {
             self.readers.wake(&touched);
         }
     }
@@ -309,8 +312,8 @@ impl State {
     /// Replaces the cached tables with the contents of a new dump.
     fn replace(&mut self, table_changes: impl Iterator<Item = TableChange>) {
         let mut tables = self.tables.emptied();
-        for word in table_changes {
-            tables.apply(word);
+        for table_change in table_changes {
+            tables.apply(table_change);
         }
         self.tables = tables;
         self.fresh = !mem::take(&mut self.missed);
@@ -323,7 +326,7 @@ impl State {
 /// Dropping it without recording an outcome marks the cache as stale.
 pub(crate) struct PendingAddress<'a> {
     mirror: &'a Mirror,
-    place: AddressKey,
+    key: AddressKey,
     outcome: Outcome,
 }
 
@@ -349,19 +352,16 @@ impl Drop for PendingAddress<'_> {
     fn drop(&mut self) {
         let mut state = self.mirror.lock();
         let caught_up = matches!(state.catch_up(&self.mirror.socket), Ok(true));
-        let position = state
-            .expected
-            .iter()
-            .position(|(place, _)| *place == self.place);
+        let position = state.expected.iter().position(|(key, _)| *key == self.key);
         let fate = position.map(|position| state.expected.swap_remove(position).1);
         match mem::replace(&mut self.outcome, Outcome::Refused) {
             Outcome::Refused => {}
-            Outcome::Added(_) if caught_up && state.tables.has(&self.place) => {
-                state.tables.claim(self.place);
+            Outcome::Added(_) if caught_up && state.tables.has(&self.key) => {
+                state.tables.claim(self.key);
             }
             // The add succeeded and no removal has been reported since, so the address exists.
-            Outcome::Added(address) if caught_up && fate == Some(PendingStatus::Unheard) => {
-                state.apply_change(TableChange::Address(self.place, address));
+            Outcome::Added(address) if caught_up && fate == Some(PendingStatus::Unnotified) => {
+                state.apply_change(TableChange::Address(self.key, address));
             }
             Outcome::Added(_) | Outcome::Unknown => state.mark_stale(),
         }

@@ -17,7 +17,7 @@ use crate::netlink::Netlink;
 
 /// The maximum age of a neighbour's last reply for it to be listed. An older entry may belong to a
 /// machine that is now off.
-const LATELY: Duration = Duration::from_secs(10 * 60);
+const RECENT: Duration = Duration::from_secs(10 * 60);
 
 /// The length in milliseconds of the clock tick that the kernel reports to user space (`USER_HZ`).
 const TICK: u64 = 10;
@@ -39,8 +39,8 @@ impl Netlink {
     pub async fn last_answer(&self, address: IpAddr) -> Result<Option<Duration>, Error> {
         let all = self.table(None).await?;
         let answers = all.iter().filter_map(read);
-        let its = answers.filter(|(_, neighbour)| *neighbour == address);
-        Ok(its.map(|(age, _)| age).min())
+        let matching = answers.filter(|(_, neighbour)| *neighbour == address);
+        Ok(matching.map(|(age, _)| age).min())
     }
 
     /// Lists the machines of both families that have answered the kernel in the last ten minutes,
@@ -52,10 +52,10 @@ impl Netlink {
     pub async fn neighbours(&self, link: &Link) -> Result<Vec<IpAddr>, Error> {
         let all = self.table(Some(link)).await?;
         // A kernel without strict checking lists the neighbours of every interface.
-        let its = all.iter().filter(|one| one.header.ifindex == link.index);
-        let mut seen: Vec<_> = its
+        let matching = all.iter().filter(|one| one.header.ifindex == link.index);
+        let mut seen: Vec<_> = matching
             .filter_map(read)
-            .filter(|(age, _)| *age <= LATELY)
+            .filter(|(age, _)| *age <= RECENT)
             .collect();
         seen.sort_by_key(|(age, _)| *age);
         Ok(seen.into_iter().map(|(_, address)| address).collect())

@@ -12,12 +12,12 @@ use netlink_packet_route::address::AddressMessage;
 use tokio::task::JoinSet;
 
 use crate::address::{Address, Lifetime, PROTOCOL_ID, Vip};
+use crate::change_socket::ChangeSocket;
 use crate::changes::Changes;
 use crate::error::{Error, Operation};
 use crate::link::Link;
 use crate::message;
 use crate::mirror::Mirror;
-use crate::change_socket::ChangeSocket;
 use crate::request::{Failure, Requests};
 use crate::route::{self, Route};
 use crate::tables::{AddressKey, Tables};
@@ -218,7 +218,7 @@ impl Netlink {
     /// its interface.
     fn change_route(&self, request: RouteNetlinkMessage, flags: u16) -> Result<(), Failure> {
         let adds = matches!(request, RouteNetlinkMessage::NewRoute(_));
-        let result = self.change_socket.carry_out(request, flags);
+        let result = self.change_socket.execute(request, flags);
         match result.as_ref().err().and_then(Failure::errno) {
             Some(libc::EEXIST) if adds => Ok(()),
             Some(libc::ESRCH | libc::ENODEV) if !adds => Ok(()),
@@ -238,7 +238,7 @@ impl Netlink {
             .mirror
             .anticipate(AddressKey::exact(message.header.index, vip));
         let request = RouteNetlinkMessage::NewAddress(message);
-        match self.change_socket.carry_out(request, flags) {
+        match self.change_socket.execute(request, flags) {
             Ok(()) => {
                 expected.acknowledged(added(vip, lifetime));
                 Ok(())
@@ -263,7 +263,7 @@ impl Netlink {
     /// Returns [`Error::Permission`], [`Error::Refused`] or [`Error::NoAnswer`].
     pub fn remove(&self, link: &Link, vip: Vip) -> Result<Removed, Error> {
         let request = RouteNetlinkMessage::DelAddress(message::exact(link.index, vip));
-        let answer = self.change_socket.carry_out(request, 0);
+        let answer = self.change_socket.execute(request, 0);
         self.mirror.removed(&AddressKey::exact(link.index, vip));
         match answer {
             Ok(()) => Ok(Removed::Yes),

@@ -76,8 +76,8 @@ impl Tables {
     /// interfaces has a carrier.
     pub fn lacks_carrier(&self, address: IpAddr) -> bool {
         let towards = |link: &&Link| is_covered(address, self.networks(link.index));
-        let mut ways = self.links().filter(towards).peekable();
-        ways.peek().is_some() && ways.all(|link| !link.carrier)
+        let mut candidates = self.links().filter(towards).peekable();
+        candidates.peek().is_some() && candidates.all(|link| !link.carrier)
     }
 
     /// Returns whether the IPv4 /32 `address` was added before all the interface's other IPv4
@@ -86,12 +86,12 @@ impl Tables {
     /// The kernel uses the first address as the source if no route or subnet selects one, as for
     /// multicast.
     pub fn comes_first(&self, index: u32, address: IpAddr) -> bool {
-        let number = |place: &AddressKey| self.numbers.get(place).copied();
+        let number = |key: &AddressKey| self.numbers.get(key).copied();
         let wide = self
             .addresses
             .range(AddressKey::first(index)..AddressKey::first_single(index));
-        let others = wide.filter(|(place, _)| place.address.is_ipv4() && place.address != address);
-        let first = others.filter_map(|(place, _)| number(place)).min();
+        let others = wide.filter(|(key, _)| key.address.is_ipv4() && key.address != address);
+        let first = others.filter_map(|(key, _)| number(key)).min();
         let own = number(&AddressKey::exact(index, Vip::host(address)));
         matches!((own, first), (Some(own), Some(first)) if own < first) && address.is_ipv4()
     }
@@ -126,31 +126,31 @@ impl Tables {
     /// refreshed. Returns `None` if it has changed since the last dump. This is meant for VIPs left
     /// by an earlier process.
     pub fn leased_at(&self, index: u32, address: &Address) -> Option<SystemTime> {
-        let place = AddressKey::exact(index, Vip::new(address.address, address.prefix)?);
-        self.leases.get(&place).copied()
+        let key = AddressKey::exact(index, Vip::new(address.address, address.prefix)?);
+        self.leases.get(&key).copied()
     }
 
     pub(crate) fn set_leases(&mut self, leases: BTreeMap<AddressKey, SystemTime>) {
         self.leases = leases;
     }
 
-    pub(crate) fn has(&self, place: &AddressKey) -> bool {
-        self.addresses.contains_key(place)
+    pub(crate) fn has(&self, key: &AddressKey) -> bool {
+        self.addresses.contains_key(key)
     }
 
     /// Records that this process owns an address, even if the kernel does not store protocol IDs.
-    pub(crate) fn claim(&mut self, place: AddressKey) {
-        if let Some(address) = self.addresses.get_mut(&place) {
+    pub(crate) fn claim(&mut self, key: AddressKey) {
+        if let Some(address) = self.addresses.get_mut(&key) {
             address.protocol = Some(PROTOCOL_ID);
-            self.own.insert(place, address.created);
+            self.own.insert(key, address.created);
         }
     }
 
     /// Returns whether `address` is one that we added, even if another program has modified it
     /// since. It is recognised by its creation time.
-    fn was_ours(&self, place: &AddressKey, address: &Address) -> bool {
+    fn was_ours(&self, key: &AddressKey, address: &Address) -> bool {
         let same = |created: &Option<u32>| created.is_none() || *created == address.created;
-        self.own.get(place).is_some_and(same)
+        self.own.get(key).is_some_and(same)
     }
 
     /// Returns empty tables for a new dump, keeping the counters and ownership that a dump lacks.
@@ -164,11 +164,11 @@ impl Tables {
     }
 
     /// Applies one change, and returns what it affects; `None` if it changes nothing of interest.
-    pub(crate) fn apply(&mut self, word: TableChange) -> Option<Touched> {
-        match word {
+    pub(crate) fn apply(&mut self, change: TableChange) -> Option<Touched> {
+        match change {
             TableChange::Link {
                 mut link,
-                asks_to_announce: asks_to_tell,
+                requests_announcement: asks_to_tell,
             } => {
                 if asks_to_tell {
                     let moves = self.moves.entry(link.index).or_default();
@@ -190,39 +190,36 @@ impl Tables {
                 let names = self.forget_names(index);
                 self.moves.remove(&index);
                 self.links.remove(&index)?;
-                self.addresses.retain(|place, _| place.index != index);
-                self.own.retain(|place, _| place.index != index);
-                self.numbers.retain(|place, _| place.index != index);
+                self.addresses.retain(|key, _| key.index != index);
+                self.own.retain(|key, _| key.index != index);
+                self.numbers.retain(|key, _| key.index != index);
                 Some(Touched::Interface(names))
             }
-            TableChange::Address(place, mut address) => {
-                self.leases.remove(&place);
-                if address.is_ours() || self.was_ours(&place, &address) {
+            TableChange::Address(key, mut address) => {
+                self.leases.remove(&key);
+                if address.is_ours() || self.was_ours(&key, &address) {
                     address.protocol = Some(PROTOCOL_ID);
-                    self.own.insert(place, address.created);
+                    self.own.insert(key, address.created);
                 } else {
-                    self.own.remove(&place);
+                    self.own.remove(&key);
                 }
-                let says_nothing = |old: &Address| old.is_like(&address);
-                let quiet = self.addresses.get(&place).is_some_and(says_nothing);
-                if self.addresses.insert(place, address).is_none() {
+                let is_unchanged = |old: &Address| old.is_like(&address);
+                let quiet = self.addresses.get(&key).is_some_and(is_unchanged);
+                if self.addresses.insert(key, address).is_none() {
                     self.count += 1;
-                    self.numbers.insert(place, self.count);
+                    self.numbers.insert(key, self.count);
                 }
-                (!quiet).then_some(Touched::Address(place))
+                (!quiet).then_some(Touched::Address(key))
             }
-            TableChange::AddressGone {
-                place,
-                is_duplicate,
-            } => {
+            TableChange::AddressGone { key, is_duplicate } => {
                 if is_duplicate {
-                    let duplicates = self.duplicates.entry(place.address).or_default();
+                    let duplicates = self.duplicates.entry(key.address).or_default();
                     *duplicates = duplicates.wrapping_add(1);
                 }
-                self.own.remove(&place);
-                self.addresses.remove(&place)?;
-                self.numbers.remove(&place);
-                Some(Touched::Address(place))
+                self.own.remove(&key);
+                self.addresses.remove(&key)?;
+                self.numbers.remove(&key);
+                Some(Touched::Address(key))
             }
         }
     }
@@ -314,12 +311,12 @@ pub(crate) enum TableChange {
     Link {
         link: Link,
         /// Whether the addresses should be announced to the neighbours again.
-        asks_to_announce: bool,
+        requests_announcement: bool,
     },
     LinkGone(u32),
     Address(AddressKey, Address),
     AddressGone {
-        place: AddressKey,
+        key: AddressKey,
         /// Whether the address was removed because another machine has it.
         is_duplicate: bool,
     },

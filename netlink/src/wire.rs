@@ -165,8 +165,8 @@ pub fn unsolicited_na(
 fn ipv6(frame: &mut [u8], mac: Mac, source: Ipv6Addr, group: Ipv6Addr) -> Option<()> {
     let [.., a, b, c, d] = group.octets();
     // The Ethernet address of the group (RFC 2464 section 7).
-    let everybody = MacAddr(0x33, 0x33, a, b, c, d);
-    ethernet(frame, mac, everybody, EtherTypes::Ipv6)?;
+    let multicast_mac = MacAddr(0x33, 0x33, a, b, c, d);
+    ethernet(frame, mac, multicast_mac, EtherTypes::Ipv6)?;
     let payload_length = u16::try_from(frame.len().checked_sub(ETHERNET + IPV6)?).ok()?;
     MutableIpv6Packet::new(frame.get_mut(ETHERNET..)?)?.populate(&Ipv6 {
         version: 6,

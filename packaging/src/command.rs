@@ -76,14 +76,14 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     match run(&Arguments::parse_from(arguments)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            say(&format!("{error:#}"));
+            print_line(&format!("{error:#}"));
             ExitCode::FAILURE
         }
     }
 }
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    let release = Release::of_this_source()?;
+    let release = Release::from_source()?;
     match arguments.what {
         Some(What::Man) => print(&man::page(&release)),
         Some(What::Completions { shell }) => print(&completions::script(shell)?),
@@ -115,11 +115,11 @@ fn packages(arguments: &Arguments, release: &Release, formats: &[Format]) -> any
     let daemon = match (&arguments.daemon, arguments.portable) {
         (Some(path), _) => path.clone(),
         (None, true) => {
-            say("building a portable executable; the first build takes several minutes");
+            print_line("building a portable executable; the first build takes several minutes");
             program::portable(arguments.arch.map_or(ARCH, Architecture::name))?
         }
         (None, false) => {
-            say("building the executable; the first build takes several minutes");
+            print_line("building the executable; the first build takes several minutes");
             match arguments.arch.filter(|chosen| chosen.name() != ARCH) {
                 Some(other) => program::cross_compiled(other)?,
                 None => program::for_this_machine()?,
@@ -129,7 +129,7 @@ fn packages(arguments: &Arguments, release: &Release, formats: &[Format]) -> any
     let out = &arguments.out;
     fs::create_dir_all(out).with_context(|| format!("cannot make {}", out.display()))?;
     for format in formats {
-        say(&format!("building the package for {}", format.of));
+        print_line(&format!("building the package for {}", format.of));
         let work = Work::begin(arguments.compression)?;
         tree::lay_out(release, &daemon, &work.tree())?;
         let package = (format.build)(release, &work, out)?;
@@ -139,7 +139,7 @@ fn packages(arguments: &Arguments, release: &Release, formats: &[Format]) -> any
 }
 
 /// Prints a progress or error message to standard error, ignoring write errors.
-fn say(words: &str) {
+fn print_line(words: &str) {
     let _ = writeln!(io::stderr(), "cargo pack: {words}");
 }
 

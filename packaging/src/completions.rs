@@ -202,8 +202,8 @@ mod tests {
             }
             for names in ["hosts", "groups"] {
                 let asked = script.contains(&format!("--complete {names}"));
-                let said = script.contains(&format!("names={names}"));
-                assert!(asked || said, "{shell}: {names}");
+                let output = script.contains(&format!("names={names}"));
+                assert!(asked || output, "{shell}: {names}");
             }
             assert!(!script.contains("@switches@"), "{shell}: a mark was left");
         }

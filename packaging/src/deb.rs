@@ -45,7 +45,7 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
     fs::remove_file(tree.join(CONFIGURATION))
         .context("cannot take the configuration out of the package")?;
     let mut control = release.with_homepage(include_str!("../debian/control"));
-    for (mark, value) in [
+    for (placeholder, value) in [
         ("@version@", &version),
         ("@architecture@", &architecture.to_owned()),
         ("@maintainer@", &release.maintainer.to_owned()),
@@ -55,7 +55,7 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
             &elf::debian_dependencies(&tree.join("usr/bin/vip-elector"))?,
         ),
     ] {
-        control = control.replace(mark, value);
+        control = control.replace(placeholder, value);
     }
     // Compute the checksums before creating `DEBIAN/`, which must not be listed in them.
     let sums = sums(tree)?;

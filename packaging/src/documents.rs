@@ -33,11 +33,11 @@ pub fn all(root: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
         if place.extension().is_some_and(|kind| kind == "md") {
             let text = String::from_utf8(std::mem::take(bytes))?;
             let text = text.replace("](monitoring/)", &format!("](../{MONITORING}/)"));
-            let leads_somewhere = |link: &str| {
+            let is_valid_link = |link: &str| {
                 let target = resolve(place, link);
                 places.iter().any(|place| place.starts_with(&target))
             };
-            *bytes = without_dead_links(&text, leads_somewhere).into_bytes();
+            *bytes = without_dead_links(&text, is_valid_link).into_bytes();
         }
     }
     Ok(documents)
@@ -63,16 +63,14 @@ fn resolve(page: &Path, link: &str) -> PathBuf {
 }
 
 /// Replaces links that lead nowhere by their text.
-fn without_dead_links(text: &str, leads_somewhere: impl Fn(&str) -> bool) -> String {
+fn without_dead_links(text: &str, is_valid_link: impl Fn(&str) -> bool) -> String {
     let mut done = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(begin) = rest.find('[') {
         done.push_str(&rest[..begin]);
         rest = &rest[begin..];
         match link(rest) {
-            Some((words, target, length))
-                if !target.contains("://") && !leads_somewhere(target) =>
-            {
+            Some((words, target, length)) if !target.contains("://") && !is_valid_link(target) => {
                 done.push_str(words);
                 rest = &rest[length..];
             }

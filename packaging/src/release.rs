@@ -23,7 +23,7 @@ pub struct Release {
 impl Release {
     /// Returns the release of this source. Its time is `$SOURCE_DATE_EPOCH`, or else that of the
     /// last commit.
-    pub fn of_this_source() -> anyhow::Result<Self> {
+    pub fn from_source() -> anyhow::Result<Self> {
         let epoch = match std::env::var("SOURCE_DATE_EPOCH") {
             Ok(text) => text,
             Err(_) => tool::run(
@@ -49,11 +49,11 @@ impl Release {
 
     /// Fills in `@homepage@`. Without a homepage, its lines are left out: rpmbuild refuses an empty field.
     pub(crate) fn with_homepage(&self, template: &str) -> String {
-        const MARK: &str = "@homepage@";
+        const PLACEHOLDER: &str = "@homepage@";
         template
             .split_inclusive('\n')
-            .filter(|line| !(self.homepage.is_empty() && line.contains(MARK)))
-            .map(|line| line.replace(MARK, self.homepage))
+            .filter(|line| !(self.homepage.is_empty() && line.contains(PLACEHOLDER)))
+            .map(|line| line.replace(PLACEHOLDER, self.homepage))
             .collect()
     }
 

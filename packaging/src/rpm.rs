@@ -31,7 +31,7 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
     let mut spec = release.with_homepage(include_str!("../rpm/vip-elector.spec"));
     // In a spec, `%` begins a macro.
     let script = |text: &str| text.replace('%', "%%");
-    for (mark, value) in [
+    for (placeholder, value) in [
         ("@version@", release.version.as_str()),
         ("@maintainer@", release.maintainer),
         ("@date@", &release.date("%a %b %d %Y")?),
@@ -50,7 +50,7 @@ pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathB
             &script(include_str!("../scripts/after-remove.sh")),
         ),
     ] {
-        spec = spec.replace(mark, value);
+        spec = spec.replace(placeholder, value);
     }
     put(work.path(), "vip-elector.spec", spec.as_bytes())?;
     let out = fs::canonicalize(out).with_context(|| format!("cannot find {}", out.display()))?;

@@ -10,8 +10,8 @@ use anyhow::{Context, bail, ensure};
 pub fn run(command: &mut Command, comes_with: &str) -> anyhow::Result<String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let output = output(command, &name, comes_with)?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{name} failed: {}", said.trim());
+    let printed = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{name} failed: {}", printed.trim());
     String::from_utf8(output.stdout).with_context(|| format!("the output of {name} is not UTF-8"))
 }
 

@@ -25,8 +25,8 @@ pub const CONFIGURATION: &str = "etc/vip-elector/vip.yml";
 /// Writes all files that both formats have in the same place.
 pub fn lay_out(release: &Release, daemon: &Path, tree: &Path) -> anyhow::Result<()> {
     let root = root();
-    let program = fs::read(daemon).with_context(|| format!("cannot read {}", daemon.display()))?;
-    put(tree, "usr/bin/vip-elector", &program)?;
+    let binary = fs::read(daemon).with_context(|| format!("cannot read {}", daemon.display()))?;
+    put(tree, "usr/bin/vip-elector", &binary)?;
     put(tree, CONFIGURATION, include_bytes!("../vip.yml"))?;
     let playbook = format!("{DOC}/examples/ansible/site.yml");
     put(tree, &playbook, include_bytes!("../ansible/site.yml"))?;
@@ -46,8 +46,8 @@ pub fn lay_out(release: &Release, daemon: &Path, tree: &Path) -> anyhow::Result<
         };
         put(tree, &place, text.as_bytes())?;
     }
-    for program in ["usr/bin/vip-elector", "usr/bin/vip-elector-renew"] {
-        fs::set_permissions(tree.join(program), fs::Permissions::from_mode(0o755))?;
+    for binary in ["usr/bin/vip-elector", "usr/bin/vip-elector-renew"] {
+        fs::set_permissions(tree.join(binary), fs::Permissions::from_mode(0o755))?;
     }
     for (place, bytes) in documents::all(&root)? {
         put(tree, &format!("{DOC}/{}", place.display()), &bytes)?;

@@ -9,7 +9,9 @@ const RELOAD: &str =
 /// Returns the error message for the first invalid combination of arguments in `cli`, if there is
 /// one.
 pub(super) fn find(cli: &Cli) -> Option<String> {
-    if cli.tombstone_argument().is_some() && (cli.tombstone_address().is_none() || !cli.names.is_empty()) {
+    if cli.tombstone_argument().is_some()
+        && (cli.tombstone_address().is_none() || !cli.names.is_empty())
+    {
         return Some(
             "--ip needs a single VIP, such as 192.0.2.10, and cannot be combined with a host name"
                 .to_owned(),

@@ -14,11 +14,11 @@ use crate::peers::wire::list::{self, Connection, Head, Part};
 ///
 /// The delay exceeds 500 ms because a client responds to at most one such packet in that time, and
 /// may have ignored the first one for that reason.
-const AGAIN: Duration = Duration::from_millis(600);
+const RESET_RETRY_DELAY: Duration = Duration::from_millis(600);
 
 /// The total number of resets sent for each connection, spread over 38 s. Repeats are harmless: a
 /// client that has already closed the connection just replies that it does not exist.
-const TIMES: u32 = 7;
+const RESET_COUNT: u32 = 7;
 
 /// The delay before the first reset from an IPv6 VIP. The kernel makes the VIP usable as a source
 /// address only shortly after it has acknowledged adding it.
@@ -184,12 +184,12 @@ impl Address {
             return None;
         }
         if let Some(connection) = self.first.pop_front() {
-            self.again.insert((now + AGAIN, connection, 1));
+            self.again.insert((now + RESET_RETRY_DELAY, connection, 1));
             return Some((connection, true));
         }
         let (_, connection, times) = self.again.pop_first()?;
-        if times + 1 < TIMES {
-            let pause = AGAIN * 2_u32.pow(times);
+        if times + 1 < RESET_COUNT {
+            let pause = RESET_RETRY_DELAY * 2_u32.pow(times);
             self.again.insert((now + pause, connection, times + 1));
         }
         if self.again.is_empty() {

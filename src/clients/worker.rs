@@ -127,7 +127,7 @@ impl Worker {
 
     pub(super) fn run(mut self) {
         loop {
-            let (rested_at, mut work_at) = self.work();
+            let (cooldown_end, mut work_at) = self.work();
             loop {
                 match self.commands.recv_timeout(work_at.since(clock::now())) {
                     Ok(Command::Finish(done)) => {
@@ -139,7 +139,7 @@ impl Worker {
                     Err(RecvTimeoutError::Timeout) => break,
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
-                work_at = work_at.min(rested_at);
+                work_at = work_at.min(cooldown_end);
             }
         }
     }
@@ -149,13 +149,14 @@ impl Worker {
         match command {
             Command::Group(group, addresses) => {
                 for ip in addresses {
-                    let listed_address = self.addresses.entry(ip).or_insert_with(|| ListedAddress {
-                        group: group.clone(),
-                        address: Address::new(now, ip.is_ipv6()),
-                        listed: 0,
-                        last_sent: None,
-                        last_list: Vec::new(),
-                    });
+                    let listed_address =
+                        self.addresses.entry(ip).or_insert_with(|| ListedAddress {
+                            group: group.clone(),
+                            address: Address::new(now, ip.is_ipv6()),
+                            listed: 0,
+                            last_sent: None,
+                            last_list: Vec::new(),
+                        });
                     listed_address.group = group.clone();
                 }
             }
@@ -178,7 +179,8 @@ impl Worker {
             Command::Received(part) => {
                 self.waiting.fetch_sub(1, Ordering::Relaxed);
                 let listed_address = self.addresses.get_mut(&part.head.address);
-                if let Some(listed_address) = listed_address.filter(|listed_address| listed_address.group.id == part.head.group)
+                if let Some(listed_address) = listed_address
+                    .filter(|listed_address| listed_address.group.id == part.head.group)
                     && self.remembered < MEMORY
                 {
                     listed_address.address.received(now, part);
@@ -210,10 +212,13 @@ impl Worker {
     fn scan(&mut self) -> Duration {
         // Forget the VIPs of groups that have stopped, once their cleanup is done.
         self.addresses.retain(|_, listed_address| {
-            listed_address.address.stage() != Stage::Away || listed_address.group.snapshot.has_changed().is_ok()
+            listed_address.address.stage() != Stage::Away
+                || listed_address.group.snapshot.has_changed().is_ok()
         });
-        let places = self.addresses.values();
-        self.remembered = places.map(|listed_address| listed_address.address.parts()).sum();
+        let locations = self.addresses.values();
+        self.remembered = locations
+            .map(|listed_address| listed_address.address.parts())
+            .sum();
         let now = clock::now();
         let last: Vec<_> = self.due(|listed_address| listed_address.address.last_list_at(), now);
         let mut worked = self.work_on(&last, Self::list);
@@ -246,7 +251,12 @@ impl Worker {
     /// sockets are closed only after the usual delay, so that no client reconnects to this host.
     fn finish(&mut self) {
         let last = self.due(
-            |listed_address| listed_address.address.last_list_at().map(|_| Timestamp::ZERO),
+            |listed_address| {
+                listed_address
+                    .address
+                    .last_list_at()
+                    .map(|_| Timestamp::ZERO)
+            },
             Timestamp::ZERO,
         );
         self.work_on(&last, Self::list);
@@ -274,7 +284,13 @@ impl Worker {
             // instead of busy-looping on overdue resets.
             let leads = || listed_address.group.snapshot.borrow().leads(now);
             let reset_at = listed_address.address.reset_at();
-            let reset_at = reset_at.map(|at| if leads() { at } else { at.max(now + SCAN_INTERVAL) });
+            let reset_at = reset_at.map(|at| {
+                if leads() {
+                    at
+                } else {
+                    at.max(now + SCAN_INTERVAL)
+                }
+            });
             let dues = [reset_at, listed_address.address.last_list_at()];
             next = dues.into_iter().flatten().fold(next, Timestamp::min);
             next = match listed_address.address.stage() {
@@ -329,7 +345,7 @@ impl Worker {
         }
         match sent {
             0 => self.resets = [None, None],
-            _ => self.complain(problem, FIREWALL),
+            _ => self.update_problem(problem, FIREWALL),
         }
         sent >= RESETS
     }
@@ -370,7 +386,7 @@ impl Worker {
         if let Err(error) = list_forwarded(add) {
             debug!(%error, "cannot list forwarded connections, such as those to containers");
         }
-        self.complain(listed.err(), SOCKETS);
+        self.update_problem(listed.err(), SOCKETS);
         let (mut sent, mut has_changed) = (0, false);
         for (ip, connections) in found {
             let Some(listed_address) = self.addresses.get(&ip) else {
@@ -383,7 +399,7 @@ impl Worker {
             };
             if let Some(listed_address) = self.addresses.get_mut(&ip) {
                 let before = listed_address.listed;
-                sent = listed_address.send_list(now, ip, connections, sent);
+                sent = listed_address.update_list(now, ip, connections, sent);
                 has_changed |= listed_address.listed != before;
             }
         }
@@ -396,7 +412,9 @@ impl Worker {
     fn count(&self) {
         let mut groups = BTreeMap::new();
         for listed_address in self.addresses.values() {
-            let of_group = groups.entry(listed_address.group.id.0).or_insert((0, &listed_address.group));
+            let of_group = groups
+                .entry(listed_address.group.id.0)
+                .or_insert((0, &listed_address.group));
             of_group.0 += listed_address.listed;
         }
         for (listed, group) in groups.values() {
@@ -417,7 +435,7 @@ impl Worker {
         });
         let (mut sent, mut problem) = (0, listed.err());
         for ip in addresses {
-            let is_had = self.is_on_other_interfaces(*ip, 0);
+            let is_assigned = self.is_on_other_interfaces(*ip, 0);
             let Some(listed_address) = self.addresses.get_mut(ip) else {
                 continue;
             };
@@ -426,12 +444,12 @@ impl Worker {
             let last_list = std::mem::take(&mut listed_address.last_list);
             sent = listed_address.send_list(clock::now(), *ip, &last_list, sent);
             listed_address.address.ended();
-            if is_had {
+            if is_assigned {
                 continue;
             }
-            let its = found.iter().filter(|one| one.local.ip() == *ip);
+            let vip_connections = found.iter().filter(|one| one.local.ip() == *ip);
             let mut ended = 0;
-            for one in its {
+            for one in vip_connections {
                 match self.connections.end(one) {
                     Ok(()) => ended += 1,
                     Err(error) => problem = Some(error),
@@ -451,12 +469,12 @@ impl Worker {
                 );
             }
         }
-        self.complain(problem, SOCKETS);
+        self.update_problem(problem, SOCKETS);
     }
 
     /// Logs a warning for `error`, unless the same problem was already logged. An `error` of `None`
     /// clears the problem.
-    fn complain(&mut self, error: Option<Error>, remedy: &'static str) {
+    fn update_problem(&mut self, error: Option<Error>, remedy: &'static str) {
         let is_known = self.problem == Some(remedy);
         match error {
             Some(error) if !is_known => {
@@ -480,7 +498,7 @@ impl ListedAddress {
 
     /// Sends this VIP's connection list to the other hosts, and updates the metrics. `sent` is the
     /// number of datagrams sent since the last pause; the updated number is returned.
-    fn send_list(
+    fn update_list(
         &mut self,
         now: Timestamp,
         ip: IpAddr,
@@ -508,7 +526,7 @@ impl ListedAddress {
     }
 
     /// Sends a sorted connection list, unless it is unchanged and was sent often and recently
-    /// enough. `sent` and the result count datagrams, as in [`Self::tell`].
+    /// enough. `sent` and the result count datagrams, as in [`Self::update_list`].
     fn send_list(
         &mut self,
         now: Timestamp,

@@ -38,7 +38,8 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
     let daemons = Settings::of_running(&load_config::arguments(), cli).into_iter();
     for settings in daemons.filter(|_| !operate::names_a_group(cli)) {
         let (cli, environment) = (&settings.cli, |name: &str| settings.environment(name));
-        let config = settings.with_permissions(|| load(config::load, cli, &environment, host_name))??;
+        let config =
+            settings.with_permissions(|| load(config::load, cli, &environment, host_name))??;
         installed.retain(|file| config.groups.iter().all(|group| group.file != *file));
         texts.push(format!(
             "with the flags of the running daemon:\n{}",
@@ -207,14 +208,19 @@ pub(super) fn acl_policy(cli: &Cli, host_name: &str) -> anyhow::Result<String> {
     let environment = |name: &str| settings.environment(name);
     // The token or the user is created from this policy, so the file with its secret may not exist yet.
     let loader = config::load_without_secrets;
-    let config = settings.with_permissions(|| load(loader, &settings.cli, &environment, host_name))??;
+    let config =
+        settings.with_permissions(|| load(loader, &settings.cli, &environment, host_name))??;
     Ok(acl::policy(&config))
 }
 
 /// If the error is that no config file was named, adds a hint with the `check-config` command for
 /// this host's systemd service.
 fn with_service_hint(problems: Problems) -> anyhow::Error {
-    match problems.lack_a_file().then(operate::check_config_hint).flatten() {
+    match problems
+        .lack_a_file()
+        .then(operate::check_config_hint)
+        .flatten()
+    {
         Some(how) => anyhow::Error::from(problems).context(how),
         None => problems.into(),
     }

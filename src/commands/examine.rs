@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 
 use super::target::{self, Purpose};
-use super::{print, load_config, with_local_cause};
+use super::{load_config, print, with_local_cause};
 use crate::cli::Cli;
 use crate::cli::Restart;
 use crate::cli::style::Style;
@@ -143,7 +143,9 @@ fn prepare(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Op
 fn examine(prepared: Prepared, cli: &Cli, host_name: &str) -> anyhow::Result<(Report, ExitCode)> {
     let mut report = doctor::run(&prepared.examination, prepared.store, host_name)?;
     let of_services = match prepared.has_daemon || operate::names_a_group(cli) {
-        true => doctor::stopped_service_findings(&operate::stopped_services(cli).unwrap_or_default()),
+        true => {
+            doctor::stopped_service_findings(&operate::stopped_services(cli).unwrap_or_default())
+        }
         false => doctor::failed_start_findings(&operate::failed_starts()),
     };
     report.findings.splice(..0, of_services);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 
 use super::target::{self, Purpose, Target};
-use super::{prepare, load_config, with_local_cause};
+use super::{load_config, prepare, with_local_cause};
 use crate::cli::{Cli, output};
 use crate::operate::{self, Settings};
 use crate::status::verdict::{Verdict, check_line};

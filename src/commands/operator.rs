@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 
 use super::target::{self, Purpose, Target};
-use super::{exit_code, print, load_config, with_local_cause};
+use super::{exit_code, load_config, print, with_local_cause};
 use crate::cli::Cli;
 use crate::operate::{self, CommandContext, Consent, OperatorCommand, Settings};
 
@@ -16,7 +16,11 @@ const NOTHING_DRAINED: &str = "nothing was drained";
 /// Runs an operator command. `drain`, `resume` and `retire` apply to all daemons on this host, and
 /// `switchover` to those that run the named groups. The other commands need a single daemon. Flags
 /// can select a specific daemon or configuration instead.
-pub(super) fn run(cli: &Cli, command: &OperatorCommand, host_name: &str) -> anyhow::Result<ExitCode> {
+pub(super) fn run(
+    cli: &Cli,
+    command: &OperatorCommand,
+    host_name: &str,
+) -> anyhow::Result<ExitCode> {
     let typed = load_config::arguments();
     let mut all = match command {
         OperatorCommand::Drain(_) | OperatorCommand::Resume(_) | OperatorCommand::Retire(_) => {
@@ -202,7 +206,13 @@ fn execute(
     let command_context = context(settings, consent, &who);
     let mistakes = target.config_errors.as_ref();
     Ok(
-        match operate::run(target.store, &target.config, mistakes, command, &command_context)? {
+        match operate::run(
+            target.store,
+            &target.config,
+            mistakes,
+            command,
+            &command_context,
+        )? {
             true => ExitCode::SUCCESS,
             false => ExitCode::FAILURE,
         },

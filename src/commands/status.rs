@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use super::operator::{report, usable_target};
 use super::target::{self, Purpose};
-use super::{print, load_config};
+use super::{load_config, print};
 use crate::cli::Cli;
 use crate::operate::{self, Settings, StatusReader};
 use crate::private_etcd::local_problem;

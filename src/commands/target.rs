@@ -76,7 +76,9 @@ pub(super) fn find(
 ) -> Result<Result<Target, Problems>, privileges::Error> {
     let mut cli = settings.cli.clone();
     let (key, networks) = match purpose {
-        Purpose::Examine | Purpose::ExamineActive => (TriggerKeyFlag::default(), config::networks()),
+        Purpose::Examine | Purpose::ExamineActive => {
+            (TriggerKeyFlag::default(), config::networks())
+        }
         Purpose::Operate if cli.follows() => (TriggerKeyFlag::default(), Vec::new()),
         Purpose::Operate => {
             // These commands never assign the VIP, and its interface may not exist on this host.
@@ -85,7 +87,11 @@ pub(super) fn find(
         }
     };
     let read = |path: &Path| key.read(path).map_or_else(|| file::read(path), Ok);
-    let environment = |name: &str| settings.environment(name).filter(|_| !key.overrides_variable(name));
+    let environment = |name: &str| {
+        settings
+            .environment(name)
+            .filter(|_| !key.overrides_variable(name))
+    };
     let sources = load_config::sources(host_name, &environment, &read, &networks);
     let mut loaded = settings.with_permissions(|| config::load_usable(&cli.flags, &sources))?;
     let mistakes = loaded.as_ref().map_or_else(Some, |(_, some)| some.as_ref());
@@ -95,7 +101,8 @@ pub(super) fn find(
         .and_then(drift::broken_file);
     if purpose != Purpose::Examine {
         let typed = load_config::arguments();
-        let loaded_config = operate::loaded_configuration(settings, &typed, &cli, &sources, mistakes);
+        let loaded_config =
+            operate::loaded_configuration(settings, &typed, &cli, &sources, mistakes);
         if let Some((config, warning)) = loaded_config {
             // `doctor` reports the state of the files among its findings.
             if purpose == Purpose::Operate {

@@ -4,8 +4,8 @@
 use std::net::IpAddr;
 use std::process::ExitCode;
 
-use super::target::{self, Purpose};
 use super::load_config;
+use super::target::{self, Purpose};
 use crate::cli::{Cli, Command};
 use crate::config::options::IP;
 use crate::operate::{self, Settings};

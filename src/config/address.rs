@@ -24,11 +24,11 @@ pub(super) struct Draft {
     announcing: announce::Draft,
 }
 
-/// Parses the settings of one VIP. A missing setting is reported with `place` as its location.
+/// Parses the settings of one VIP. A missing setting is reported with `origin` as its location.
 pub(super) fn read(
     reader: &mut Reader<'_>,
     setting: announce::Settings<'_>,
-    place: &Origin,
+    origin: &Origin,
 ) -> Draft {
     let (interface, label) = (setting("interface"), setting(LABEL.name));
     let finds_interface = reader.has_machine_file();
@@ -38,7 +38,7 @@ pub(super) fn read(
     ] {
         if reader.manage_vip && is_required && setting(name).is_none() {
             let fault = Fault::Missing { example };
-            reader.findings.problem_at(name, place, fault);
+            reader.findings.problem_at(name, origin, fault);
         }
     }
     let (ip, netmask) = split(reader, setting("ip"), setting("netmask"));
@@ -158,7 +158,9 @@ fn is_host_address(
     let found = found.filter(|(name, ..)| interface == Some(name.as_str()));
     let found = found.map(|(_, member, prefix)| (*member, *prefix));
     let mut networks = configured.into_iter().chain(found);
-    let Some(fault) = networks.find_map(|(member, prefix)| reserved_address_fault(one, member, prefix)) else {
+    let Some(fault) =
+        networks.find_map(|(member, prefix)| reserved_address_fault(one, member, prefix))
+    else {
         return true;
     };
     reader.findings.problem("ip", address, fault);
@@ -284,7 +286,7 @@ fn prefix_length(text: &str, address: Option<IpAddr>) -> Result<u8, Fault> {
         return Err(if is_mask {
             Fault::DottedNetmask { prefix }
         } else {
-            Fault::Netmask { most: 32 }
+            Fault::Netmask { max: 32 }
         });
     }
     if let ("-1", Some(IpAddr::V4(address))) = (text, address) {
@@ -294,7 +296,7 @@ fn prefix_length(text: &str, address: Option<IpAddr>) -> Result<u8, Fault> {
     text.parse()
         .ok()
         .filter(|prefix| (1..=most).contains(prefix))
-        .ok_or(Fault::Netmask { most })
+        .ok_or(Fault::Netmask { max: most })
 }
 
 /// Returns the prefix length that vip-manager uses for `netmask: -1`: that of the address's class,
@@ -326,7 +328,7 @@ fn label_of(text: &str, address: Option<IpAddr>, interface: Option<&str>) -> Res
         Ok(text.to_owned())
     } else {
         Err(Fault::Label {
-            most: MAX_LABEL,
+            max: MAX_LABEL,
             interface: interface.to_owned(),
         })
     }

@@ -126,7 +126,7 @@ fn fixed<T>(option: &OwnOption<T>, value: Option<impl ToString>) -> Option<Fixed
 /// Returns the additional settings that need a restart in Patroni mode, where the single group
 /// cannot be restarted separately from the process.
 fn of_follower(follow: &Follow, group: &Group) -> [Fixed; 6] {
-    let source = match follow.terms.source {
+    let source = match follow.params.source {
         Source::Key => "key",
         Source::Patroni => "patroni",
     };
@@ -136,8 +136,8 @@ fn of_follower(follow: &Follow, group: &Group) -> [Fixed; 6] {
         ("trigger-key", group.trigger_key.clone()),
         ("trigger-value", group.trigger_value.clone()),
         ("ip", ip),
-        ("interval", Go(follow.terms.interval).to_string()),
-        (LOCK_DELAY.name, Go(follow.terms.lock_delay).to_string()),
+        ("interval", Go(follow.params.interval).to_string()),
+        (LOCK_DELAY.name, Go(follow.params.lock_delay).to_string()),
     ];
     settings.map(|(name, value)| Fixed::new(name, options::ADDRESS, Some(value)))
 }

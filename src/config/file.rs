@@ -288,8 +288,10 @@ impl File {
         } else if let Some(instead) = instead_of(&lower) {
             findings.warning_at(&node.key, &written, WarningKind::Keepalived { instead });
         } else {
-            let caution = match meant(&node.key) {
-                Some(meant) => WarningKind::MisspeltKey { meant },
+            let caution = match suggested_key(&node.key) {
+                Some(suggested_key) => WarningKind::MisspeltKey {
+                    suggestion: suggested_key,
+                },
                 None => WarningKind::UnknownKey,
             };
             findings.warning_at(&node.key, &written, caution);
@@ -519,8 +521,11 @@ fn find(table: &[(&'static str, &[&'static str])], spelling: &str) -> Option<(&'
 }
 
 /// Returns a "did you mean" suggestion for an unknown key.
-fn meant(key: &str) -> Option<String> {
-    let settings = SETTINGS.iter().chain(&VIP_MANAGER_ONLY).map(|(name, _)| *name);
+fn suggested_key(key: &str) -> Option<String> {
+    let settings = SETTINGS
+        .iter()
+        .chain(&VIP_MANAGER_ONLY)
+        .map(|(name, _)| *name);
     let setting = similar(key, settings.chain([OWN])).map(str::to_owned);
     setting.or_else(|| {
         let option = similar(key, OWN_OPTIONS.iter().copied())?;

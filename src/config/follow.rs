@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 use url::Url;
-use vip_core::follow::{LEAST_LOCK_DELAY, Source, FollowerParams};
+use vip_core::follow::{FollowerParams, MIN_LOCK_DELAY, Source};
 use vip_store::access::{Access, Endpoint, Tls};
 use vip_store::renewal::Reread;
 
@@ -38,7 +38,7 @@ const MIN_SECRET_LENGTH: usize = 16;
 /// The settings of Patroni mode, in addition to those of its single group.
 #[derive(Clone, Debug)]
 pub(crate) struct Follow {
-    pub(crate) terms: FollowerParams,
+    pub(crate) params: FollowerParams,
     /// Whether several Patroni members can match the trigger key and value at once, as with the
     /// path `/replica`.
     pub(crate) is_for_replicas: bool,
@@ -120,12 +120,12 @@ impl Draft {
         let patroni_tls = patroni::with_own_files(of_store.tls, reader);
         let secret = secret(reader);
         let lock_delay = group?.session_options.lock_delay.as_ref()?;
-        if lock_delay.value.duration < LEAST_LOCK_DELAY {
+        if lock_delay.value.duration < MIN_LOCK_DELAY {
             let fault = Fault::OutOfRange { range: "3s to 60s" };
             reader.findings.problem(LOCK_DELAY.name, lock_delay, fault);
         }
         Some(Follow {
-            terms: FollowerParams {
+            params: FollowerParams {
                 source: self.source,
                 lock_delay: lock_delay.value.duration,
                 interval: self.interval,
@@ -156,7 +156,7 @@ impl Follow {
             }
         }
         lines.remove(LOCK_DELAY.name);
-        let lock_delay = Sourced::new(Go(self.terms.lock_delay), self.lock_delay_origin.clone());
+        let lock_delay = Sourced::new(Go(self.params.lock_delay), self.lock_delay_origin.clone());
         lines.add_to_group(LOCK_DELAY.name, Some(&lock_delay));
     }
 }
@@ -184,12 +184,12 @@ fn is_for_replicas(reader: &mut Reader<'_>) -> bool {
 }
 
 fn secret(reader: &mut Reader<'_>) -> Option<SecretString> {
-    let (file, least) = (reader.in_files(&PEER_SECRET_FILE)?, MIN_SECRET_LENGTH);
+    let (file, min_length) = (reader.in_files(&PEER_SECRET_FILE)?, MIN_SECRET_LENGTH);
     reader.lines.add_file(PEER_SECRET_FILE.name, &file);
     reader.lines.add(PEER_SECRET_FILE.name, Some(&file));
     let parse = |bytes: Vec<u8>| match str::from_utf8(&bytes).map(str::trim) {
-        Ok(text) if text.len() >= least => Ok(text.into()),
-        Ok(_) => Err(Fault::ShortSecret { least }),
+        Ok(text) if text.len() >= min_length => Ok(text.into()),
+        Ok(_) => Err(Fault::ShortSecret { min: min_length }),
         Err(_) => Err(Fault::NotText),
     };
     let secret = reader.parse_file(PEER_SECRET_FILE.name, &file, parse)?;

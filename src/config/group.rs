@@ -87,7 +87,7 @@ impl<'a> Draft<'a> {
             check_conversions(reader, file);
             interval(reader)
         });
-        let (group, terms) = session::resolve(reader, interval);
+        let (group, session_opts) = session::resolve(reader, interval);
         let (key, value, addresses) = (key(reader, file), value(reader), addresses(reader, file));
         Self {
             file,
@@ -97,7 +97,7 @@ impl<'a> Draft<'a> {
             addresses,
             is_routed,
             group,
-            session_options: terms,
+            session_options: session_opts,
             options: mem::take(&mut reader.group_options),
         }
     }
@@ -377,7 +377,7 @@ fn trigger_value(text: &str) -> Result<String, Fault> {
         return Err(Fault::Template);
     }
     if text.len() > MAX_VALUE || text.chars().any(char::is_control) {
-        return Err(Fault::TriggerValue { most: MAX_VALUE });
+        return Err(Fault::TriggerValue { max: MAX_VALUE });
     }
     Ok(text.to_owned())
 }

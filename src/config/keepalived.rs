@@ -18,7 +18,7 @@ macro_rules! needless {
     ($why:literal) => {
         Advice {
             instead: concat!("remove it: ", $why),
-            once_left_out: $why,
+            import_note: $why,
         }
     };
 }

@@ -14,7 +14,7 @@ use super::origin::Origin;
 use super::process::Process;
 use super::report::{Fault, Findings, Problem, Problems, Warning, WarningKind};
 use super::{
-    Config, Flags, Sources, access, address_options, files, directory, follow, group, hooks,
+    Config, Flags, Sources, access, address_options, directory, files, follow, group, hooks,
     ignored_checks, peers, private_etcd, probe, relations, store,
 };
 
@@ -28,7 +28,7 @@ pub(super) enum Mode {
 
 /// Loads a configuration of at most `most` groups.
 pub(super) fn load_up_to(
-    most: usize,
+    max_groups: usize,
     mode: Mode,
     flags: &Flags,
     sources: &Sources<'_>,
@@ -41,9 +41,12 @@ pub(super) fn load_up_to(
     } else {
         (files::read(&mut reader), None)
     };
-    if files.len() > most {
+    if files.len() > max_groups {
         let (groups, findings) = (files.len(), &mut reader.findings);
-        let fault = Fault::TooManyGroups { groups, most };
+        let fault = Fault::TooManyGroups {
+            groups,
+            max: max_groups,
+        };
         findings.problem_at(CONFIG_DIR.name, &Origin::Default, fault);
     }
     let environment = |name: &str| {
@@ -86,7 +89,7 @@ fn assemble(reader: &mut Reader<'_>) -> Option<Config> {
     };
     let long_times = relations::check(reader, &process, &drafts, probe.as_ref());
     let follow = follow.and_then(|follow| follow.finish(reader, drafts.first(), access.as_ref()));
-    let is_routed = matches!(&follow, Some(follow) if !follow.terms.is_managed);
+    let is_routed = matches!(&follow, Some(follow) if !follow.params.is_managed);
     // Allocate a new vector: `collect` would reuse the allocation of the drafts, which are much
     // larger than groups.
     let mut groups = Vec::with_capacity(drafts.len());
@@ -164,8 +167,8 @@ fn conclude(
 /// key is often the reason why a required one is missing.
 fn with_unknown_keys(mut problems: Vec<Problem>, warnings: Vec<Warning>) -> Vec<Problem> {
     let unknown = warnings.into_iter().filter_map(|warning| {
-        let kind = if let WarningKind::MisspeltKey { meant } = warning.kind {
-            Fault::Misspelt { meant }
+        let kind = if let WarningKind::MisspeltKey { suggestion: meant } = warning.kind {
+            Fault::Misspelt { suggestion: meant }
         } else if let WarningKind::Keepalived { instead } = warning.kind {
             Fault::Keepalived { instead }
         } else if warning.kind == WarningKind::UnknownKey {

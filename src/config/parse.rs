@@ -27,10 +27,10 @@ pub(super) fn duration_within(
     text: &str,
 ) -> Result<Duration, Fault> {
     let duration = duration::parse(text).map_err(Fault::Duration)?;
-    let (least, most) = (Go(*range.start()), Go(*range.end()));
+    let (min, max) = (Go(*range.start()), Go(*range.end()));
     match range.contains(&duration) {
         true => Ok(duration),
-        false => Err(Fault::TimeRange { least, most }),
+        false => Err(Fault::TimeRange { min, max }),
     }
 }
 
@@ -66,8 +66,8 @@ pub(super) fn number_within<N: FromStr + Display + PartialOrd>(
     number
         .filter(|number| range.contains(number))
         .ok_or_else(|| Fault::NumberRange {
-            least: range.start().to_string(),
-            most: range.end().to_string(),
+            min: range.start().to_string(),
+            max: range.end().to_string(),
         })
 }
 

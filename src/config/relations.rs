@@ -18,7 +18,7 @@ use super::origin::{Origin, Sourced, Written};
 use super::process::Process;
 use super::report::{Fault, Findings, WarningKind};
 use super::scale::{LongTimes, MANY_GROUPS, MANY_IPV6_ADDRESSES};
-use super::session::{MIN_LOCK_DELAY_WITHOUT_VOTERS, MAX_TTL, MIN_TTL};
+use super::session::{MAX_TTL, MIN_LOCK_DELAY_WITHOUT_VOTERS, MIN_TTL};
 use super::{CheckMode, KernelLease, Probe, ProbeTarget};
 
 /// With a shorter TTL, a busy agent or host would be mistaken for a dead daemon.
@@ -46,7 +46,7 @@ pub(super) fn check(
         let written = lease.with_value(lease.value.name());
         findings.warning(KERNEL_LEASE.name, &written, WarningKind::NoKernelLease);
     }
-    let least_lock_delay = match lease.map(|lease| lease.value) {
+    let min_lock_delay = match lease.map(|lease| lease.value) {
         _ if !manage_vip => Duration::ZERO,
         Some(KernelLease::Off) => MIN_LOCK_DELAY_WITHOUT_VOTERS,
         Some(KernelLease::Auto) | None => MIN_LOCK_DELAY_MANAGED,
@@ -54,7 +54,7 @@ pub(super) fn check(
     let by_kernel = lease.is_some_and(|lease| lease.value == KernelLease::Auto);
     let mut earlier = Earlier::default();
     for group in groups {
-        check_session(store, least_lock_delay, group, findings);
+        check_session(store, min_lock_delay, group, findings);
         check_liveness(by_kernel, group, findings);
         check_consul_check(process, group, &mut earlier, findings);
         check_unique(group, &mut earlier, findings);
@@ -84,7 +84,7 @@ fn check_counts(
     if groups > MANY_GROUPS {
         let caution = WarningKind::ManyGroups {
             groups,
-            most: MANY_GROUPS,
+            max: MANY_GROUPS,
             store: store.name(),
             lock_delay,
         };
@@ -93,7 +93,7 @@ fn check_counts(
     if addresses > MANY_IPV6_ADDRESSES {
         let caution = WarningKind::ManyIpv6Addresses {
             addresses,
-            most: MANY_IPV6_ADDRESSES,
+            max: MANY_IPV6_ADDRESSES,
             lock_delay,
         };
         findings.warning_at("ip", &Origin::Default, caution);
@@ -142,11 +142,11 @@ fn check_liveness(by_kernel: bool, draft: &Draft<'_>, findings: &mut Findings) {
         return;
     };
     let (ttl, lock_delay) = (group.session.ttl, group.session.lock_delay);
-    let least = lease::LeaseParams::managed(lock_delay, ttl).least_liveness_ttl();
+    let least = lease::LeaseParams::managed(lock_delay, ttl).min_liveness_ttl();
     if value < MIN_LIVENESS_TTL {
         findings.problem(LIVENESS_TTL.name, liveness, Fault::LivenessTtl);
     } else if by_kernel && value < least {
-        let fault = Fault::LivenessBelowKernel { least: Go(least) };
+        let fault = Fault::LivenessBelowKernel { min: Go(least) };
         findings.problem(LIVENESS_TTL.name, liveness, fault);
     } else if value >= ttl / 2 {
         let caution = WarningKind::LivenessTooLong { half: Go(ttl / 2) };
@@ -243,10 +243,10 @@ fn check_probe(probe: &Sourced<Probe>, groups: &Earlier<'_>, findings: &mut Find
 
 fn check_key_prefixes(groups: &[Draft<'_>], findings: &mut Findings) {
     let keys = groups.iter().filter_map(|group| group.key.as_ref());
-    let folders = keys.map(|key| key.value.rsplit_once('/').map_or("", |(folder, _)| folder));
-    let folders = folders.collect::<BTreeSet<_>>().len();
-    if folders > MANY_KEY_PREFIXES {
-        let caution = WarningKind::ManyKeyPrefixes { folders };
+    let prefixes = keys.map(|key| key.value.rsplit_once('/').map_or("", |(prefix, _)| prefix));
+    let prefixes = prefixes.collect::<BTreeSet<_>>().len();
+    if prefixes > MANY_KEY_PREFIXES {
+        let caution = WarningKind::ManyKeyPrefixes { prefixes };
         findings.warning_at("trigger-key", &Origin::Default, caution);
     }
 }

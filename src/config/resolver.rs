@@ -100,8 +100,8 @@ impl Reader<'_> {
     /// `found` unchanged.
     fn record_for_group<T, W>(&mut self, option: &OwnOption<W>, found: Sourced<T>) -> Sourced<T> {
         if let Some(value) = option.scope.group_value {
-            let noted = (option.name, found.with_value(value));
-            self.group_options.push(noted);
+            let entry = (option.name, found.with_value(value));
+            self.group_options.push(entry);
         }
         found
     }

@@ -66,7 +66,7 @@ pub(super) fn resolve(
             let route = parse(line, &known).map_err(|why| Fault::Route { why });
             if let Ok((_, Route { to, .. })) = &route
                 && !line.contains('/')
-                && looks_like_a_network(*to)
+                && looks_like_network(*to)
             {
                 let (address, prefix) = (to.address(), to.prefix());
                 findings.warning(
@@ -99,7 +99,7 @@ fn is_unmarked(route: &Route) -> bool {
 /// Returns whether a destination ends in zero, so that it is probably a network with the prefix
 /// length missing. route(8) and netstat(8) print networks that way, and the default route as
 /// `0.0.0.0`.
-fn looks_like_a_network(to: Vip) -> bool {
+fn looks_like_network(to: Vip) -> bool {
     to.prefix() != 0
         && match to.address() {
             IpAddr::V4(v4) => v4.octets().ends_with(&[0]),
@@ -211,15 +211,15 @@ fn check_options(route: &Route) -> Result<(), String> {
     Ok(())
 }
 
-/// Sets `place` from `value`, which is a number or one of the symbolic `names`.
+/// Sets `slot` from `value`, which is a number or one of the symbolic `names`.
 fn set_named<T: FromStr + ToString>(
-    place: &mut Option<T>,
+    slot: &mut Option<T>,
     word: &str,
     value: Option<&str>,
     names: &[(&str, T)],
 ) -> Result<(), String> {
     if let Some((_, number)) = names.iter().find(|(name, _)| Some(*name) == value) {
-        return set(place, word, Some(&number.to_string()));
+        return set(slot, word, Some(&number.to_string()));
     }
     if let Some(name) = value.filter(|name| name.starts_with(char::is_alphabetic)) {
         let names = Vec::from_iter(names.iter().map(|(name, _)| *name)).join(", ");
@@ -227,15 +227,15 @@ fn set_named<T: FromStr + ToString>(
             "has `{name}` after `{word}`, which takes {names} or a number (names in /etc/iproute2 are not read)"
         ));
     }
-    set(place, word, value)
+    set(slot, word, value)
 }
 
-fn set<T: FromStr>(place: &mut Option<T>, word: &str, value: Option<&str>) -> Result<(), String> {
+fn set<T: FromStr>(slot: &mut Option<T>, word: &str, value: Option<&str>) -> Result<(), String> {
     let value = value.ok_or_else(|| format!("has nothing after `{word}`"))?;
     let parsed = value
         .parse()
         .map_err(|_| format!("has the invalid value `{value}` after `{word}`"))?;
-    match place.replace(parsed) {
+    match slot.replace(parsed) {
         None => Ok(()),
         Some(_) => Err(format!("has `{word}` twice")),
     }

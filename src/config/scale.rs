@@ -101,7 +101,8 @@ impl LongTimes {
 
     pub(super) fn of_counts(groups: usize, ipv6_addresses: usize) -> Option<Self> {
         let mut steps = STEPS.into_iter();
-        let step = steps.find(|(most, most_ipv6, _)| groups > *most || ipv6_addresses > *most_ipv6);
+        let step = steps
+            .find(|(max_groups, max_ipv6, _)| groups > *max_groups || ipv6_addresses > *max_ipv6);
         step.map(|(.., times)| times)
     }
 

@@ -95,7 +95,7 @@ pub(super) fn resolve(
         Some(_) => follow::LOCK_DELAY,
         None => LOCK_DELAY_MANAGED,
     });
-    let mut terms = SessionOptions {
+    let mut options = SessionOptions {
         check_id: reader.text(&CHECK_ID),
         ttl: reader.time(&TTL),
         lock_delay: reader.time(&LOCK_DELAY.with_default(lock_delay)),
@@ -106,16 +106,16 @@ pub(super) fn resolve(
     let preempt_delay = reader.option(&PREEMPT_DELAY);
     let service_port = reader.option(&SERVICE_PORT);
 
-    terms.raise_ttl_on_etcd(reader);
+    options.raise_ttl_on_etcd(reader);
     if let Some(interval) = interval {
         reader.warn_without_effect(SERVICE_PORT.name, service_port.as_ref(), MANAGE_VIP.name);
-        terms.check_against_interval(interval, reader);
+        options.check_against_interval(interval, reader);
     }
     if !preempts {
         reader.warn_without_effect(PREEMPT_DELAY.name, preempt_delay.as_ref(), PREEMPT.name);
     }
-    let liveness_ttl = terms.liveness_ttl.as_ref().map(|ttl| ttl.value.duration);
-    let group = terms.session(interval.is_none()).map(|session| Group {
+    let liveness_ttl = options.liveness_ttl.as_ref().map(|ttl| ttl.value.duration);
+    let group = options.session(interval.is_none()).map(|session| Group {
         file: PathBuf::new(),
         trigger_key: String::new(),
         trigger_value: String::new(),
@@ -132,7 +132,7 @@ pub(super) fn resolve(
             .map(|port| port.value)
             .filter(|port| *port != 0),
     });
-    (group, terms)
+    (group, options)
 }
 
 impl SessionOptions {
@@ -144,7 +144,7 @@ impl SessionOptions {
             && reader.store == StoreKind::Etcd
             && (Duration::from_secs(1)..MIN_TTL).contains(&ttl.value.duration)
         {
-            let caution = WarningKind::TtlRaised { least: Go(MIN_TTL) };
+            let caution = WarningKind::TtlRaised { min: Go(MIN_TTL) };
             reader.findings.warning(TTL.name, ttl, caution);
             ttl.value = Time::default(MIN_TTL);
         }
@@ -156,7 +156,7 @@ impl SessionOptions {
         {
             let caution = WarningKind::LockDelayBelowInterval {
                 interval: Go(interval),
-                least: Go(interval + LOCK_DELAY_BEYOND_INTERVAL),
+                min: Go(interval + LOCK_DELAY_BEYOND_INTERVAL),
             };
             reader.findings.warning(LOCK_DELAY.name, delay, caution);
         }

@@ -1,6 +1,6 @@
 //! Pure: determines which setting, if any, rules out fast takeover for a group.
 
-use vip_core::election::lease::{LEAST_BEATS, LONGEST_DIRECT_LOCK_DELAY};
+use vip_core::election::lease::{LONGEST_DIRECT_LOCK_DELAY, MIN_HEARTBEATS};
 
 use super::{Config, Group, KernelLease};
 
@@ -27,7 +27,7 @@ impl ShortLeaseObstacle {
             Some(Self::LongLockDelay)
         } else if config
             .peers
-            .is_some_and(|peers| peers.interval * LEAST_BEATS > group.session.direct_lock_delay)
+            .is_some_and(|peers| peers.interval * MIN_HEARTBEATS > group.session.direct_lock_delay)
         {
             Some(Self::RareHeartbeats)
         } else {

@@ -15,12 +15,12 @@ pub(super) fn similar<'a>(
     let (difference, word) = measured.min_by_key(|(difference, _)| *difference)?;
     // The allowed edit distance grows with the length, because a generous limit would match nearly
     // any short word, such as `no` with `on`.
-    let most = match letters {
+    let max_distance = match letters {
         0..=2 => 0,
         3..=7 => 1,
         _ => letters / 4,
     };
-    (difference <= most).then_some(word)
+    (difference <= max_distance).then_some(word)
 }
 
 #[cfg(test)]
@@ -39,7 +39,7 @@ mod tests {
             "session",
             "vouch",
         ];
-        for (typed, meant) in [
+        for (typed, expected) in [
             ("check_id", Some("check-id")),
             ("Check-ID", Some("check-id")),
             ("chek-mode", Some("check-mode")),
@@ -53,7 +53,7 @@ mod tests {
             ("lock-dealy", Some("lock-delay")),
             ("nosuch", None),
         ] {
-            assert_eq!(similar(typed, KNOWN), meant, "{typed}");
+            assert_eq!(similar(typed, KNOWN), expected, "{typed}");
         }
         assert_eq!(similar("ttl", []), None);
     }

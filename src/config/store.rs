@@ -22,7 +22,7 @@ pub(super) fn resolve(reader: &mut Reader<'_>) {
     // If `dcs-type` itself has an error, the intended store is unknown, so etcd-only options are
     // not rejected.
     let mut problems = reader.findings.problems.iter();
-    let is_in_doubt = problems.any(|problem| problem.setting == DCS_TYPE.name);
+    let is_uncertain = problems.any(|problem| problem.setting == DCS_TYPE.name);
     if let Some(store) = store.filter(|store| store.value == StoreKind::Etcd) {
         reader.store = store.value;
         let shown = store.with_value(store.value.name());
@@ -31,7 +31,7 @@ pub(super) fn resolve(reader: &mut Reader<'_>) {
             let instead = option.scope.instead_on_etcd?;
             Some(Fault::NotOnEtcd { instead })
         });
-    } else if !is_in_doubt {
+    } else if !is_uncertain {
         refuse(reader, |option| {
             let instead = option.scope.instead_on_consul?;
             Some(Fault::NotOnConsul { instead })

@@ -65,18 +65,18 @@ impl GroupAddresses {
         let name = group.name().to_owned();
         let mut tasks = JoinSet::new();
         let link = self.kernel.map(|shared| {
-            let (mut orders, orders_seen) = watch::channel(first);
-            let (reports, reports_seen) = watch::channel(None);
+            let (mut desired_tx, desired_rx) = watch::channel(first);
+            let (reports, reports_rx) = watch::channel(None);
             let counters = Arc::clone(&snapshot_tx.borrow().about.address_counters);
             if self.is_watched {
                 let watched = Watched {
                     addresses: group.addresses(),
                     fence: shared.fence.clone(),
-                    orders: std::mem::replace(&mut orders, watch::Sender::new(first)),
+                    desired_tx: std::mem::replace(&mut desired_tx, watch::Sender::new(first)),
                     reports: reports.clone(),
                     counters: Arc::clone(&counters),
                 };
-                tasks.spawn(watched.run(orders.subscribe()));
+                tasks.spawn(watched.run(desired_tx.subscribe()));
             }
             if let Some(clients) = &shared.clients {
                 let of_group = clients::Group {
@@ -104,23 +104,23 @@ impl GroupAddresses {
             });
             let kernels = kernels.collect();
             let ends = task::Link {
-                orders: orders_seen,
+                desired_rx,
                 reports,
                 counters,
             };
             let (name, clock) = (name.clone(), shared.clock.clone());
-            let turns = shared.add_turns.clone();
+            let permits = shared.add_permits.clone();
             let (fence, addresses) = (shared.fence.clone(), group.addresses());
             let task = async move {
-                task::run(&name, kernels, turns, clock, ends, left_out).await;
+                task::run(&name, kernels, permits, clock, ends, left_out).await;
                 if let Some(fence) = fence {
                     fence.untrack(&addresses).await;
                 }
             };
             tasks.spawn_on(task, &shared.runtime);
             Link {
-                orders,
-                reports: reports_seen,
+                desired_tx,
+                reports: reports_rx,
             }
         });
         let running = RunningAddresses {

@@ -43,7 +43,7 @@ impl Reach {
         let patroni = config
             .follow
             .as_ref()
-            .filter(|follow| follow.terms.source == vip_core::follow::Source::Patroni);
+            .filter(|follow| follow.params.source == vip_core::follow::Source::Patroni);
         let (server, tls, reread) = match (patroni, config.store) {
             (Some(follow), _) => (Server::Patroni, &follow.patroni_tls, &follow.reread_tls),
             (None, StoreKind::Consul) => (Server::Consul, &config.access.tls, &config.renewal.tls),
@@ -79,7 +79,8 @@ impl Reach {
             let ca = named("ca", shown.ca);
             let mut both = ca.iter().chain([&shown.server]);
             shown.at.elapsed() < REMEMBERED
-                && both.all(|certificate| certificate.expiry_warning(wording::store(), now).is_none())
+                && both
+                    .all(|certificate| certificate.expiry_warning(wording::store(), now).is_none())
         });
         for endpoint in self
             .endpoints

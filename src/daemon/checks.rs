@@ -63,10 +63,14 @@ pub(super) async fn of_store(
     // whether this process keeps the VIP.
     sleep(LOCAL_CHECK_INTERVAL).await;
     loop {
-        let (began, at, signs, store) =
-            (Instant::now(), clock::now(), signs_of_loss(&registry), store());
+        let (began, at, signs, store) = (
+            Instant::now(),
+            clock::now(),
+            signs_of_loss(&registry),
+            store(),
+        );
         let (mut health, mut found) = tokio::join!(servers(store.as_ref()), reach.check(TIMEOUT));
-        let least_pause = memory.least_pause(health.as_ref().ok(), began.elapsed());
+        let min_pause = memory.min_pause(health.as_ref().ok(), began.elapsed());
         found.reasons.extend(full_disk().await);
         let own = health.as_ref().ok().and_then(|health| {
             let mut servers = health.servers.voters.iter();
@@ -80,9 +84,15 @@ pub(super) async fn of_store(
         let has_fault = tried.values().any(|link| *link != Link::Open)
             || match &health {
                 Err(failure) => failure.kind == FailureKind::Unavailable,
-                Ok(health) => !ServerFaults::of(health, None).all_commit() || health.disconnected.len() > 1,
+                Ok(health) => {
+                    !ServerFaults::of(health, None).all_commit() || health.disconnected.len() > 1
+                }
             };
-        let pace = if has_fault { LOCAL_CHECK_INTERVAL } else { REMOTE_CHECK_INTERVAL };
+        let interval = if has_fault {
+            LOCAL_CHECK_INTERVAL
+        } else {
+            REMOTE_CHECK_INTERVAL
+        };
         let faults = memory.compare(&mut health);
         registry.update_checks(|checks| {
             checks.at = time_of_day();
@@ -98,15 +108,15 @@ pub(super) async fn of_store(
             checks.servers = Some(health.map_err(|failure| failure.message));
             (checks.server_faults, checks.servers_at) = (faults, Some(at));
         });
-        let has_news = || newest.has_changed().unwrap_or_default();
+        let has_update = || newest.has_changed().unwrap_or_default();
         let until_change = async {
-            while !has_news() && signs == signs_of_loss(&registry) {
+            while !has_update() && signs == signs_of_loss(&registry) {
                 tick(LOCAL_CHECK_INTERVAL).await;
             }
         };
-        sleep(least_pause).await;
-        let _ = timeout(pace.saturating_sub(began.elapsed()), until_change).await;
-        if has_news() {
+        sleep(min_pause).await;
+        let _ = timeout(interval.saturating_sub(began.elapsed()), until_change).await;
+        if has_update() {
             reach = newest.borrow_and_update().clone();
         }
     }
@@ -143,17 +153,17 @@ impl ServerMemory {
     /// Each check makes every server write to disk, so a slow store is checked less often. A store
     /// that only lacks a quorum is not treated as slow: it lists its servers at once, so the check
     /// takes only half of its timeout.
-    fn least_pause(&mut self, health: Option<&StoreHealth>, took: Duration) -> Duration {
+    fn min_pause(&mut self, health: Option<&StoreHealth>, took: Duration) -> Duration {
         if let Some(StoreHealth { servers, slow, .. }) = health {
-            let is_quick =
+            let is_fast =
                 |server: &Server| server.is_up != Some(false) && !slow.contains(&server.name);
             let works = !slow.is_empty() || took > TIMEOUT * 2 / 3;
-            let is_slow = works && !servers.voters.iter().any(is_quick);
+            let is_slow = works && !servers.voters.iter().any(is_fast);
             // Require two slow checks in a row, since one may be due to a pause of this machine.
             // Only in Patroni mode is one slow disk result enough, because an elector's `ready`
             // verdict depends on the disks.
-            let is_sure = self.was_slow || self.follows && !slow.is_empty();
-            (self.was_slow, self.spares) = (is_slow, is_slow && is_sure);
+            let is_confirmed = self.was_slow || self.follows && !slow.is_empty();
+            (self.was_slow, self.spares) = (is_slow, is_slow && is_confirmed);
         }
         if self.spares {
             REMOTE_CHECK_INTERVAL * 2
@@ -187,8 +197,9 @@ impl ServerMemory {
                 health.slow.retain(|name| last.has_fault(name));
                 Some(ServerFaults::of(health, None))
             }
-            Err(failure) => (!is_refused(failure.kind, &failure.causes))
-                .then(|| ServerFaults::all_unreachable(self.contacted.clone(), failure.message.clone())),
+            Err(failure) => (!is_refused(failure.kind, &failure.causes)).then(|| {
+                ServerFaults::all_unreachable(self.contacted.clone(), failure.message.clone())
+            }),
         }
     }
 }
@@ -264,7 +275,7 @@ fn unlisted(reach: &Reach, health: &StoreHealth) -> Vec<String> {
 fn only_endpoint(reach: &Reach, health: &StoreHealth) -> Option<Reason> {
     let (servers, endpoints) = (&health.servers, reach.endpoints.iter().enumerate());
     let working =
-        Vec::from_iter(endpoints.filter(|(place, _)| !health.failed_endpoints.contains(place)));
+        Vec::from_iter(endpoints.filter(|(index, _)| !health.failed_endpoints.contains(index)));
     let ([(_, endpoint)], [_, _, ..]) = (&working[..], &servers.voters[..]) else {
         return None;
     };
@@ -293,13 +304,17 @@ pub(super) async fn of_patroni(
         let patroni = source.check_members(&cluster).await;
         let mut answers = patroni.members.values();
         let eligible = answers.clone().filter(|answer| **answer == Ok(true));
-        let is_well = eligible.count() > 1 && answers.all(Result::is_ok);
+        let is_healthy = eligible.count() > 1 && answers.all(Result::is_ok);
         registry.update_checks(|checks| checks.patroni = Some(patroni));
         let differs = |newer: &Arc<Cluster>| {
             (&newer.members, newer.settings, &newer.leader)
                 != (&cluster.members, cluster.settings, &cluster.leader)
         };
-        let pause = if is_well { REMOTE_CHECK_INTERVAL } else { LOCAL_CHECK_INTERVAL };
+        let pause = if is_healthy {
+            REMOTE_CHECK_INTERVAL
+        } else {
+            LOCAL_CHECK_INTERVAL
+        };
         if let Ok(Err(_)) = timeout(pause, clusters.wait_for(differs)).await {
             return;
         }
@@ -317,7 +332,7 @@ pub(super) async fn of_host(
 ) {
     let (mut findings, mut symptoms) = (registry.checks.subscribe(), ProblemTimers::default());
     let mut writes_at = Instant::now();
-    let mut pace = WriteThrottle::default();
+    let mut interval = WriteThrottle::default();
     let (mut stray_vips, mut manager) = (StrayVips::default(), VipManagerWatch::default());
     loop {
         // Track how long each problem has lasted only if this host writes reports. That would take
@@ -348,7 +363,8 @@ pub(super) async fn of_host(
         let strays = stray_vips.update(clock::now(), &registry, &configured);
         registry.update_checks(|checks| {
             checks.stray_vips = strays;
-            (checks.of_groups, checks.warnings, checks.persistent_codes) = (of_groups, warnings, lasting);
+            (checks.of_groups, checks.warnings, checks.persistent_codes) =
+                (of_groups, warnings, lasting);
         });
         findings.mark_unchanged();
         let began = Instant::now();
@@ -357,7 +373,7 @@ pub(super) async fn of_host(
             let writes = !reports.is_empty();
             let is_refused = write_reports(&registry, store, reports).await;
             if writes {
-                writes_at = began + pace.after(began.elapsed());
+                writes_at = began + interval.after(began.elapsed());
             }
             if is_refused {
                 sleep(REMOTE_CHECK_INTERVAL).await;
@@ -509,9 +525,9 @@ mod tests {
 
     #[test]
     fn store_is_checked_less_often_only_if_persistently_slow() {
-        let pauses = |looks: [(bool, Duration); 4]| {
+        let pauses = |samples: [(bool, Duration); 4]| {
             let mut memory = ServerMemory::default();
-            looks.map(|(is_in_time, took)| {
+            samples.map(|(is_in_time, took)| {
                 let health = StoreHealth::from(Servers {
                     voters: vec![Server {
                         name: "arb".to_owned(),
@@ -520,15 +536,15 @@ mod tests {
                     }],
                     alarms: Ok(Vec::new()),
                 });
-                memory.least_pause(Some(&health), took).as_secs()
+                memory.min_pause(Some(&health), took).as_secs()
             })
         };
-        let (quick, slow, silent) = (
+        let (fast, slow, silent) = (
             (true, Duration::ZERO),
             (false, TIMEOUT),
             (false, TIMEOUT / 2),
         );
-        assert_eq!(pauses([slow, slow, slow, quick]), [2, 30, 30, 2]);
+        assert_eq!(pauses([slow, slow, slow, fast]), [2, 30, 30, 2]);
         assert_eq!(pauses([slow, silent, silent, slow]), [2; 4]);
     }
 
@@ -551,9 +567,9 @@ mod tests {
 
     #[test]
     fn status_reports_are_written_less_often_after_two_slow_writes() {
-        let mut pace = WriteThrottle::default();
+        let mut interval = WriteThrottle::default();
         let took = [5, 2500, 5, 900, 800, 900].map(Duration::from_millis);
-        let pauses = took.map(|duration| pace.after(duration).as_millis());
+        let pauses = took.map(|duration| interval.after(duration).as_millis());
         assert_eq!(pauses, [0, 20, 20, 20, 3200, 3200]);
     }
 }

@@ -9,8 +9,8 @@ use vip_base::clock::BootClock;
 use vip_base::lock::lock;
 use vip_core::election::health::Health;
 use vip_core::election::machine::new_addresses::NewAddressCheck;
-use vip_core::election::session_record::PreviousSession;
 use vip_core::election::pacing::Pacing;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::election::voters::MachineId;
 use vip_core::sharing::{CHANGES, OPERATIONS};
 use vip_store::connection::{Connection, LockToConfirm, Published};
@@ -75,7 +75,7 @@ pub(super) struct ProcessContext {
     /// The timing parameters that depend on the number of groups in the latest configuration.
     pub(super) scale: Mutex<Scale>,
     /// Limits the number of concurrent handovers to [`HANDOVERS`].
-    pub(super) turns: Arc<Semaphore>,
+    pub(super) handover_permits: Arc<Semaphore>,
     /// Limits the warning about a raised lock-delay to one per process.
     pub(super) lock_delay_warning: Once,
 }
@@ -123,10 +123,10 @@ impl ProcessContext {
             Some(last) => self.resume(plan, last)?,
             None => (plan, PreviousSession::Nothing),
         };
-        let (group, terms) = (&plan.group, plan.terms);
+        let (group, lease_params) = (&plan.group, plan.lease_params);
         snapshot_tx.send_if_modified(|seen| {
             seen.moves.report_to(&self.histories);
-            std::mem::replace(&mut seen.about.terms, terms) != terms
+            std::mem::replace(&mut seen.about.lease_params, lease_params) != lease_params
         });
         let peers = self.peer_network.of(group, secret, &plan.pacing).await;
         let contact = match &peers {
@@ -183,14 +183,14 @@ impl ProcessContext {
             },
             clock: self.clock.clone(),
             snapshot_tx: snapshot_tx.clone(),
-            turns: Arc::clone(&self.turns),
+            handover_permits: Arc::clone(&self.handover_permits),
             lock,
         })
     }
 
     /// Logs the start of a group, and warns if its lock-delay is longer than the configured one.
     fn log_start(&self, plan: &GroupPlan) {
-        let (group, terms) = (&plan.group, plan.terms);
+        let (group, lease_params) = (&plan.group, plan.lease_params);
         let session = &group.session;
         if !self.host().has_fence && self.config.raises_lock_delay_without_fence(session) {
             self.lock_delay_warning.call_once(|| {
@@ -198,7 +198,7 @@ impl ProcessContext {
                     "this host has no nftables fence, so it uses a lock-delay of {:?} instead of \
                      the configured {:?}, and a failover takes longer; run `vip-elector doctor` \
                      to see what the kernel lacks",
-                    terms.lock_delay(),
+                    lease_params.lock_delay(),
                     session.shown_lock_delay()
                 );
             });
@@ -209,7 +209,7 @@ impl ProcessContext {
             value = group.trigger_value,
             check_id = session.check_id,
             ttl = ?session.ttl,
-            lock_delay = ?terms.direct().lock_delay(),
+            lock_delay = ?lease_params.direct().lock_delay(),
             manage_vip = self.config.manage_vip,
             "joining the election"
         );
@@ -255,8 +255,13 @@ impl ProcessContext {
         Ok(file.classify(last))
     }
 
-    fn session_file(&self, group: &Group, terms: String) -> Result<SessionFile, Error> {
-        SessionFile::of(&self.directory, group.name(), &group.trigger_value, terms)
-            .map_err(setup("the session record"))
+    fn session_file(&self, group: &Group, lease_params: String) -> Result<SessionFile, Error> {
+        SessionFile::of(
+            &self.directory,
+            group.name(),
+            &group.trigger_value,
+            lease_params,
+        )
+        .map_err(setup("the session record"))
     }
 }

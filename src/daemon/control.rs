@@ -17,7 +17,7 @@ use super::reload::ReloadRequest;
 use crate::config::Texts;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::control::{
-    self, ControlPath, DONE, FILES, RELOAD, RELOAD_AND_WARN, RELOAD_BY_FORCE,
+    self, ControlPath, DONE, FILES, RELOAD, RELOAD_AND_WARN, RELOAD_FORCED,
 };
 use crate::runtime::disk::Disk;
 
@@ -44,8 +44,8 @@ impl ControlSocket {
     /// Creates the control socket. On failure, logs a warning and returns `None`; the daemon runs
     /// without it.
     pub(super) async fn open(directory: &RuntimeDirectory, disk: &Disk) -> Option<Self> {
-        let place = directory.clone();
-        let bound = disk.run(move || control::listen(&place)).await?;
+        let path = directory.clone();
+        let bound = disk.run(move || control::listen(&path)).await?;
         let opened = bound.and_then(|(listener, _path)| {
             let listener = UnixListener::from_std(listener)?;
             Ok(Self { listener, _path })
@@ -96,14 +96,17 @@ async fn answer(
     let mut reader = BufReader::new((&mut stream).take(MAX_REQUEST));
     timeout(IO_TIMEOUT, reader.read_line(&mut request)).await??;
     match request.as_str() {
-        RELOAD | RELOAD_AND_WARN | RELOAD_BY_FORCE => {
-            let (tell, told) = oneshot::channel();
-            let is_forced = request == RELOAD_BY_FORCE;
+        RELOAD | RELOAD_AND_WARN | RELOAD_FORCED => {
+            let (reply_tx, reply_rx) = oneshot::channel();
+            let is_forced = request == RELOAD_FORCED;
             reloads
-                .send(ReloadRequest { is_forced, reply: tell })
+                .send(ReloadRequest {
+                    is_forced,
+                    reply: reply_tx,
+                })
                 .await
                 .map_err(io::Error::other)?;
-            let answer = match told.await.map_err(io::Error::other)? {
+            let answer = match reply_rx.await.map_err(io::Error::other)? {
                 Ok(_) if request == RELOAD => String::new(),
                 Ok(warnings) => format!("{DONE}{}", warnings.join("\n")),
                 Err(why) => why.join("\n"),

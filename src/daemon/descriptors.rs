@@ -12,18 +12,18 @@ use crate::config::Config;
 /// The file descriptors needed regardless of the number of groups: up to 64 for store connections
 /// while a reload replaces them, up to 64 for status clients, and 30 for the kernel, the log and
 /// the peers. The rest is headroom for files that are open only briefly.
-const OF_THE_PROCESS: usize = 192;
+const FDS_PER_PROCESS: usize = 192;
 
 /// The file descriptors needed per group: one for its lock file.
-const OF_A_GROUP: usize = 1;
+const FDS_PER_GROUP: usize = 1;
 
 /// The file descriptors needed per running hook: one for its output and one for its process. All
 /// groups may run a hook at once.
-const OF_A_HOOK: usize = 2;
+const FDS_PER_HOOK: usize = 2;
 
 /// The extra file descriptors per hook with `--keep-privileges`, which gives each hook a guard
 /// process: one for the guard's input and one for the process.
-const OF_A_GUARD: usize = 2;
+const FDS_PER_GUARD: usize = 2;
 
 /// The number of file descriptors that a configuration needs, and the process's limit.
 #[derive(Clone, Copy, Debug)]
@@ -67,16 +67,16 @@ impl OpenFiles {
         let limit = getrlimit(Resource::RLIMIT_NOFILE).map_or(RLIM_INFINITY, |(_, hard)| hard);
         let mut files = Self::new(config.groups.len(), config.hooks.has_any(), limit);
         if config.hooks.has_any() && config.keeps_privileges {
-            files.needed += files.groups * OF_A_GUARD;
+            files.needed += files.groups * FDS_PER_GUARD;
         }
         files
     }
 
     fn new(groups: usize, has_hooks: bool, limit: u64) -> Self {
-        let of_a_group = OF_A_GROUP + if has_hooks { OF_A_HOOK } else { 0 };
+        let of_a_group = FDS_PER_GROUP + if has_hooks { FDS_PER_HOOK } else { 0 };
         Self {
             groups,
-            needed: OF_THE_PROCESS + groups * of_a_group,
+            needed: FDS_PER_PROCESS + groups * of_a_group,
             limit,
         }
     }

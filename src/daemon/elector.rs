@@ -20,16 +20,16 @@ use super::history::HistoryWriter;
 use super::peer_network::PeerNetwork;
 use super::plan::Scale;
 use super::services::Services;
-use super::shutdown::{ShutdownAction, Shutdown};
+use super::shutdown::{Shutdown, ShutdownAction};
 use super::store::{self, StoreConnection};
 use super::supervisor::FailurePolicy;
 use super::threads::{self, WorkerThreads};
-use super::{Error, checks, enrol, group_runtime, vip_records, moves, setup, host_reasons};
+use super::{Error, checks, enrol, group_runtime, host_reasons, moves, setup, vip_records};
 use crate::config::{Config, Group, KernelLease};
 use crate::peers::own;
 use crate::status::socket::StatusSocket;
 use crate::systemd::Notification;
-use crate::vip::kernel::marks_addresses;
+use crate::vip::kernel::supports_protocol_id;
 use crate::vip::probe::Prober;
 use crate::{health, wording};
 
@@ -39,7 +39,7 @@ pub(super) async fn supervise(
     WorkerThreads { network, addresses }: WorkerThreads,
     mut services: Services,
 ) -> Result<(), Error> {
-    if config.manage_vip && config.kernel_lease == KernelLease::Off && !marks_addresses() {
+    if config.manage_vip && config.kernel_lease == KernelLease::Off && !supports_protocol_id() {
         return Err(Error::Unmarked);
     }
     OpenFiles::of(&config).check()?;
@@ -84,10 +84,10 @@ pub(super) async fn supervise(
     };
     let settings = &services.settings;
     let (sources, tls) = (settings.health.subscribe(), settings.health_tls.subscribe());
-    let (checks, asked) = (common.checks.clone(), store.clone());
-    services
-        .tasks
-        .spawn(async move { health::run(&name, sources, tls, &checks, asked, health_tx).await });
+    let (checks, checked_store) = (common.checks.clone(), store.clone());
+    services.tasks.spawn(async move {
+        health::run(&name, sources, tls, &checks, checked_store, health_tx).await
+    });
     let mut groups = Groups::new(Arc::clone(&common), failing, services.snapshots.clone());
     groups.take(&config.groups).await?;
     services.clear_leftovers();
@@ -158,7 +158,7 @@ fn context(
         socket: StatusSocket::new(services.registry.clone()),
         scale: Mutex::new(Scale::of(config, &config.groups)),
         lock_delay_warning: Once::new(),
-        turns: Arc::new(Semaphore::new(HANDOVERS)),
+        handover_permits: Arc::new(Semaphore::new(HANDOVERS)),
     })
 }
 

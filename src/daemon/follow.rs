@@ -25,10 +25,10 @@ use super::stop::Stop;
 use super::threads::WorkerThreads;
 use super::{Error, checks, setup, store};
 use crate::config::{Config, Follow, Group, Hooks, KernelLease};
-use crate::follow::reachability::Answers;
 use crate::follow::memory::Memory;
 use crate::follow::network::Network;
 use crate::follow::peers::Peers;
+use crate::follow::reachability::ReachabilityProbes;
 use crate::follow::{self, Cluster, Source, driver, hetzner, wire};
 use crate::health;
 use crate::hooks::{self, FirstReport};
@@ -52,7 +52,7 @@ pub(super) async fn supervise(
     mut services: Services,
 ) -> Result<(), Error> {
     let group = config.groups.first().cloned().ok_or_else(crashed)?;
-    let (name, lock_delay) = (group.name().to_owned(), follow.terms.lock_delay);
+    let (name, lock_delay) = (group.name().to_owned(), follow.params.lock_delay);
     let clock = BootClock::open().map_err(setup("a timer"))?;
     let (snapshot_tx, snapshot) = watch::channel(first_snapshot(&group, &follow));
     let (present, gone) = (vec![snapshot.clone()], Arc::default());
@@ -104,11 +104,11 @@ pub(super) async fn supervise(
     let (vips, has_peers) = (kernel.as_ref(), peers.is_some());
     let knows_peers = has_peers && source.has_members();
     let abilities = abilities(kernel.as_deref(), &group, knows_peers, was_holder);
-    let machine = Machine::new(follow.terms, abilities, random()?);
+    let machine = Machine::new(follow.params, abilities, random()?);
     let network = vips.map(|kernel| Network::new(kernel, &group.vips));
     let answers = vips
         .filter(|_| has_peers)
-        .map(|kernel| Answers::start(kernel, &group));
+        .map(|kernel| ReachabilityProbes::start(kernel, &group));
     let addresses = GroupAddresses {
         group,
         id,
@@ -118,7 +118,10 @@ pub(super) async fn supervise(
         directory,
         reservation,
     };
-    let (desired, listeners) = (machine.desired_vip_state(), peers.as_ref().map(Peers::listeners));
+    let (desired, listeners) = (
+        machine.desired_vip_state(),
+        peers.as_ref().map(Peers::listeners),
+    );
     let (addresses, link) = addresses.start(desired, listeners, LeftOut::default(), &snapshot_tx);
     let (stop_tx, stop) = oneshot::channel();
     let world = driver::Environment {
@@ -308,7 +311,7 @@ fn crashed() -> Error {
 fn first_snapshot(group: &Group, follow: &Follow) -> Snapshot {
     let about = About {
         group: group.name().to_owned(),
-        value: match follow.terms.source {
+        value: match follow.params.source {
             vip_core::follow::Source::Key => group.trigger_value.clone(),
             vip_core::follow::Source::Patroni => nix::unistd::gethostname()
                 .unwrap_or_default()
@@ -316,7 +319,7 @@ fn first_snapshot(group: &Group, follow: &Follow) -> Snapshot {
                 .into_owned(),
         },
         priority: 0,
-        terms: follow.terms.of_lease(),
+        lease_params: follow.params.of_lease(),
         vips: group.vips.clone(),
         address_counters: Arc::default(),
         hooks: Arc::default(),

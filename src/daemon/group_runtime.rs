@@ -58,7 +58,7 @@ pub(super) struct GroupRuntime {
     pub(super) clock: BootClock,
     pub(super) snapshot_tx: watch::Sender<Snapshot>,
     /// Limits the number of concurrent handovers across all groups of the process.
-    pub(super) turns: Arc<Semaphore>,
+    pub(super) handover_permits: Arc<Semaphore>,
     /// Holds the result of an early read of the group's lock, which may be made before the group
     /// starts to run.
     pub(super) lock: LockToConfirm,
@@ -82,7 +82,7 @@ impl GroupRuntime {
             ..plan.options
         };
         let params = Params {
-            lease_params: plan.terms,
+            lease_params: plan.lease_params,
             session_name: session_name(&name, &group.trigger_value, self.process, seed),
             group: group_id(&name),
             value: group.trigger_value.clone(),
@@ -93,8 +93,11 @@ impl GroupRuntime {
             confirmed_lock: self.lock.confirmation.get().cloned(),
         };
         let listeners = peers.as_ref().map(GroupPeers::audience);
-        let asks = params.options.probes_before_adding;
-        let others = Arc::new(Mutex::new(OtherMachines::new(group.addresses(), asks)));
+        let should_probe = params.options.probes_before_adding;
+        let others = Arc::new(Mutex::new(OtherMachines::new(
+            group.addresses(),
+            should_probe,
+        )));
         snapshot_tx.send_if_modified(|snapshot| {
             snapshot.others = Arc::clone(&others);
             snapshot.waits_for_new_addresses = !group.vips.is_empty();
@@ -104,18 +107,18 @@ impl GroupRuntime {
             prober: self.prober,
             group,
             others,
-            marks_changed: Arc::default(),
+            withheld_changed: Arc::default(),
             new_address_check: self.new_address_check,
             host_macs: Arc::default(),
             answers: peers.as_ref().and_then(GroupPeers::leader_watch),
         });
         let left_out = LeftOut {
             others: Arc::clone(&probes.others),
-            marks_changed: Arc::clone(&probes.marks_changed),
+            withheld_changed: Arc::clone(&probes.withheld_changed),
             duplicates: probes.duplicate_watch(params.lease_params.lock_delay()),
         };
-        let (addresses, order) = (self.addresses, params.first_desired_state());
-        let (addresses, link) = addresses.start(order, listeners, left_out, &snapshot_tx);
+        let (addresses, desired) = (self.addresses, params.first_desired_state());
+        let (addresses, link) = addresses.start(desired, listeners, left_out, &snapshot_tx);
         let world = Environment {
             store: Arc::new(self.store),
             clock: self.clock,
@@ -125,7 +128,7 @@ impl GroupRuntime {
             health: self.health,
             stop: stopping,
             snapshot_tx,
-            turns: self.turns,
+            handover_permits: self.handover_permits,
         };
         let driver = driver::run(&name, params, seed, world, Some(probes));
         addresses.serve(driver).map(move |outcome| match outcome? {
@@ -139,7 +142,9 @@ impl GroupRuntime {
                 );
                 Ok(())
             }
-            Outcome::NotALock(found) => Err(Error::NotALock(wording::with_current_endpoints(&found.message))),
+            Outcome::NotALock(found) => Err(Error::NotALock(wording::with_current_endpoints(
+                &found.message,
+            ))),
         })
     }
 }

@@ -177,11 +177,14 @@ impl Groups {
         }
         let (store, lock_reads) = (self.common.store.clone(), Arc::clone(&self.lock_reads));
         self.common.store.spawn(async move {
-            let _turn = lock_reads.acquire().await;
+            let _permit = lock_reads.acquire().await;
             // Skip the read if all of these groups have started by now: they have dropped their
             // references, and read their locks themselves.
-            if locks.iter().any(|lock| Arc::strong_count(&lock.confirmation) > 1) {
-                store.prove_abandoned(&locks).await;
+            if locks
+                .iter()
+                .any(|lock| Arc::strong_count(&lock.confirmation) > 1)
+            {
+                store.confirm_abandoned(&locks).await;
             }
         });
     }
@@ -296,7 +299,12 @@ impl Groups {
 impl GroupHandle {
     /// Starts a task for the hooks of this group, if hooks are configured and it has no such task
     /// yet.
-    fn start_hooks(&mut self, hooks: &watch::Receiver<Hooks>, tasks: &mut JoinSet<()>, from: FirstReport) {
+    fn start_hooks(
+        &mut self,
+        hooks: &watch::Receiver<Hooks>,
+        tasks: &mut JoinSet<()>,
+        from: FirstReport,
+    ) {
         if !self.has_hooks && hooks.borrow().has_any() {
             tasks.spawn(hooks::run_hooks(hooks.clone(), self.snapshot.clone(), from));
             self.has_hooks = true;

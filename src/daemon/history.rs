@@ -22,7 +22,7 @@ const QUIET: Duration = Duration::from_millis(500);
 const QUIET_FOR_EACH_GROUP: Duration = Duration::from_millis(2);
 
 /// After this many quiet periods, the history is written even if leader changes keep occurring.
-const MOST_WAITS: u32 = 10;
+const MAX_WAITS: u32 = 10;
 
 /// The retry interval while the store is unreachable, and the minimum interval between reads for
 /// the status page.
@@ -52,13 +52,14 @@ impl HistoryWriter {
     }
 
     async fn keep_writing(&self) {
-        let news = &self.histories.has_unwritten;
+        let has_unwritten = &self.histories.has_unwritten;
         loop {
-            news.notified().await;
+            has_unwritten.notified().await;
             let groups = u32::try_from(self.groups.load(Ordering::Relaxed)).unwrap_or_default();
             let quiet = QUIET + QUIET_FOR_EACH_GROUP * groups;
-            let until_quiet = async { while timeout(quiet, news.notified()).await.is_ok() {} };
-            let _ = timeout(quiet * MOST_WAITS, until_quiet).await;
+            let until_quiet =
+                async { while timeout(quiet, has_unwritten.notified()).await.is_ok() {} };
+            let _ = timeout(quiet * MAX_WAITS, until_quiet).await;
             let mut moves = Vec::new();
             let again = self.write(&mut moves).await;
             if moves.iter().any(|(_, change)| change.cause.is_none()) {
@@ -80,7 +81,7 @@ impl HistoryWriter {
             }
             if let Some(pause) = again {
                 sleep(pause).await;
-                news.notify_one();
+                has_unwritten.notify_one();
             }
         }
     }

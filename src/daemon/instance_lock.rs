@@ -44,7 +44,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The maximum number of locks per process: two for each group up to the recommended number of
 /// groups, and one for the configuration directory. Further locks are skipped, because the kernel
 /// scans a linear list for each one.
-const MOST_LOCKS: usize = 2 * MANY_GROUPS + 1;
+const MAX_LOCKS: usize = 2 * MANY_GROUPS + 1;
 
 /// This process's locks against other vip-elector processes on the host, and the Unix socket
 /// through which they identify it.
@@ -200,7 +200,7 @@ impl HostLocks {
             presence: Arc::clone(self),
             start: range_start(name),
         };
-        if self.held.fetch_add(1, Ordering::Relaxed) >= MOST_LOCKS {
+        if self.held.fetch_add(1, Ordering::Relaxed) >= MAX_LOCKS {
             return Ok(hold);
         }
         let own = part(libc::F_RDLCK, hold.start, self.number);

@@ -68,8 +68,8 @@ async fn unmute(
 }
 
 async fn is_gone(kernel: &SharedKernel, address: IpAddr) -> bool {
-    let looked = kernel
+    let read_result = kernel
         .netlink
         .read_fresh(|tables| leftovers::is_gone(tables, address));
-    looked.await.unwrap_or(false)
+    read_result.await.unwrap_or(false)
 }

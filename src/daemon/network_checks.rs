@@ -17,24 +17,24 @@ use vip_netlink::{Netlink, Tables};
 
 use self::firewall::Suspicion;
 use super::checks::{LOCAL_CHECK_INTERVAL, first_group};
-use super::port_probe::ANSWER_TIMEOUT;
+use super::port_probe::REPLY_TIMEOUT;
 use crate::config::{Group, Vip};
 use crate::health::Sources;
 use crate::status::Role;
 use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
 use crate::status::verdict::network::NetworkReport;
-use crate::vip::reachability_monitor::AnswerMonitor;
 use crate::vip::probing::source;
 use crate::vip::reach::Reach;
+use crate::vip::reachability_monitor::ReachabilityMonitor;
 
 /// The maximum number of MAC addresses in a host's report.
-const MOST_MACS: usize = 12;
+const MAX_MACS: usize = 12;
 
 pub(super) struct NetworkChecks {
     pub(super) netlink: Arc<Netlink>,
     pub(super) reach: Arc<Reach>,
-    pub(super) answers: Option<Arc<AnswerMonitor>>,
+    pub(super) answers: Option<Arc<ReachabilityMonitor>>,
 }
 
 /// The network state of one group, as far as it is known without sending probes.
@@ -76,7 +76,7 @@ impl NetworkChecks {
         let mut suspicions = BTreeMap::<String, Suspicion>::new();
         registry.update_checks(|checks| checks.network = Some(Arc::default()));
         let mut awaits_answer = true;
-        let (mut roles, mut looked_at) = (None, Instant::now());
+        let (mut roles, mut checked_at) = (None, Instant::now());
         loop {
             let first_answer = async {
                 self.answers.as_ref()?.first_answer().await;
@@ -93,7 +93,7 @@ impl NetworkChecks {
                 Some(()) = first_answer, if awaits_answer => {}
             }
             roles = first_group(&registry).map(|group| roles_in(&group.borrow()));
-            let since_last = std::mem::replace(&mut looked_at, Instant::now()).elapsed();
+            let since_last = std::mem::replace(&mut checked_at, Instant::now()).elapsed();
             let health_port = health
                 .borrow()
                 .probe
@@ -122,10 +122,8 @@ impl NetworkChecks {
                     Neighbours::NoReplies => (!own.macs.is_empty()).then_some(false),
                     Neighbours::Alone => misses_standbys.then_some(false),
                 });
-                let is_asked_for = known.leads && !known.needs_neighbour();
-                if is_asked_for
-                    || answered.contains(interface)
-                    || own.reaches_neighbour == Some(true)
+                let is_probed = known.leads && !known.needs_neighbour();
+                if is_probed || answered.contains(interface) || own.reaches_neighbour == Some(true)
                 {
                     inhabited.insert(interface.to_owned());
                 }
@@ -143,11 +141,16 @@ impl NetworkChecks {
         }
     }
 
-    fn known(&self, registry: &StatusRegistry, groups: &[Arc<Group>], health_port: Option<u16>) -> Vec<Known> {
+    fn known(
+        &self,
+        registry: &StatusRegistry,
+        groups: &[Arc<Group>],
+        health_port: Option<u16>,
+    ) -> Vec<Known> {
         let groups = BTreeMap::from_iter(groups.iter().map(|group| (group.name(), group)));
         // Cache this host's addresses per interface, because thousands of groups may share an
         // interface that has thousands of addresses.
-        let mut places = BTreeMap::new();
+        let mut locations = BTreeMap::new();
         let mut of_group = |snapshot: &Snapshot| {
             let group = Arc::clone(groups.get(snapshot.about.group.as_str())?);
             let (leads, mut others) = (
@@ -158,21 +161,21 @@ impl NetworkChecks {
                 .vips
                 .iter()
                 .map(|vip| (vip.interface.clone(), vip.address.is_ipv4()));
-            let place = places
+            let location = locations
                 .entry(Vec::from_iter(interfaces))
-                .or_insert_with(|| self.netlink.read_cached(|tables| place(tables, &group)));
+                .or_insert_with(|| self.netlink.read_cached(|tables| location(tables, &group)));
             let monitor = self.answers.as_ref().filter(|_| !leads);
             let answered_by = monitor.and_then(|monitor| monitor.answerer(group.name()));
             let own = NetworkReport {
                 duplicates: lock(&snapshot.others)
                     .duplicates()
                     .to_report()
-                    .take(MOST_MACS)
+                    .take(MAX_MACS)
                     .collect(),
                 answered_by: answered_by.unwrap_or_default(),
                 service_port: group.service_port.or(health_port),
                 is_health_port: group.service_port.is_none() && health_port.is_some(),
-                ..place.clone().unwrap_or_default()
+                ..location.clone().unwrap_or_default()
             };
             others.retain(|host, _| snapshot.is_counterpart(host));
             Some(Known {
@@ -203,12 +206,13 @@ impl NetworkChecks {
         );
         for interface in interfaces {
             // Add an outer timeout, because reading the kernel's neighbour table may block.
-            let asked = timeout(
-                ANSWER_TIMEOUT,
-                self.reach.probe_network(interface, None, &vips, ANSWER_TIMEOUT / 2),
+            let probed = timeout(
+                REPLY_TIMEOUT,
+                self.reach
+                    .probe_network(interface, None, &vips, REPLY_TIMEOUT / 2),
             );
             found.extend(
-                asked
+                probed
                     .await
                     .ok()
                     .flatten()
@@ -239,7 +243,7 @@ async fn change_of_roles(registry: &StatusRegistry, last: Option<&Roles>) -> Opt
 }
 
 /// Returns a report with this host's own MAC and IP addresses on the network of the group's VIPs.
-fn place(tables: &Tables, group: &Group) -> NetworkReport {
+fn location(tables: &Tables, group: &Group) -> NetworkReport {
     let links = group
         .vips
         .iter()
@@ -266,7 +270,7 @@ fn place(tables: &Tables, group: &Group) -> NetworkReport {
     NetworkReport {
         macs: macs
             .iter()
-            .take(MOST_MACS)
+            .take(MAX_MACS)
             .map(ToString::to_string)
             .collect(),
         address: group.vips.first().and_then(source),

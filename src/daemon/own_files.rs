@@ -101,9 +101,9 @@ impl OwnFiles {
                 // Report the error only if it cannot be due to dropped privileges: either an
                 // earlier read succeeded, or the error is a duplicated file. A service for such a
                 // copy may be enabled right after startup.
-                let is_sure =
+                let is_definite =
                     |problems: &&Problems| self.has_read || problems.repeated_file().is_some();
-                let problems = error.downcast_ref::<Problems>().filter(is_sure);
+                let problems = error.downcast_ref::<Problems>().filter(is_definite);
                 (problems.and_then(drift::broken_file), Vec::new(), false)
             }
         };

@@ -30,9 +30,9 @@ use crate::peers::contact::{self, OwnAddress, same_network};
 use crate::peers::own;
 use crate::peers::socket::{Inbox, Listeners, PeerSocket};
 use crate::peers::wire::group_id;
-use crate::peers::{Received, PeerUpdate, Peers, UNKNOWN_LEADER};
-use crate::vip::reachability_monitor::{AnswerMonitor, Finding, WatchedGroup};
+use crate::peers::{PeerUpdate, Peers, Received, UNKNOWN_LEADER};
 use crate::vip::reach::Reach;
+use crate::vip::reachability_monitor::{Finding, ReachabilityMonitor, WatchedGroup};
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
@@ -52,7 +52,7 @@ pub(super) struct PeerNetwork {
     own: Arc<OwnContact>,
     /// Probes whether the VIPs of leaders on other hosts respond. `None` if this host manages no
     /// VIPs, or has no peer socket for reporting the result.
-    answers: Option<Arc<AnswerMonitor>>,
+    answers: Option<Arc<ReachabilityMonitor>>,
 }
 
 /// Determines the address at which other hosts can reach this one.
@@ -104,8 +104,11 @@ impl PeerNetwork {
             managed = Some((Arc::clone(netlink), Arc::clone(&reach)));
             socket = socket.map(|socket| with_kernel(socket, kernel));
             answers = socket.is_some().then(|| {
-                let monitor =
-                    AnswerMonitor::start(Arc::clone(netlink), Arc::clone(announcements), reach);
+                let monitor = ReachabilityMonitor::start(
+                    Arc::clone(netlink),
+                    Arc::clone(announcements),
+                    reach,
+                );
                 Arc::new(monitor)
             });
         }
@@ -209,7 +212,7 @@ impl PeerNetwork {
                  until it gets one; add an address, or set --peer-listen"
             );
         }
-        let asks = !self.own.is_witness || self.own.is_on_network_of(group).await;
+        let should_probe = !self.own.is_witness || self.own.is_on_network_of(group).await;
         Some(GroupPeers {
             inbox,
             own: Arc::clone(&self.own),
@@ -218,7 +221,7 @@ impl PeerNetwork {
             answers: self
                 .answers
                 .as_ref()
-                .filter(|_| asks)
+                .filter(|_| should_probe)
                 .map(|answers| answers.watch_group(group)),
         })
     }
@@ -232,7 +235,7 @@ impl PeerNetwork {
     /// Returns a future that tracks this host's address, and whether the store's raft leader runs
     /// on this host, until it is dropped.
     pub(super) fn follow(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let (looks, own) = (self.socket.clone()?, Arc::clone(&self.own));
+        let (leader_socket, own) = (self.socket.clone()?, Arc::clone(&self.own));
         let follows = Arc::clone(&own);
         let follow = async move {
             loop {
@@ -240,15 +243,15 @@ impl PeerNetwork {
                 follows.update_all_contacts().await;
             }
         };
-        let look = async move {
+        let watch_store_leader = async move {
             loop {
                 if let Ok(Some(leader)) = own.store.store_leader(STORE_LEADER_INTERVAL).await {
-                    looks.set_hosts_raft_leader(own::has_address(leader));
+                    leader_socket.set_hosts_raft_leader(own::has_address(leader));
                 }
                 clock::tick(STORE_LEADER_INTERVAL).await;
             }
         };
-        Some(async move { tokio::join!(follow, look).0 })
+        Some(async move { tokio::join!(follow, watch_store_leader).0 })
     }
 }
 
@@ -457,9 +460,9 @@ impl Peers for GroupPeers {
         if let Some(answers) = &self.answers {
             // A witness does not probe a known leader's VIP: it has no slot among the probing
             // standbys, and its result would be ignored.
-            let is_asked =
+            let is_probed =
                 |leader: &&SessionId| !self.own.is_witness || leader.as_str() == UNKNOWN_LEADER;
-            answers.follow(leader.filter(is_asked));
+            answers.follow(leader.filter(is_probed));
         }
     }
 

@@ -59,7 +59,7 @@ pub(super) struct GroupPlan {
     /// defaults.
     pub(super) group: Arc<Group>,
     pub(super) pacing: Arc<Pacing>,
-    pub(super) terms: LeaseParams,
+    pub(super) lease_params: LeaseParams,
     /// Whether the group's VIPs should be protected by the nftables fence, if the host has one.
     pub(super) wants_fence: bool,
     /// The setting that rules out the short lease of a fast takeover, if any.
@@ -113,8 +113,8 @@ impl GroupPlan {
             key: group.trigger_key.clone(),
             value: group.trigger_value.clone(),
             ttl: group.session.ttl,
-            lock_delay: self.terms.lock_delay(),
-            session_lock_delay: self.terms.session_lock_delay(),
+            lock_delay: self.lease_params.lock_delay(),
+            session_lock_delay: self.lease_params.session_lock_delay(),
             check_id: self.bound_check.clone(),
             priority: group.priority,
             contact,
@@ -134,13 +134,13 @@ impl GroupPlan {
         let machine = host.machine.filter(|_| pacing.vouches);
         let obstacle = ShortLeaseObstacle::of(config, &group, pacing.allows_short_lease);
         let usual = match host.has_fence {
-            true => terms(config, &group),
+            true => lease_params(config, &group),
             false => unfenced_lease_params(config, &group),
         };
         // With hundreds of groups, skip the fence if the VIP's lifetime is protection enough.
         // Otherwise each VIP of a mass failover would wait for its own nftables update.
         let wants_fence = pacing.allows_short_lease || !usual.kernel_suffices();
-        let terms = match (
+        let lease_params = match (
             host.has_fence && wants_fence,
             machine.is_some() && obstacle.is_none(),
         ) {
@@ -160,7 +160,7 @@ impl GroupPlan {
             configured,
             group,
             pacing,
-            terms,
+            lease_params,
             wants_fence,
             obstacle,
         }
@@ -228,7 +228,7 @@ pub(super) fn session_settings(config: &Config, group: &Group) -> String {
 
 /// Returns a group's lease parameters as configured, regardless of whether this host has the
 /// nftables fence.
-pub(crate) fn terms(config: &Config, group: &Group) -> LeaseParams {
+pub(crate) fn lease_params(config: &Config, group: &Group) -> LeaseParams {
     let Session {
         lock_delay, ttl, ..
     } = group.session;
@@ -247,7 +247,7 @@ pub(crate) fn terms(config: &Config, group: &Group) -> LeaseParams {
 pub(crate) fn unfenced_lease_params(config: &Config, group: &Group) -> LeaseParams {
     match config.relies_on_kernel_lease() {
         true => LeaseParams::managed(group.session.long_lock_delay(), group.session.ttl),
-        false => terms(config, group),
+        false => lease_params(config, group),
     }
 }
 
@@ -355,8 +355,8 @@ mod tests {
             };
             let plan = GroupPlan::new(host, &Scale::of(config, &config.groups), &config.groups[0]);
             let published = plan.binding_settings(watch::channel(None).1).lock_delay;
-            assert_eq!(published, plan.terms.lock_delay());
-            let direct = plan.terms.direct().lock_delay();
+            assert_eq!(published, plan.lease_params.lock_delay());
+            let direct = plan.lease_params.direct().lock_delay();
             assert_eq!(
                 (published.as_millis(), direct.as_millis()),
                 expected,
@@ -370,8 +370,8 @@ mod tests {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
         let features = |groups| {
             let plan = plan(&config, groups);
-            let is_quick = plan.terms.may_be_direct();
-            (is_quick, plan.options.machine.is_some())
+            let allows_fast_takeover = plan.lease_params.may_be_direct();
+            (allows_fast_takeover, plan.options.machine.is_some())
         };
         assert_eq!([100, 101].map(features), [(true, true), (false, true)]);
         assert_eq!([2000, 2001].map(features), [(false, true), (false, false)]);
@@ -382,7 +382,10 @@ mod tests {
         let config = config_with("ip: 10.77.0.100, netmask: 24");
         let sample = include_str!("../../tests/released/d600da71/live.session");
         let sample: serde_json::Value = serde_json::from_str(sample).unwrap();
-        assert_eq!(session_settings(&config, &config.groups[0]), sample["terms"]);
+        assert_eq!(
+            session_settings(&config, &config.groups[0]),
+            sample["terms"]
+        );
     }
 
     /// The next process adopts a session only if this text is unchanged.
@@ -412,27 +415,27 @@ mod tests {
 
     #[test]
     fn long_heartbeat_interval_disables_fast_takeover() {
-        let is_quick = |interval| {
+        let allows_fast_takeover = |interval| {
             let config = config_with(&format!(
                 "ip: 10.77.0.9, netmask: 24, vip-elector: {{peer-interval: {interval}}}"
             ));
             plan(&config, 1).obstacle.is_none()
         };
-        assert_eq!(["170ms", "171ms"].map(is_quick), [true, false]);
+        assert_eq!(["170ms", "171ms"].map(allows_fast_takeover), [true, false]);
     }
 
     #[test]
     fn default_lease_grows_with_number_of_groups_and_ipv6_vips() {
         let span = |settings: &str, number: usize| {
             let config = config_with(settings);
-            terms(&config, &plan(&config, number).group)
+            lease_params(&config, &plan(&config, number).group)
                 .span()
                 .as_secs()
         };
         let (ipv4, ipv6) = ("ip: 10.77.0.100, netmask: 24", "ip: 'fd00::9', netmask: 64");
         for (address, limits) in [(ipv4, [250, 2000, 7500]), (ipv6, [125, 500, 2000])] {
-            assert_eq!(limits.map(|most| span(address, most)), [3, 5, 10]);
-            assert_eq!(limits.map(|most| span(address, most + 1)), [5, 10, 20]);
+            assert_eq!(limits.map(|max| span(address, max)), [3, 5, 10]);
+            assert_eq!(limits.map(|max| span(address, max + 1)), [5, 10, 20]);
         }
         let chosen = |time: &str| span(&format!("{ipv4}, vip-elector: {{{time}}}"), 10_000);
         assert_eq!(["lock-delay: 3s", "ttl: 10s"].map(chosen), [3, 10]);

@@ -10,9 +10,9 @@ use tokio::net::TcpSocket;
 use tokio::time::{sleep, timeout};
 
 /// How long to wait for the other machine's reply.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(1200);
+pub(super) const REPLY_TIMEOUT: Duration = Duration::from_millis(1200);
 
-/// The number of connection attempts, spread over `ANSWER_TIMEOUT`. TCP itself would retransmit a
+/// The number of connection attempts, spread over `REPLY_TIMEOUT`. TCP itself would retransmit a
 /// lost SYN only after a second.
 const TRIES: u32 = 4;
 
@@ -25,15 +25,15 @@ pub(super) async fn probe_port(
     open: impl Fn() -> io::Result<TcpSocket>,
 ) -> Result<(), ErrorKind> {
     let open = &open;
-    let once = |turn| async move {
-        sleep(ANSWER_TIMEOUT * turn / TRIES).await;
+    let once = |attempt| async move {
+        sleep(REPLY_TIMEOUT * attempt / TRIES).await;
         let socket = open()?;
         SockRef::from(&socket).set_tcp_quickack(false)?;
         SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
         socket.connect(server).await.map(drop)
     };
-    let first = select_all((0..TRIES).map(|turn| Box::pin(once(turn))));
-    let (result, ..) = timeout(ANSWER_TIMEOUT, first)
+    let first = select_all((0..TRIES).map(|attempt| Box::pin(once(attempt))));
+    let (result, ..) = timeout(REPLY_TIMEOUT, first)
         .await
         .or(Err(ErrorKind::TimedOut))?;
     result.map_err(|error| error.kind())

@@ -26,16 +26,16 @@ use crate::driver::Probes;
 use crate::peers::UNKNOWN_LEADER;
 use crate::status::mistakes::list;
 use crate::status::snapshot::Snapshot;
-use crate::vip::probing::Prober;
 use crate::vip::duplicates::DuplicateWatch;
 use crate::vip::probe::Prober;
+use crate::vip::probing::ProbeSender;
 
 pub(super) struct GroupProbes {
     pub(super) prober: Arc<Prober>,
     pub(super) group: Arc<Group>,
     pub(super) others: Arc<Mutex<OtherMachines>>,
     /// Wakes the VIP task when the set of removed or newly configured VIPs changes.
-    pub(super) marks_changed: Arc<Notify>,
+    pub(super) withheld_changed: Arc<Notify>,
     pub(super) new_address_check: NewAddressCheck,
     /// The MAC addresses that the group's other hosts had reported when a leader was last known.
     pub(super) host_macs: Arc<Mutex<BTreeMap<[u8; 6], ReplySource>>>,
@@ -48,7 +48,9 @@ impl GroupProbes {
     /// the group never leads without one of its VIPs.
     pub(super) fn duplicate_watch(&self, lock_delay: Duration) -> Option<Box<DuplicateWatch>> {
         Some(Box::new(DuplicateWatch {
-            prober: self.asker().filter(|_| lock(&self.others).may_withhold())?,
+            prober: self
+                .shared_prober()
+                .filter(|_| lock(&self.others).may_withhold())?,
             others: Arc::clone(&self.others),
             group: Arc::clone(&self.group),
             lock_delay,
@@ -72,7 +74,7 @@ impl GroupProbes {
         }
     }
 
-    fn asker(&self) -> Option<Arc<Prober>> {
+    fn shared_prober(&self) -> Option<Arc<ProbeSender>> {
         Some(Arc::clone(
             &self.prober.kernel.as_ref()?.announcements.prober,
         ))
@@ -124,15 +126,22 @@ impl Probes for GroupProbes {
         last: Option<Occupant>,
     ) -> BoxFuture<'static, Event> {
         let (group, others) = (Arc::clone(&self.group), Arc::clone(&self.others));
-        let asker = self.asker();
+        let shared_prober = self.shared_prober();
         Box::pin(async move {
-            let question = lock(&others).holder_probe_params(hosts, met);
-            let (asked_at, replies) = match asker {
-                Some(asker) => asker.probe_holder(&group.vips, &question.hosts, last).await,
+            let probe_params = lock(&others).holder_probe_params(hosts, met);
+            let (probed_at, replies) = match shared_prober {
+                Some(shared_prober) => {
+                    shared_prober
+                        .probe_holder(&group.vips, &probe_params.hosts, last)
+                        .await
+                }
                 None => (clock::now(), Vec::new()),
             };
-            let found = lock(&others).old_holder(&question, &replies);
-            Event::HolderAnswer { requested_at: asked_at, found }
+            let found = lock(&others).old_holder(&probe_params, &replies);
+            Event::HolderAnswer {
+                requested_at: probed_at,
+                found,
+            }
         })
     }
 
@@ -155,7 +164,7 @@ impl Probes for GroupProbes {
         if !has_removed_changed && !has_new_changed {
             return;
         }
-        self.marks_changed.notify_one();
+        self.withheld_changed.notify_one();
         for address in removed.filter(|_| has_removed_changed).unwrap_or_default() {
             warn!(
                 group = self.group.name(),
@@ -184,7 +193,7 @@ impl Probes for GroupProbes {
         let (reports, mut others) = (snapshot.network_reports(), lock(&self.others));
         let leader = snapshot.leader().and_then(|host| reports.get(host));
         let hosts = reports.values().filter_map(|report| report.address);
-        others.hear_reports(leader.map(|report| &report.duplicates[..]), hosts);
+        others.record_leader_reports(leader.map(|report| &report.duplicates[..]), hosts);
         self.record_host_macs(snapshot);
         let Some(answers) = &self.answers else { return };
         let mut report = LeaderReport::default();
@@ -221,6 +230,6 @@ impl Probes for GroupProbes {
         if standbys.any(|standby| standby.answered_by == Answerer::Host) {
             report.reaches_neighbour.get_or_insert(true);
         }
-        lock(answers).hear_report(report);
+        lock(answers).record_report(report);
     }
 }

@@ -168,7 +168,8 @@ impl<A: Send + 'static> Reloading<A> {
             reload_addresses::check(&self.active_config, &config, &self.registry, prober).await?;
         }
         let (failing, handover) =
-            reload_guard::try_checks(&self.active_config, &config, &self.registry, is_forced).await?;
+            reload_guard::try_checks(&self.active_config, &config, &self.registry, is_forced)
+                .await?;
         self.logging.change(&config.log);
         (self.replace)(access);
         self.settings.replace(&config);

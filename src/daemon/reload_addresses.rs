@@ -12,8 +12,8 @@ use tokio::sync::watch;
 
 use crate::config::{Config, Group, Vip};
 use crate::status::Role;
-use crate::status::registry::StatusRegistry;
 use crate::status::mistakes::list;
+use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
 use crate::vip::probe::Prober;
 

@@ -20,7 +20,7 @@ use crate::status::registry::StatusRegistry;
 use crate::status::snapshot::Snapshot;
 
 /// How long a host that has become unfit may take to withdraw as a candidate.
-const TO_LEAVE: Duration = Duration::from_secs(2);
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time limit for a reload. The `reload` command waits only slightly longer for its response.
 const LONGEST_RELOAD: Duration = Duration::from_secs(25);
@@ -51,7 +51,7 @@ pub(super) async fn try_checks(
         .probe
         .iter()
         .map(|check| (check.interval + check.timeout).saturating_mul(check.fall))
-        .fold(TO_LEAVE, Duration::saturating_add);
+        .fold(WITHDRAW_TIMEOUT, Duration::saturating_add);
     let is_needed = |seen: &Snapshot| fails(seen) && needs_this_host(seen);
     let may_hand_over = registry
         .collect(|seen| [is_needed(seen) && has_standby(seen)])

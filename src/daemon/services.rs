@@ -26,7 +26,7 @@ use crate::peers::own;
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::disk::Disk;
 use crate::status::RefusedReload;
-use crate::status::registry::{StatusRegistry, GroupSnapshots};
+use crate::status::registry::{GroupSnapshots, StatusRegistry};
 use crate::status::serve;
 use crate::systemd::Systemd;
 use crate::vip::probe::Prober;

@@ -12,7 +12,7 @@ use crate::systemd::{Notification, Systemd};
 
 /// How long the groups that this host leads wait for the other groups to stop first. A group that
 /// takes longer is blocked on the store.
-const HEAD_START: Duration = Duration::from_secs(1);
+const STANDBY_STOP_WAIT: Duration = Duration::from_secs(1);
 
 /// How long a shutdown may go on without any group ending. After that the process exits anyway: the
 /// session then expires in the store, and the VIP expires in the kernel, except with
@@ -46,7 +46,7 @@ pub(super) async fn in_order<G>(
             wanted.closed().await;
         }
     };
-    let _ = timeout(HEAD_START, ended).await;
+    let _ = timeout(STANDBY_STOP_WAIT, ended).await;
     dismiss(leaders).await;
 }
 
@@ -118,7 +118,7 @@ mod tests {
 
     /// Returns after how many milliseconds a leading group is told to stop, if a standby group
     /// takes `millis` to end.
-    async fn leader_beside_standby_of(millis: u64) -> u128 {
+    async fn leader_stop_time(millis: u64) -> u128 {
         let (leader, mut leads) = watch::channel(Some(()));
         let (standby, mut stands_by) = watch::channel(Some(()));
         let start = Instant::now();
@@ -133,8 +133,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn leading_groups_wait_at_most_one_second_for_standbys_to_stop() {
-        assert_eq!(leader_beside_standby_of(40).await, 40);
-        assert_eq!(leader_beside_standby_of(4000).await, 1000);
+        assert_eq!(leader_stop_time(40).await, 40);
+        assert_eq!(leader_stop_time(4000).await, 1000);
     }
 
     #[tokio::test(start_paused = true)]

@@ -279,9 +279,8 @@ impl GroupSupervisor {
             hooks: before.hooks,
             ..about(&self.common, &plan)
         };
-        self.snapshot_tx.send_modify(|snapshot_tx| {
-            snapshot_tx.restart(about, SystemTime::now(), clock::now())
-        });
+        self.snapshot_tx
+            .send_modify(|snapshot_tx| snapshot_tx.restart(about, SystemTime::now(), clock::now()));
         self.create_runtime(plan, reservation).await
     }
 
@@ -308,7 +307,7 @@ pub(super) fn about(common: &ProcessContext, plan: &GroupPlan) -> About {
         group: group.name().to_owned(),
         value: group.trigger_value.clone(),
         priority: group.priority,
-        terms: plan.terms,
+        lease_params: plan.lease_params,
         vips: group.vips.clone(),
         address_counters: Arc::new(AddressCounters::default()),
         hooks: Arc::new(HookRuns::default()),
@@ -316,7 +315,7 @@ pub(super) fn about(common: &ProcessContext, plan: &GroupPlan) -> About {
             Some(kernel) => Obstacles {
                 setting: plan.obstacle.map(takeover::name_setting),
                 no_fence: kernel.no_fence.clone(),
-                beside_store_leader: common.peer_network.hosts_raft_leader(),
+                hosts_raft_leader: common.peer_network.hosts_raft_leader(),
             },
             None => Obstacles::default(),
         },

@@ -36,7 +36,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 const OTHER_THREADS_EVERY: u32 = 2;
 
 /// A thread keep-alive that is effectively infinite.
-const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// The minimum interval between heap trims. The interval is also at least `TRIM_COST_FACTOR` times the
 /// duration of the last trim.
@@ -106,7 +106,7 @@ fn runtime_with(count: usize) -> io::Result<Runtime> {
         .global_queue_interval(OTHER_THREADS_EVERY)
         .on_thread_start(privileges::drop_thread_capabilities)
         .max_blocking_threads(count)
-        .thread_keep_alive(FOR_EVER)
+        .thread_keep_alive(FOREVER)
         .build()?;
     // Check the limit ourselves: tokio panics if its first thread is refused, and stays silent if a
     // later one is.
@@ -134,17 +134,17 @@ fn check_thread_limit(count: usize) -> io::Result<()> {
     let threads: Vec<_> = (0..count)
         .map(|_| thread::Builder::new().spawn(thread::park))
         .collect();
-    let mut room = Ok(());
+    let mut capacity = Ok(());
     for thread in threads {
         match thread {
             Ok(thread) => {
                 thread.thread().unpark();
                 let _ = thread.join();
             }
-            Err(error) => room = Err(error),
+            Err(error) => capacity = Err(error),
         }
     }
-    room
+    capacity
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ use crate::config::{CheckMode, Config};
 /// Only the necessary rules are included, each with a comment that states its purpose.
 pub fn policy(config: &Config) -> String {
     if let (Some(follow), Some(group)) = (&config.follow, config.groups.first()) {
-        return follow::permissions(config.store, follow.terms.source, &group.trigger_key);
+        return follow::permissions(config.store, follow.params.source, &group.trigger_key);
     }
     if config.store == StoreKind::Etcd {
         let note = if config.wording().is_private {

@@ -190,15 +190,15 @@ fn evaluate_assignments(facts: &VipFacts, findings: &mut Findings) {
     };
     let leadership = &facts.leadership;
     let may_lead = leadership.is_here || leadership.leader.is_none() && !leadership.is_known;
-    let place = &assigned.interface;
+    let interface_name = &assigned.interface;
     match (assigned.ours, &facts.daemon) {
         (Some(false), _) => evaluate_foreign(facts, assigned, findings),
         (None, _) => findings.unknown(
             Subject::Address,
-            format!("{address} is on {place}; cannot determine which program added it"),
+            format!("{address} is on {interface_name}; cannot determine which program added it"),
             AS_ROOT,
         ),
-        (Some(true), Ok(Some(pid))) if place == interface && may_lead => {
+        (Some(true), Ok(Some(pid))) if interface_name == interface && may_lead => {
             findings.ok(
                 Subject::Address,
                 format!("{address} is on {interface}, held by process {pid}"),
@@ -206,17 +206,17 @@ fn evaluate_assignments(facts: &VipFacts, findings: &mut Findings) {
         }
         (Some(true), Ok(Some(_))) => findings.warning(
             Subject::Address,
-            format!("{address} is on {place}, but this host is not the leader"),
+            format!("{address} is on {interface_name}, but this host is not the leader"),
             "rerun doctor; the daemon should remove the VIP shortly",
         ),
         (Some(true), Ok(None)) => findings.warning(
             Subject::Address,
-            format!("{address} is on {place}, left over from a vip-elector that no longer runs"),
+            format!("{address} is on {interface_name}, left over from a vip-elector that no longer runs"),
             "wait a few seconds for the kernel to remove the VIP; with --kernel-lease=off, remove it manually",
         ),
         (Some(true), Err(why)) => findings.unknown(
             Subject::Address,
-            format!("{address} is on {place}; cannot check whether its daemon is running: {why}"),
+            format!("{address} is on {interface_name}; cannot check whether its daemon is running: {why}"),
             AS_ROOT,
         ),
     }

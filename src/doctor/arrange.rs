@@ -26,7 +26,9 @@ impl Section<'_> {
         match self.groups.as_slice() {
             [] => "all groups".to_owned(),
             [group] => format!("group {group}"),
-            groups if groups.len() <= MAX_DETAILED_GROUPS => format!("groups {}", groups.join(", ")),
+            groups if groups.len() <= MAX_DETAILED_GROUPS => {
+                format!("groups {}", groups.join(", "))
+            }
             groups => format!(
                 "{} groups (showing the first): {}",
                 groups.len(),

@@ -77,7 +77,10 @@ fn evaluate_reload(
     ] {
         let differing = Vec::from_iter(has.difference(lacks).map(String::as_str));
         if !differing.is_empty() {
-            what += &format!("; it still runs {word} {}", listed(&differing, MAX_LISTED_GROUPS));
+            what += &format!(
+                "; it still runs {word} {}",
+                listed(&differing, MAX_LISTED_GROUPS)
+            );
         }
     }
     findings.problem(

@@ -202,7 +202,12 @@ fn is_before_1_15(version: &str) -> bool {
     numbers.next() == Some(Ok(1)) && matches!(numbers.next(), Some(Ok(..15)))
 }
 
-fn evaluate_endpoint(one: &Endpoint, reached: bool, wanted: &Requirements, findings: &mut Findings) {
+fn evaluate_endpoint(
+    one: &Endpoint,
+    reached: bool,
+    wanted: &Requirements,
+    findings: &mut Findings,
+) {
     let (label, took) = (&one.label, one.took);
     match &one.answer {
         Err(why) if why.has(&Cause::OtherCluster) => findings.problem(
@@ -317,10 +322,9 @@ fn evaluate_right(right: &RuleCheck, findings: &mut Findings) {
 }
 
 fn evaluate_ttl(bounds: Option<&(String, String)>, ttl: Duration, findings: &mut Findings) {
-    let read = bounds.and_then(|(least, most)| {
-        Some((duration::parse(least).ok()?, duration::parse(most).ok()?))
-    });
-    let Some((least, most)) = read else {
+    let read = bounds
+        .and_then(|(min, max)| Some((duration::parse(min).ok()?, duration::parse(max).ok()?)));
+    let Some((min, max)) = read else {
         findings.unknown(
             Subject::Ttl,
             "cannot determine which session TTLs Consul's servers accept",
@@ -328,20 +332,19 @@ fn evaluate_ttl(bounds: Option<&(String, String)>, ttl: Duration, findings: &mut
         );
         return;
     };
-    let (shown, least_shown, most_shown) = (Go(ttl), Go(least), Go(most));
-    if (least..=most).contains(&ttl) {
-        let taken =
-            format!("--ttl={shown} is within Consul's range of {least_shown} to {most_shown}");
+    let (shown, min_shown, max_shown) = (Go(ttl), Go(min), Go(max));
+    if (min..=max).contains(&ttl) {
+        let taken = format!("--ttl={shown} is within Consul's range of {min_shown} to {max_shown}");
         findings.ok(Subject::Ttl, taken);
     } else {
         findings.problem(
             Subject::Ttl,
-            format!("Consul rejects --ttl={shown}; the allowed range is {least_shown} to {most_shown}"),
-            match ttl < least {
+            format!("Consul rejects --ttl={shown}; the allowed range is {min_shown} to {max_shown}"),
+            match ttl < min {
                 true => {
-                    format!("set --ttl={least_shown} or more, or lower session_ttl_min on all Consul servers")
+                    format!("set --ttl={min_shown} or more, or lower session_ttl_min on all Consul servers")
                 }
-                false => format!("set --ttl={most_shown} or less"),
+                false => format!("set --ttl={max_shown} or less"),
             },
         );
     }

@@ -81,7 +81,9 @@ pub(super) fn are_heartbeats_unanswered(read: &Examined) -> bool {
     };
     let mut candidates = entries.read.candidates.iter();
     let is_unheard = match &read.daemon {
-        Some(daemon) if daemon.role == Role::Leader => daemon.statement().has(Reported::NoHostReplies),
+        Some(daemon) if daemon.role == Role::Leader => {
+            daemon.statement().has(Reported::NoHostReplies)
+        }
         Some(_) | None => lock(read).and_then(LockState::list).is_none(),
     };
     is_unheard
@@ -138,7 +140,13 @@ fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, Option<&s
 }
 
 /// Adds the findings about a group with the trigger key `key`, in which this host is called `name`.
-pub(super) fn evaluate(key: &str, name: &str, read: &Examined, own: &ElectionFacts, findings: &mut Findings) {
+pub(super) fn evaluate(
+    key: &str,
+    name: &str,
+    read: &Examined,
+    own: &ElectionFacts,
+    findings: &mut Findings,
+) {
     evaluate_lock(key, read, own, findings);
     if read.daemon.as_ref().is_some_and(|daemon| daemon.drained) {
         findings.warning(
@@ -194,8 +202,8 @@ fn evaluate_lock(key: &str, read: &Examined, own: &ElectionFacts, findings: &mut
         (None, Some(leader)) => format!("held by {leader}"),
         (None, None) => "a free lock".to_owned(),
         (Some(regular), holder) => {
-            let (mark, lock_mark) = (&regular.difference, &regular.expected_for_lock);
-            let what = format!("{key} is a regular key ({mark}), not a lock ({lock_mark})");
+            let (difference, lock_marker) = (&regular.difference, &regular.expected_for_lock);
+            let what = format!("{key} is a regular key ({difference}), not a lock ({lock_marker})");
             let remedy = match holder {
                 Some(_) => "choose a different trigger-key; another program, such as Patroni, \
                  uses this key for its own election"
@@ -216,7 +224,12 @@ fn evaluate_lock(key: &str, read: &Examined, own: &ElectionFacts, findings: &mut
 /// known to be unique.
 ///
 /// etcd has no nodes, so there only the daemon can detect a duplicate name.
-fn evaluate_duplicate_names(name: &str, read: &Examined, own: &ElectionFacts, findings: &mut Findings) -> bool {
+fn evaluate_duplicate_names(
+    name: &str,
+    read: &Examined,
+    own: &ElectionFacts,
+    findings: &mut Findings,
+) -> bool {
     let entries = read.entries.iter();
     let candidates = entries.flat_map(|entries| &entries.read.candidates);
     let entry = candidates.filter(|host| host.value == name);

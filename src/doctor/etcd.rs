@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::cause::Cause;
-use vip_store::etcd::probe::{StatusResult, Status};
+use vip_store::etcd::probe::{Status, StatusResult};
 use vip_store::explanation::Explanation;
 use vip_store::text::shell_word;
 
@@ -184,7 +184,12 @@ fn evaluate_members(facts: &EtcdFacts, findings: &mut Findings) {
 /// Returns upgrade advice if a stalled etcd leader of this version can expire live leases.
 ///
 /// The advice never skips a minor version, because a member that does so crashes the others.
-const fn stall_bug_upgrade_advice(Version { minor: series, patch }: Version) -> Option<&'static str> {
+const fn stall_bug_upgrade_advice(
+    Version {
+        minor: series,
+        patch,
+    }: Version,
+) -> Option<&'static str> {
     match (series, patch) {
         (MinorVersion(3, ..4), _) => {
             Some("upgrade all members one minor version at a time, up to 3.4.31")

@@ -9,7 +9,11 @@ use crate::system::etcd::Version;
 
 /// Adds the findings about etcd versions. `installed` is the version of the local etcd binary, if
 /// this machine runs a member.
-pub(super) fn evaluate(members: &[StatusResult], installed: Option<Version>, findings: &mut Findings) {
+pub(super) fn evaluate(
+    members: &[StatusResult],
+    installed: Option<Version>,
+    findings: &mut Findings,
+) {
     let running = Vec::from_iter(members.iter().filter_map(|member| {
         Some(Running {
             machine: member.label.clone(),
@@ -42,10 +46,10 @@ pub(super) fn evaluate(members: &[StatusResult], installed: Option<Version>, fin
         is_added: false,
         may_hide_older: false,
     };
-    if let Some(misfit) = installed.and_then(|own| version_mismatch(Ok(own), &site, "")) {
+    if let Some(mismatch) = installed.and_then(|own| version_mismatch(Ok(own), &site, "")) {
         findings.problem(
             Subject::Machine,
-            misfit,
+            mismatch,
             "fix the etcd version before you restart this machine or its etcd",
         );
     }

@@ -40,7 +40,12 @@ pub(super) fn evaluate(facts: &FollowerFacts, findings: &mut Findings) {
     evaluate_patroni(facts, findings);
     host::evaluate_follower(&facts.host, findings);
     evaluate_peers(facts, findings);
-    for host::Process { name, pid, .. } in facts.host.rivals.iter().filter(|rival| rival.is_here) {
+    for host::Process { name, pid, .. } in facts
+        .host
+        .competitors
+        .iter()
+        .filter(|competitor| competitor.is_here)
+    {
         let remedy = match name.as_str() {
             "vip-manager" => {
                 "once the follower is running, run `systemctl disable --now vip-manager`; until then, two hosts can have the VIP"
@@ -103,13 +108,13 @@ fn evaluate_leader(facts: &FollowerFacts, findings: &mut Findings) {
             facts.took.as_millis()
         ),
     );
-    let terms = &facts.follow.terms;
-    if terms.source == Source::Key {
+    let params = &facts.follow.params;
+    if params.source == Source::Key {
         // Patroni mode uses no session, so pass a TTL that is long enough never to be the limit.
-        let terms = LeaseParams::managed(terms.lock_delay, MAX_LOCK_DELAY);
-        speed::evaluate(facts.store, facts.took, terms, findings);
+        let params = LeaseParams::managed(params.lock_delay, MAX_LOCK_DELAY);
+        speed::evaluate(facts.store, facts.took, params, findings);
     }
-    if terms.source == Source::Patroni && terms.is_managed && !facts.follow.is_for_replicas {
+    if params.source == Source::Patroni && params.is_managed && !facts.follow.is_for_replicas {
         findings.warning(
             Subject::Leader,
             "only the local Patroni is queried; if two Patroni nodes both report being the leader, both get the VIP",
@@ -165,7 +170,7 @@ fn evaluate_peers(facts: &FollowerFacts, findings: &mut Findings) {
     let Some((listen, is_bound)) = facts
         .host
         .heartbeats
-        .filter(|_| facts.follow.terms.is_managed)
+        .filter(|_| facts.follow.params.is_managed)
     else {
         return;
     };

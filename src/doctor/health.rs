@@ -57,7 +57,12 @@ pub(crate) fn evaluate(facts: &HealthFacts, findings: &mut Findings) {
     }
 }
 
-fn evaluate_probe(probe: &Probe, tried: &ProbeResult, facts: &HealthFacts, findings: &mut Findings) {
+fn evaluate_probe(
+    probe: &Probe,
+    tried: &ProbeResult,
+    facts: &HealthFacts,
+    findings: &mut Findings,
+) {
     let (target, what) = (&probe.what, probe.what.with_value());
     let is_command = target.has_command();
     match (tried, &facts.daemon) {

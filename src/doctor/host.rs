@@ -34,7 +34,7 @@ pub(crate) struct HostFacts {
     /// Whether this user can see the processes of other users.
     pub sees_processes: bool,
     /// Running programs, such as keepalived, that could manage the same VIP.
-    pub rivals: Vec<Process>,
+    pub competitors: Vec<Process>,
     /// The UDP address for receiving heartbeats, and whether its port is in use (`None` if
     /// unknown). The whole field is `None` if heartbeats are disabled.
     pub heartbeats: Option<(SocketAddr, Option<bool>)>,
@@ -224,13 +224,13 @@ fn evaluate_other_programs(facts: &HostFacts, findings: &mut Findings) {
             AS_ROOT,
         );
     }
-    if facts.rivals.is_empty() && facts.manage_vip {
+    if facts.competitors.is_empty() && facts.manage_vip {
         findings.ok(
             Subject::Rivals,
             "no other program that manages VIPs is running",
         );
     }
-    for Process { name, pid, is_here } in &facts.rivals {
+    for Process { name, pid, is_here } in &facts.competitors {
         let what = format!("{name} is running on this host (process {pid})");
         match (name.as_str(), facts.manage_vip) {
             ("vip-manager", false) => {
@@ -255,7 +255,12 @@ fn evaluate_other_programs(facts: &HostFacts, findings: &mut Findings) {
             ),
         }
     }
-    if !facts.manage_vip && !facts.rivals.iter().any(|rival| rival.name == "vip-manager") {
+    if !facts.manage_vip
+        && !facts
+            .competitors
+            .iter()
+            .any(|competitor| competitor.name == "vip-manager")
+    {
         findings.warning(
             Subject::Rivals,
             "nothing manages the VIP on this host: vip-manager is not running, and --manage-vip is not set",

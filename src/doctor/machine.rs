@@ -9,8 +9,8 @@ use crate::status::verdict::{Reason, Verdict};
 pub(super) fn without_explained(verdict: &Verdict, problems: &[EtcdProblem]) -> Verdict {
     let mut rest = verdict.clone();
     rest.explain_by(problems, false);
-    let is_trouble = |reason: &Reason| problems.iter().any(|one| reason.is(one.effect.into()));
-    rest.reasons.retain(|reason| !is_trouble(reason));
+    let is_problem = |reason: &Reason| problems.iter().any(|one| reason.is(one.effect.into()));
+    rest.reasons.retain(|reason| !is_problem(reason));
     rest
 }
 

@@ -13,17 +13,17 @@ use crate::status::GroupReport;
 /// than the lock-delay, and a pause may have begun before its measurement did.
 const MARGIN: Duration = Duration::from_millis(500);
 
-/// Adds a finding about the longest process pause that `daemon` reports. `terms` are the parameters
+/// Adds a finding about the longest process pause that `daemon` reports. `params` are the parameters
 /// of the daemon's shortest lease.
-pub(super) fn evaluate(daemon: &GroupReport, terms: LeaseParams, findings: &mut Findings) {
+pub(super) fn evaluate(daemon: &GroupReport, params: LeaseParams, findings: &mut Findings) {
     let report = daemon.host_report.as_ref();
     if let Some(ms) = report.and_then(|report| report.longest_pause_ms) {
-        evaluate_pause(Duration::from_millis(ms), terms, findings);
+        evaluate_pause(Duration::from_millis(ms), params, findings);
     }
 }
 
-fn evaluate_pause(pause: Duration, terms: LeaseParams, findings: &mut Findings) {
-    let (ms, delay) = (pause.as_millis(), terms.lock_delay());
+fn evaluate_pause(pause: Duration, params: LeaseParams, findings: &mut Findings) {
+    let (ms, delay) = (pause.as_millis(), params.lock_delay());
     let what = format!("the daemon was paused for up to {ms} ms in the last day or two");
     if pause + MARGIN.min(delay / 2) <= delay {
         return findings.ok(
@@ -43,7 +43,7 @@ fn evaluate_pause(pause: Duration, terms: LeaseParams, findings: &mut Findings) 
         }
         false => "a failover then takes that long",
     };
-    let remedy = match (fitting > MAX_LOCK_DELAY, fitting > terms.ttl()) {
+    let remedy = match (fitting > MAX_LOCK_DELAY, fitting > params.ttl()) {
         (true, _) => cause.to_owned(),
         (false, needs_ttl) => format!(
             "set lock-delay: {}{} under `vip-elector:` on all hosts, replacing any existing value, and reload ({cost}); or {cause}",

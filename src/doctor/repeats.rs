@@ -30,12 +30,12 @@ impl Explained {
 /// without advice are ignored, because they are too short to be worth abbreviating.
 fn explanation(message: &str) -> Option<(String, String)> {
     let (before, rest) = message.split_at(message.find("http")?);
-    let (place, error) = rest.split_once(": ")?;
+    let (location, error) = rest.split_once(": ")?;
     let error = match before.ends_with('(') {
         true => error.strip_suffix(')')?,
         false => error,
     };
-    let endpoint = place.split([' ', ',']).next()?;
+    let endpoint = location.split([' ', ',']).next()?;
     error
         .contains("; ")
         .then(|| (endpoint.to_owned(), error.to_owned()))

@@ -74,7 +74,7 @@ impl Report {
     /// Formats the findings that need attention, each with its remedy, followed by the number of
     /// checks that passed. A finding that many groups share appears once.
     pub fn text(&self, style: Style) -> String {
-        let well = self.count(Level::Ok);
+        let ok_count = self.count(Level::Ok);
         let Self {
             groups, addresses, ..
         } = self;
@@ -84,7 +84,7 @@ impl Report {
             [only] if *groups == 1 => format!("{only}\n"),
             ready => format!("ready: {} of {groups} groups\n", ready.len()),
         };
-        if well == self.findings.len() {
+        if ok_count == self.findings.len() {
             return format!(
                 "ok: no problem found in {}, {}, this host or the store\n{verdicts}",
                 counted(*groups, "group", "groups"),
@@ -95,10 +95,10 @@ impl Report {
         let is_bad = |finding: &&Finding| finding.level != Level::Ok;
         let bad: Vec<_> = self.findings.iter().filter(is_bad).collect();
         write_sections(&mut text, &summarized(&bad), style);
-        let well = counted(well, "other check has", "other checks have");
+        let ok_count = counted(ok_count, "other check has", "other checks have");
         let _ = writeln!(
             text,
-            "\n{verdicts}{well} passed; --verbose shows everything"
+            "\n{verdicts}{ok_count} passed; --verbose shows everything"
         );
         text
     }

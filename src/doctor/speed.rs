@@ -14,17 +14,22 @@ const MAX_CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns how long the store may take to confirm lock ownership. The limit with the nftables fence
 /// is halved, because a new leader's lease must last for two consecutive requests.
-pub(super) fn max_response_time(terms: &LeaseParams) -> Duration {
-    terms
+pub(super) fn max_response_time(params: &LeaseParams) -> Duration {
+    params
         .longest_answer()
-        .max(terms.longest_fenced_answer() / 2)
+        .max(params.longest_fenced_answer() / 2)
 }
 
 /// Adds a finding about `took`, the time that the store needed to confirm lock ownership. More than
 /// half of the allowed time gives a warning.
-pub(super) fn evaluate(kind: StoreKind, took: Duration, terms: LeaseParams, findings: &mut Findings) {
+pub(super) fn evaluate(
+    kind: StoreKind,
+    took: Duration,
+    params: LeaseParams,
+    findings: &mut Findings,
+) {
     let (about, store) = (kind.into(), super::store_title(kind));
-    let (allowed, ms) = (max_response_time(&terms), took.as_millis());
+    let (allowed, ms) = (max_response_time(&params), took.as_millis());
     if took >= MAX_CALL_TIMEOUT {
         return findings.problem(
             about,
@@ -38,9 +43,9 @@ pub(super) fn evaluate(kind: StoreKind, took: Duration, terms: LeaseParams, find
             format!("{store} confirms lock ownership within {} ms", ms + 1),
         );
     }
-    let (option, value) = match terms.is_managed() {
-        true => ("lock-delay", terms.lock_delay()),
-        false => ("ttl", terms.ttl()),
+    let (option, value) = match params.is_managed() {
+        true => ("lock-delay", params.lock_delay()),
+        false => ("ttl", params.ttl()),
     };
     let what = format!(
         "{store} is too slow for a {option} of {}: confirming lock ownership takes {ms} ms (more under load), \
@@ -50,7 +55,7 @@ pub(super) fn evaluate(kind: StoreKind, took: Duration, terms: LeaseParams, find
     );
     let remedy = format!(
         "find out why {store} is slow (often its disk), or set {} on all hosts, which makes a failover slower",
-        sufficient_flags(took, terms)
+        sufficient_flags(took, params)
     );
     match took > allowed {
         true => findings.problem(about, what, remedy),
@@ -60,18 +65,19 @@ pub(super) fn evaluate(kind: StoreKind, took: Duration, terms: LeaseParams, find
 
 /// Returns the `--lock-delay` and `--ttl` flags that would avoid the warning, even if the daemons'
 /// own load doubles the store's latency.
-fn sufficient_flags(took: Duration, terms: LeaseParams) -> String {
+fn sufficient_flags(took: Duration, params: LeaseParams) -> String {
     let needed = (took * 2).min(MAX_CALL_TIMEOUT) * 2;
-    let with = |span: Duration| match terms.is_managed() {
-        true => LeaseParams::managed(span, terms.ttl().max(span)),
-        false => LeaseParams::companion(terms.lock_delay(), span),
+    let with = |span: Duration| match params.is_managed() {
+        true => LeaseParams::managed(span, params.ttl().max(span)),
+        false => LeaseParams::companion(params.lock_delay(), span),
     };
-    let mut spans = (terms.span().as_secs() + 1..MAX_LOCK_DELAY.as_secs()).map(Duration::from_secs);
+    let mut spans =
+        (params.span().as_secs() + 1..MAX_LOCK_DELAY.as_secs()).map(Duration::from_secs);
     let span = spans.find(|span| with(*span).longest_answer() >= needed);
     let fitting = with(span.unwrap_or(MAX_LOCK_DELAY));
     let options = [
-        ("lock-delay", terms.lock_delay(), fitting.lock_delay()),
-        ("ttl", terms.ttl(), fitting.ttl()),
+        ("lock-delay", params.lock_delay(), fitting.lock_delay()),
+        ("ttl", params.ttl(), fitting.ttl()),
     ];
     let raised = options.into_iter().filter(|(_, now, then)| then > now);
     Vec::from_iter(raised.map(|(name, _, value)| format!("--{name}={}", Go(value)))).join(" and ")
@@ -87,7 +93,7 @@ mod tests {
         let seconds = Duration::from_secs;
         let managed = |delay, ttl| LeaseParams::managed(seconds(delay), seconds(ttl));
         let companion = |ttl| LeaseParams::companion(seconds(2), seconds(ttl));
-        for (ms, terms, level, remedy) in [
+        for (ms, params, level, remedy) in [
             (300, managed(3, 10), Level::Ok, ""),
             (
                 600,
@@ -117,7 +123,7 @@ mod tests {
             evaluate(
                 StoreKind::Etcd,
                 Duration::from_millis(ms),
-                terms,
+                params,
                 &mut findings,
             );
             let found = &findings.done()[0];

@@ -6,9 +6,9 @@ use super::report::{Findings, Level};
 pub(super) type Bad = (Level, &'static str, String);
 
 /// Returns the findings that are not "ok", and checks that each one has a remedy.
-pub(super) fn bad(judge: impl FnOnce(&mut Findings)) -> Vec<Bad> {
+pub(super) fn bad(evaluate: impl FnOnce(&mut Findings)) -> Vec<Bad> {
     let mut findings = Findings::default();
-    judge(&mut findings);
+    evaluate(&mut findings);
     findings
         .done()
         .into_iter()

@@ -15,8 +15,8 @@ use tracing::trace;
 use vip_core::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use vip_core::election::machine::new_addresses::{NewAddressCheck, NewAddresses, ProbeReply};
 use vip_core::election::machine::{Action, Event, Machine};
-use vip_core::election::session_record::SessionRecord;
 use vip_core::election::peer::Neighbours;
+use vip_core::election::session_record::SessionRecord;
 use vip_core::election::status::Occupant;
 use vip_store::Store;
 
@@ -178,7 +178,10 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                     });
                 }
                 Action::Send { contact, datagram } => self.peers.send(&contact, &datagram),
-                Action::Vouch { to, vouch_request: question } => self.peers.vouch(to, question),
+                Action::Vouch {
+                    to,
+                    vouch_request: question,
+                } => self.peers.vouch(to, question),
                 Action::ProbeNeighbours { leader, within } => {
                     let pending = self.peers.probe_neighbours(leader, within);
                     self.neighbours = Some(pending.boxed());
@@ -210,13 +213,18 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                 Action::CheckAddress => {
                     let found = self.probes.as_ref().map(|probes| probes.check_local_vip());
                     let (stays_for, is_seen) = found.unwrap_or_default();
-                    self.probe = Some(ready(Some(Event::AddressChecked { stays_for, is_seen })).boxed());
+                    self.probe =
+                        Some(ready(Some(Event::AddressChecked { stays_for, is_seen })).boxed());
                 }
-                Action::Remember { op, record: session_record } => {
+                Action::Remember {
+                    op,
+                    record: session_record,
+                } => {
                     // Drop a `Creating` record that is still unwritten. No request followed it,
                     // because another group had already created the session.
-                    let is_needless =
-                        |(_, session_record): &mut _| matches!(session_record, SessionRecord::Creating { .. });
+                    let is_needless = |(_, session_record): &mut _| {
+                        matches!(session_record, SessionRecord::Creating { .. })
+                    };
                     self.next_record.take_if(is_needless);
                     self.write_record();
                     self.next_record = Some((op, session_record));
@@ -232,10 +240,15 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
         };
         let writing = timeout(RECORD_TIMEOUT, self.memory.remember(session_record));
         let late = || (false, Some("the disk write timed out".to_owned()));
-        let session_record = writing.map(move |record_written| record_written.unwrap_or_else(|_| late()));
+        let session_record =
+            writing.map(move |record_written| record_written.unwrap_or_else(|_| late()));
         let session_record = session_record.boxed().shared();
         self.session_record = Some(session_record.clone());
-        self.record_writes.push(session_record.map(move |record_written| (op, record_written)).boxed());
+        self.record_writes.push(
+            session_record
+                .map(move |record_written| (op, record_written))
+                .boxed(),
+        );
     }
 
     pub(super) fn record_written(&mut self, failure: Option<String>) {
@@ -262,9 +275,9 @@ fn call_store<S: Store>(
     // Use an async block, because the future of an async function would store the arguments twice.
     async move {
         trace!(what, "asking");
-        let asked_at = Instant::now();
+        let sent_at = Instant::now();
         let answer = tokio::time::timeout(timeout, store.call(call, timeout)).await;
-        let took = asked_at.elapsed();
+        let took = sent_at.elapsed();
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         trace!(what, took_us, "answered");
         let result = answer.unwrap_or_else(|_| Err(unanswered(store.name(), &what, timeout)));

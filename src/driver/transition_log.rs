@@ -6,8 +6,8 @@ use std::time::Duration;
 use tracing::{error, info, warn};
 use vip_core::election::call::FailureKind;
 use vip_core::election::status::{
-    StepDownReason, Feature, LockDelay, NoVotersReason, Phase, Status, StoreOperation, StoreProblem,
-    Unanswered, VoterSupport,
+    Feature, LockDelay, NoVotersReason, Phase, Status, StepDownReason, StoreOperation,
+    StoreProblem, Unanswered, VoterSupport,
 };
 use vip_core::election::time::Timestamp;
 
@@ -67,7 +67,9 @@ pub(super) fn not_remembered(group: &str, error: &str) {
 /// deadline.
 pub(super) fn log_pause(group: &str, late: Duration, before: &Status, after: &Status) {
     let leads = |status: &Status| matches!(status.phase, Phase::Leading(_));
-    let has_lapsed = leads(before) && !leads(after) && after.step_down_reason == Some(StepDownReason::LeaseExpired);
+    let has_lapsed = leads(before)
+        && !leads(after)
+        && after.step_down_reason == Some(StepDownReason::LeaseExpired);
     if has_lapsed && late >= PAUSE {
         warn!(
             group,
@@ -90,10 +92,13 @@ pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) 
         tracing::debug!(group, holder = now_holds.value, session = %now_holds.session, "standing by");
     }
     if let (None, Some(found)) = (&before.not_a_lock, &after.not_a_lock) {
-        let (mark, delete) = (&found.difference, wording::with_current_endpoints(&found.delete));
+        let (difference, delete) = (
+            &found.difference,
+            wording::with_current_endpoints(&found.delete),
+        );
         warn!(
             group,
-            mark,
+            difference,
             "the trigger key is no longer a lock, so this host cannot become the leader; delete \
              the key with `{delete}`, unless another program, such as Patroni, uses it for its \
              own election"
@@ -102,7 +107,11 @@ pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) 
     log_takeover(group, before, after);
     log_mistakes(group, before, after);
     log_unanswered(group, before, after);
-    log_voter_support(group, before.voter_support.as_ref(), after.voter_support.as_ref());
+    log_voter_support(
+        group,
+        before.voter_support.as_ref(),
+        after.voter_support.as_ref(),
+    );
     if after.overwritten > before.overwritten {
         warn!(
             group,
@@ -267,7 +276,13 @@ fn log_unanswered(group: &str, before: &Status, after: &Status) {
         (_, _) => {}
     }
     match (before.unanswered, after.unanswered) {
-        (before, Some(Unanswered { silent, probing: asking })) if before != after.unanswered => warn!(
+        (
+            before,
+            Some(Unanswered {
+                silent,
+                probing: asking,
+            }),
+        ) if before != after.unanswered => warn!(
             group,
             silent,
             asking,
@@ -283,7 +298,7 @@ fn log_unanswered(group: &str, before: &Status, after: &Status) {
 
 /// Logs when a leader starts or stops depending on its voters, and when it has no voters.
 fn log_voter_support(group: &str, before: Option<&VoterSupport>, after: Option<&VoterSupport>) {
-    let needed = |backing: Option<&VoterSupport>| match backing {
+    let needed = |support: Option<&VoterSupport>| match support {
         Some(VoterSupport::Voters { needed, .. }) => *needed,
         Some(VoterSupport::NoVoters(_)) | None => false,
     };
@@ -389,7 +404,9 @@ fn log_phase(group: &str, now: Timestamp, before: &Status, after: &Status) {
             let session = after.session.as_ref().map(tracing::field::display);
             info!(name: code::SESSION_CREATED, group, session, "session created, standing by");
         }
-        (Phase::Standby, Phase::Resigning) if after.step_down_reason == Some(StepDownReason::SessionGone) => {
+        (Phase::Standby, Phase::Resigning)
+            if after.step_down_reason == Some(StepDownReason::SessionGone) =>
+        {
             let session = before.session.as_ref().map(tracing::field::display);
             let store = wording::store().title;
             info!(name: code::STANDBY_SESSION_LOST, group, session, "{store} ended the session, creating another");
@@ -400,22 +417,29 @@ fn log_phase(group: &str, now: Timestamp, before: &Status, after: &Status) {
 
 /// Logs the loss of the lock. `tracing` requires an event's name and level to be constants, so each
 /// combination needs its own macro call.
-fn log_lock_lost(group: &str, lease_ms: u64, before: &Status, ending: Option<&StepDownReason>) {
+fn log_lock_lost(
+    group: &str,
+    lease_ms: u64,
+    before: &Status,
+    step_down_reason: Option<&StepDownReason>,
+) {
     const LOST: &str = "*** LOCK LOST ***";
     let session = before.session.as_ref().map(tracing::field::display);
-    let reason = ending.map(wording::of_core).map(tracing::field::display);
-    if ending == Some(&StepDownReason::Stopping) {
+    let reason = step_down_reason
+        .map(wording::of_core)
+        .map(tracing::field::display);
+    if step_down_reason == Some(&StepDownReason::Stopping) {
         info!(name: code::LEADER_STOPPING, target: TRANSITION, group, session, reason, lease_ms, "{LOST}");
-    } else if ending.is_some_and(StepDownReason::is_intended) {
+    } else if step_down_reason.is_some_and(StepDownReason::is_intended) {
         info!(name: code::LOCK_LOST, target: TRANSITION, group, session, reason, lease_ms, "{LOST}");
-    } else if ending == Some(&StepDownReason::SessionGone) {
+    } else if step_down_reason == Some(&StepDownReason::SessionGone) {
         warn!(name: code::LEADER_SESSION_LOST, target: TRANSITION, group, session, reason, lease_ms, "{LOST}");
     } else {
         // An expired lease only shows that no confirmation arrived, so also log the preceding store
         // error.
         let problem = before.problem.as_ref();
         let error = problem
-            .filter(|_| ending == Some(&StepDownReason::LeaseExpired))
+            .filter(|_| step_down_reason == Some(&StepDownReason::LeaseExpired))
             .map(|problem| &problem.message);
         warn!(name: code::LOCK_LOST, target: TRANSITION, group, session, reason, error, lease_ms, "{LOST}");
     }
@@ -436,7 +460,8 @@ fn log_store_problem(group: &str, before: &Status, after: &Status) {
     };
     // Log only one line if several requests fail with the same kind of error. A failure to create a
     // session always gets its own line.
-    let cause = |problem: &StoreProblem| (problem.kind, problem.operation == StoreOperation::Joining);
+    let cause =
+        |problem: &StoreProblem| (problem.kind, problem.operation == StoreOperation::Joining);
     if before.problem.as_ref().map(cause) == Some(cause(problem)) {
         return;
     }

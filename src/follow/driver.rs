@@ -18,11 +18,11 @@ use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::{Action, Event, Machine, Position, Seen};
 
-use super::reachability::Answers;
 use super::cluster::Cluster;
 use super::memory::Memory;
 use super::network::Network;
-use super::peers::{HELLO_INTERVAL, ReceiveOutcome, Peers};
+use super::peers::{HELLO_INTERVAL, Peers, ReceiveOutcome};
+use super::reachability::ReachabilityProbes;
 use super::replicas::Replicas;
 use super::report::Reporter;
 use super::source::{Reading, Source};
@@ -44,7 +44,7 @@ pub(crate) struct Environment {
     /// The channels to the VIP task; `None` if a hosting provider routes the VIP instead.
     pub(crate) link: Option<Link>,
     pub(crate) network: Option<Arc<Network>>,
-    pub(crate) answers: Option<Answers>,
+    pub(crate) answers: Option<ReachabilityProbes>,
     pub(crate) memory: Memory,
     pub(crate) health: watch::Receiver<Health>,
     pub(crate) clock: BootClock,
@@ -153,11 +153,12 @@ impl Driver {
             received = receiving => received,
         };
         let cluster = Arc::clone(&world.cluster.borrow());
-        match world
-            .peers
-            .as_mut()?
-            .handle_datagram(world.clock.now(), &cluster, buffer.get(..length)?, from)
-        {
+        match world.peers.as_mut()?.handle_datagram(
+            world.clock.now(),
+            &cluster,
+            buffer.get(..length)?,
+            from,
+        ) {
             ReceiveOutcome::Event(event) => return Some(event),
             ReceiveOutcome::UnknownHost => world.refresh.notify_one(),
             ReceiveOutcome::Nothing => {}
@@ -174,15 +175,19 @@ impl Driver {
         );
         let seen = self.machine.seen().cloned();
         self.knows_members |= cluster.has_us() && matches!(seen, Some(Seen::Other(_)));
-        for event in self.pending_events(&source, &cluster).into_iter().chain([event]) {
+        for event in self
+            .pending_events(&source, &cluster)
+            .into_iter()
+            .chain([event])
+        {
             for action in self.machine.step(now, event) {
                 self.carry_out(now, action, Arc::clone(&source), Arc::clone(&cluster));
             }
         }
         if let Some(link) = &self.world.link {
-            let order = self.machine.desired_vip_state();
-            link.orders
-                .send_if_modified(|last| std::mem::replace(last, order) != order);
+            let desired = self.machine.desired_vip_state();
+            link.desired_tx
+                .send_if_modified(|last| std::mem::replace(last, desired) != desired);
         }
         if seen.is_some() && seen.as_ref() != self.machine.seen() {
             self.world.refresh.notify_one();
@@ -243,18 +248,15 @@ impl Driver {
         pending_events
     }
 
-    fn check_earlier_replicas(
-        &self,
-        now: Timestamp,
-        source: &Arc<Source>,
-        cluster: &Arc<Cluster>,
-    ) {
+    fn check_earlier_replicas(&self, now: Timestamp, source: &Arc<Source>, cluster: &Arc<Cluster>) {
         if let (Some(peers), Some(network)) = (&self.world.peers, &self.world.network)
             && source.settings().is_for_replicas
-            && let Some(look) = self.replicas.refresh(now, (source, cluster), peers, network)
+            && let Some(refreshing) = self
+                .replicas
+                .refresh(now, (source, cluster), peers, network)
         {
             self.requests
-                .push(look.map(|_| (Event::DeadlineReached, None)).boxed());
+                .push(refreshing.map(|_| (Event::DeadlineReached, None)).boxed());
             // Two daemons that cannot reach each other may both have added the replica VIP. Probe
             // for a duplicate, so that at least the one whose name sorts later removes it.
             if matches!(self.machine.position(now), Position::Holding { .. }) {
@@ -349,7 +351,10 @@ impl Driver {
             (Action::Send(id, beat), Some(peers)) => {
                 return peers.send_heartbeat(&cluster, id, &beat);
             }
-            (Action::RequestHandover(_) | Action::Give(_) | Action::Notify | Action::Send(..), None) => return,
+            (
+                Action::RequestHandover(_) | Action::Give(_) | Action::Notify | Action::Send(..),
+                None,
+            ) => return,
         };
         self.requests.push(request);
     }

@@ -13,7 +13,7 @@ use vip_core::election::peer::GroupId;
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::heartbeat::{Claim, Heartbeat, PeerId};
-use vip_core::follow::{Requester, Event};
+use vip_core::follow::{Event, Requester};
 
 use super::cluster::{Cluster, Member, peer_id};
 use super::source::Source;
@@ -75,7 +75,7 @@ impl Peers {
             addresses,
             codec: codec(addresses, source),
             has_secret: source.secret().is_some(),
-            lock_delay: source.settings().terms.lock_delay,
+            lock_delay: source.settings().params.lock_delay,
             hello: wire::hello_of(random),
             peer_states: BTreeMap::new(),
             clients,
@@ -182,8 +182,9 @@ impl Peers {
     }
 
     pub(super) fn greet(&mut self, now: Timestamp, cluster: &Cluster) {
-        let is_there =
-            |(name, _): &(&String, _)| cluster.members.contains_key(*name) || self.is_reachable(now, name);
+        let is_there = |(name, _): &(&String, _)| {
+            cluster.members.contains_key(*name) || self.is_reachable(now, name)
+        };
         for to in self.ports_of(cluster.known().filter(is_there)) {
             self.send(to, Kind::Hello, self.hello);
         }
@@ -212,7 +213,11 @@ impl Peers {
     }
 
     pub(super) fn declines(&self, now: Timestamp, member: &str) -> bool {
-        self.is_reachable(now, member) && self.peer_states.get(member).is_some_and(|peer| peer.declines)
+        self.is_reachable(now, member)
+            && self
+                .peer_states
+                .get(member)
+                .is_some_and(|peer| peer.declines)
     }
 
     pub(super) fn send_to_all(&self, cluster: &Cluster, kind: Kind, number: u128) {

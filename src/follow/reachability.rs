@@ -10,12 +10,12 @@ use vip_core::election::session::SessionId;
 use crate::config::Group;
 use crate::status::hosts::HostState;
 use crate::status::snapshot::Following;
-use crate::vip::reachability_monitor::{AnswerMonitor, WatchedGroup};
 use crate::vip::reach::Reach;
+use crate::vip::reachability_monitor::{ReachabilityMonitor, WatchedGroup};
 use crate::vip::shared_kernel::SharedKernel;
 
-pub(crate) struct Answers {
-    _monitor: AnswerMonitor,
+pub(crate) struct ReachabilityProbes {
+    _monitor: ReachabilityMonitor,
     watched: WatchedGroup,
     group: String,
     /// The other member that should have the VIP; an empty string if its name is unknown. `None`
@@ -27,11 +27,12 @@ pub(crate) struct Answers {
     answers: Option<bool>,
 }
 
-impl Answers {
+impl ReachabilityProbes {
     pub(crate) fn start(kernel: &SharedKernel, group: &Group) -> Self {
         let (netlink, announcements) = (&kernel.netlink, &kernel.announcements);
         let reach = Arc::new(Reach::new(Arc::clone(netlink), Arc::clone(announcements)));
-        let monitor = AnswerMonitor::start(Arc::clone(netlink), Arc::clone(announcements), reach);
+        let monitor =
+            ReachabilityMonitor::start(Arc::clone(netlink), Arc::clone(announcements), reach);
         Self {
             watched: monitor.watch_group(group),
             _monitor: monitor,

@@ -32,8 +32,9 @@ impl Replicas {
         network: &Network,
     ) -> Vec<String> {
         let hidden = lock(&self.hidden);
-        let is_gone =
-            |name: &String| network.may_probe() && !peers.is_reachable(now, name) && !hidden.contains(name);
+        let is_gone = |name: &String| {
+            network.may_probe() && !peers.is_reachable(now, name) && !hidden.contains(name)
+        };
         let names = earlier(cluster).map(|(name, _)| name);
         names
             .filter(|name| peers.declines(now, name) || is_gone(name))
@@ -50,15 +51,15 @@ impl Replicas {
         peers: &Peers,
         network: &Arc<Network>,
     ) -> Option<impl Future<Output = Vec<()>> + use<>> {
-        let silent =
-            earlier(cluster).filter(|(name, _)| network.may_probe() && !peers.is_reachable(now, name));
-        let looks = Vec::from_iter(silent.map(|(name, member)| {
-            let (was_heard, name, member) = (peers.was_seen(name), name.clone(), member.clone());
+        let silent = earlier(cluster)
+            .filter(|(name, _)| network.may_probe() && !peers.is_reachable(now, name));
+        let requests = Vec::from_iter(silent.map(|(name, member)| {
+            let (was_seen, name, member) = (peers.was_seen(name), name.clone(), member.clone());
             let (source, cluster) = (Arc::clone(source), Arc::clone(cluster));
             let (network, hidden) = (Arc::clone(network), Arc::clone(&self.hidden));
             async move {
                 let is_hidden = !network.reaches(&member).await
-                    && (!was_heard
+                    && (!was_seen
                         || source
                             .query_member(&cluster, (&name, &member), "/leader")
                             .await
@@ -69,7 +70,7 @@ impl Replicas {
                 };
             }
         }));
-        (!looks.is_empty()).then(|| join_all(looks))
+        (!requests.is_empty()).then(|| join_all(requests))
     }
 }
 

@@ -8,12 +8,12 @@ use vip_core::election::call::Failure;
 use vip_core::election::health::Health;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{
-    StepDownReason, Holder, LockDelay, Occupant, Outcome, Phase, Status, StoreOperation, StoreProblem,
-    VoterSupport,
+    Holder, LockDelay, Occupant, Outcome, Phase, Status, StepDownReason, StoreOperation,
+    StoreProblem, VoterSupport,
 };
 use vip_core::election::target::VipReport;
 use vip_core::election::time::Timestamp;
-use vip_core::follow::{Requester, Machine, Position, Seen, Source};
+use vip_core::follow::{Machine, Position, Requester, Seen, Source};
 
 use super::cluster::{Cluster, NOT_IN_V3};
 use super::peers::Peers;
@@ -115,10 +115,17 @@ impl Reporter {
         let blocker = self.address.as_ref().and_then(|vip| vip.blocker.clone());
         let is_fit = self.is_fit();
         let is_settled = now.since(*self.started_at.get_or_insert(now)) >= SETTLING;
-        let is_silent =
-            |member: &str| is_settled && peers.is_some_and(|peers| !peers.is_reachable(now, member));
+        let is_silent = |member: &str| {
+            is_settled && peers.is_some_and(|peers| !peers.is_reachable(now, member))
+        };
         let others = || cluster.others().map(|(name, _)| name);
-        let part = |is_ready| if is_ready { HostState::Ready } else { HostState::Out };
+        let part = |is_ready| {
+            if is_ready {
+                HostState::Ready
+            } else {
+                HostState::Out
+            }
+        };
         let mut members: BTreeMap<_, _> = others()
             .map(|member| (member.clone(), part(!is_silent(member))))
             .collect();
@@ -153,11 +160,16 @@ impl Reporter {
             health: self.health.clone(),
             candidate: is_fit,
             old_holder: self.occupant,
-            voter_support: matches!(position, Position::Holding { relies_on_promises: true, .. }).then(|| {
-                VoterSupport::Voters {
-                    hosts: others().cloned().collect(),
-                    needed: true,
+            voter_support: matches!(
+                position,
+                Position::Holding {
+                    relies_on_promises: true,
+                    ..
                 }
+            )
+            .then(|| VoterSupport::Voters {
+                hosts: others().cloned().collect(),
+                needed: true,
             }),
             unreachable_hosts: others()
                 .filter(|member| is_silent(member))

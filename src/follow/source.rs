@@ -56,7 +56,7 @@ impl Source {
     pub(crate) fn of(config: &Config, store: AnyAdmin) -> Option<Self> {
         let (follow, group) = (config.follow.clone()?, config.groups.first()?);
         Some(Self {
-            store: (follow.terms.source == follow::Source::Key).then_some(store),
+            store: (follow.params.source == follow::Source::Key).then_some(store),
             api: Api::new(&follow.patroni_tls, follow.reread_tls.clone()),
             follow,
             key: group.trigger_key.clone(),
@@ -97,7 +97,7 @@ impl Source {
             is_paused: cluster.settings.pause,
             is_for_replicas,
             members: join_all(members).await.into_iter().collect(),
-            failover: cluster.times.failover + self.follow.terms.lock_delay,
+            failover: cluster.times.failover + self.follow.params.lock_delay,
             ..Patroni::default()
         }
     }
@@ -126,10 +126,10 @@ impl Source {
                 false => own.answer.seen().ok_or_else(|| self.unclear(&own.answer)),
             };
         };
-        let timeout = self.follow.terms.read_timeout(how.has_fence);
+        let timeout = self.follow.params.read_timeout(how.has_fence);
         let key = match how.allows_stale_read {
             true => store.read_key(&self.key, timeout).await?,
-            false => store.prove_key(&self.key, timeout).await?,
+            false => store.confirm_key(&self.key, timeout).await?,
         };
         match (
             key.filter(|key| !key.value.is_empty()),
@@ -236,7 +236,7 @@ impl Source {
         }
         // A partitioned replica still reports itself as a replica. Only a recent member list from
         // the store shows that it is still part of the cluster.
-        let is_recent = |at| clock::now().since(at) < self.follow.terms.lock_delay / 2;
+        let is_recent = |at| clock::now().since(at) < self.follow.params.lock_delay / 2;
         if !cluster.has_us() || !cluster.listed_at.is_some_and(is_recent) {
             return Err(unavailable(
                 "Patroni has not listed this host as a member recently; check \
@@ -331,7 +331,7 @@ impl Source {
     }
 
     fn timeout(&self) -> Duration {
-        self.follow.terms.timeout()
+        self.follow.params.timeout()
     }
 
     /// Calls `changed` whenever the key may have changed, for as long as it is polled.

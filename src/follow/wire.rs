@@ -191,7 +191,7 @@ impl Codec {
 mod tests {
     use super::*;
 
-    const QUESTION: Datagram = Datagram {
+    const QUERY: Datagram = Datagram {
         kind: Kind::Question,
         number: 7,
         lock_delay: Duration::from_secs(4),
@@ -211,10 +211,10 @@ mod tests {
 
     #[test]
     fn datagram_is_rejected_for_different_vips_or_secret() {
-        let bytes = codec(&["192.0.2.1", "2001:db8::1"], "s").write(&QUESTION);
+        let bytes = codec(&["192.0.2.1", "2001:db8::1"], "s").write(&QUERY);
         assert_eq!(
             codec(&["2001:db8::1", "192.0.2.1"], "s").read(&bytes),
-            Some(QUESTION)
+            Some(QUERY)
         );
         assert_eq!(codec(&["192.0.2.1"], "s").read(&bytes), None);
         assert_eq!(codec(&["192.0.2.1", "2001:db8::1"], "").read(&bytes), None);
@@ -250,7 +250,7 @@ mod tests {
     #[test]
     fn datagram_with_flipped_bit_or_wrong_length_is_rejected() {
         let codec = codec(&["192.0.2.1"], "");
-        let bytes = codec.write(&QUESTION);
+        let bytes = codec.write(&QUERY);
         assert_eq!(bytes.len(), 66);
         for bit in 0..bytes.len() * 8 {
             let mut changed = bytes.clone();
@@ -282,7 +282,7 @@ mod tests {
         let time = |field: &str| Duration::from_millis(sample[field].as_u64().unwrap());
         let byte = |at: usize| u8::from_str_radix(&text("bytes")[at..at + 2], 16).unwrap();
         let bytes = Vec::from_iter((0..text("bytes").len()).step_by(2).map(byte));
-        let says = |kind| {
+        let encoded = |kind| {
             let means = Datagram {
                 kind,
                 number: number("number"),
@@ -292,10 +292,10 @@ mod tests {
             assert_eq!(codec.write(&means), bytes, "{name}");
         };
         match name {
-            "hello" => says(Kind::Hello),
-            "question" => says(Kind::Question),
-            "yours" => says(Kind::Yours),
-            "notice" => says(Kind::Notice),
+            "hello" => encoded(Kind::Hello),
+            "question" => encoded(Kind::Question),
+            "yours" => encoded(Kind::Yours),
+            "notice" => encoded(Kind::Notice),
             "list" => {
                 let key = Key::new(&codec.secret_for(number("number")));
                 let read = list::Unverified::parse(&bytes).unwrap().open(&key).unwrap();

@@ -151,7 +151,7 @@ async fn read_on(
     report: &Report,
     known: &mut Known,
 ) -> Failure {
-    let asked_before = known.node.is_some();
+    let was_queried = known.node.is_some();
     let node = match &known.node {
         Some(node) => node.clone(),
         None => match own_node(wanted, client, report).await {
@@ -167,7 +167,7 @@ async fn read_on(
             Ok(seen) => seen,
             Err(failure) => return failure,
         };
-        if seen.checks.is_empty() && asked_before && index == 0 {
+        if seen.checks.is_empty() && was_queried && index == 0 {
             known.node = None;
             return Failure::new(
                 FailureKind::Unavailable,

@@ -16,7 +16,7 @@ const BLIP: Duration = Duration::from_millis(900);
 /// The state of one check that is polled from the Consul agent.
 pub(super) struct PolledCheck {
     id: String,
-    judge: CheckTracker,
+    tracker: CheckTracker,
     blip_since: Option<Timestamp>,
     /// The check's warning in the last accepted response from the agent, if any.
     warning: Option<Warning>,
@@ -29,7 +29,7 @@ impl PolledCheck {
     pub(super) fn new(id: &str, now: Timestamp) -> Self {
         Self {
             id: id.to_owned(),
-            judge: CheckTracker::new(now),
+            tracker: CheckTracker::new(now),
             blip_since: None,
             warning: None,
             is_hidden: false,
@@ -38,7 +38,7 @@ impl PolledCheck {
 
     /// Notes that the agent may have restarted.
     pub(super) fn interrupted(&mut self, now: Timestamp) {
-        self.judge.interrupted(now);
+        self.tracker.interrupted(now);
     }
 
     /// Processes one poll of the agent. `shown` is `None` if the agent denied access to its checks.
@@ -49,7 +49,7 @@ impl PolledCheck {
         mode: CheckMode,
         listed: &Listed,
     ) {
-        if shown.is_none() && mode == CheckMode::Watch && self.judge.was_seen() {
+        if shown.is_none() && mode == CheckMode::Watch && self.tracker.was_seen() {
             // A watched check that can no longer be read becomes stale.
             return;
         }
@@ -67,15 +67,15 @@ impl PolledCheck {
             && self.id != evaluate::SERF_HEALTH;
         self.warning = shown.and_then(|shown| shown.warnings.get(&self.id).cloned());
         match (seen, mode) {
-            (Seen::Missing, CheckMode::Session) => self.judge.leave_to_session(now),
-            (seen, CheckMode::Session | CheckMode::Watch) => self.judge.saw(now, seen),
+            (Seen::Missing, CheckMode::Session) => self.tracker.leave_to_session(now),
+            (seen, CheckMode::Session | CheckMode::Watch) => self.tracker.saw(now, seen),
         }
     }
 
     /// Returns this host's health as far as it depends on the check.
     pub(super) fn health(&self, now: Timestamp, mode: CheckMode, listed: &Listed) -> Health {
         let id = &self.id;
-        let by_agent = match self.judge.verdict(now) {
+        let by_agent = match self.tracker.verdict(now) {
             Verdict::NeverSeen | Verdict::Passing => match &self.warning {
                 Some(warning) if warning.is_failure => Health::Failing {
                     reason: warning.what.clone(),
@@ -88,7 +88,7 @@ impl PolledCheck {
             Verdict::Critical { output } => evaluate::critical(id, &output),
             Verdict::Dropped => evaluate::missing(id),
         };
-        if mode == CheckMode::Session || self.judge.was_seen() {
+        if mode == CheckMode::Session || self.tracker.was_seen() {
             return by_agent;
         }
         // The agent has never listed this check, and no session enforces it. Consult the catalog
@@ -103,7 +103,7 @@ impl PolledCheck {
             .warning
             .as_ref()
             .filter(|warning| !warning.is_failure)?;
-        (self.judge.verdict(now) == Verdict::Passing).then(|| warning.what.text.clone())
+        (self.tracker.verdict(now) == Verdict::Passing).then(|| warning.what.text.clone())
     }
 
     fn may_be_blip(&self, now: Timestamp, seen: &Seen, listed: &Listed) -> bool {
@@ -115,7 +115,7 @@ impl PolledCheck {
         // A reloading agent does not update the catalog, so a state that the catalog confirms is
         // real.
         let in_catalog = self.own(listed).and_then(|listed| listed.seen.as_ref());
-        has_no_result && in_catalog != Some(seen) && self.judge.verdict(now) == Verdict::Passing
+        has_no_result && in_catalog != Some(seen) && self.tracker.verdict(now) == Verdict::Passing
     }
 
     fn own<'a>(&self, listed: &'a Listed) -> Option<&'a Listed> {

@@ -52,8 +52,12 @@ pub(super) trait HealthProbe: Send {
 }
 
 /// Runs the probe in a loop, and publishes the health on `report`. The interval is measured from
-/// start to start, and a longer run delays the next. Errors from `asking` must name the probe.
-pub(super) async fn follow(probe: &Probe, mut asking: impl HealthProbe, report: &watch::Sender<Health>) {
+/// start to start, and a longer run delays the next. Errors from `prober` must name the probe.
+pub(super) async fn follow(
+    probe: &Probe,
+    mut prober: impl HealthProbe,
+    report: &watch::Sender<Health>,
+) {
     let mut known = report.borrow().clone();
     if let Health::Failing { reason: why, .. } = known {
         // A `Failing` host may be leading. If a reload has made the probe mandatory, start from
@@ -70,7 +74,7 @@ pub(super) async fn follow(probe: &Probe, mut asking: impl HealthProbe, report: 
     let mut unavailable_since = None;
     loop {
         starts.tick().await;
-        let answer = match asking.run_probe().await {
+        let answer = match prober.run_probe().await {
             ProbeResult::Answered(answer) => {
                 unavailable_since = None;
                 answer
@@ -165,9 +169,9 @@ mod tests {
         let answers: VecDeque<_> = answers.into_iter().collect();
         let last = answers.len() + 1;
         let started = Instant::now();
-        let (probed_at, mut all_asked) = watch::channel(Vec::new());
+        let (probed_at, mut probed_rx) = watch::channel(Vec::new());
         let (report, mut health) = watch::channel(Health::Unknown);
-        let asking = Scripted {
+        let prober = Scripted {
             answers,
             started,
             probed_at,
@@ -179,11 +183,11 @@ mod tests {
             }
         };
         tokio::select! {
-            () = follow(&probe, asking, &report) => {}
+            () = follow(&probe, prober, &report) => {}
             () = watching => {}
-            _ = all_asked.wait_for(|probed_at| probed_at.len() == last) => {}
+            _ = probed_rx.wait_for(|probed_at| probed_at.len() == last) => {}
         }
-        let probed_at = all_asked.borrow().clone();
+        let probed_at = probed_rx.borrow().clone();
         (probed_at, changes)
     }
 
@@ -195,7 +199,7 @@ mod tests {
         ProbeResult::failed("broke")
     }
 
-    fn not_asked() -> ProbeResult {
+    fn not_probed() -> ProbeResult {
         ProbeResult::NotRun("cannot be started".to_owned())
     }
 
@@ -221,12 +225,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn last_health_is_kept_for_60_s_if_probe_cannot_start() {
         // The probe cannot be started for 59.9 s, twice, with one success in between.
-        let spell = || (0..600).map(|_| not_asked());
+        let spell = || (0..600).map(|_| not_probed());
         let short = [good()].into_iter().chain(spell()).chain([good()]);
         let (_, changes) = play(short.chain(spell()).map(|tried| (0, tried))).await;
         assert_eq!(changes, [(0, Health::Good)]);
 
-        let long = [good()].into_iter().chain((0..700).map(|_| not_asked()));
+        let long = [good()].into_iter().chain((0..700).map(|_| not_probed()));
         let (_, changes) = play(long.map(|tried| (0, tried))).await;
         let reason = "health-command cannot be started, 3 times in a row".into();
         // The first failed start is at 100 ms; 60 s of grace and three failures follow.

@@ -9,9 +9,9 @@ use std::io;
 use std::path::Path;
 
 /// Limits of the scan: bytes per file, number of files, and number of variable names tracked.
-const MOST_BYTES: usize = 256 * 1024;
-const MOST_FILES: usize = 16;
-const MOST_NAMES: usize = 32;
+const MAX_BYTES: usize = 256 * 1024;
+const MAX_FILES: usize = 16;
+const MAX_NAMES: usize = 32;
 
 pub(crate) const ADVICE: &str = "replace that command with `exit 1` on each host";
 
@@ -28,12 +28,18 @@ const SERVICE_MANAGERS: [&str; 7] = [
 /// Returns a warning for each line that stops keepalived. It scans `command`, the scripts that it
 /// names, and any `.sh` files that those name.
 pub(crate) fn stops_of_keepalived(command: &str) -> Vec<String> {
-    let describe = |place: &str| {
-        format!("{place} stops keepalived to release the VIP, which has no effect on vip-elector")
+    let describe = |location: &str| {
+        format!(
+            "{location} stops keepalived to release the VIP, which has no effect on vip-elector"
+        )
     };
-    let mut found = Vec::from_iter(stopping_lines(command).first().map(|_| describe("the command")));
+    let mut found = Vec::from_iter(
+        stopping_lines(command)
+            .first()
+            .map(|_| describe("the command")),
+    );
     let mut paths = Vec::from_iter(paths_in(command));
-    for next in 0..MOST_FILES {
+    for next in 0..MAX_FILES {
         let Some(path) = paths.get(next) else { break };
         let text = read(path.as_ref()).unwrap_or_default();
         // Skip files that are not scripts; the command may only read them as data.
@@ -43,7 +49,7 @@ pub(crate) fn stops_of_keepalived(command: &str) -> Vec<String> {
         let lines = stopping_lines(&text).into_iter();
         found.extend(lines.map(|line| describe(&format!("line {line} of {path}"))));
         for named in statements(&text).flat_map(|statement| paths_in(statement.text)) {
-            if named.ends_with(".sh") && paths.len() < MOST_FILES && !paths.contains(&named) {
+            if named.ends_with(".sh") && paths.len() < MAX_FILES && !paths.contains(&named) {
                 paths.push(named);
             }
         }
@@ -57,7 +63,7 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
     // Read only non-empty regular files, since reading a pipe, device or `/proc` file may never
     // end.
     if about.is_file() && about.len() > 0 {
-        bytes = vip_base::file::read_start(&File::open(path)?, MOST_BYTES)?;
+        bytes = vip_base::file::read_start(&File::open(path)?, MAX_BYTES)?;
     }
     if bytes.contains(&0) {
         bytes.clear();
@@ -170,7 +176,7 @@ fn stopping_lines(text: &str) -> Vec<usize> {
         }
         // Track variables assigned here, since they may hold keepalived's name or PID.
         let variable = text.trim().split_once('=').map(|(name, _)| name);
-        names.extend(variable.filter(|_| names.len() < MOST_NAMES));
+        names.extend(variable.filter(|_| names.len() < MAX_NAMES));
         let is_managed =
             has(&SERVICE_MANAGERS) || has(&["keepalived.sh"]) || text.contains("init.d/");
         let kills = has(&["kill", "killall", "pkill"])

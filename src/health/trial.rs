@@ -20,7 +20,7 @@ use crate::config::{Config, Probe, ProbeTarget};
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// The maximum number of concurrent check queries to Consul.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT: usize = 16;
 
 /// Runs the parts of the health probe that are new or newly mandatory. Returns the reason if one
 /// fails. Cancel safe.
@@ -77,13 +77,13 @@ pub(crate) async fn try_check_ids(ids: &[&str], store: &AnyAdmin) -> Vec<Option<
     let Any::Consul(client) = store else {
         return vec![None; ids.len()];
     };
-    let turns = &Semaphore::new(AT_ONCE);
+    let permits = &Semaphore::new(MAX_CONCURRENT);
     join_all(ids.iter().map(|id| async move {
-        let asking = async {
-            let _turn = turns.acquire().await;
+        let probing = async {
+            let _permit = permits.acquire().await;
             checks::read_check(id, client).await
         };
-        match timeout(LIMIT, asking).await {
+        match timeout(LIMIT, probing).await {
             Ok(Ok(Health::Bad(why))) => Some(why.text),
             Ok(Ok(_)) => None,
             Ok(Err(failure)) => Some(failure.message),

@@ -8,7 +8,7 @@ use vip_base::calendar::rfc3339;
 use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::lock::{FORCED, LEAVING, LockState, VACANT};
-use vip_core::election::status::{StepDownReason, Phase, Status};
+use vip_core::election::status::{Phase, Status, StepDownReason};
 use vip_store::explanation::Explanation;
 use vip_store::history::{Event, MOVES, Move, PreviousEnd};
 
@@ -121,22 +121,32 @@ impl MoveObserver {
         if self.is_beginning && (is_up || !leads) {
             (self.is_beginning, self.lost_at) = (false, None);
             let (after, sign) = (self.leader.replace((host.to_owned(), at)), self.sign);
-            record(Event::Began { at, after, previous_end: sign });
+            record(Event::Began {
+                at,
+                after,
+                previous_end: sign,
+            });
         }
         if led && !leads {
             self.sign = PreviousEnd::None;
             let is_lost = matches!(
                 after.step_down_reason,
-                Some(StepDownReason::SessionGone | StepDownReason::KeyDeleted | StepDownReason::Unlocked)
+                Some(
+                    StepDownReason::SessionGone
+                        | StepDownReason::KeyDeleted
+                        | StepDownReason::Unlocked
+                )
             );
             self.lost_at = is_lost.then_some(at);
             after
                 .step_down_reason
                 .iter()
-                .filter_map(|ending| step_down_event(host, ending, self.request))
+                .filter_map(|step_down| step_down_event(host, step_down, self.request))
                 .for_each(record);
         }
-        if self.lost_at.is_some_and(|lost| at < lost + CHECK_BLAME_WINDOW)
+        if self
+            .lost_at
+            .is_some_and(|lost| at < lost + CHECK_BLAME_WINDOW)
             && let Some(check) = failing_check(after)
         {
             self.lost_at = None;
@@ -165,14 +175,18 @@ impl MoveObserver {
 
 /// Returns the history event that explains why `host` stopped leading. `None` for causes that other
 /// hosts can see for themselves.
-fn step_down_event(host: &str, ending: &StepDownReason, request: Option<u64>) -> Option<Event> {
+fn step_down_event(host: &str, step_down: &StepDownReason, request: Option<u64>) -> Option<Event> {
     let store = wording::store().title;
-    Some(Event::Ended(match ending {
+    Some(Event::Ended(match step_down {
         StepDownReason::Drained => return Some(Event::Drained),
-        StepDownReason::TakenBy(_) | StepDownReason::KeyDeleted | StepDownReason::Unlocked => return None,
+        StepDownReason::TakenBy(_) | StepDownReason::KeyDeleted | StepDownReason::Unlocked => {
+            return None;
+        }
         StepDownReason::SessionGone => format!("{store} ended the session of {host}"),
         StepDownReason::LeaseExpired => format!("{host} could not confirm its lock in time"),
-        StepDownReason::Blocked(why) => format!("{host} could not hold the VIP: {}", wording::of_core(why)),
+        StepDownReason::Blocked(why) => {
+            format!("{host} could not hold the VIP: {}", wording::of_core(why))
+        }
         StepDownReason::Unhealthy(why) => {
             // The text may be Consul's refusal of a session, which can arrive before the check is
             // seen failing, so summarize it.
@@ -192,10 +206,10 @@ fn failing_check(status: &Status) -> Option<String> {
     if let Health::Bad(why) = &status.health {
         return Some(why.text.clone());
     }
-    let trouble = status.problem.as_ref()?;
+    let store_problem = status.problem.as_ref()?;
     matches!(
-        trouble.kind,
+        store_problem.kind,
         FailureKind::CheckCritical | FailureKind::CheckMissing | FailureKind::CheckRemoved
     )
-    .then(|| trouble.summary().text)
+    .then(|| store_problem.summary().text)
 }

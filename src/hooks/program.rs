@@ -10,8 +10,8 @@ use tokio::task::spawn_blocking;
 use vip_base::clock::tick;
 
 use crate::config::{HookKind, Hooks};
-use crate::status::registry::StatusRegistry;
 use crate::status::checks::HookProgram;
+use crate::status::registry::StatusRegistry;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 

@@ -7,7 +7,7 @@ use crate::config::HookKind;
 use crate::status::snapshot::Snapshot;
 use crate::wording;
 
-const LEADS_NO_LONGER: &str = "this host is no longer the leader";
+const NO_LONGER_LEADER: &str = "this host is no longer the leader";
 
 /// This host's state in a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub(crate) fn next(reported: Option<&HookState>, newest: HookState) -> Option<Ho
 pub(super) fn after_leading(led: &HookState) -> HookState {
     HookState {
         role: HookKind::Standby,
-        reason: LEADS_NO_LONGER.to_owned(),
+        reason: NO_LONGER_LEADER.to_owned(),
         term: led.term,
         leader: None,
     }
@@ -152,7 +152,7 @@ impl Follower {
         }
         if led.is_some() {
             let reason = status.step_down_reason.as_ref().map(wording::of_core);
-            let reason = reason.unwrap_or_else(|| LEADS_NO_LONGER.to_owned());
+            let reason = reason.unwrap_or_else(|| NO_LONGER_LEADER.to_owned());
             return Some((HookKind::Standby, reason, leader));
         }
         if let Some(reason) = fault(status) {

@@ -38,7 +38,7 @@ mod tests {
 
     fn sources(path: &Path) -> String {
         match fs::read_dir(path) {
-            Ok(folder) => folder
+            Ok(directory) => directory
                 .map(|entry| sources(&entry.unwrap().path()))
                 .collect(),
             Err(_) if path.ends_with("logging/code.rs") => String::new(),

@@ -31,8 +31,11 @@ const MAX_NAME: usize = 64;
 pub(super) fn is_behind(stream: impl AsFd) -> bool {
     let journal_stream = std::env::var("JOURNAL_STREAM").ok();
     let found = fstat(stream.as_fd()).ok();
-    journal_stream.zip(found)
-        .is_some_and(|(journal_stream, found)| journal_stream == format!("{}:{}", found.st_dev, found.st_ino))
+    journal_stream
+        .zip(found)
+        .is_some_and(|(journal_stream, found)| {
+            journal_stream == format!("{}:{}", found.st_dev, found.st_ino)
+        })
 }
 
 /// Prints a fatal error to standard error before logging is initialised. Under journald, each line

@@ -137,17 +137,23 @@ struct Sum {
 }
 
 impl Account {
-    fn evaluate(&mut self, now: Instant, level: Level, location: Location, line: String) -> Verdict {
+    fn evaluate(
+        &mut self,
+        now: Instant,
+        level: Level,
+        location: Location,
+        line: String,
+    ) -> Verdict {
         self.0
             .retain(|_, kind| kind.held > 0 || now < kind.since + WINDOW);
         let same: String = line
             .chars()
             .filter(|letter| !letter.is_ascii_digit())
             .collect();
-        let room = self.0.len() < KINDS;
+        let has_capacity = self.0.len() < KINDS;
         let key = (location, same);
         let Some(kind) = self.0.get_mut(&key) else {
-            if room {
+            if has_capacity {
                 let kind = Kind {
                     level,
                     since: now,
@@ -277,7 +283,10 @@ mod tests {
         }
         assert_eq!(account.0.len(), KINDS);
         for _ in 0..10 * WRITTEN {
-            assert_eq!(evaluate(&mut account, now, &"x".repeat(KINDS)), Verdict::Write);
+            assert_eq!(
+                evaluate(&mut account, now, &"x".repeat(KINDS)),
+                Verdict::Write
+            );
         }
     }
 }

@@ -153,8 +153,8 @@ impl Standard {
             lines,
         };
         // A line that is longer than the queue is accepted when the queue is empty.
-        let has_room = before == 0 || before + length <= QUEUE_SIZE;
-        if !has_room || jobs.send(job).is_err() {
+        let has_capacity = before == 0 || before + length <= QUEUE_SIZE;
+        if !has_capacity || jobs.send(job).is_err() {
             account.waiting.fetch_sub(length, Ordering::Relaxed);
             account.lost.fetch_add(lines, Ordering::Relaxed);
         }

@@ -31,7 +31,8 @@ impl<S: Admin> Operator<'_, S> {
     /// them, waits briefly in case a daemon has only just started.
     pub(super) async fn views_before_drain(&self, host: &str) -> Result<Vec<GroupView>, Error> {
         let open = |views: &[GroupView]| {
-            let waits = self.context.consent != Consent::Given && refuse::may_get_ready(views, host);
+            let waits =
+                self.context.consent != Consent::Given && refuse::may_get_ready(views, host);
             // Do not wait for an unhealthy standby to recover if the drain would go ahead anyway,
             // with only a warning.
             let may_refuse = self.context.consent != Consent::Assumed;
@@ -48,8 +49,14 @@ impl<S: Admin> Operator<'_, S> {
     ///
     /// The drain is written only if these are still undrained. Otherwise two concurrent drains
     /// could each rely on the other's host.
-    pub(super) fn expected_successors<'a>(&self, host: &str, views: &'a [GroupView]) -> Vec<&'a str> {
-        let hosts = views.iter().filter_map(|view| refuse::expected_successor(view, host));
+    pub(super) fn expected_successors<'a>(
+        &self,
+        host: &str,
+        views: &'a [GroupView],
+    ) -> Vec<&'a str> {
+        let hosts = views
+            .iter()
+            .filter_map(|view| refuse::expected_successor(view, host));
         match self.context.consent {
             Consent::Given | Consent::Assumed => Vec::new(),
             Consent::Prompt | Consent::Refused => Vec::from_iter(BTreeSet::from_iter(hosts)),
@@ -93,8 +100,9 @@ impl<S: Admin> Operator<'_, S> {
             }
             self.confirm_drain(host, &views)?;
             self.needed_hosts(host, &views).await?;
-            let is_at_risk =
-                |view| refuse::leaves_no_leader(view, host) || refuse::leaves_only_failing(view, host);
+            let is_at_risk = |view| {
+                refuse::leaves_no_leader(view, host) || refuse::leaves_only_failing(view, host)
+            };
             if views.iter().any(is_at_risk) {
                 consent = Consent::Given;
             }
@@ -153,8 +161,8 @@ fn affected(
 }
 
 /// Asks a question on the terminal. Fails with the message `refused` unless the answer is yes.
-fn confirm(question: &str, refused: String) -> Result<(), Error> {
-    write(&format!("{question} [y/N] "))?;
+fn confirm(prompt: &str, refused: String) -> Result<(), Error> {
+    write(&format!("{prompt} [y/N] "))?;
     let mut answer = String::new();
     let _ = io::stdin().lock().read_line(&mut answer);
     match answer.trim().to_lowercase().as_str() {

@@ -4,15 +4,15 @@
 //! single host-wide key is used. If the daemon ignores that key or the token may not write it, one
 //! key is written per group instead.
 
-mod needed;
 mod messages;
+mod needed;
 
 use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 use vip_base::calendar::rfc3339;
 use vip_core::election::call::FailureKind;
-use vip_store::admin::{Admin, GroupState, Attribution};
+use vip_store::admin::{Admin, Attribution, GroupState};
 
 use super::consent::Consent;
 use super::group::inspect::REQUEST_TIMEOUT;
@@ -67,17 +67,19 @@ impl<S: Admin> Operator<'_, S> {
             false => &views,
         };
         let (only, began) = (self.single_view(views), Instant::now());
-        let note = Attribution {
+        let attribution = Attribution {
             by: self.context.who.to_owned(),
             since: rfc3339(SystemTime::now()),
         };
         let mut all = Vec::from_iter(views.iter().map(|view| Succession::without(view, host)));
-        let has_host_key = self.write_drain(only, host, &note, &expected_successors).await?;
+        let has_host_key = self
+            .write_drain(only, host, &attribution, &expected_successors)
+            .await?;
         let following = async {
             let mut open = Vec::from_iter(&mut all);
             if only.is_none() {
                 open = self
-                    .drain_each_unless_applied(views, open, host, &note, has_host_key)
+                    .drain_each_unless_applied(views, open, host, &attribution, has_host_key)
                     .await?;
             }
             let left = self
@@ -119,19 +121,25 @@ impl<S: Admin> Operator<'_, S> {
         &self,
         only: Option<&GroupView>,
         host: &str,
-        note: &Attribution,
+        attribution: &Attribution,
         expected_successors: &[&str],
     ) -> Result<bool, Error> {
         let store = self.store();
         if let Some(view) = only {
             if !refuse::is_drained(view, host) {
-                let written = store.drain(&view.group, host, note, expected_successors, REQUEST_TIMEOUT);
+                let written = store.drain(
+                    &view.group,
+                    host,
+                    attribution,
+                    expected_successors,
+                    REQUEST_TIMEOUT,
+                );
                 written.await.map_err(Error::of_drain)?;
             }
             return Ok(false);
         }
         match store
-            .drain_everywhere(host, note, expected_successors, REQUEST_TIMEOUT)
+            .drain_everywhere(host, attribution, expected_successors, REQUEST_TIMEOUT)
             .await
         {
             Ok(()) => Ok(true),
@@ -162,7 +170,9 @@ impl<S: Admin> Operator<'_, S> {
                     .iter()
                     .any(|view| view.host_drains.contains_key(host))
             {
-                self.store().resume_everywhere(host, REQUEST_TIMEOUT).await?;
+                self.store()
+                    .resume_everywhere(host, REQUEST_TIMEOUT)
+                    .await?;
             }
             self.store().resume_each(&new, host, REQUEST_TIMEOUT).await
         };
@@ -173,7 +183,9 @@ impl<S: Admin> Operator<'_, S> {
                     false => "the drain was cancelled",
                 })
             }
-            Ok(()) | Err(_) => error.and(&messages::remains_drained(host, self.single_view(before))),
+            Ok(()) | Err(_) => {
+                error.and(&messages::remains_drained(host, self.single_view(before)))
+            }
         }
     }
 
@@ -184,7 +196,7 @@ impl<S: Admin> Operator<'_, S> {
         views: &[GroupView],
         all: Vec<&'s mut Succession>,
         host: &str,
-        note: &Attribution,
+        attribution: &Attribution,
         has_host_key: bool,
     ) -> Result<Vec<&'s mut Succession>, Error> {
         let (mut left, mut unable) = (Vec::new(), Vec::new());
@@ -210,7 +222,7 @@ impl<S: Admin> Operator<'_, S> {
         left.append(&mut unable);
         let groups = Vec::from_iter(left.iter().map(|one| one.group.as_str()));
         self.store()
-            .drain_each(&groups, host, note, REQUEST_TIMEOUT)
+            .drain_each(&groups, host, attribution, REQUEST_TIMEOUT)
             .await?;
         Ok(left)
     }
@@ -245,7 +257,10 @@ impl<S: Admin> Operator<'_, S> {
                     .find(is_same_group)
                     .is_some_and(|now| refuse::is_drained(now, other))
             };
-            let mut able = before.iter().filter(is_same_group).flat_map(refuse::eligible_hosts);
+            let mut able = before
+                .iter()
+                .filter(is_same_group)
+                .flat_map(refuse::eligible_hosts);
             able.any(|other| other != host && !is_drained(other))
         });
         match Vec::from_iter(leaderless.iter().map(|one| one.group.as_str())).as_slice() {

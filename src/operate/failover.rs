@@ -42,9 +42,8 @@ pub(super) async fn is_unanswered(vips: &[Vip]) -> bool {
 /// Probes for `address` and, if a machine has it, returns a description of where, such as "on this
 /// host".
 pub(crate) async fn locate_vip(address: IpAddr, interface: Option<String>) -> Option<String> {
-    let asked = VirtualIp { address, interface };
-    let Refusal::VipInUse(_, place) =
-        addresses::refusals(&[&asked]).await.remove(&address)?
+    let probed = VirtualIp { address, interface };
+    let Refusal::VipInUse(_, place) = addresses::refusals(&[&probed]).await.remove(&address)?
     else {
         return None;
     };
@@ -112,7 +111,9 @@ impl<S: Admin> Operator<'_, S> {
             let key = group.name();
             let mut lock = read.lock;
             let store = self.store();
-            store.mark_foreign(vec![(key, &mut lock)], REQUEST_TIMEOUT).await?;
+            store
+                .mark_foreign(vec![(key, &mut lock)], REQUEST_TIMEOUT)
+                .await?;
             let daemon = daemons.get(key);
             let new = daemon.and_then(|daemon| plan::new_vip_wait(&read.entries.read, daemon));
             let voters = read.entries.read.voters.as_ref().map(|read| &read.voters);
@@ -167,7 +168,10 @@ impl<S: Admin> Operator<'_, S> {
                 None => unanswered.push((*key, wait.index)),
             }
         }
-        let written = self.store().force_failovers(&unanswered, REQUEST_TIMEOUT).await;
+        let written = self
+            .store()
+            .force_failovers(&unanswered, REQUEST_TIMEOUT)
+            .await;
         for ((key, _), written) in unanswered.into_iter().zip(written) {
             match written {
                 Ok(()) => forced.push((key, Outcome::Forced)),
@@ -225,7 +229,10 @@ async fn probe_daemons<'a>(waits: &[(&'a str, Wait)]) -> BTreeMap<&'a str, Refus
             Err(error) => Some((key, Refusal::CannotProbe(address.ip(), error.to_string()))),
         }
     });
-    let answers: Vec<_> = stream::iter(answers).buffered(MAX_CONCURRENT_PROBES).collect().await;
+    let answers: Vec<_> = stream::iter(answers)
+        .buffered(MAX_CONCURRENT_PROBES)
+        .collect()
+        .await;
     answers.into_iter().flatten().collect()
 }
 

@@ -106,7 +106,8 @@ impl Request {
         self.succession.update(now);
         let is_requested = is_request_present(self.index, &now.entries.read);
         let Succession { session, to, .. } = &self.succession;
-        let Some(outcome) = outcome(session.as_ref(), to.as_deref(), is_requested, &now.lock) else {
+        let Some(outcome) = outcome(session.as_ref(), to.as_deref(), is_requested, &now.lock)
+        else {
             return true;
         };
         let outcome = match self.succession.removal {
@@ -135,11 +136,11 @@ impl Request {
 
 impl<S: Admin> Operator<'_, S> {
     /// Requests the handovers in `wanted`, waits for them, and returns the result of each. The
-    /// message `asked` is printed once a request has been written.
+    /// message `requested` is printed once a request has been written.
     pub(super) async fn hand_over(
         &self,
         wanted: Vec<Succession>,
-        asked: Option<&str>,
+        requested: Option<&str>,
     ) -> Result<Vec<Outcome>, Error> {
         let mut requests = Vec::from_iter(wanted.into_iter().map(|succession| Request {
             succession,
@@ -153,7 +154,7 @@ impl<S: Admin> Operator<'_, S> {
                 self.write_requests(batch).await;
                 let open =
                     Vec::from_iter(batch.iter_mut().filter(|request| request.index.is_some()));
-                if let Some(line) = asked.filter(|_| !open.is_empty()) {
+                if let Some(line) = requested.filter(|_| !open.is_empty()) {
                     self.print_line(line);
                 }
                 let is_open = |request: &mut &mut Request, now: &_| request.update(now);
@@ -162,18 +163,24 @@ impl<S: Admin> Operator<'_, S> {
                 self.cancel_requests(batch).await;
             }
             let handed = requests.iter_mut().filter(|request| {
-                matches!(request.outcome, Ok(_) | Err(HandoverError::OtherLeader { .. }))
+                matches!(
+                    request.outcome,
+                    Ok(_) | Err(HandoverError::OtherLeader { .. })
+                )
             });
             self.wait_for_successors(handed.map(|request| &mut request.succession).collect())
                 .await
         };
         if let Err(error) = interruptible(following).await {
-            return Err(match (self.cancel_requests(&mut requests).await, asked) {
-                (true, Some(_)) => error.and("the request was cancelled"),
-                (false, Some(_)) => error,
-                (_, None) => error
-                    .and("groups that have moved stay where they are; see `vip-elector status`"),
-            });
+            return Err(
+                match (self.cancel_requests(&mut requests).await, requested) {
+                    (true, Some(_)) => error.and("the request was cancelled"),
+                    (false, Some(_)) => error,
+                    (_, None) => error.and(
+                        "groups that have moved stay where they are; see `vip-elector status`",
+                    ),
+                },
+            );
         }
         Ok(requests.into_iter().map(Request::into_outcome).collect())
     }
@@ -205,7 +212,10 @@ impl<S: Admin> Operator<'_, S> {
         mut open: Vec<&mut Succession>,
     ) -> Result<(), Error> {
         open.retain(|succession| succession.is_pending);
-        match self.settle(HANDOVER_TIMEOUT, open, |one, now| one.update(now)).await {
+        match self
+            .settle(HANDOVER_TIMEOUT, open, |one, now| one.update(now))
+            .await
+        {
             Ok(_) => Ok(()),
             Err(failure) => Err(Error::from(failure)
                 .and("the leader has stepped down, but no new leader is confirmed yet")),
@@ -236,9 +246,9 @@ impl<S: Admin> Operator<'_, S> {
             let Some(index) = request.index.take() else {
                 continue;
             };
-            let withdrawn = self
-                .store()
-                .withdraw_switchover(request.as_ref(), index, REQUEST_TIMEOUT);
+            let withdrawn =
+                self.store()
+                    .withdraw_switchover(request.as_ref(), index, REQUEST_TIMEOUT);
             match withdrawn.await {
                 Ok(()) => has_withdrawn = true,
                 // The key has changed, so the leader has just acted on the request.

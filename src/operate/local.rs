@@ -1,10 +1,10 @@
 //! Driver: fetches status reports from this host's daemons over their Unix sockets. The submodules
 //! discover those daemons and their settings.
 
+pub(super) mod active_groups;
 pub(super) mod control;
 pub(super) mod daemon_files;
 pub(super) mod daemons;
-pub(super) mod active_groups;
 pub(super) mod names;
 pub(super) mod service;
 pub(super) mod settings;
@@ -93,8 +93,8 @@ fn all_in(response: &[u8]) -> Option<impl Iterator<Item = GroupReport> + use<>> 
 }
 
 /// Sends an HTTP GET request over a new connection to `socket`, and reads the response until the
-/// daemon closes it. Fails if the response exceeds `most` bytes or the deadline `until` passes.
-fn http_get(socket: &Path, path: &str, most: usize, until: Instant) -> io::Result<Vec<u8>> {
+/// daemon closes it. Fails if the response exceeds `max_bytes` bytes or the deadline `until` passes.
+fn http_get(socket: &Path, path: &str, max_bytes: usize, until: Instant) -> io::Result<Vec<u8>> {
     let mut stream = UnixStream::connect(socket)?;
     stream.set_write_timeout(Some(DAEMON_TIMEOUT))?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
@@ -109,7 +109,7 @@ fn http_get(socket: &Path, path: &str, most: usize, until: Instant) -> io::Resul
             return Ok(response);
         }
         response.extend_from_slice(&part[..length]);
-        if response.len() > most || left.is_zero() {
+        if response.len() > max_bytes || left.is_zero() {
             return Err(io::ErrorKind::InvalidData.into());
         }
     }

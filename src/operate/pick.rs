@@ -71,14 +71,17 @@ fn unknown(groups: &[&str], name: &str) -> String {
     let what = format!("no group named {} in this configuration", one_line(name));
     match similar {
         Some(similar) => format!("{what}; did you mean {similar}?"),
-        None => format!("{what}; known groups: {}", listed(groups, MAX_LISTED_GROUPS)),
+        None => format!(
+            "{what}; known groups: {}",
+            listed(groups, MAX_LISTED_GROUPS)
+        ),
     }
 }
 
-/// Joins the first `most` group names with commas, and appends "and N more" for the rest.
-pub(crate) fn listed(groups: &[&str], most: usize) -> String {
-    let shown: Vec<&str> = groups.iter().take(most).copied().collect();
-    match groups.len().saturating_sub(most) {
+/// Joins the first `max` group names with commas, and appends "and N more" for the rest.
+pub(crate) fn listed(groups: &[&str], max: usize) -> String {
+    let shown: Vec<&str> = groups.iter().take(max).copied().collect();
+    match groups.len().saturating_sub(max) {
         0 => shown.join(", "),
         more => format!("{} and {more} more", shown.join(", ")),
     }

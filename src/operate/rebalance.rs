@@ -32,11 +32,11 @@ impl<S: Admin> Operator<'_, S> {
             .iter()
             .map(|view| (view.group.as_str(), view))
             .collect();
-        let orders = moves.iter().filter_map(|one| {
+        let requests = moves.iter().filter_map(|one| {
             let view = views.get(one.group.as_str())?;
             Some(Succession::new(view, Some(&one.to)))
         });
-        let outcomes = self.hand_over(orders.collect(), None).await?;
+        let outcomes = self.hand_over(requests.collect(), None).await?;
         Ok(self.report(&outcomes, began))
     }
 }

@@ -166,20 +166,26 @@ pub(super) fn drain(views: &[GroupView], host: &str) -> Result<(), String> {
 
 /// Returns whether a drain of this host leaves the group without a leader.
 pub(super) fn leaves_no_leader(view: &GroupView, host: &str) -> bool {
-    let is_needed = view.leader.as_deref() == Some(host) || eligible_hosts(view).any(|eligible_hosts| eligible_hosts == host);
+    let is_needed = view.leader.as_deref() == Some(host)
+        || eligible_hosts(view).any(|eligible_hosts| eligible_hosts == host);
     is_needed && expected_successor(view, host).is_none()
 }
 
 /// Returns whether a drain of this host leaves the group to hosts that fail their health check.
 pub(super) fn leaves_only_failing(view: &GroupView, host: &str) -> bool {
-    let is_needed = view.leader.as_deref() == Some(host) || healthy_hosts(view).any(|healthy_hosts| healthy_hosts == host);
-    is_needed && healthy_hosts(view).all(|healthy_hosts| healthy_hosts == host) && expected_successor(view, host).is_some()
+    let is_needed = view.leader.as_deref() == Some(host)
+        || healthy_hosts(view).any(|healthy_hosts| healthy_hosts == host);
+    is_needed
+        && healthy_hosts(view).all(|healthy_hosts| healthy_hosts == host)
+        && expected_successor(view, host).is_some()
 }
 
 /// Returns a host that can lead the group if `host` is drained, if possible one that `switchover`
 /// would accept.
 pub(super) fn expected_successor<'a>(view: &'a GroupView, host: &str) -> Option<&'a str> {
-    healthy_hosts(view).chain(eligible_hosts(view)).find(|other| *other != host)
+    healthy_hosts(view)
+        .chain(eligible_hosts(view))
+        .find(|other| *other != host)
 }
 
 /// Returns the [`eligible_hosts`] hosts that are either the leader or healthy enough to be a switchover

@@ -21,7 +21,7 @@ use super::text::sentence;
 use super::{Error, POLL_INTERVAL};
 use crate::cli::Cli;
 use crate::config::process_environment;
-use crate::runtime::control::{DONE, RELOAD_AND_WARN, RELOAD_BY_FORCE};
+use crate::runtime::control::{DONE, RELOAD_AND_WARN, RELOAD_FORCED};
 
 /// How long to wait for the daemon to read its files and test its health checks. This is below
 /// systemd's default timeout of 90 s.
@@ -104,7 +104,7 @@ fn find(cli: &Cli) -> Result<Option<u32>, SettingsError> {
 
 fn by_request(control: &Control, is_forced: bool) -> Result<String, Error> {
     let request = if is_forced {
-        RELOAD_BY_FORCE
+        RELOAD_FORCED
     } else {
         RELOAD_AND_WARN
     };

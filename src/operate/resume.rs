@@ -19,10 +19,10 @@ impl<S: Admin> Operator<'_, S> {
             wait::read(async || self.inspector.read_views(self.groups).await).await?;
         let views = self.without_foreign(views)?;
         let only = self.single_view(&views);
-        if let Some(note) = only.and_then(|view| view.host_drains.get(host)) {
+        if let Some(attribution) = only.and_then(|view| view.host_drains.get(host)) {
             return Err(Error::Refused(format!(
                 "{host} is drained in all its groups, by {}; to resume it, rerun with --config-dir set to the directory of those groups{}",
-                text::one_line(&note.by),
+                text::one_line(&attribution.by),
                 wording::store().delete(", or", &entries::host_drain_key(host))
             )));
         }
@@ -31,13 +31,17 @@ impl<S: Admin> Operator<'_, S> {
             view.host(host).is_some_and(|shown| shown.drained)
         });
         if host_drains.contains_key(host) {
-            self.store().resume_everywhere(host, REQUEST_TIMEOUT).await?;
+            self.store()
+                .resume_everywhere(host, REQUEST_TIMEOUT)
+                .await?;
         } else if drained.is_empty() {
             refuse::resume(&views, host).map_err(Error::Refused)?;
             self.print_line(&format!("{who} is not drained"));
             return Ok(());
         }
-        self.store().resume_each(&drained, host, REQUEST_TIMEOUT).await?;
+        self.store()
+            .resume_each(&drained, host, REQUEST_TIMEOUT)
+            .await?;
         let is_off = |shown: &HostView| {
             shown.role == HostRole::Missing
                 || shown.role == HostRole::Absent && shown.node.is_none()

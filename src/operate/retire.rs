@@ -23,7 +23,9 @@ impl<S: Admin> Operator<'_, S> {
                 format!("{host} still appears to be running; stop and disable vip-elector there first. If {host} died while it was unfit, try again in 10 minutes")
             })));
         }
-        self.store().resume_each(&missed, host, REQUEST_TIMEOUT).await?;
+        self.store()
+            .resume_each(&missed, host, REQUEST_TIMEOUT)
+            .await?;
         self.store().retire(&missed, host, REQUEST_TIMEOUT).await?;
         self.print_line(&match missed.as_slice() {
             [group] => format!("{group}: {host} is retired"),

@@ -159,10 +159,10 @@ pub(super) fn layout(cli: &Cli) -> Layout {
 }
 
 /// Returns the groups as JSON. With `--watch`, each document is one line.
-fn json(survey: &GroupsReport, watch: bool) -> String {
+fn json(groups_report: &GroupsReport, watch: bool) -> String {
     let text = match watch {
-        true => serde_json::to_string(survey),
-        false => serde_json::to_string_pretty(survey),
+        true => serde_json::to_string(groups_report),
+        false => serde_json::to_string_pretty(groups_report),
     };
     // Strings and numbers always serialise.
     format!("{}\n", text.unwrap_or_default())

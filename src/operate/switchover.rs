@@ -165,7 +165,10 @@ impl<S: Admin> Operator<'_, S> {
             self.print_line(&format!("moved {groups} in {time:.2} s"));
         }
         for ((from, to), groups) in &moved {
-            let (count, named) = (text::groups(groups.len()), listed(groups, MAX_LISTED_GROUPS));
+            let (count, named) = (
+                text::groups(groups.len()),
+                listed(groups, MAX_LISTED_GROUPS),
+            );
             self.print_line(&format!("  {from} -> {to}  {count}: {named}"));
         }
         if !failed.is_empty() {

@@ -13,13 +13,13 @@ use vip_core::election::candidate::{Candidate, Contact, GroupRead, Request, Secr
 use vip_core::election::lock::{LockState, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::{Host, ListNumber, MachineId, Voters, VotersRead};
-use vip_store::admin::{Check, CheckState, Instance, Attribution, Session};
+use vip_store::admin::{Attribution, Check, CheckState, Instance, Session};
 use vip_store::consul::kv::{Entry, KeyRead};
 use vip_store::consul::lock::LOCK_FLAG;
 use vip_store::reason::NotLeadingReason;
 use vip_store::servers::{Server, Servers};
 
-use super::group::{local_only, build_view};
+use super::group::{build_view, local_only};
 use super::status::reader::leads;
 use super::status::{WATCH_INTERVAL, poll_interval};
 use super::*;
@@ -47,7 +47,12 @@ thread_local! {
 }
 
 pub(super) fn catches(line: &str) -> bool {
-    PRINTED.with_borrow_mut(|said| said.as_mut().map(|said| said.push_str(line)).is_some())
+    PRINTED.with_borrow_mut(|buffer| {
+        buffer
+            .as_mut()
+            .map(|buffer| buffer.push_str(line))
+            .is_some()
+    })
 }
 
 fn lock(session: Option<&str>, value: &str, flags: u64) -> LockState {
@@ -139,7 +144,7 @@ fn usual() -> GroupData {
         led_since: None,
         last_move: None,
         host_drains: Arc::default(),
-        notes: BTreeMap::from([(
+        attributions: BTreeMap::from([(
             "web3".to_owned(),
             Attribution {
                 by: "ada@desk".to_owned(),
@@ -258,7 +263,10 @@ fn status_of_healthy_group_matches_snapshots() {
     };
     insta::assert_snapshot!("leader", shown("web1", leader.clone()));
     let groups = vec![seen("web1", leader)];
-    insta::assert_snapshot!("leader_coloured", show(&GroupsReport { groups }, Style::Coloured));
+    insta::assert_snapshot!(
+        "leader_coloured",
+        show(&GroupsReport { groups }, Style::Coloured)
+    );
     let standby = GroupData {
         daemon: Some(daemon("web2", Own::Standby, Some("web1 leads"))),
         ..usual()
@@ -268,19 +276,19 @@ fn status_of_healthy_group_matches_snapshots() {
 
 #[test]
 fn terminal_output_shows_ages_and_wraps_long_lines() {
-    let mut said = daemon("web2", Own::Standby, Some("web1 leads"));
-    said.conflict = Some(AddressConflict {
+    let mut buffer = daemon("web2", Own::Standby, Some("web1 leads"));
+    buffer.conflict = Some(AddressConflict {
         address: [192, 0, 2, 1].into(),
         mac: "02:00:00:00:00:09".to_owned(),
         at: "2026-11-22T12:08:00.000Z".to_owned(),
     });
-    said.refused_reload = Some(RefusedReload {
+    buffer.refused_reload = Some(RefusedReload {
         at: "2026-11-22T10:08:00.000Z".to_owned(),
         why: "check_id (/etc/vip-manager.yml line 3) is not known; did you mean check-id?"
             .to_owned(),
     });
     let data = GroupData {
-        daemon: Some(said),
+        daemon: Some(buffer),
         ..usual()
     };
     let layout = Layout {
@@ -459,8 +467,8 @@ fn unreachable_vip_is_reported_on_leader_and_standby() {
             ..daemon(host, role, None)
         });
         let view = seen(host, group);
-        let is_said = view.remarks.iter().any(|remark| remark.contains(expected));
-        assert!(is_said, "{:?}", view.remarks);
+        let is_reported = view.remarks.iter().any(|remark| remark.contains(expected));
+        assert!(is_reported, "{:?}", view.remarks);
     }
 }
 
@@ -622,14 +630,14 @@ fn status_of_faulty_groups_matches_snapshots() {
         drained: drained.iter().map(ToString::to_string).collect(),
         ..usual().entries
     };
-    let nobody = GroupData {
+    let no_leader = GroupData {
         lock: lock(None, "", LOCK_FLAG),
         entries: below(&["web3"]),
         sessions: all([session("web3", "n3")]),
         services: all([service("web4", "n4", false)]),
         ..usual()
     };
-    insta::assert_snapshot!("nobody_leads", shown("web4", nobody));
+    insta::assert_snapshot!("nobody_leads", shown("web4", no_leader));
     let foreign = GroupData {
         lock: lock(None, "settings", 0),
         ..usual()
@@ -733,11 +741,11 @@ fn host_is_found_if_session_is_named_after_another_group() {
 
 #[test]
 fn host_wide_drain_is_shown_in_every_group() {
-    let note = Attribution {
+    let attribution = Attribution {
         by: "ada@desk".to_owned(),
         since: "2026-11-22T12:00:00Z".to_owned(),
     };
-    let drains = Arc::new(BTreeMap::from([("web2".to_owned(), note)]));
+    let drains = Arc::new(BTreeMap::from([("web2".to_owned(), attribution)]));
     let drained = GroupData {
         host_drains: Arc::clone(&drains),
         ..usual()

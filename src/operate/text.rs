@@ -65,10 +65,10 @@ pub(super) fn sentence(text: &str) -> String {
     line(text, MAX_MESSAGE_CHARS)
 }
 
-fn line(text: &str, most: usize) -> String {
+fn line(text: &str, max_chars: usize) -> String {
     let mut line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     line.retain(|letter| !is_unprintable(letter));
-    if let Some((end, _)) = line.char_indices().nth(most) {
+    if let Some((end, _)) = line.char_indices().nth(max_chars) {
         line.truncate(end);
         line.push('…');
     }

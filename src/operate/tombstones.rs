@@ -102,11 +102,17 @@ async fn change(
     if !is_retire {
         // Another server may have taken the VIP while it was retired, so clear the group's record
         // of it. The daemons then probe it like a new VIP.
-        store.set_held(group, address, false, REQUEST_TIMEOUT).await?;
-        store.write_or_delete(group, &set_tombstone, None, REQUEST_TIMEOUT).await?;
+        store
+            .set_held(group, address, false, REQUEST_TIMEOUT)
+            .await?;
+        store
+            .write_or_delete(group, &set_tombstone, None, REQUEST_TIMEOUT)
+            .await?;
         return Ok(format!("{group}: {address} may be added again\n"));
     }
-    store.write_or_delete(group, &set_tombstone, Some(&[]), REQUEST_TIMEOUT).await?;
+    store
+        .write_or_delete(group, &set_tombstone, Some(&[]), REQUEST_TIMEOUT)
+        .await?;
     let mut message = format!("{group}: {address} is removed; no host will add it again");
     if let hosts @ [_, ..] = &hosts_with(read, address)[..] {
         let hosts = hosts.join(" and ");

@@ -47,7 +47,10 @@ pub(super) async fn until<T>(
                 if *open < fewest {
                     (fewest, progressed) = (*open, Instant::now());
                 }
-                (*open == 0, MIN_POLL_PAUSE.max(began.elapsed() * PAUSE_FACTOR))
+                (
+                    *open == 0,
+                    MIN_POLL_PAUSE.max(began.elapsed() * PAUSE_FACTOR),
+                )
             }
             Err(failure) => (failure.kind != FailureKind::Unavailable, POLL_INTERVAL),
         };

@@ -9,7 +9,7 @@ use thiserror::Error;
 use vip_core::election::candidate::Secret;
 use vip_core::election::voters::MachineId;
 
-use crate::interfaces::{finds, read_cached, ip};
+use crate::interfaces::{finds, ip, read_cached};
 
 /// The kernel provided no random numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

@@ -28,10 +28,10 @@
 mod audiences;
 mod confirms;
 mod counts;
+mod delegation;
 mod inbox;
 mod inboxes;
 mod listeners;
-mod delegation;
 mod repeats;
 mod vouching;
 
@@ -80,7 +80,7 @@ const READ_BATCH: usize = 32;
 
 /// A group whose heartbeat interval is at most this long is not woken by heartbeat replies. It
 /// processes them when it sends its next heartbeat.
-const SOON: Duration = Duration::from_millis(50);
+const NO_WAKE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long a sent `SentQuery` is remembered in order to match its reply.
 const REMEMBERED: Duration = Duration::from_secs(5);
@@ -283,7 +283,7 @@ impl PeerSocket {
     /// Opens the inbox of one of a few groups that share this secret. Together they send and receive
     /// one heartbeat every `interval`.
     pub fn open_shared(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
-        let is_slow = interval > SOON;
+        let is_slow = interval > NO_WAKE_INTERVAL;
         self.open_inbox(secret, Some(interval), InboxState::of(group, true, is_slow))
     }
 
@@ -366,7 +366,9 @@ impl PeerSocket {
         slots.values().find(|slot| slot.interval.is_some())?;
         let now = clock::now();
         lock(&self.reading).record(now);
-        let silence = slots.values().filter_map(|slot| slot.check_heartbeat_timeouts(now));
+        let silence = slots
+            .values()
+            .filter_map(|slot| slot.check_heartbeat_timeouts(now));
         let silence = silence.min();
         drop(slots);
         let wait = self.repeat(now);
@@ -424,20 +426,32 @@ impl PeerSocket {
         let received = Received {
             at: clock::now(),
             from: (from.ip().to_canonical(), from.port()).into(),
-            datagram: datagram,
+            datagram,
         };
         match (slot.interval, received.datagram.message) {
-            (Some(_), Message::Heartbeat { vouch_request: question, .. }) => {
+            (
+                Some(_),
+                Message::Heartbeat {
+                    vouch_request: question,
+                    ..
+                },
+            ) => {
                 let to = received.from;
                 let asleep = slot.put_heartbeat(received);
                 return self.vouch_by_proxy(&slot.key, to, question, &asleep);
             }
-            (Some(_), Message::LeaderHeard { vouch_request: question, .. }) => {
+            (
+                Some(_),
+                Message::LeaderHeard {
+                    vouch_request: question,
+                    ..
+                },
+            ) => {
                 let mut queries = lock(&self.queries);
-                let Some(asked) = queries.iter_mut().find(|one| one.sequence == question) else {
+                let Some(query) = queries.iter_mut().find(|one| one.sequence == question) else {
                     return;
                 };
-                asked.answer = Some(received.clone());
+                query.answer = Some(received.clone());
             }
             _ => {}
         }
@@ -449,8 +463,10 @@ impl PeerSocket {
     /// the socket does not support the address family.
     fn send_datagram(&self, contact: &Contact, datagram: &Datagram) {
         let key = self.vouching.key_of(&contact.secret);
-        let asking = self.vouching.prepare_request(contact.secret, &key, datagram);
-        let Some(bytes) = key.sign(asking.as_ref().unwrap_or(datagram)) else {
+        let request = self
+            .vouching
+            .prepare_request(contact.secret, &key, datagram);
+        let Some(bytes) = key.sign(request.as_ref().unwrap_or(datagram)) else {
             count(&self.counts.unsent, 1);
             trace!(
                 ?datagram,

@@ -36,12 +36,12 @@ const MAGIC: [u8; 4] = *b"vipe";
 const VERSION: u8 = 1;
 
 const HEARTBEAT: u8 = 1;
-const QUESTION: u8 = 2;
-const HEARD: u8 = 3;
-const GIVEN: u8 = 4;
+const LEADER_QUERY: u8 = 2;
+const LEADER_HEARD: u8 = 3;
+const HANDED_OVER: u8 = 4;
 // Kinds 5 and 6 are defined in `list.rs` and `vouch.rs`.
-const ASKED: u8 = 7;
-const GIVING_WAY: u8 = 8;
+const PROBE_REPORT: u8 = 7;
+const STEPPING_DOWN: u8 = 8;
 
 const ID: usize = 16;
 const SIGNED: usize = MAGIC.len() + 2 + ID + 2 * uuid::LENGTH + 8 + 8 + 4;
@@ -94,12 +94,18 @@ impl Key {
     /// is not a UUID in lower case.
     pub fn sign(&self, datagram: &Datagram) -> Option<[u8; LENGTH]> {
         let (kind, number, time) = match datagram.message {
-            Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question } => (HEARTBEAT, question, patience),
-            Message::LeaderQuery => (QUESTION, 0, Duration::ZERO),
-            Message::LeaderHeard { vouch_request: question, ago } => (HEARD, question, ago),
-            Message::HandedOver { group } => (GIVEN, group.0, Duration::ZERO),
-            Message::SteppingDown { group } => (GIVING_WAY, group.0, Duration::ZERO),
-            Message::ProbeReport { group, silence } => (ASKED, group.0, silence),
+            Message::Heartbeat {
+                heartbeat_timeout: patience,
+                vouch_request: question,
+            } => (HEARTBEAT, question, patience),
+            Message::LeaderQuery => (LEADER_QUERY, 0, Duration::ZERO),
+            Message::LeaderHeard {
+                vouch_request: question,
+                ago,
+            } => (LEADER_HEARD, question, ago),
+            Message::HandedOver { group } => (HANDED_OVER, group.0, Duration::ZERO),
+            Message::SteppingDown { group } => (STEPPING_DOWN, group.0, Duration::ZERO),
+            Message::ProbeReport { group, silence } => (PROBE_REPORT, group.0, silence),
         };
         let mut bytes = [0; LENGTH];
         let mut rest = &mut bytes[..];
@@ -133,7 +139,11 @@ impl<'a> Unverified<'a> {
     /// Checks length, magic, version and kind.
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let signed = Signed::parse(bytes).filter(|_| bytes.len() == LENGTH)?;
-        matches!(signed.kind, HEARTBEAT..=GIVEN | ASKED | GIVING_WAY).then_some(Self(signed))
+        matches!(
+            signed.kind,
+            HEARTBEAT..=HANDED_OVER | PROBE_REPORT | STEPPING_DOWN
+        )
+        .then_some(Self(signed))
     }
 
     /// Returns the id of the receiver's secret, as stated in the datagram.
@@ -155,18 +165,18 @@ impl<'a> Unverified<'a> {
                 heartbeat_timeout: time,
                 vouch_request: number,
             },
-            QUESTION => Message::LeaderQuery,
-            HEARD => Message::LeaderHeard {
+            LEADER_QUERY => Message::LeaderQuery,
+            LEADER_HEARD => Message::LeaderHeard {
                 vouch_request: number,
                 ago: time,
             },
-            GIVEN => Message::HandedOver {
+            HANDED_OVER => Message::HandedOver {
                 group: GroupId(number),
             },
-            GIVING_WAY => Message::SteppingDown {
+            STEPPING_DOWN => Message::SteppingDown {
                 group: GroupId(number),
             },
-            ASKED => Message::ProbeReport {
+            PROBE_REPORT => Message::ProbeReport {
                 group: GroupId(number),
                 silence: time,
             },

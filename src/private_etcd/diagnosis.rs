@@ -136,7 +136,8 @@ impl Unit {
     pub(super) fn read(name: &str, shown: &unit::Unit, now: Duration) -> Option<Self> {
         let started = shown.get("ExecMainStartTimestampMonotonic").parse().ok()?;
         let age = now.saturating_sub(Duration::from_micros(started));
-        let has_just_crashed = shown.get("NRestarts").parse::<u64>().ok()? > 0 && age < STABLE_UPTIME;
+        let has_just_crashed =
+            shown.get("NRestarts").parse::<u64>().ok()? > 0 && age < STABLE_UPTIME;
         (shown.get("LoadState") != "not-found").then_some(Self {
             name: name.to_owned(),
             run: match shown.get("ActiveState") {
@@ -163,12 +164,16 @@ impl Unit {
                 format!("sudo systemctl unmask {name} && {enable}"),
             ),
             (false, true, _) => ("disabled", enable),
-            (false, false, RunState::Stopped) => ("stopped", format!("sudo systemctl start {name}")),
+            (false, false, RunState::Stopped) => {
+                ("stopped", format!("sudo systemctl start {name}"))
+            }
             (false, false, RunState::Running | RunState::Crashing) => return None,
         };
         let (effect, result) = match self.run {
             RunState::Stopped => (if_stopped, ""),
-            RunState::Running | RunState::Crashing => (Effect::Latent, ", and may not start after a reboot"),
+            RunState::Running | RunState::Crashing => {
+                (Effect::Latent, ", and may not start after a reboot")
+            }
         };
         Some(effect.because(
             format!("the service {name} is {state} on this machine{result}"),

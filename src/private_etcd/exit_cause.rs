@@ -52,7 +52,8 @@ pub(super) fn find(log: &str) -> Option<ExitCause> {
         .split(|line| line.contains(": Scheduled restart job"))
         .skip(1)
         .map(|run_lines| {
-            run_lines.iter()
+            run_lines
+                .iter()
                 .find(|line| is_success(line) || line.contains(": Failed with result"))
                 .is_some_and(|line| is_success(line))
         });
@@ -61,14 +62,14 @@ pub(super) fn find(log: &str) -> Option<ExitCause> {
     }
     // Consider only the lines of the last failed process, since an earlier one may have exited for
     // another reason.
-    let ending = lines
+    let exit_line = lines
         .iter()
         .position(|line| line.contains(": Failed with result"))
         .unwrap_or_default();
-    let start = lines[ending..]
+    let start = lines[exit_line..]
         .iter()
         .position(|line| line.starts_with("Starting "));
-    let lines = &lines[..start.map_or(lines.len(), |start| ending + start)];
+    let lines = &lines[..start.map_or(lines.len(), |start| exit_line + start)];
     lines.iter().enumerate().find_map(|(index, line)| {
         if line.contains(REMOVED) {
             return Some(ExitCause::Removed);
@@ -135,7 +136,7 @@ fn of_entry(line: &str) -> Option<ExitCause> {
 }
 
 fn classify(message: &str) -> ExitCause {
-    let has = |words: &[&str]| words.iter().any(|word| message.contains(word));
+    let has = |fragments: &[&str]| fragments.iter().any(|fragment| message.contains(fragment));
     if has(&["no space left on device", "disk quota exceeded"]) {
         ExitCause::DiskFull
     } else if has(&["tocommit("]) {

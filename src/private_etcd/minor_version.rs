@@ -33,11 +33,15 @@ pub(crate) struct Site {
 
 /// Returns a message if this machine's etcd (`own`) is missing or incompatible with the cluster.
 /// `release` is the content of os-release(5), used for installation advice.
-pub(crate) fn version_mismatch(own: Result<Version, String>, site: &Site, release: &str) -> Option<String> {
+pub(crate) fn version_mismatch(
+    own: Result<Version, String>,
+    site: &Site,
+    release: &str,
+) -> Option<String> {
     let servers = || site.running.iter().map(|member| member.version.minor);
     let clusters = || {
         let all = site.running.iter().filter_map(|member| member.cluster);
-        all.filter(|series| *series >= OLDEST)
+        all.filter(|minor| *minor >= OLDEST)
     };
     let lowest = clusters()
         .chain(servers().max().map(MinorVersion::previous))
@@ -47,7 +51,7 @@ pub(crate) fn version_mismatch(own: Result<Version, String>, site: &Site, releas
         .chain(clusters().filter(|_| site.may_hide_older))
         .min()
         .map(MinorVersion::next);
-    let is_too_new = |series| highest.is_some_and(|highest| series > highest);
+    let is_too_new = |minor| highest.is_some_and(|highest| minor > highest);
     let usual = servers().min().unwrap_or(DEFAULT).max(lowest);
     let usual = highest.map_or(usual, |highest| usual.min(highest));
 
@@ -88,7 +92,10 @@ pub(crate) fn version_mismatch(own: Result<Version, String>, site: &Site, releas
             false => format!("{command}; if that is not etcd {compatible}, {copy}"),
         }
     } else {
-        format!("install etcd {compatible} here: {}", compatible.how_to_install())
+        format!(
+            "install etcd {compatible} here: {}",
+            compatible.how_to_install()
+        )
     };
     Some(format!("{what}; {running}; {how}"))
 }
@@ -141,10 +148,10 @@ mod tests {
     }
 
     #[track_caller]
-    fn advises(own: &str, site: &Site, series: &str) {
+    fn advises(own: &str, site: &Site, minor: &str) {
         let message = evaluate(own, site).unwrap();
-        assert!(message.contains(&format!("release {series}.x")), "{message}");
-        assert_eq!(evaluate(&format!("{series}.0"), site), None);
+        assert!(message.contains(&format!("release {minor}.x")), "{message}");
+        assert_eq!(evaluate(&format!("{minor}.0"), site), None);
     }
 
     #[test]
@@ -189,7 +196,10 @@ mod tests {
         ] {
             let missing = Err("not found".to_owned());
             let message = version_mismatch(missing, &site(&["3.4.23"], "3.4.0"), release).unwrap();
-            assert!(message.contains("3.4.x") && message.contains(advice), "{message}");
+            assert!(
+                message.contains("3.4.x") && message.contains(advice),
+                "{message}"
+            );
         }
     }
 }

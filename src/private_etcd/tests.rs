@@ -127,9 +127,10 @@ fn panic_on_unknown_raft_entry_leads_to_advice_to_install_next_etcd_minor_versio
 
 #[test]
 fn repeated_clean_exits_are_diagnosed_as_removed_member() {
-    let ending = "etcd.service: Scheduled restart job\netcd.service: Deactivated successfully.\n";
-    assert_eq!(find(&format!("{ending}panic: earlier")), None);
-    assert_eq!(find(&ending.repeat(2)), Some(ExitCause::Removed));
+    let exit_lines =
+        "etcd.service: Scheduled restart job\netcd.service: Deactivated successfully.\n";
+    assert_eq!(find(&format!("{exit_lines}panic: earlier")), None);
+    assert_eq!(find(&exit_lines.repeat(2)), Some(ExitCause::Removed));
 }
 
 #[test]

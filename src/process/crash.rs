@@ -16,7 +16,11 @@ const LAST_LINES: Duration = Duration::from_millis(20);
 /// the VIP when its lifetime expires, and the next process resumes the session.
 pub fn abort_on_panic() {
     std::panic::set_hook(Box::new(|panic| {
-        let _ = writeln!(io::stderr(), "{}", panic_message(panic.location(), panic.payload()));
+        let _ = writeln!(
+            io::stderr(),
+            "{}",
+            panic_message(panic.location(), panic.payload())
+        );
         // Another thread writes the log, and its last lines show what led to the panic.
         thread::sleep(LAST_LINES);
         std::process::abort();
@@ -26,12 +30,13 @@ pub fn abort_on_panic() {
 /// Formats the panic message. Only a message that is a constant in the source code is shown. One
 /// that was formatted at run time may contain anything, even a token.
 fn panic_message(location: Option<&Location<'_>>, payload: &(dyn Any + Send)) -> String {
-    let place = location.map_or_else(|| "an unknown location".to_owned(), Location::to_string);
+    let location_text =
+        location.map_or_else(|| "an unknown location".to_owned(), Location::to_string);
     let text = match payload.downcast_ref::<&'static str>() {
         Some(text) => text,
         None => "message omitted, because it may contain a secret",
     };
-    format!("vip-elector: this is a bug, please report it: panicked at {place}: {text}")
+    format!("vip-elector: this is a bug, please report it: panicked at {location_text}: {text}")
 }
 
 #[cfg(test)]

@@ -107,7 +107,11 @@ impl<F: FnMut(&str)> Output<F> {
         let last_line = printable(last.trim()).chars().take(QUOTED).collect();
         let code = ended.as_ref().ok().and_then(ExitStatus::code);
         let result = ended.and_then(check_exit_status);
-        result.map_err(|why| Failed { why, code, last_line })
+        result.map_err(|why| Failed {
+            why,
+            code,
+            last_line,
+        })
     }
 
     fn read(&mut self, is_last: bool) -> Read {

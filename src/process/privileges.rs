@@ -118,7 +118,7 @@ fn require(manage_vip: bool) -> Result<(), Error> {
 pub(crate) fn is_unrestricted(pid: u32) -> bool {
     let both = field("self", "CapEff:").zip(field(&pid.to_string(), "CapEff:"));
     shares("user", pid)
-        && both.is_some_and(|(own, its)| own & !its == 0)
+        && both.is_some_and(|(own, other)| own & !other == 0)
         && field(&pid.to_string(), "NoNewPrivs:") == Some(0)
 }
 
@@ -161,9 +161,9 @@ fn field(process: &str, name: &str) -> Option<u64> {
 
 /// Returns whether a process is in the same namespace of this kind as this one.
 fn shares(kind: &str, pid: u32) -> bool {
-    let [own, its] = ["self", &pid.to_string()]
+    let [own, other] = ["self", &pid.to_string()]
         .map(|process| fs::read_link(format!("/proc/{process}/ns/{kind}")).ok());
-    own.is_some() && own == its
+    own.is_some() && own == other
 }
 
 /// Moves the calling thread into the mount namespace of `pid`, so that it and its children see the

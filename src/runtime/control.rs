@@ -23,7 +23,7 @@ pub(crate) const RELOAD: &str = "reload\n";
 pub(crate) const RELOAD_AND_WARN: &str = "reload warn\n";
 
 /// Like `RELOAD_AND_WARN`, but the reload is applied even if a new health check fails.
-pub(crate) const RELOAD_BY_FORCE: &str = "reload force\n";
+pub(crate) const RELOAD_FORCED: &str = "reload force\n";
 
 /// The prefix of a successful reload response. No error message starts with a NUL byte.
 pub(crate) const DONE: &str = "\0";
@@ -76,18 +76,18 @@ mod tests {
     #[test]
     fn socket_of_previous_release_is_found() {
         let names = include_str!("../../tests/released/d600da71/runtime.txt");
-        let folder = tempfile::tempdir().unwrap();
-        let paths = Vec::from_iter(names.lines().map(|name| folder.path().join(name)));
+        let temp_dir = tempfile::tempdir().unwrap();
+        let paths = Vec::from_iter(names.lines().map(|name| temp_dir.path().join(name)));
         for path in &paths {
             fs::write(path, "").unwrap();
         }
-        assert_eq!(sockets(&folder.path().to_owned().into()), paths[..1]);
+        assert_eq!(sockets(&temp_dir.path().to_owned().into()), paths[..1]);
     }
 
     #[test]
     fn listen_removes_only_stale_control_sockets() {
-        let folder = tempfile::tempdir().unwrap();
-        let directory = RuntimeDirectory::from(folder.path().to_owned());
+        let temp_dir = tempfile::tempdir().unwrap();
+        let directory = RuntimeDirectory::from(temp_dir.path().to_owned());
         mknod(
             &directory.file("killed", KIND),
             SFlag::S_IFSOCK,

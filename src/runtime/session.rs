@@ -5,8 +5,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_core::election::session::SessionId;
+use vip_core::election::session_record::{PreviousSession, SessionRecord};
 
 use super::RuntimeDirectory;
 use super::disk::Disk;
@@ -198,7 +198,7 @@ mod tests {
 
     use super::*;
 
-    const TERMS: &str = "ttl=10s lock-delay=3s check-id=vip";
+    const SETTINGS: &str = "ttl=10s lock-delay=3s check-id=vip";
 
     fn file(directory: &Path, value: &str, settings: &str) -> SessionFile {
         let directory = RuntimeDirectory::of(directory.to_str());
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn session_record_determines_whether_next_process_adopts_or_cleans_up() {
         let directory = tempfile::tempdir().unwrap();
-        let file = file(directory.path(), "web1", TERMS);
+        let file = file(directory.path(), "web1", SETTINGS);
         assert_eq!(file.before(), PreviousSession::Nothing);
         let name = || "ours-0".to_owned();
         let session = || SessionId::new("id");
@@ -258,11 +258,14 @@ mod tests {
     #[test]
     fn session_is_reused_only_if_host_boot_id_and_settings_are_unchanged() {
         let directory = tempfile::tempdir().unwrap();
-        let own = file(directory.path(), "web1", TERMS);
+        let own = file(directory.path(), "web1", SETTINGS);
         own.remember(&live());
-        let other_terms = file(directory.path(), "web1", "ttl=10s lock-delay=1s check-id=");
-        assert_eq!(other_terms.before(), leftover());
-        assert_eq!(file(directory.path(), "web2", TERMS).before(), leftover());
+        let other_settings = file(directory.path(), "web1", "ttl=10s lock-delay=1s check-id=");
+        assert_eq!(other_settings.before(), leftover());
+        assert_eq!(
+            file(directory.path(), "web2", SETTINGS).before(),
+            leftover()
+        );
         let mut rebooted = own.clone();
         rebooted.owner.boot_id = "another boot".into();
         rebooted.owner.network += 1;
@@ -277,7 +280,7 @@ mod tests {
     #[test]
     fn failed_write_deletes_previous_session_record() {
         let directory = tempfile::tempdir().unwrap();
-        let file = file(directory.path(), "web1", TERMS);
+        let file = file(directory.path(), "web1", SETTINGS);
         assert_eq!(file.remember(&live()), (true, None));
         // Make the write fail, by putting a directory at the path of the temporary file.
         fs::create_dir(directory.path().join("key.session.new")).unwrap();
@@ -293,7 +296,7 @@ mod tests {
     #[test]
     fn truncated_session_file_is_ignored() {
         let directory = tempfile::tempdir().unwrap();
-        let file = file(directory.path(), "web1", TERMS);
+        let file = file(directory.path(), "web1", SETTINGS);
         file.remember(&live());
         let whole = fs::read_to_string(file.path()).unwrap();
         for length in 0..whole.len() {

@@ -8,7 +8,7 @@ use vip_netlink::{Netlink, Tables, is_covered};
 use super::certificates::Subject;
 use super::group::Group;
 use super::site::JoinFile;
-use super::{files, member_preflight, keepalived, renumber, system};
+use super::{files, keepalived, member_preflight, renumber, system};
 use crate::config::Vip;
 use crate::health::script;
 use crate::private_etcd::wrong_source;

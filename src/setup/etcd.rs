@@ -16,7 +16,7 @@ use vip_store::text::shorten;
 use vip_store::tls::{Certificates, Server};
 use vip_store::validity::Validity;
 
-use super::membership::{PeerResponse, Member};
+use super::membership::{Member, PeerResponse};
 use super::retry::WAIT_LIMIT;
 use super::site::{JoinFile, Machine};
 use crate::private_etcd::minor_version::Running;
@@ -89,14 +89,14 @@ impl<'a> Etcd<'a> {
     /// Returns the etcd members that have been part of a quorum. A member appears once for each
     /// other machine that lists it.
     pub(super) async fn served(&self) -> Vec<Member> {
-        let lists = self
-            .query_member_lists()
-            .await
-            .into_iter()
-            .filter_map(|response| match response {
-                PeerResponse::Members(members) => Some(members),
-                PeerResponse::Closed | PeerResponse::Unknown(_) => None,
-            });
+        let lists =
+            self.query_member_lists()
+                .await
+                .into_iter()
+                .filter_map(|response| match response {
+                    PeerResponse::Members(members) => Some(members),
+                    PeerResponse::Closed | PeerResponse::Unknown(_) => None,
+                });
         lists.flatten().filter(Member::has_served).collect()
     }
 

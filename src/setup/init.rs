@@ -10,7 +10,7 @@ use anyhow::Context;
 
 use super::certificates::KeyPair;
 use super::site::{ADDRESSES, FORMAT, JoinFile, Machine, Site};
-use super::{files, init_changes, init_groups, init_steps, refuse, print_line, system};
+use super::{files, init_changes, init_groups, init_steps, print_line, refuse, system};
 use crate::cli::setup::Init;
 use crate::config::WarningKind;
 
@@ -19,9 +19,8 @@ const SITE: &str = "site.json";
 
 pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     let (mut site, ca) = match &flags.update {
-        Some(directory) => {
-            read_site(directory).context("--update needs the ca directory written by the last init")?
-        }
+        Some(directory) => read_site(directory)
+            .context("--update needs the ca directory written by the last init")?,
         None => new_site(flags.etcd_port)?,
     };
     let before = site.clone();

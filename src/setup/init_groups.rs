@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::group::{Group, Keys, DEFAULT_TIMINGS};
+use super::group::{DEFAULT_TIMINGS, Group, Keys};
 use super::keepalived::{self, Difference, Import};
 use super::site::Site;
 use crate::cli::setup::Init;
@@ -85,7 +85,9 @@ fn times(site: &Site, flags: &Init) -> Keys {
     }
     let pair = |(key, value): (&str, &str)| (key.to_owned(), value.into());
     match flags.lock_delay.as_deref() {
-        Some(chosen) if chosen != DEFAULT_TIMINGS[0].1 => vec![pair((DEFAULT_TIMINGS[0].0, chosen))],
+        Some(chosen) if chosen != DEFAULT_TIMINGS[0].1 => {
+            vec![pair((DEFAULT_TIMINGS[0].0, chosen))]
+        }
         Some(_) | None => DEFAULT_TIMINGS.map(pair).into(),
     }
 }
@@ -138,7 +140,8 @@ fn imported(
             }
         }
     }
-    let (changes, _) = keepalived::split_differences(imports.iter().flat_map(|import| &import.notes));
+    let (changes, _) =
+        keepalived::split_differences(imports.iter().flat_map(|import| &import.notes));
     warnings.extend(changes.iter().map(|change| format!("warning: {change}")));
     if flags.from.len() == 1
         && matches!(&imports[..], [one, other, ..] if one.groups == other.groups)

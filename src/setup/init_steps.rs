@@ -110,9 +110,9 @@ fn udp_ports(site: &Site) -> String {
 }
 
 fn steps_for_further_hosts(site: &Site, flags: &Init) -> String {
-    let folder = flags.output.components().as_path().display();
+    let directory = flags.output.components().as_path().display();
     let mut text = format!(
-        "Wrote the files into {folder}/. Keep {folder}/ca/ instead of the old ca directory. The other machines need not join again."
+        "Wrote the files into {directory}/. Keep {directory}/ca/ instead of the old ca directory. The other machines need not join again."
     );
     for name in &flags.remove_host {
         text += &format!(

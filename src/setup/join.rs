@@ -8,15 +8,15 @@ use anyhow::{Context, anyhow, ensure};
 use super::etcd::Etcd;
 use super::group::{Group, assign_ports};
 use super::membership::{self, PeerResponse};
-use super::vip_changes::Pending;
 use super::retry::retry_briefly;
 use super::services::{self, Services};
 use super::site::JoinFile;
 use super::system::{self, put, systemctl};
 use super::verdict::verdict;
+use super::vip_changes::Pending;
 use super::{
-    certificates, checks, compare, files, member_preflight, tombstones, member, new_address, progress, refuse,
-    renumber, print_line, takeover, with_rerun_advice,
+    certificates, checks, compare, files, member, member_preflight, new_address, print_line,
+    progress, refuse, renumber, takeover, tombstones, with_rerun_advice,
 };
 use crate::cli::setup::Join;
 
@@ -84,7 +84,8 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     }
 
     new_address::wait_for_standby(&join, &etcd, &pending).await?;
-    let concerns_all = system::certificate_subject().is_ok() || renumber::is_known_elsewhere(&join, &etcd).await;
+    let concerns_all =
+        system::certificate_subject().is_ok() || renumber::is_known_elsewhere(&join, &etcd).await;
     let is_first_time = flags.first_time && !system::has_data();
     if let Some(old) = renumber::old_address(&join) {
         renumber::leave_address(&join, &etcd, old).await?;
@@ -267,14 +268,14 @@ async fn report(
     new: &[Group],
     of_keepalived: &[&Group],
 ) -> anyhow::Result<()> {
-    let absent =
-        join.others()
-            .zip(etcd.query_member_lists().await)
-            .filter_map(|(machine, response)| match response {
-                PeerResponse::Members(_) => None,
-                PeerResponse::Closed => Some(machine.name.clone()),
-                PeerResponse::Unknown(why) => Some(why),
-            });
+    let absent = join
+        .others()
+        .zip(etcd.query_member_lists().await)
+        .filter_map(|(machine, response)| match response {
+            PeerResponse::Members(_) => None,
+            PeerResponse::Closed => Some(machine.name.clone()),
+            PeerResponse::Unknown(why) => Some(why),
+        });
     let absent = Vec::from_iter(absent);
     let is_complete = absent.is_empty();
     let is_ahead = is_complete && compare::is_ahead(join, etcd, new).await;
@@ -310,7 +311,7 @@ async fn report(
         ));
     }
     if !of_keepalived.is_empty() {
-        takeover::ask_to_wait();
+        takeover::print_wait_instructions();
     }
     Ok(())
 }

@@ -10,8 +10,8 @@ use vip_store::text::shell_word;
 
 use super::certificates::Subject;
 use super::files::{self, ETCD};
-use super::retry::retry_briefly;
 use super::print_line;
+use super::retry::retry_briefly;
 use super::system::{self, systemctl};
 use crate::daemon::store;
 use crate::system::unit::{DAEMONS, Unit, show};

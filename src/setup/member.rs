@@ -34,8 +34,8 @@ pub(super) async fn check_cluster(
         "etcd is still running here, but its data is missing; first run: sudo vip-elector join --repair"
     );
     let mut last = Vec::new();
-    let step = retry(
-        async || match membership::next(join, &etcd.query_member_lists().await, is_first_time) {
+    let step = retry(async || {
+        match membership::next(join, &etcd.query_member_lists().await, is_first_time) {
             Step::Wait(whom) => {
                 if last.len() != whom.len() {
                     print_line(format!("waiting for {}", whom.join(", ")));
@@ -49,8 +49,8 @@ pub(super) async fn check_cluster(
                 )
             }
             step @ (Step::Remove(_) | Step::Add | Step::Start(_)) => Ok(step),
-        },
-    )
+        }
+    })
     .await?;
     if let Step::Remove(old) = &step {
         for url in old.peer_urls.iter().filter(|url| **url != join.peer_url()) {
@@ -139,7 +139,8 @@ pub(super) async fn start_without_data(
             systemctl(&["restart", ETCD])?;
         }
         let response = etcd.members(&join.peer_url()).await.map(drop);
-        response.map_err(|why| anyhow!(local_problem().unwrap_or_else(|| no_response_message(&why))))
+        response
+            .map_err(|why| anyhow!(local_problem().unwrap_or_else(|| no_response_message(&why))))
     })
     .await?;
     print_line(format!("{ETCD} is running"));

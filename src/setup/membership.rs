@@ -58,7 +58,9 @@ pub(super) fn next(join: &JoinFile, responses: &[PeerResponse], is_first_time: b
         match response {
             PeerResponse::Members(all) if all.iter().any(Member::has_served) => clusters.push(all),
             PeerResponse::Unknown(why) if !is_first_time => unknown.push(why.clone()),
-            PeerResponse::Members(_) | PeerResponse::Closed if join.has_cluster && !is_first_time => {
+            PeerResponse::Members(_) | PeerResponse::Closed
+                if join.has_cluster && !is_first_time =>
+            {
                 unknown.push(machine.name.clone())
             }
             PeerResponse::Members(_) | PeerResponse::Closed | PeerResponse::Unknown(_) => {}

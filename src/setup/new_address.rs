@@ -9,12 +9,12 @@ use std::net::IpAddr;
 use anyhow::{bail, ensure};
 
 use super::etcd::Etcd;
-use super::tombstones::GroupKeys;
-use super::vip_changes::Pending;
+use super::print_line;
 use super::progress::Progress;
 use super::retry::retry;
-use super::print_line;
 use super::site::JoinFile;
+use super::tombstones::GroupKeys;
+use super::vip_changes::Pending;
 use crate::status::verdict::Kind;
 
 /// For each group that this host leads, waits until a standby has found the new VIP unused. Fails

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::etcd::Etcd;
 use super::group::Group;
-use super::tombstones::{self, GroupKeys};
 use super::progress::Progress;
 use super::retry::retry_briefly;
 use super::site::JoinFile;
+use super::tombstones::{self, GroupKeys};
 use super::{files, system};
 use crate::config::Config;
 use crate::status::mistakes::list;

@@ -14,7 +14,7 @@ use super::change::Change;
 use super::etcd::{Etcd, Hosts};
 use super::retry::retry_briefly;
 use super::site::{JoinFile, Machine};
-use super::{files, tombstones, print_line, system};
+use super::{files, print_line, system, tombstones};
 
 /// The etcd key prefix under which each machine records the VIP changes that it has applied.
 const PREFIX: &str = "vip-elector-changes";
@@ -167,7 +167,9 @@ pub(super) async fn reset_for_new_machine(
     let made = retry_briefly(async || etcd.values(PREFIX).await)
         .await
         .map_err(|why| {
-            anyhow!("cannot read the other machines' VIP changes from etcd ({why}); {STATUS_ADVICE}")
+            anyhow!(
+                "cannot read the other machines' VIP changes from etcd ({why}); {STATUS_ADVICE}"
+            )
         })?;
     let (progress, name) = (Progress { join, made }, &join.machine.name);
     progress.check_file(true)?;

@@ -17,12 +17,15 @@ use super::files::{self, SETTINGS};
 use super::retry::retry_briefly;
 use super::site::JoinFile;
 use super::system::{self, systemctl};
-use super::{edit, member_preflight, repair, print_line, with_rerun_advice};
+use super::{edit, member_preflight, print_line, repair, with_rerun_advice};
 
 /// Returns this machine's previous IP address if the `.join` file renumbers it, that is, if the
 /// file has the same name and site as the installed certificate but another address.
 pub(super) fn old_address(join: &JoinFile) -> Option<IpAddr> {
-    let (old, new) = (system::certificate_subject().ok()?, Subject::of(&join.certificate).ok()?);
+    let (old, new) = (
+        system::certificate_subject().ok()?,
+        Subject::of(&join.certificate).ok()?,
+    );
     old.address
         .filter(|_| old != new && (&old.name, &old.site) == (&new.name, &new.site))
 }

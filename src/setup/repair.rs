@@ -20,20 +20,20 @@
 
 mod alarms;
 mod installed;
-mod write_test;
 mod repair_lock;
+mod write_test;
 
 use anyhow::{Context, anyhow, bail, ensure};
 
 use self::write_test::QuorumCheck;
 use super::etcd::Etcd;
 use super::files::ETCD;
-use super::membership::{PeerResponse, Member};
+use super::membership::{Member, PeerResponse};
 use super::retry::{retry, retry_briefly};
 use super::site::JoinFile;
 use super::system::{self, systemctl};
 use super::verdict::verdict;
-use super::{member_preflight, member, refuse, print_line, with_rerun_advice};
+use super::{member, member_preflight, print_line, refuse, with_rerun_advice};
 
 pub(super) async fn run() -> anyhow::Result<()> {
     ensure!(
@@ -43,7 +43,11 @@ pub(super) async fn run() -> anyhow::Result<()> {
     let _lock = system::lock()?;
     let (join, members) = installed::read().await.context("nothing was changed")?;
     let etcd = Etcd::new(&join)?;
-    refuse(member_preflight::version(&join, &etcd, false).await.as_slice())?;
+    refuse(
+        member_preflight::version(&join, &etcd, false)
+            .await
+            .as_slice(),
+    )?;
     // Try to start the member first: it may merely be stopped, for example by an interrupted
     // repair.
     if system::has_data() {
@@ -65,7 +69,10 @@ pub(super) async fn run() -> anyhow::Result<()> {
     {
         print_line("etcd works on this machine; its data was kept");
     } else {
-        let problems = [member_preflight::disk(), member_preflight::version(&join, &etcd, true).await];
+        let problems = [
+            member_preflight::disk(),
+            member_preflight::version(&join, &etcd, true).await,
+        ];
         refuse(&Vec::from_iter(problems.into_iter().flatten()))?;
         if is_corrupt {
             alarms::end_corruption(&etcd, &alarms).await?;
@@ -96,22 +103,22 @@ pub(super) async fn set_member_aside(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow
 /// Stops the etcd member, verifying both before and after that a majority commits writes without
 /// it. Returns the site reduced to the machines of that majority.
 async fn stop(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<JoinFile> {
-    let prove = async || QuorumCheck::run(join, etcd).await?.without_this_machine();
-    retry_briefly(prove).await.map_err(no_quorum)?;
+    let confirm_quorum = async || QuorumCheck::run(join, etcd).await?.without_this_machine();
+    retry_briefly(confirm_quorum).await.map_err(no_quorum)?;
     systemctl(&["stop", ETCD])?;
-    let proven = retry_briefly(prove).await;
-    if proven.is_err() && system::has_data() {
+    let confirmed = retry_briefly(confirm_quorum).await;
+    if confirmed.is_err() && system::has_data() {
         member::try_to_start()?;
     }
-    proven.map_err(no_quorum)
+    confirmed.map_err(no_quorum)
 }
 
 async fn replace(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {
-    let proven = stop(join, etcd).await?;
+    let confirmed = stop(join, etcd).await?;
     let replaced = async {
-        let majority = Etcd::new(&proven)?;
-        retry(async || remove(&proven, &majority).await).await?;
-        member::start_without_data(&proven, &majority, false).await?;
+        let majority = Etcd::new(&confirmed)?;
+        retry(async || remove(&confirmed, &majority).await).await?;
+        member::start_without_data(&confirmed, &majority, false).await?;
         retry(async || works(join, etcd).await).await
     };
     replaced.await.map_err(with_rerun_advice)

@@ -10,10 +10,10 @@ use std::path::Path;
 use super::etcd::Etcd;
 use super::files::{self, STARTED};
 use super::membership::Member;
-use super::vip_changes::Pending;
 use super::retry::retry_briefly;
 use super::site::JoinFile;
 use super::system::{self, systemctl};
+use super::vip_changes::Pending;
 use super::{outdated, print_line};
 use crate::system::unit::Unit;
 

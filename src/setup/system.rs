@@ -17,7 +17,7 @@ use super::certificates::Subject;
 use super::files::{self, ETCD, File};
 use super::print_line;
 use super::site::JoinFile;
-use crate::config::{self, Config, Flags, Sources, DirectoryWarning, list_directory};
+use crate::config::{self, Config, DirectoryWarning, Flags, Sources, list_directory};
 use crate::operate;
 use crate::private_etcd::has_log;
 use crate::system::PATH;

@@ -22,7 +22,7 @@ type SwitchoverTargets = BTreeMap<String, String>;
 
 /// Prints instructions for a host on which keepalived holds a VIP while other machines have yet to
 /// join.
-pub(super) fn ask_to_wait() {
+pub(super) fn print_wait_instructions() {
     warn_of_stop_scripts();
     print_line("Leave keepalived running here; the last `join` prints when to stop it.");
 }
@@ -45,15 +45,16 @@ pub(super) async fn prepare(
     etcd: &Etcd<'_>,
     held_here: &[&Group],
 ) -> anyhow::Result<bool> {
-    let switchover_targets = match retry(async || switchover_targets(join, etcd, held_here).await).await {
-        Ok(switchover_targets) if !switchover_targets.is_empty() => switchover_targets,
-        Err(why) if !held_here.is_empty() => {
-            print_line(format!("{why:#}"));
-            ask_to_wait();
-            return Ok(true);
-        }
-        Ok(_) | Err(_) => return Ok(false),
-    };
+    let switchover_targets =
+        match retry(async || switchover_targets(join, etcd, held_here).await).await {
+            Ok(switchover_targets) if !switchover_targets.is_empty() => switchover_targets,
+            Err(why) if !held_here.is_empty() => {
+                print_line(format!("{why:#}"));
+                print_wait_instructions();
+                return Ok(true);
+            }
+            Ok(_) | Err(_) => return Ok(false),
+        };
     print_line("all machines have joined; preparing to take over from keepalived");
     let program = std::env::current_exe()?;
     for (group, host) in &switchover_targets {
@@ -84,7 +85,11 @@ pub(super) async fn prepare(
 
 /// Finds the host on which keepalived holds each group's VIP. Fails if, for a group that has never
 /// had a leader, a host does not run the group yet or has not published its state.
-async fn switchover_targets(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Group]) -> anyhow::Result<SwitchoverTargets> {
+async fn switchover_targets(
+    join: &JoinFile,
+    etcd: &Etcd<'_>,
+    held_here: &[&Group],
+) -> anyhow::Result<SwitchoverTargets> {
     let (led, running, fit) = tokio::try_join!(etcd.known(), etcd.running(), etcd.candidates())
         .context("no response from etcd")?;
     let mut switchover_targets = SwitchoverTargets::new();
@@ -93,8 +98,8 @@ async fn switchover_targets(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Grou
         if !is_here && led.contains_key(&group) {
             continue;
         }
-        let folder = format!("vip-elector/daemons/vip/{group}");
-        let records = etcd.values::<Value>(&folder).await?;
+        let key_prefix = format!("vip-elector/daemons/vip/{group}");
+        let records = etcd.values::<Value>(&key_prefix).await?;
         let mut reasons = Vec::new();
         for host in join.site.all().filter(|machine| !machine.is_witness) {
             let name = host.name.as_str();
@@ -110,7 +115,9 @@ async fn switchover_targets(join: &JoinFile, etcd: &Etcd<'_>, held_here: &[&Grou
             true => Some(&*join.machine.name),
             false => switchover_target(&reasons),
         };
-        switchover_targets.extend(switchover_target.map(|switchover_target| (group, switchover_target.to_owned())));
+        switchover_targets.extend(
+            switchover_target.map(|switchover_target| (group, switchover_target.to_owned())),
+        );
     }
     Ok(switchover_targets)
 }
@@ -151,7 +158,10 @@ mod tests {
         );
         assert_eq!(switchover_target(&[("a", master()), ("b", backup())]), None);
         assert_eq!(switchover_target(&[("a", backup())]), None);
-        assert_eq!(switchover_target(&[("a", statement(&["foreign-address"]))]), None);
+        assert_eq!(
+            switchover_target(&[("a", statement(&["foreign-address"]))]),
+            None
+        );
     }
 
     #[test]

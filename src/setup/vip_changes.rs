@@ -14,10 +14,10 @@ use super::change::{Change, Kind};
 use super::etcd::Etcd;
 use super::files::{self, CHANGES};
 use super::group::{Group, address_of};
-use super::tombstones::{self, Leader};
 use super::progress::Progress;
 use super::site::JoinFile;
 use super::system::{self, systemctl};
+use super::tombstones::{self, Leader};
 use super::{checks, print_line};
 use crate::operate::failover::locate_vip;
 
@@ -164,7 +164,10 @@ impl<'a> Pending<'a> {
             &self.join.site.changes[..position],
             &self.join.site.changes[position],
         );
-        let (removed_vips, before) = (change.removed_vips(), system::load_group(&change.group, text)?);
+        let (removed_vips, before) = (
+            change.removed_vips(),
+            system::load_group(&change.group, text)?,
+        );
         let Some(edited) = change.edit(text) else {
             for address in before.addresses() {
                 ensure!(
@@ -178,7 +181,10 @@ impl<'a> Pending<'a> {
         ensure!(
             (&after.trigger_key, &after.trigger_value)
                 == (&before.trigger_key, &before.trigger_value)
-                && !after.vips.iter().any(|vip| removed_vips.contains(&vip.address)),
+                && !after
+                    .vips
+                    .iter()
+                    .any(|vip| removed_vips.contains(&vip.address)),
             "join cannot edit this file's layout; make the change manually"
         );
         if let Kind::Replace { new, .. } = &change.kind
@@ -218,7 +224,7 @@ impl<'a> Pending<'a> {
                 // A reply from the new VIP is acceptable if it can come from the group's own
                 // leader, as when a half-applied change is reverted.
                 let removed_at = earlier.iter().rposition(|previous| {
-                    previous.group == change.group && previous.given_up().contains(&vip.address)
+                    previous.group == change.group && previous.removed_vips().contains(&vip.address)
                 });
                 let may_be_ours =
                     removed_at >= Some(self.done) || progress.expects(position, removed_at);

@@ -1,6 +1,6 @@
 //! Pure: why the role of this host has changed.
 
-use vip_core::election::status::{StepDownReason, Outcome, Phase, Status};
+use vip_core::election::status::{Outcome, Phase, Status, StepDownReason};
 
 use crate::wording;
 
@@ -55,8 +55,8 @@ impl Cause {
     }
 
     /// Maps the reason why a leader stepped down to the cause that is reported.
-    const fn of(ending: &StepDownReason) -> Self {
-        match ending {
+    const fn of(step_down: &StepDownReason) -> Self {
+        match step_down {
             StepDownReason::LeaseExpired => Self::LeaseExpired,
             StepDownReason::SessionGone => Self::SessionGone,
             StepDownReason::KeyDeleted => Self::KeyDeleted,
@@ -76,7 +76,7 @@ impl Cause {
 /// Returns the cause of the role change from `before` to `after`, and a sentence that describes it.
 pub(super) fn why(before: &Status, after: &Status) -> (Cause, String) {
     let ended = || match &after.step_down_reason {
-        Some(ending) => (Cause::of(ending), wording::of_core(ending)),
+        Some(step_down) => (Cause::of(step_down), wording::of_core(step_down)),
         None => (Cause::Stopping, StepDownReason::Stopping.to_string()),
     };
     match (&before.phase, &after.phase) {

@@ -47,7 +47,10 @@ impl ReasonsByHost {
 
     /// Returns the record that `host` has published for `group` or, failing that, for any group.
     pub(super) fn of_host(&self, group: &str, host: &str) -> Option<&HostReason> {
-        let here = self.of_group(group).iter().filter(|reason| reason.host == host);
+        let here = self
+            .of_group(group)
+            .iter()
+            .filter(|reason| reason.host == host);
         here.max_by_key(|reason| reason.is_alive)
             .or_else(|| self.of_hosts.get(host))
     }

@@ -122,7 +122,10 @@ impl Hosts {
     /// Returns whether the hosts' roles in `read` differ from the recorded ones. Always true for
     /// the first read.
     pub(super) fn has_changed(&self, read: &GroupRead) -> bool {
-        let known = self.hosts.iter().filter(|host| host.entry != HostState::Out);
+        let known = self
+            .hosts
+            .iter()
+            .filter(|host| host.entry != HostState::Out);
         let known = known.map(|host| (&*host.name, host.entry));
         !self.is_read || !known.eq(entries(read))
     }
@@ -239,14 +242,21 @@ impl Hosts {
         }
         self.hosts.retain(|host| !host.is_gone(at));
         while self.hosts.len() > MAX_HOSTS {
-            let out = self.hosts.iter().position(|host| host.part == HostState::Out);
+            let out = self
+                .hosts
+                .iter()
+                .position(|host| host.part == HostState::Out);
             self.hosts.remove(out.unwrap_or_default());
         }
     }
 }
 
 /// Removes and returns the host's last change if the resulting role lasted for less than `MIN_SHOWN_DURATION`.
-fn take_brief_change(changes: &mut VecDeque<HostChange>, host: &Host, at: SystemTime) -> Option<HostChange> {
+fn take_brief_change(
+    changes: &mut VecDeque<HostChange>,
+    host: &Host,
+    at: SystemTime,
+) -> Option<HostChange> {
     let last = changes.iter().rposition(|one| one.name == host.name)?;
     let is_short = |one: &HostChange| {
         let lasted = at.duration_since(one.at).unwrap_or_default();
@@ -258,8 +268,14 @@ fn take_brief_change(changes: &mut VecDeque<HostChange>, host: &Host, at: System
 
 /// Returns the role of each host that has an entry below the trigger key.
 fn entries(read: &GroupRead) -> BTreeMap<&str, HostState> {
-    let witnesses = read.witnesses.iter().map(|one| (&one.value, HostState::Vouches));
-    let candidates = read.candidates.iter().map(|one| (&one.value, HostState::Ready));
+    let witnesses = read
+        .witnesses
+        .iter()
+        .map(|one| (&one.value, HostState::Vouches));
+    let candidates = read
+        .candidates
+        .iter()
+        .map(|one| (&one.value, HostState::Ready));
     let drained = read.drained.iter().map(|one| (one, HostState::Drained));
     // If a host has several entries, the later one in this chain wins.
     let all = witnesses.chain(candidates).chain(drained);
@@ -274,12 +290,12 @@ fn shared(changes: &VecDeque<HostChange>, why: &str) -> Arc<str> {
     same.map_or_else(|| why.into(), Arc::clone)
 }
 
-/// Truncates `text` to at most `most` bytes, at a character boundary.
-fn cut(text: &str, most: usize) -> &str {
+/// Truncates `text` to at most `max_length` bytes, at a character boundary.
+fn cut(text: &str, max_length: usize) -> &str {
     let ends = text
         .char_indices()
         .map(|(at, letter)| at + letter.len_utf8());
-    let end = ends.take_while(|end| *end <= most).last();
+    let end = ends.take_while(|end| *end <= max_length).last();
     text.get(..end.unwrap_or_default()).unwrap_or_default()
 }
 

@@ -187,7 +187,7 @@ impl Status {
 mod tests {
     use super::*;
 
-    fn asked(head: &str) -> Request {
+    fn parsed(head: &str) -> Request {
         parse(head.as_bytes()).unwrap().unwrap()
     }
 
@@ -197,16 +197,16 @@ mod tests {
 
     #[test]
     fn request_is_parsed_into_path_and_optional_group() {
-        let request = asked("GET /status?x=1&group=service%2Fpg+one HTTP/1.1\r\nHost: a\r\n\r\n");
+        let request = parsed("GET /status?x=1&group=service%2Fpg+one HTTP/1.1\r\nHost: a\r\n\r\n");
         assert_eq!(request.path, "/status");
         assert_eq!(request.group.as_deref(), Some("service/pg one"));
         assert!(request.body);
-        let haproxy = asked("OPTIONS /leader HTTP/1.0\r\n\r\n");
+        let haproxy = parsed("OPTIONS /leader HTTP/1.0\r\n\r\n");
         assert_eq!(
             (haproxy.path.as_str(), haproxy.group, haproxy.body),
             ("/leader", None, false)
         );
-        assert!(!asked("HEAD / HTTP/1.1\r\n\r\n").body);
+        assert!(!parsed("HEAD / HTTP/1.1\r\n\r\n").body);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::voters::ListNumber;
 
-use crate::status::hosts::{Hosts, HostState};
+use crate::status::hosts::{HostState, Hosts};
 
 /// The observed roles of a group's hosts. Clones share the host list until one of them changes it.
 #[derive(Clone, Debug, Default)]

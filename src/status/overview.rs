@@ -276,7 +276,9 @@ impl Details {
                 Some(seen) => (Some(rfc3339(seen.since)), seen.already),
                 None => (None, false),
             };
-            let why = context.unfit_reason(group, host).filter(|_| part == HostState::Out);
+            let why = context
+                .unfit_reason(group, host)
+                .filter(|_| part == HostState::Out);
             HostDetails {
                 host: host.to_owned(),
                 part,
@@ -289,7 +291,8 @@ impl Details {
         shown
             .0
             .extend(hosts.iter().filter_map(|host| host.why.clone()));
-        let mut changes = Vec::from_iter(group.observed_hosts.hosts().changes().map(ChangeLine::from));
+        let mut changes =
+            Vec::from_iter(group.observed_hosts.hosts().changes().map(ChangeLine::from));
         // Remove repeated text only from this host's reasons, since only they include a health
         // check's output.
         let newest_first = changes.iter_mut().rev();

@@ -8,11 +8,11 @@ use std::time::SystemTime;
 use vip_core::election::time::Timestamp;
 
 use crate::status::checks::Checks;
+use crate::status::host_reasons::ReasonsByHost;
 use crate::status::hosts::{Host, HostState};
 use crate::status::reported::Statement;
 use crate::status::snapshot::Snapshot;
 use crate::status::verdict::Verdict;
-use crate::status::host_reasons::ReasonsByHost;
 use crate::wording;
 
 /// The inputs of the status page other than the groups' snapshots.
@@ -53,10 +53,15 @@ impl PageContext {
         if host == group.about.value {
             return group.obstacle();
         }
-        let why = match self.host_reasons.as_ref()?.of_host(&group.about.group, host) {
-            Some(reported) if reported.is_alive => {
-                reported.why.as_deref().unwrap_or("check its log for the cause")
-            }
+        let why = match self
+            .host_reasons
+            .as_ref()?
+            .of_host(&group.about.group, host)
+        {
+            Some(reported) if reported.is_alive => reported
+                .why
+                .as_deref()
+                .unwrap_or("check its log for the cause"),
             Some(_) => "its daemon is not responding",
             None => &format!(
                 "its daemon is stopped, or is not registered in {}",
@@ -70,7 +75,10 @@ impl PageContext {
         let hosts = self.hosts(group).into_iter();
         let unfit = hosts.filter(|(_, seen)| part_of(*seen) == HostState::Out);
         let unfit = unfit.filter_map(|(host, _)| {
-            let reported = self.host_reasons.as_ref()?.of_host(&group.about.group, host)?;
+            let reported = self
+                .host_reasons
+                .as_ref()?
+                .of_host(&group.about.group, host)?;
             let why = reported.why.as_ref().filter(|_| reported.is_alive)?;
             Some((host.to_owned(), Statement::read(why, &reported.codes)))
         });

@@ -12,11 +12,11 @@ use vip_store::servers::Servers;
 
 use crate::config::MetricsDetail;
 use crate::status::checks::Checks;
+use crate::status::host_reasons::HostReasons;
 use crate::status::overview::{Details, LastSummary, Overview};
 use crate::status::page_context::PageContext;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
-use crate::status::host_reasons::HostReasons;
 use crate::status::{RefusedReload, Report};
 
 /// A read handle on the status of all of a daemon's groups, shared by everything that reports it.

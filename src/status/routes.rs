@@ -5,10 +5,10 @@ use std::time::Duration;
 use vip_core::election::time::Timestamp;
 
 use crate::status::Role;
-use crate::status::registry::View;
 use crate::status::http::{Request, Response, Status};
 use crate::status::metrics::{self, Format};
 use crate::status::readiness::readiness;
+use crate::status::registry::View;
 use crate::status::snapshot::Snapshot;
 
 /// How long past its interval a group's event loop may stall before `/livez` fails. This exceeds

@@ -22,8 +22,8 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 use vip_base::clock;
 
-use crate::status::registry::StatusRegistry;
 use crate::status::http::{self, MAX_HEAD, Request, Response};
+use crate::status::registry::StatusRegistry;
 use crate::status::{page, routes};
 
 /// How long a connection may last in total.
@@ -46,12 +46,12 @@ const BIND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Serves HTTP over TCP at the latest address in `listen`, rebinding when it changes. Returns when
 /// the sender of `listen` is dropped.
-pub async fn serve_tcp(mut listen: watch::Receiver<Option<SocketAddr>>, board: StatusRegistry) {
+pub async fn serve_tcp(mut listen: watch::Receiver<Option<SocketAddr>>, registry: StatusRegistry) {
     loop {
         let address = *listen.borrow_and_update();
         let serving = async {
             match address {
-                Some(address) => serve(&bound(address).await, &board).await,
+                Some(address) => serve(&bound(address).await, &registry).await,
                 None => std::future::pending().await,
             }
         };
@@ -116,17 +116,17 @@ impl Listener for UnixListener {
 
     /// Scales the limit with the number of groups, because commands query the Unix socket once per
     /// group.
-    fn accepts(&self, board: &StatusRegistry) -> usize {
-        ACCEPTS_PER_WINDOW * board.groups().borrow().present.len().max(1)
+    fn accepts(&self, registry: &StatusRegistry) -> usize {
+        ACCEPTS_PER_WINDOW * registry.groups().borrow().present.len().max(1)
     }
 }
 
-pub(super) async fn serve<L: Listener>(listener: &L, board: &StatusRegistry) {
+pub(super) async fn serve<L: Listener>(listener: &L, registry: &StatusRegistry) {
     let mut tasks = JoinSet::new();
     let mut open: VecDeque<AbortHandle> = VecDeque::new();
     let mut window = (Instant::now(), 0);
     loop {
-        if window.1 >= listener.accepts(board) {
+        if window.1 >= listener.accepts(registry) {
             tokio::time::sleep_until(window.0 + WINDOW).await;
         }
         let accepted = listener.next().await;
@@ -146,33 +146,41 @@ pub(super) async fn serve<L: Listener>(listener: &L, board: &StatusRegistry) {
         {
             oldest.abort();
         }
-        let board = board.clone();
+        let registry = registry.clone();
         open.push_back(tasks.spawn(async move {
             // An error or a timeout is ignored: it only means that the client is slow or gone.
-            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, answer(stream, &board)).await;
+            let _ = tokio::time::timeout(CONNECTION_TIMEOUT, answer(stream, &registry)).await;
         }));
     }
 }
 
 /// Returns the response to a request.
-pub fn respond(board: &StatusRegistry, request: &Request) -> Response {
+pub fn respond(registry: &StatusRegistry, request: &Request) -> Response {
     if request.path == "/" && request.html {
         return page::page();
     }
     if request.path == page::DATA {
         let (list, group) = (request.list.as_deref(), request.group.as_deref());
-        return Response::json(&board.overview(SystemTime::now(), list, group));
+        return Response::json(&registry.overview(SystemTime::now(), list, group));
     }
-    let view = board.view(routes::group_of(request));
+    let view = registry.view(routes::group_of(request));
     routes::answer(view, clock::now(), request)
 }
 
-async fn answer<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, board: &StatusRegistry) -> io::Result<()> {
+async fn answer<S: AsyncRead + AsyncWrite + Unpin>(
+    mut stream: S,
+    registry: &StatusRegistry,
+) -> io::Result<()> {
     let mut head = Vec::new();
     let mut request = None;
     for _ in 0..READS {
         let capacity = MAX_HEAD - head.len();
-        if (&mut stream).take(capacity as u64).read_buf(&mut head).await? == 0 {
+        if (&mut stream)
+            .take(capacity as u64)
+            .read_buf(&mut head)
+            .await?
+            == 0
+        {
             return Ok(());
         }
         request = http::parse(&head);
@@ -185,7 +193,7 @@ async fn answer<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, board: &Status
     };
     let response = match request {
         Ok(request) => {
-            let response = respond(board, &request);
+            let response = respond(registry, &request);
             if request.body {
                 response.whole()
             } else {

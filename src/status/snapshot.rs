@@ -36,8 +36,8 @@ use crate::config::Vip;
 use crate::history::MoveObserver;
 use crate::status::checks::Checks;
 use crate::status::counters::{AddressCounters, Counters, HookRuns};
-use crate::status::roster::Roster;
 use crate::status::observed_hosts::ObservedHosts;
+use crate::status::roster::Roster;
 use crate::status::takeover::{self, Obstacles, Takeover};
 use crate::status::verdict::network::NetworkReport;
 use crate::status::{Role, Transition};
@@ -52,7 +52,7 @@ pub struct About {
     /// This host's priority; higher is better.
     pub priority: i32,
     /// The lease parameters, such as the TTL and the lock-delay.
-    pub terms: LeaseParams,
+    pub lease_params: LeaseParams,
     /// The virtual IPs that this host manages; empty without `--manage-vip`.
     pub vips: Vec<Vip>,
     /// The counters of operations on the VIPs.
@@ -93,7 +93,7 @@ pub struct Snapshot {
     /// this between each command to the VIP task and its next report.
     pub(crate) has_foreign_address: bool,
     /// Whether keepalived runs on this host, while the host cannot lead because the VIP is in use.
-    pub(crate) is_beside_keepalived: bool,
+    pub(crate) runs_with_keepalived: bool,
     /// Whether another host has got the lock since this host last led.
     pub replaced: bool,
     /// The latest changes of the role, newest last.
@@ -165,7 +165,7 @@ impl Snapshot {
             moves: MoveObserver::default(),
             held: false,
             has_foreign_address: false,
-            is_beside_keepalived: false,
+            runs_with_keepalived: false,
             replaced: false,
             transitions: VecDeque::new(),
             counters: Counters::default(),
@@ -251,9 +251,11 @@ impl Snapshot {
     /// not lead or manages no VIP.
     pub(super) fn takeover(&self) -> Option<Takeover> {
         let About {
-            terms, obstacles, ..
+            lease_params,
+            obstacles,
+            ..
         } = &self.about;
-        takeover::of(terms, obstacles, &self.status)
+        takeover::of(lease_params, obstacles, &self.status)
     }
 
     /// Returns the lease while this host leads.
@@ -267,8 +269,8 @@ impl Snapshot {
     /// Returns the length of the lease right after a confirmation from the store. With fast
     /// takeover, it is shorter than the configured one.
     pub(super) fn whole_lease(&self) -> Duration {
-        let terms = self.lease().map_or(&self.about.terms, Lease::params);
-        terms.span().saturating_sub(terms.margin())
+        let lease_params = self.lease().map_or(&self.about.lease_params, Lease::params);
+        lease_params.span().saturating_sub(lease_params.margin())
     }
 
     /// Returns whether this host leads and its lease is still valid.
@@ -296,7 +298,7 @@ impl Snapshot {
     }
 
     /// Returns whether another host leads and leaves the VIP to vip-manager.
-    pub(crate) fn is_leader_beside_manager(&self) -> bool {
+    pub(crate) fn is_leader_with_vip_manager(&self) -> bool {
         let (Some(entries), Some(holder)) = (&self.entries, &self.status.holder) else {
             return false;
         };

@@ -24,7 +24,7 @@ const MODE: u32 = 0o660;
 /// The Unix socket on which a process serves the status of all of its groups.
 #[derive(Debug)]
 pub struct StatusSocket {
-    board: StatusRegistry,
+    registry: StatusRegistry,
     /// The most recently added path, to which the next path is hard-linked.
     newest: Mutex<Weak<SocketPath>>,
 }
@@ -40,9 +40,9 @@ pub struct SocketPath {
 
 impl StatusSocket {
     /// Creates a socket that has no path yet.
-    pub const fn new(board: StatusRegistry) -> Self {
+    pub const fn new(registry: StatusRegistry) -> Self {
         Self {
-            board,
+            registry,
             newest: Mutex::new(Weak::new()),
         }
     }
@@ -80,9 +80,9 @@ impl StatusSocket {
     fn listen(&self, path: &Path) -> io::Result<JoinSet<()>> {
         let listener = UnixListener::bind(path)?;
         fs::set_permissions(path, fs::Permissions::from_mode(MODE))?;
-        let board = self.board.clone();
+        let registry = self.registry.clone();
         let mut server_tasks = JoinSet::new();
-        server_tasks.spawn(async move { serve(&listener, &board).await });
+        server_tasks.spawn(async move { serve(&listener, &registry).await });
         Ok(server_tasks)
     }
 }

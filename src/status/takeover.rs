@@ -24,7 +24,7 @@ pub struct Obstacles {
     pub no_fence: watch::Receiver<Option<String>>,
     /// Whether the store's raft leader runs on this host. If the host fails, the store must then
     /// elect a new one before any takeover.
-    pub beside_store_leader: Arc<AtomicBool>,
+    pub hosts_raft_leader: Arc<AtomicBool>,
 }
 
 impl Obstacles {
@@ -42,7 +42,7 @@ impl Default for Obstacles {
         Self {
             setting: None,
             no_fence: watch::channel(None).1,
-            beside_store_leader: Arc::default(),
+            hosts_raft_leader: Arc::default(),
         }
     }
 }
@@ -108,9 +108,9 @@ pub(super) struct Takeover {
 }
 
 /// Returns how soon another host would take over if this one died, given the group's lease
-/// parameters `terms`. `None` if this host does not lead or does not manage the VIP.
-pub(super) fn of(terms: &LeaseParams, obstacles: &Obstacles, status: &Status) -> Option<Takeover> {
-    if !matches!(status.phase, Phase::Leading(_)) || !terms.is_managed() {
+/// parameters `params`. `None` if this host does not lead or does not manage the VIP.
+pub(super) fn of(params: &LeaseParams, obstacles: &Obstacles, status: &Status) -> Option<Takeover> {
+    if !matches!(status.phase, Phase::Leading(_)) || !params.is_managed() {
         return None;
     }
     let not_quick = obstacles.first().or_else(|| match &status.voter_support {
@@ -119,8 +119,8 @@ pub(super) fn of(terms: &LeaseParams, obstacles: &Obstacles, status: &Status) ->
     });
     Some(Takeover {
         lock_delay: match not_quick {
-            Some(_) => terms.lock_delay(),
-            None => terms.direct().lock_delay(),
+            Some(_) => params.lock_delay(),
+            None => params.direct().lock_delay(),
         },
         slow_reason: not_quick,
     })
@@ -132,7 +132,7 @@ fn explain(caution: LongLeaseReason) -> String {
         LongLeaseReason::NotYet | LongLeaseReason::Bypassed => "this host has only just become \
             the leader"
             .to_owned(),
-        LongLeaseReason::SeldomVoter => {
+        LongLeaseReason::SparseVoter => {
             "another host is stopping, or had more than 100 groups when this group started there \
              (restart its daemon once it has fewer)"
                 .to_owned()
@@ -157,13 +157,13 @@ mod tests {
     }
 
     /// Returns the status of a leader that has voters and for which fast takeover is available.
-    fn quick() -> Status {
+    fn fast_status() -> Status {
         leading(usual().direct(), true)
     }
 
-    fn leading(terms: LeaseParams, has_voters: bool) -> Status {
+    fn leading(params: LeaseParams, has_voters: bool) -> Status {
         Status {
-            phase: Phase::Leading(Lease::new(terms, Timestamp::ZERO)),
+            phase: Phase::Leading(Lease::new(params, Timestamp::ZERO)),
             voter_support: Some(match has_voters {
                 true => VoterSupport::Voters {
                     hosts: ["web2".to_owned()].into(),
@@ -191,7 +191,7 @@ mod tests {
             ..leading(usual(), true)
         };
         let rows = [
-            (&none, quick(), None),
+            (&none, fast_status(), None),
             (
                 &none,
                 new,
@@ -202,7 +202,7 @@ mod tests {
                 leading(usual(), false),
                 Some("the leader has no voters"),
             ),
-            (&removed, quick(), Some("somebody has removed it")),
+            (&removed, fast_status(), Some("somebody has removed it")),
             (
                 &setting,
                 leading(usual(), false),
@@ -222,6 +222,6 @@ mod tests {
         }
         assert_eq!(of(&usual(), &none, &Status::default()), None);
         let companion = LeaseParams::companion(Duration::from_secs(2), TTL);
-        assert_eq!(of(&companion, &none, &quick()), None);
+        assert_eq!(of(&companion, &none, &fast_status()), None);
     }
 }

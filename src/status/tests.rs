@@ -156,10 +156,10 @@ const FAULTS: &[(Kind, Fault)] = &[
         site.servers.voters[2].is_up = Some(!on)
     }),
     (Kind::StoreSilent, |site, on| {
-        site.a.status.problem = trouble(FailureKind::Unavailable, on)
+        site.a.status.problem = store_problem(FailureKind::Unavailable, on)
     }),
     (Kind::StoreTrouble, |site, on| {
-        site.b.status.problem = trouble(FailureKind::Denied, on)
+        site.b.status.problem = store_problem(FailureKind::Denied, on)
     }),
     (Kind::StoreTrouble, |site, on| {
         site.b.checks.refusal = on.then(|| "denied".to_owned())
@@ -256,7 +256,7 @@ fn patroni(site: &mut Site) -> &mut Patroni {
     })
 }
 
-fn trouble(kind: FailureKind, on: bool) -> Option<StoreProblem> {
+fn store_problem(kind: FailureKind, on: bool) -> Option<StoreProblem> {
     on.then(|| StoreProblem {
         operation: StoreOperation::Renewing,
         kind,

@@ -6,17 +6,17 @@
 
 pub(crate) mod drift;
 mod facts;
-mod setup_hints;
 mod host;
 mod kind;
 pub(crate) mod leader;
 pub(crate) mod links;
 mod local;
 pub(crate) mod network;
-pub(crate) mod repair_delay;
 mod patroni;
 pub(crate) mod removed;
+pub(crate) mod repair_delay;
 pub(crate) mod servers;
+mod setup_hints;
 pub(crate) mod shutdown;
 mod standbys;
 pub(crate) mod store;
@@ -32,7 +32,7 @@ use std::time::Duration;
 use vip_core::election::lock::LockState;
 
 pub use self::facts::HostReport;
-pub(crate) use self::facts::{Election, VerdictFacts, Patroni};
+pub(crate) use self::facts::{Election, Patroni, VerdictFacts};
 #[cfg(test)]
 pub(crate) use self::host::reasons as of_host;
 pub(crate) use self::host::reasons_to_share;

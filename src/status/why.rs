@@ -7,7 +7,7 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::lock::NotALock;
 use vip_core::election::status::{
-    StepDownReason, LockDelay, Occupant, Outcome, Phase, Status, StoreProblem,
+    LockDelay, Occupant, Outcome, Phase, Status, StepDownReason, StoreProblem,
 };
 use vip_core::election::target::Blocker;
 use vip_store::explanation::Explanation;
@@ -45,7 +45,7 @@ impl<'a> NotLeading<'a> {
     /// the one that must be resolved first.
     pub(super) fn of(status: &'a Status) -> Option<Self> {
         let problem = status.problem.as_ref().map(Self::Problem);
-        let ending = status.step_down_reason.as_ref();
+        let step_down = status.step_down_reason.as_ref();
         Some(match &status.phase {
             Phase::Leading(_) => return None,
             Phase::Adopting => Self::Adopting,
@@ -62,7 +62,7 @@ impl<'a> NotLeading<'a> {
                 ) => Self::Unhealthy(reason),
                 (_, _) => problem.unwrap_or(Self::Joining),
             },
-            Phase::Resigning => Self::Resigning(ending),
+            Phase::Resigning => Self::Resigning(step_down),
             Phase::Stopped(outcome) => Self::Stopped(outcome),
             Phase::Standby => {
                 if let Some(old_holder) = status.old_holder {
@@ -83,7 +83,7 @@ impl<'a> NotLeading<'a> {
                     (None, Health::Good | Health::Failing { .. }, None, None) => problem
                         .or(status.occupant.map(Self::Occupied))
                         .or(status.lock_delay.map(Self::LockDelay))
-                        .unwrap_or(Self::Free(ending)),
+                        .unwrap_or(Self::Free(step_down)),
                 }
             }
         })
@@ -157,12 +157,16 @@ impl fmt::Display for NotLeading<'_> {
             Self::Adopting => f.write_str("looking up the previous process's session"),
             Self::Clearing => f.write_str("removing the VIP that the previous process left behind"),
             Self::Joining => f.write_str("creating a session in the store"),
-            Self::Resigning(Some(ending)) => {
-                write!(f, "stepping down: {}", wording::of_core(*ending))
+            Self::Resigning(Some(step_down)) => {
+                write!(f, "stepping down: {}", wording::of_core(*step_down))
             }
             Self::Resigning(None) => f.write_str("ending its session"),
             Self::Stopped(outcome) => f.write_str(&stopped(outcome)),
-            Self::NotALock(NotALock { difference: mark, delete, .. }) => write!(
+            Self::NotALock(NotALock {
+                difference: mark,
+                delete,
+                ..
+            }) => write!(
                 f,
                 "the trigger key is no longer a lock ({mark}); delete it with `{}`, unless \
                  another program, such as Patroni, uses it for its own election",
@@ -202,10 +206,10 @@ impl fmt::Display for NotLeading<'_> {
                 "waiting for Consul's lock-delay after the loss of the leader (60 s at most)",
             ),
             Self::Free(None) => f.write_str("no leader; trying to acquire the lock"),
-            Self::Free(Some(ending)) => write!(
+            Self::Free(Some(step_down)) => write!(
                 f,
                 "no leader; trying to acquire the lock again (stepped down earlier: {})",
-                wording::of_core(*ending)
+                wording::of_core(*step_down)
             ),
         }
     }

@@ -5,10 +5,10 @@ use crate::status::{GroupReport, Role};
 
 /// The length, in characters, at which the status line is truncated, because long wrapped lines are
 /// hard to read.
-const MAX_LETTERS: usize = 240;
+const MAX_CHARS: usize = 240;
 
 /// The maximum number of groups that are listed by name. With more, only counts are shown.
-const MOST_NAMED: usize = 8;
+const MAX_NAMED: usize = 8;
 
 /// Describes the role of this host in its groups, and the worst verdict, in one line.
 pub(super) fn line(groups: &[GroupReport]) -> String {
@@ -42,7 +42,7 @@ pub(super) fn line(groups: &[GroupReport]) -> String {
 }
 
 fn cut(line: String) -> String {
-    match line.char_indices().nth(MAX_LETTERS) {
+    match line.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("{}…", &line[..end]),
         None => line,
     }
@@ -57,8 +57,8 @@ fn one(report: &GroupReport) -> String {
     match role {
         Role::Leader => {
             let addresses = report.addresses.iter().map(|held| {
-                let place = if held.held { "on" } else { "not yet on" };
-                format!(", {} {place} {}", held.address, held.interface)
+                let placement = if held.held { "on" } else { "not yet on" };
+                format!(", {} {placement} {}", held.address, held.interface)
             });
             format!(
                 "leader of {group} since {since}{}",
@@ -85,7 +85,7 @@ fn many(groups: &[GroupReport]) -> String {
         let named = groups.iter().filter(|group| group.role == *role);
         let names: Vec<&str> = named.map(|group| group.group.as_str()).collect();
         let listed = match groups.len() {
-            0..=MOST_NAMED => names.join(", "),
+            0..=MAX_NAMED => names.join(", "),
             _ => names.len().to_string(),
         };
         (!names.is_empty()).then(|| format!("{label} {listed}"))
@@ -208,6 +208,6 @@ mod tests {
     #[test]
     fn long_status_line_is_truncated() {
         let long = report("a", Role::Joining, Some(&"ä".repeat(1000)));
-        assert_eq!(line(&[long]).chars().count(), MAX_LETTERS + 1);
+        assert_eq!(line(&[long]).chars().count(), MAX_CHARS + 1);
     }
 }

@@ -14,7 +14,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// How many groups may add their VIPs before other ready tasks get to run.
-pub const AT_ONCE: usize = 32;
+pub const MAX_CONCURRENT: usize = 32;
 
 /// The semaphore that limits concurrent VIP additions across all groups. Clones share it.
 #[derive(Clone, Debug)]
@@ -22,13 +22,13 @@ pub struct AddPermits(Arc<Semaphore>);
 
 impl Default for AddPermits {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(AT_ONCE)))
+        Self(Arc::new(Semaphore::new(MAX_CONCURRENT)))
     }
 }
 
 /// One group's permit to add VIPs, or its place in the queue for one.
 pub(super) struct AddPermit {
-    turns: AddPermits,
+    permits: AddPermits,
     state: State,
     /// Whether the current reconciliation pass has requested the permit.
     is_wanted: bool,
@@ -54,9 +54,9 @@ impl State {
 }
 
 impl AddPermit {
-    pub(super) const fn new(turns: AddPermits) -> Self {
+    pub(super) const fn new(permits: AddPermits) -> Self {
         Self {
-            turns,
+            permits,
             state: State::Idle,
             is_wanted: false,
         }
@@ -66,10 +66,10 @@ impl AddPermit {
     pub(super) fn take(&mut self) -> bool {
         self.is_wanted = true;
         if let State::Idle = self.state {
-            let turns = || Arc::clone(&self.turns.0);
-            self.state = match turns().try_acquire_owned() {
+            let permits = || Arc::clone(&self.permits.0);
+            self.state = match permits().try_acquire_owned() {
                 Ok(permit) => State::taken(Some(permit)),
-                Err(_) => State::Awaited(turns().acquire_owned().map(Result::ok).boxed()),
+                Err(_) => State::Awaited(permits().acquire_owned().map(Result::ok).boxed()),
             };
         }
         matches!(self.state, State::Taken)

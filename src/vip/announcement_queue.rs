@@ -24,9 +24,9 @@ use vip_core::vip::rate_limit::RateLimit;
 use vip_netlink::{Announcer, Error, Link, Netlink, NodeKind, ipv6_forwarding};
 
 use crate::clients::Clients;
-use crate::vip::probing::Prober;
-use crate::vip::probing::rate_limits::ARP_GAP;
 use crate::vip::fence::AddressFence;
+use crate::vip::probing::ProbeSender;
+use crate::vip::probing::rate_limits::ARP_GAP;
 
 /// The rate limit for announcements: a switch handles broadcast frames on one slow processor, and
 /// drops frames that arrive in a burst.
@@ -36,7 +36,7 @@ const ANNOUNCEMENT_RATE: RateLimit = RateLimit::new(32, Duration::from_millis(1)
 pub(crate) struct AnnouncementQueue {
     shared: Arc<Shared>,
     /// Sends probes through the same packet socket.
-    pub(crate) prober: Arc<Prober>,
+    pub(crate) prober: Arc<ProbeSender>,
     // Dropping this ends the tasks.
     _task: JoinSet<()>,
 }
@@ -45,7 +45,7 @@ pub(crate) struct AnnouncementQueue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
     /// Neighbours may still map the VIP to another MAC address, so this announcement goes first.
-    News,
+    Initial,
     /// The VIP has been announced before, and this is only a repeat.
     Again,
 }
@@ -58,20 +58,20 @@ struct Shared {
     queue: Mutex<Queue>,
     filled: Notify,
     /// The VIPs that are waiting for a periodic, low-priority announcement.
-    routine: Mutex<BTreeSet<Wanted>>,
+    routine: Mutex<BTreeSet<Announcement>>,
     routine_filled: Notify,
 }
 
 struct Queue {
     rate_limit: RateLimit,
-    news: VecDeque<Wanted>,
-    again: VecDeque<Wanted>,
-    /// The contents of `news` and `again` as a set, for fast duplicate checks.
-    queued: BTreeSet<(Urgency, Wanted)>,
+    initial: VecDeque<Announcement>,
+    again: VecDeque<Announcement>,
+    /// The contents of `initial` and `again` as a set, for fast duplicate checks.
+    queued: BTreeSet<(Urgency, Announcement)>,
 }
 
 /// An interface index, and a VIP to announce on it.
-type Wanted = (u32, IpAddr);
+type Announcement = (u32, IpAddr);
 
 impl AnnouncementQueue {
     /// Opens the packet socket, and spawns the tasks on the current tokio runtime.
@@ -88,7 +88,10 @@ impl AnnouncementQueue {
         clients: Option<Clients>,
     ) -> Result<Self, Error> {
         let announcer = Arc::new(Announcer::open()?);
-        let prober = Arc::new(Prober::new(Arc::clone(&netlink), Arc::clone(&announcer)));
+        let prober = Arc::new(ProbeSender::new(
+            Arc::clone(&netlink),
+            Arc::clone(&announcer),
+        ));
         let shared = Arc::new(Shared {
             netlink,
             fence,
@@ -166,21 +169,21 @@ impl Queue {
     const fn new() -> Self {
         Self {
             rate_limit: ANNOUNCEMENT_RATE,
-            news: VecDeque::new(),
+            initial: VecDeque::new(),
             again: VecDeque::new(),
             queued: BTreeSet::new(),
         }
     }
 
     /// Returns whether the announcement may be sent now. If not, it is queued.
-    fn admits(&mut self, now: Timestamp, wanted: Wanted, urgency: Urgency) -> bool {
-        let nobody_waits = self.news.is_empty() && self.again.is_empty();
-        if nobody_waits && self.rate_limit.next(now) <= now {
+    fn admits(&mut self, now: Timestamp, wanted: Announcement, urgency: Urgency) -> bool {
+        let is_idle = self.initial.is_empty() && self.again.is_empty();
+        if is_idle && self.rate_limit.next(now) <= now {
             self.rate_limit.sent(now);
             return true;
         }
         let line = match urgency {
-            Urgency::News => &mut self.news,
+            Urgency::Initial => &mut self.initial,
             Urgency::Again => &mut self.again,
         };
         if self.queued.insert((urgency, wanted)) {
@@ -191,15 +194,15 @@ impl Queue {
 
     /// Returns when the next announcement may be sent, if one is waiting.
     fn due(&self, now: Timestamp) -> Option<Timestamp> {
-        let waits = !self.news.is_empty() || !self.again.is_empty();
+        let waits = !self.initial.is_empty() || !self.again.is_empty();
         waits.then(|| self.rate_limit.next(now))
     }
 
     /// Removes the next announcement from the queue, and counts it as sent.
-    fn pop(&mut self, now: Timestamp) -> Option<Wanted> {
+    fn pop(&mut self, now: Timestamp) -> Option<Announcement> {
         self.rate_limit.sent(now);
-        let next = match self.news.pop_front() {
-            Some(news) => (Urgency::News, news),
+        let next = match self.initial.pop_front() {
+            Some(initial) => (Urgency::Initial, initial),
             None => (Urgency::Again, self.again.pop_front()?),
         };
         self.queued.remove(&next);
@@ -244,7 +247,7 @@ impl Shared {
         }
     }
 
-    async fn announce_or_warn(&self, wanted: Wanted) {
+    async fn announce_or_warn(&self, wanted: Announcement) {
         if let Err(error) = self.send_announcement(wanted).await {
             warn!(
                 address = %wanted.1,
@@ -256,7 +259,7 @@ impl Shared {
     }
 
     /// Announces a VIP, unless it is missing from the interface, tentative, or past its lease.
-    async fn send_announcement(&self, (interface, address): Wanted) -> Result<(), Error> {
+    async fn send_announcement(&self, (interface, address): Announcement) -> Result<(), Error> {
         let there = self.netlink.read_fresh(|tables| {
             let usable = tables.at(interface, address).any(|one| !one.tentative);
             tables.link_at(interface).filter(|_| usable).cloned()
@@ -300,7 +303,7 @@ pub(super) fn node_kind(link: &Link, address: IpAddr) -> NodeKind {
 mod tests {
     use super::*;
 
-    fn wanted(number: u32) -> Wanted {
+    fn wanted(number: u32) -> Announcement {
         (3, IpAddr::V4(number.into()))
     }
 
@@ -311,7 +314,7 @@ mod tests {
         let admitted = (0..100).filter(|number| queue.admits(now, wanted(*number), Urgency::Again));
         assert_eq!(admitted.count(), 32);
         for number in [200, 201, 200] {
-            assert!(!queue.admits(now, wanted(number), Urgency::News));
+            assert!(!queue.admits(now, wanted(number), Urgency::Initial));
         }
         assert!(!queue.admits(now, wanted(50), Urgency::Again));
         let mut at = now;
@@ -325,7 +328,7 @@ mod tests {
         assert_eq!(order, expected);
         assert_eq!(at.since(now), Duration::from_millis(70));
         // A new announcement does not overtake those that are waiting.
-        assert!(!queue.admits(at, wanted(1), Urgency::News));
-        assert!(!queue.admits(at + Duration::from_secs(1), wanted(2), Urgency::News));
+        assert!(!queue.admits(at, wanted(1), Urgency::Initial));
+        assert!(!queue.admits(at + Duration::from_secs(1), wanted(2), Urgency::Initial));
     }
 }

@@ -11,7 +11,7 @@ use crate::logging::TRANSITION;
 
 /// The last logged state of a VIP, used to suppress repeated messages.
 #[derive(Debug)]
-pub(super) struct Journal {
+pub(super) struct ChangeLog {
     group: String,
     address: IpAddr,
     blocker: Option<Blocker>,
@@ -27,7 +27,7 @@ pub(super) struct Journal {
     read_failure: Option<String>,
 }
 
-impl Journal {
+impl ChangeLog {
     /// Creates the log state for a VIP that has not been touched yet.
     pub(super) fn of(group: &str, address: IpAddr) -> Self {
         Self {
@@ -84,8 +84,8 @@ impl Journal {
     /// Warns when another program has the VIP on a different interface. This host can still lead
     /// then, so no other message would explain why it does not hand over.
     fn found_copy_elsewhere(&mut self, seen: &Observed) {
-        let is_beside = seen.vips.iter().any(|vip| !vip.ours);
-        let other = seen.bypass.as_deref().filter(|_| !is_beside);
+        let has_foreign_copy = seen.vips.iter().any(|vip| !vip.ours);
+        let other = seen.bypass.as_deref().filter(|_| !has_foreign_copy);
         let is_known = std::mem::replace(&mut self.has_copy_elsewhere, other.is_some());
         if let (Some(interface), false) = (other, is_known) {
             warn!(

@@ -178,10 +178,10 @@ impl Shared {
     /// Periodically probes all held VIPs for duplicates.
     async fn probe_periodically(&self) {
         loop {
-            let places: Vec<LinkAddress> = lock(&self.monitored).keys().copied().collect();
-            match places.is_empty() {
+            let link_addresses: Vec<LinkAddress> = lock(&self.monitored).keys().copied().collect();
+            match link_addresses.is_empty() {
                 true => self.vip_added.notified().await,
-                false => self.probes.probe_all(&places).await,
+                false => self.probes.probe_all(&link_addresses).await,
             }
         }
     }
@@ -190,23 +190,25 @@ impl Shared {
     /// `AddressDefence` requires.
     async fn follow_up(&self) {
         loop {
-            let places: Vec<LinkAddress> = lock(&self.monitored)
+            let link_addresses: Vec<LinkAddress> = lock(&self.monitored)
                 .iter()
-                .filter_map(|(place, (_, guard))| guard.is_contested().then_some(*place))
+                .filter_map(|(link_address, (_, guard))| {
+                    guard.is_contested().then_some(*link_address)
+                })
                 .collect();
-            if places.is_empty() {
+            if link_addresses.is_empty() {
                 self.contested.notified().await;
             }
-            for place in places {
-                let asked_at = clock::now();
-                self.probes.probe_address(place).await;
+            for link_address in link_addresses {
+                let probed_at = clock::now();
+                self.probes.probe_address(link_address).await;
                 tokio::time::sleep(FOLLOW_UP).await;
                 let is_due = lock(&self.monitored)
-                    .get_mut(&place)
-                    .is_some_and(|(_, guard)| guard.follow_up(clock::now(), asked_at));
-                self.end_conflict(place);
+                    .get_mut(&link_address)
+                    .is_some_and(|(_, guard)| guard.follow_up(clock::now(), probed_at));
+                self.end_conflict(link_address);
                 if is_due {
-                    self.defend(place).await;
+                    self.defend(link_address).await;
                 }
             }
         }
@@ -214,19 +216,21 @@ impl Shared {
 
     /// Clears a VIP's conflict if the other machine has stopped claiming it. The group then reports
     /// its newest conflict on another VIP, if any.
-    fn end_conflict(&self, place: LinkAddress) {
+    fn end_conflict(&self, link_address: LinkAddress) {
         let monitored = lock(&self.monitored);
         let mut reported = lock(&self.reported);
-        if let Some((group, guard)) = monitored.get(&place)
+        if let Some((group, guard)) = monitored.get(&link_address)
             && guard.has_conflict_ended(clock::now())
-            && let Some(Conflict { address, mac, .. }) = reported.remove(&place)
+            && let Some(Conflict { address, mac, .. }) = reported.remove(&link_address)
         {
-            let is_ours = |place| {
+            let is_ours = |link_address| {
                 monitored
-                    .get(place)
+                    .get(link_address)
                     .is_some_and(|(of, _)| of.group == group.group)
             };
-            let others = reported.iter().filter(|(place, _)| is_ours(place));
+            let others = reported
+                .iter()
+                .filter(|(link_address, _)| is_ours(link_address));
             let newest = others
                 .map(|(_, conflict)| conflict)
                 .max_by_key(|conflict| conflict.received_at);
@@ -271,7 +275,7 @@ impl Shared {
             // expired VIP. That is no conflict.
             Some(_) if is_mute => return,
             Some((group, guard)) => {
-                let verdict = guard.hear(clock::now(), is_answer);
+                let verdict = guard.record_claim(clock::now(), is_answer);
                 if verdict != Verdict::Ignore {
                     group.counters.conflicts.fetch_add(1, Ordering::Relaxed);
                     let conflict = Conflict {
@@ -303,7 +307,7 @@ impl Shared {
     async fn defend(&self, (interface, address): LinkAddress) {
         let reported = self
             .announcements
-            .announce(interface, address, Urgency::News);
+            .announce(interface, address, Urgency::Initial);
         if let Err(error) = reported.await {
             debug!(%address, error = %Chain(&error), "cannot announce the VIP");
         }

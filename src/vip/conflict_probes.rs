@@ -29,7 +29,7 @@ const ROUND: Duration = Duration::from_secs(60);
 
 /// The minimum time between adding a VIP and probing it, since its previous holder may still reply
 /// at first.
-const HEAD_START: Duration = Duration::from_secs(5);
+const FIRST_PROBE_DELAY: Duration = Duration::from_secs(5);
 
 /// An interface index, and an IP address on that interface.
 pub(crate) type LinkAddress = (u32, IpAddr);
@@ -61,11 +61,14 @@ impl ConflictProbes {
     }
 
     /// Probes each of these VIPs once, spread evenly over `ROUND`.
-    pub(crate) async fn probe_all(&self, places: &[LinkAddress]) {
-        self.probe_own(places).await;
-        sleep(HEAD_START).await;
-        let gap = ROUND / u32::try_from(places.len()).unwrap_or(u32::MAX).max(1);
-        for link_address in places {
+    pub(crate) async fn probe_all(&self, link_addresses: &[LinkAddress]) {
+        self.probe_own(link_addresses).await;
+        sleep(FIRST_PROBE_DELAY).await;
+        let gap = ROUND
+            / u32::try_from(link_addresses.len())
+                .unwrap_or(u32::MAX)
+                .max(1);
+        for link_address in link_addresses {
             self.probe_address(*link_address).await;
             sleep(gap.max(least_gap(link_address.1))).await;
         }
@@ -100,14 +103,17 @@ impl ConflictProbes {
     }
 
     /// Probes one of this host's own IPs per interface and family, to detect proxies.
-    async fn probe_own(&self, places: &[LinkAddress]) {
-        let wanted =
-            BTreeMap::from_iter(places.iter().map(|&(at, vip)| ((at, vip.is_ipv4()), vip)));
+    async fn probe_own(&self, link_addresses: &[LinkAddress]) {
+        let wanted = BTreeMap::from_iter(
+            link_addresses
+                .iter()
+                .map(|&(at, vip)| ((at, vip.is_ipv4()), vip)),
+        );
         let own = |tables: &Tables| -> BTreeSet<LinkAddress> {
             let own = wanted.iter().filter_map(|(&(interface, _), &vip)| {
                 // Exclude VIPs, which another program may also have added here with a subnet
                 // prefix.
-                let is_vip = |own: &IpAddr| places.contains(&(interface, *own));
+                let is_vip = |own: &IpAddr| link_addresses.contains(&(interface, *own));
                 Some((interface, source::unique(tables, interface, vip, is_vip)?))
             });
             own.collect()
@@ -119,7 +125,10 @@ impl ConflictProbes {
                 answered_by: None,
                 ..controls.get(link_address).copied().unwrap_or_default()
             };
-            *controls = own.iter().map(|link_address| (*link_address, kept(link_address))).collect();
+            *controls = own
+                .iter()
+                .map(|link_address| (*link_address, kept(link_address)))
+                .collect();
         }
         for (number, link_address) in own.into_iter().enumerate() {
             // Space out the probes, since several interfaces may share one switch port.
@@ -139,12 +148,12 @@ impl ConflictProbes {
             let link = tables.link_at(interface).filter(|_| usable)?;
             Some((link.clone(), source::neutral(tables, interface, address)?))
         };
-        let asked = match self.netlink.read_fresh(there).await {
+        let probed = match self.netlink.read_fresh(there).await {
             Ok(Some((link, source))) => self.announcements.probe_others(&link, source, address),
             Ok(None) => Ok(()),
             Err(error) => Err(error),
         };
-        match asked {
+        match probed {
             // Loopback and tunnels have no neighbours.
             Ok(()) | Err(Error::NotEthernet(_)) => {}
             Err(error) => debug!(%address, error = %Chain(&error), "cannot probe the VIP"),

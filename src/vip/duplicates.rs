@@ -15,11 +15,11 @@ use vip_core::vip::other_machines::OtherMachines;
 
 use crate::config::Group;
 use crate::status::mistakes::{IF_WITHHELD, withheld};
-use crate::vip::probing::Prober;
+use crate::vip::probing::ProbeSender;
 
 pub(crate) struct DuplicateWatch {
     pub(crate) others: Arc<Mutex<OtherMachines>>,
-    pub(crate) prober: Arc<Prober>,
+    pub(crate) prober: Arc<ProbeSender>,
     pub(crate) group: Arc<Group>,
     pub(crate) lock_delay: Duration,
     /// The runtime of the elections, on which the probes run. The VIP tasks' thread can block in

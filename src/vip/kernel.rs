@@ -85,8 +85,8 @@ impl LinkKernel {
         record: AddressFile,
         group: MonitoredGroup,
     ) -> Self {
-        let marks = marks_addresses();
-        let unmarked = (!marks).then(|| Box::new(UnmarkedAddress::new(record, &vip)));
+        let has_protocol_id = supports_protocol_id();
+        let unmarked = (!has_protocol_id).then(|| Box::new(UnmarkedAddress::new(record, &vip)));
         let changes = hands.netlink.changes(&vip.interface, vip.address);
         let carrier = Carrier::new(hands.options.carrier_delay);
         let no_fence = hands.no_fence.clone();
@@ -98,8 +98,8 @@ impl LinkKernel {
             unmarked,
             link: None,
             placed: None,
-            searched: !marks,
-            urgency: Urgency::News,
+            searched: !has_protocol_id,
+            urgency: Urgency::Initial,
             announced_at: Timestamp::ZERO,
             carrier,
             has_own_address: false,
@@ -138,8 +138,8 @@ impl LinkKernel {
             .into_iter()
             .flat_map(|link| tables.addresses(link.index));
         all.any(|own| {
-            let is_beside = own.address != vip && own.address.is_ipv4() == vip.is_ipv4();
-            is_beside && !own.is_ours() && own.outlasts_leases()
+            let is_sibling = own.address != vip && own.address.is_ipv4() == vip.is_ipv4();
+            is_sibling && !own.is_ours() && own.outlasts_leases()
         })
     }
 
@@ -320,7 +320,7 @@ impl Kernel for LinkKernel {
                 .wrapping_add(revivals);
         }
         if self.link != link {
-            self.urgency = Urgency::News;
+            self.urgency = Urgency::Initial;
         }
         self.searched = true;
         self.placed = placed;
@@ -353,7 +353,7 @@ impl Kernel for LinkKernel {
             // Record this before the request, because the add may succeed even if its response is
             // lost.
             self.placed = self.link.as_ref().map(|link| link.index);
-            self.urgency = Urgency::News;
+            self.urgency = Urgency::Initial;
         }
         if let Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. } = step {
             self.is_lent = lifetime != KernelLifetime::Unlimited;
@@ -580,7 +580,10 @@ impl LinkKernel {
                 let sent = announcements.announce(link.index, self.vip.address, urgency);
                 sent.await.map_err(describe)
             }
-            Step::Probe => self.probe_duplicate(link, options.probe.unwrap_or_default()).await,
+            Step::Probe => {
+                self.probe_duplicate(link, options.probe.unwrap_or_default())
+                    .await
+            }
         }
     }
 
@@ -597,7 +600,7 @@ impl LinkKernel {
         let address = self.vip.address;
         let asker = &self.shared.announcements.prober;
         let claims = asker
-            .who_answers(link, None, address, within, |_| true)
+            .find_responders(link, None, address, within, |_| true)
             .await;
         match claims.map(|claims| claims.first().map(|claim| claim.mac)) {
             Ok(None) => Ok(()),
@@ -646,7 +649,7 @@ impl Drop for LinkKernel {
 
 /// Returns whether the kernel stores `IFA_PROTO` with an address (Linux 5.18). If it does, the
 /// ownership records on disk are ignored.
-pub(crate) fn marks_addresses() -> bool {
+pub(crate) fn supports_protocol_id() -> bool {
     is_at_least((5, 18))
 }
 

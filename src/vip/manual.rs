@@ -32,7 +32,7 @@ pub(crate) struct Commands {
 /// Returns those of `addresses` that were added to this host manually, as by [`commands`].
 pub(crate) async fn present(addresses: &[IpAddr]) -> Result<Vec<IpAddr>, Error> {
     let read = |tables: &Tables| {
-        let is_hand_made = |address: &IpAddr| {
+        let is_manual = |address: &IpAddr| {
             // Skip `lo`: a copy there, as for a load balancer's direct routing, is not meant for
             // neighbours.
             let links = tables.links().filter(|link| link.arp && link.name != "lo");
@@ -40,7 +40,7 @@ pub(crate) async fn present(addresses: &[IpAddr]) -> Result<Vec<IpAddr>, Error> 
             copies
                 .any(|copy| !copy.is_ours() && copy.valid.is_none() && copy.is(Vip::host(*address)))
         };
-        addresses.iter().copied().filter(is_hand_made).collect()
+        addresses.iter().copied().filter(is_manual).collect()
     };
     Netlink::open()?.read_fresh(read).await
 }
@@ -51,7 +51,7 @@ pub(crate) async fn commands(group: &Group, is_source: bool) -> Result<Commands,
     let (mut commands, mut announce) = (Commands::default(), "vip-elector announce".to_owned());
     for vip in &group.vips {
         let address = vip.address;
-        let place = format!(
+        let location = format!(
             "{address}/{} dev {}",
             Vip::host(address).prefix(),
             shell_word(&vip.interface)
@@ -65,8 +65,10 @@ pub(crate) async fn commands(group: &Group, is_source: bool) -> Result<Commands,
         commands
             .add
             .extend(leftovers::is_mute(address).then(|| leftovers::command(address)));
-        commands.add.push(format!("ip address add {place}{ip_options}"));
-        commands.remove.push(format!("ip address del {place}"));
+        commands
+            .add
+            .push(format!("ip address add {location}{ip_options}"));
+        commands.remove.push(format!("ip address del {location}"));
         announce += &format!(" {address}");
     }
     for route in Netlink::open()?
@@ -90,7 +92,7 @@ pub(crate) async fn commands(group: &Group, is_source: bool) -> Result<Commands,
 /// Returns a subnet route for each VIP whose subnet this host has no other address in, followed by
 /// the configured routes.
 fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
-    let lone_network = |vip: &config::Vip| {
+    let isolated_network = |vip: &config::Vip| {
         let is_alone = !is_covered(
             vip.address,
             tables.networks(tables.link(&vip.interface)?.index),
@@ -100,7 +102,7 @@ fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
     };
     let networks = group.vips.iter().zip(0..).filter_map(|(vip, number)| {
         Some(Route {
-            to: lone_network(vip)?,
+            to: isolated_network(vip)?,
             via: None,
             interface: Some(vip.interface.clone()),
             source: Some(vip.address),
@@ -117,7 +119,7 @@ fn routes(tables: &Tables, group: &Group) -> Vec<Route> {
             .vips
             .iter()
             .find(|vip| vip.address == *owner)
-            .and_then(lone_network);
+            .and_then(isolated_network);
         let is_source = network
             .zip(route.via)
             .is_some_and(|(network, via)| covers(network, via));
@@ -147,7 +149,7 @@ pub(crate) async fn announce(addresses: &[IpAddr]) -> Result<(), String> {
         let absent = addresses
             .iter()
             .filter(|address| tables.count(**address) == 0);
-        let places = addresses.iter().flat_map(|address| {
+        let locations = addresses.iter().flat_map(|address| {
             let links = tables
                 .links()
                 .filter(|link| tables.at(link.index, *address).next().is_some())
@@ -156,10 +158,10 @@ pub(crate) async fn announce(addresses: &[IpAddr]) -> Result<(), String> {
         });
         (
             Vec::from_iter(absent.map(IpAddr::to_string)),
-            Vec::from_iter(places),
+            Vec::from_iter(locations),
         )
     };
-    let (absent, places) = Netlink::open()
+    let (absent, locations) = Netlink::open()
         .map_err(failed)?
         .read_fresh(read)
         .await
@@ -173,7 +175,7 @@ pub(crate) async fn announce(addresses: &[IpAddr]) -> Result<(), String> {
     }
     let announcer = Announcer::open().map_err(failed)?;
     for _ in 0..ANNOUNCEMENTS {
-        for (link, address) in &places {
+        for (link, address) in &locations {
             announcer
                 .announce(link, *address, node_kind(link, *address))
                 .map_err(failed)?;

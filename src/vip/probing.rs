@@ -2,15 +2,15 @@
 //!
 //! [`vip_core::vip`] interprets the replies.
 
-mod replies;
 pub(crate) mod datagram;
 mod holder;
 mod occupant;
 pub(super) mod rate_limits;
+mod replies;
 mod request;
 pub(super) mod service;
 pub(crate) mod source;
 
 pub(crate) use self::occupant::ProbeMode;
-pub(crate) use self::request::Prober;
+pub(crate) use self::request::ProbeSender;
 pub(super) use self::request::answers_probe;

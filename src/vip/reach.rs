@@ -31,7 +31,7 @@ use vip_netlink::{Claim, Link, Mac, Netlink, Tables, is_covered};
 
 use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::probing::source::{self, Source};
-use crate::vip::probing::{Prober, answers_probe};
+use crate::vip::probing::{ProbeSender, answers_probe};
 
 /// The maximum number of machines probed: the gateways first, then the most recently seen
 /// neighbours.
@@ -43,7 +43,7 @@ const SHARED: Duration = Duration::from_millis(50);
 /// Checks whether other machines respond on an interface's network, for all groups of a process.
 pub(crate) struct Reach {
     netlink: Arc<Netlink>,
-    prober: Arc<Prober>,
+    prober: Arc<ProbeSender>,
     answers: Mutex<BTreeMap<ProbeKey, Arc<Answer>>>,
 }
 
@@ -133,7 +133,7 @@ impl Reach {
         others.retain(is_third);
         // With no third machine to probe, a lack of replies does not show that this host is cut
         // off.
-        let nobody = match others.is_empty() {
+        let no_reply = match others.is_empty() {
             true => Neighbours::Alone,
             false => Neighbours::NoReplies,
         };
@@ -179,7 +179,7 @@ impl Reach {
             (Some(_), _) => Some(Neighbours::LeaderHost),
             (None, Some(other)) => Some(Neighbours::Others(other.at)),
             // An interface without ARP or a MAC address, such as a tunnel, cannot be probed.
-            (None, None) => (link.arp && link.mac.is_some()).then_some(nobody),
+            (None, None) => (link.arp && link.mac.is_some()).then_some(no_reply),
         }
     }
 

@@ -17,9 +17,9 @@ use vip_base::clock;
 use vip_base::lock::lock;
 use vip_core::election::peer::{Neighbours, Reachability};
 use vip_core::election::session::SessionId;
+use vip_core::vip::holder_probe::MAX_ADDRESSES;
+use vip_core::vip::leader_watch::{Answerer, LeaderWatch, ProbeRecord};
 use vip_core::vip::reachability::Outcome;
-use vip_core::vip::leader_watch::{Answerer, ProbeRecord, LeaderWatch};
-use vip_core::vip::holder_probe::MOST_ADDRESSES;
 use vip_core::vip::timetable::{self, ARP_SLOT, NDP_SLOT, ROUND, Seat};
 use vip_netlink::{Claim, Netlink, Tables};
 
@@ -27,7 +27,7 @@ use crate::config::{Group, Vip};
 use crate::peers::UNKNOWN_LEADER;
 use crate::vip::announcement_queue::AnnouncementQueue;
 use crate::vip::probing::service::connect;
-use crate::vip::probing::{Prober, source};
+use crate::vip::probing::{ProbeSender, source};
 use crate::vip::reach::Reach;
 
 /// The minimum interval between repeated ARP probes. It prevents a burst when all VIPs stop
@@ -36,13 +36,13 @@ const REPEAT_GAP: Duration = Duration::from_millis(200);
 
 /// How long a reply stays valid after the next probe was due. This is enough time to detect that
 /// the VIP has stopped responding.
-const ANSWER_GRACE: Duration = Duration::from_secs(5);
+const REPLY_GRACE: Duration = Duration::from_secs(5);
 
 /// The timeout for an ARP or NDP reply, and for connecting to the service.
-const WITHIN: Duration = Duration::from_millis(300);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Probes whether VIPs that other hosts hold are reachable from this host.
-pub(crate) struct AnswerMonitor {
+pub(crate) struct ReachabilityMonitor {
     shared: Arc<Shared>,
     // Dropping this ends the tasks.
     _tasks: JoinSet<()>,
@@ -70,7 +70,7 @@ struct GroupState {
     vips: Vec<Vip>,
     seat: Mutex<Seat>,
     /// For each VIP, whether a series of probes is in progress.
-    is_busy: [AtomicBool; MOST_ADDRESSES],
+    is_busy: [AtomicBool; MAX_ADDRESSES],
     watch: Arc<Mutex<LeaderWatch>>,
     findings: watch::Sender<Option<Finding>>,
 }
@@ -80,7 +80,7 @@ type ScheduledProbe = (Duration, Arc<GroupState>, usize);
 
 struct Shared {
     netlink: Arc<Netlink>,
-    prober: Arc<Prober>,
+    prober: Arc<ProbeSender>,
     reach: Arc<Reach>,
     /// The monitored groups, sorted by name so that all hosts compute the same probe timetable.
     groups: Mutex<BTreeMap<String, Weak<GroupState>>>,
@@ -97,7 +97,7 @@ struct Shared {
     connected: tokio::sync::Mutex<BTreeMap<String, (Instant, Option<Neighbours>)>>,
 }
 
-impl AnswerMonitor {
+impl ReachabilityMonitor {
     /// Spawns the tasks on the current tokio runtime.
     pub(crate) fn start(
         netlink: Arc<Netlink>,
@@ -226,7 +226,7 @@ impl GroupState {
     }
 
     fn probed_vips(&self) -> impl Iterator<Item = (usize, &Vip)> {
-        self.vips.iter().take(MOST_ADDRESSES).enumerate()
+        self.vips.iter().take(MAX_ADDRESSES).enumerate()
     }
 
     /// Records and publishes a probe's result. Returns whether the probe should be repeated soon.
@@ -245,10 +245,10 @@ impl Shared {
     async fn run(self: Arc<Self>, is_v4: bool) {
         let slot = if is_v4 { ARP_SLOT } else { NDP_SLOT };
         let mut bell = self.bell.subscribe();
-        let mut questions = JoinSet::new();
+        let mut probes = JoinSet::new();
         let mut from = Duration::ZERO;
         loop {
-            while questions.try_join_next().is_some() {}
+            while probes.try_join_next().is_some() {}
             let now = clock::since_epoch();
             // Each round starts where the last one ended. Resynchronise after a pause or a clock
             // change.
@@ -266,7 +266,7 @@ impl Shared {
                 if begin.elapsed() < wait + ARP_SLOT
                     && !group.is_busy[number].swap(true, Ordering::Relaxed)
                 {
-                    questions.spawn(Arc::clone(&self).probe_until_conclusive(group, number, round));
+                    probes.spawn(Arc::clone(&self).probe_until_conclusive(group, number, round));
                 }
             }
             from += ROUND;
@@ -342,7 +342,7 @@ impl Shared {
                 .filter(|(_, machines)| !machines.is_empty());
             let service = match found_on.as_ref().zip(port) {
                 Some(((interface, _), port)) => {
-                    Some(connect(*interface, vip.address, port, WITHIN).await)
+                    Some(connect(*interface, vip.address, port, REPLY_TIMEOUT).await)
                 }
                 None => None,
             };
@@ -350,7 +350,7 @@ impl Shared {
                 leader,
                 number,
                 at,
-                recent_until: at + round + ANSWER_GRACE,
+                recent_until: at + round + REPLY_GRACE,
                 machines: found.map(|(_, machines)| machines),
                 service,
             };
@@ -365,16 +365,16 @@ impl Shared {
                 false => None,
             };
             let is_answered = || lock(&group.watch).answerer(at) != Answerer::NoMachine;
-            let (was_answered, asks_again) = (is_answered(), group.record(&probed, neighbours));
+            let (was_answered, should_reprobe) = (is_answered(), group.record(&probed, neighbours));
             if !was_answered && is_answered() {
                 self.first_answer.notify_one();
             }
-            if !asks_again {
+            if !should_reprobe {
                 break;
             }
             if vip.address.is_ipv4() && found_on.is_none() {
                 sleep_until(again - REPEAT_GAP).await;
-                let _turn = self.repeating.lock().await;
+                let _guard = self.repeating.lock().await;
                 sleep(REPEAT_GAP).await;
             }
             sleep_until(again).await;
@@ -388,15 +388,15 @@ impl Shared {
         let vip = &group.vips[lock(&group.watch)
             .served()
             .find(|served| *served == number)?];
-        let place = |tables: &Tables| {
+        let locate = |tables: &Tables| {
             let link = tables.link(&vip.interface)?;
             Some((link.clone(), source::own(tables, link, vip.address)?))
         };
-        let (link, own) = self.netlink.read_fresh(place).await.ok()??;
+        let (link, own) = self.netlink.read_fresh(locate).await.ok()??;
         let is_enough = |claim: &Claim| lock(&group.watch).is_enough(&claim.mac.0);
-        let claims = self
-            .prober
-            .who_replies(&link, Some(own), vip.address, WITHIN, is_enough);
+        let claims =
+            self.prober
+                .who_replies(&link, Some(own), vip.address, REPLY_TIMEOUT, is_enough);
         Some((
             link.index,
             claims.await.ok()?.iter().map(|claim| claim.mac.0).collect(),
@@ -417,7 +417,10 @@ impl Shared {
         let groups = self.groups();
         let vips = groups.iter().flat_map(|group| &group.vips);
         let vips: BTreeSet<_> = vips.map(|vip| vip.address).collect();
-        let found = self.reach.probe_network(&vip.interface, None, &vips, WITHIN).await;
+        let found = self
+            .reach
+            .probe_network(&vip.interface, None, &vips, REPLY_TIMEOUT)
+            .await;
         connected.insert(vip.interface.clone(), (Instant::now(), found));
         found
     }

@@ -25,7 +25,7 @@ pub(crate) struct SharedKernel {
     /// Reads and changes interfaces and addresses.
     pub netlink: Arc<Netlink>,
     /// Limits how many groups add their VIPs at a time.
-    pub add_turns: AddPermits,
+    pub add_permits: AddPermits,
     /// Sends gratuitous ARP and Neighbor Advertisements for VIPs.
     pub announcements: Arc<AnnouncementQueue>,
     /// Watches for other machines that claim this host's VIPs.
@@ -68,7 +68,7 @@ impl SharedKernel {
             runtime: Handle::current(),
             clock,
             netlink,
-            add_turns: AddPermits::default(),
+            add_permits: AddPermits::default(),
             announcements,
             conflicts,
             clients,

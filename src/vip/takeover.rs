@@ -74,17 +74,17 @@ fn guard(
     };
     let others = || tables.addresses(link.index).filter(is_of_host);
     // Removing the primary IPv4 address of a subnet also removes the others in it, so find those.
-    let is_beside = |other: &&Address| {
+    let is_sibling = |other: &&Address| {
         other.prefix == copy.prefix && is_covered(other.address, iter::once(copy))
     };
-    let beside = || {
+    let siblings = || {
         others()
-            .filter(is_beside)
+            .filter(is_sibling)
             .filter(|other| other.address.is_ipv4())
     };
     if named.contains(&copy.address) {
         Some("Patroni uses it as a member's address".to_owned())
-    } else if let Some(own) = beside().next().filter(|_| !beside().any(is_older)) {
+    } else if let Some(own) = siblings().next().filter(|_| !siblings().any(is_older)) {
         Some(format!(
             "it is the primary address of its subnet, and the kernel would remove {} with it \
              unless net.ipv4.conf.{}.promote_secondaries is 1",

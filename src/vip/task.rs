@@ -24,8 +24,8 @@ use vip_core::vip::reconcile::{Next, Observed, OwnAddress, Reconciler, Step};
 
 use crate::status::counters::AddressCounters;
 use crate::vip::add_permits::{AddPermit, AddPermits};
+use crate::vip::change_log::ChangeLog;
 use crate::vip::duplicates::DuplicateWatch;
-use crate::vip::change_log::Journal;
 
 /// The maximum number of consecutive reads and changes for one VIP. This bounds the work if the
 /// kernel never reaches the desired state.
@@ -61,7 +61,7 @@ pub trait Kernel: Send {
 #[derive(Debug)]
 pub struct Link {
     /// The desired state of the VIPs, from the election's state machine.
-    pub orders: watch::Receiver<DesiredVipState>,
+    pub desired_rx: watch::Receiver<DesiredVipState>,
     /// The actual state of the VIPs, as read from the kernel.
     pub reports: watch::Sender<Option<VipReport>>,
     /// The counters for the group's VIPs.
@@ -73,7 +73,7 @@ pub struct Link {
 #[derive(Default)]
 pub struct LeftOut {
     pub(crate) others: Arc<Mutex<OtherMachines>>,
-    pub(crate) marks_changed: Arc<Notify>,
+    pub(crate) withheld_changed: Arc<Notify>,
     pub(crate) duplicates: Option<Box<DuplicateWatch>>,
 }
 
@@ -83,12 +83,12 @@ pub struct LeftOut {
 pub async fn run<K: Kernel, C: Clock>(
     group: &str,
     kernels: Vec<(IpAddr, Announcing, K)>,
-    turns: AddPermits,
+    permits: AddPermits,
     mut clock: C,
     mut link: Link,
     LeftOut {
         others,
-        marks_changed,
+        withheld_changed,
         duplicates,
     }: LeftOut,
 ) {
@@ -97,7 +97,7 @@ pub async fn run<K: Kernel, C: Clock>(
         .map(|(address, announcing, kernel)| ManagedAddress {
             kernel,
             reconciler: Reconciler::new(announcing),
-            journal: Journal::of(group, address),
+            journal: ChangeLog::of(group, address),
             failed_reads: 0,
             version: 0,
         });
@@ -105,19 +105,19 @@ pub async fn run<K: Kernel, C: Clock>(
     let mut task = Task {
         reports: vec![None; hands.len()],
         addresses: hands,
-        permit: AddPermit::new(turns),
+        permit: AddPermit::new(permits),
         others,
         duplicates,
     };
     while task
         .addresses
         .iter()
-        .all(|hand| hand.failed_reads < MAX_FAILED_READS)
+        .all(|managed| managed.failed_reads < MAX_FAILED_READS)
     {
-        link.orders.mark_unchanged();
+        link.desired_rx.mark_unchanged();
         // Read the desired state afresh for each step, since a step may block for longer than a
         // lease.
-        let desired = || *link.orders.borrow();
+        let desired = || *link.desired_rx.borrow();
         // Boxed to keep the task's future small, because most of the time it only waits.
         let wake_at = Box::pin(task.pass(&clock, &link, &desired)).await;
         let sleep = async {
@@ -127,17 +127,17 @@ pub async fn run<K: Kernel, C: Clock>(
             }
         };
         tokio::select! {
-            changed = link.orders.changed() => if changed.is_err() { break },
+            changed = link.desired_rx.changed() => if changed.is_err() { break },
             () = changed(&mut task.addresses) => {}
             () = task.permit.come() => {}
-            () = marks_changed.notified() => {}
+            () = withheld_changed.notified() => {}
             Some(replies) = async { task.duplicates.as_mut()?.replies().await } => {
                 task.duplicates.iter().for_each(|watch| watch.record(&replies, &task.reports));
             }
             () = sleep => {}
         }
     }
-    let version = link.orders.borrow().version + 1;
+    let version = link.desired_rx.borrow().version + 1;
     let target = VipTarget::Absent;
     let desired = || DesiredVipState { version, target };
     for _ in 0..LAST_PASSES {
@@ -173,8 +173,8 @@ impl<K: Kernel> Task<K> {
         link: &Link,
         desired: Newest<'_>,
     ) -> Option<Timestamp> {
-        for hand in &mut self.addresses {
-            hand.reconciler.begin();
+        for managed in &mut self.addresses {
+            managed.reconciler.begin();
         }
         if let Some(duplicates) = &mut self.duplicates {
             duplicates.follow(leads(&desired()));
@@ -236,11 +236,11 @@ async fn changed<K: Kernel>(addresses: &mut [ManagedAddress<K>]) {
     }
     let changes = addresses
         .iter_mut()
-        .map(|hand| Box::pin(hand.kernel.changed()));
+        .map(|managed| Box::pin(managed.kernel.changed()));
     select_all(changes).await;
     // Discard the other VIPs' pending notifications, since the next pass reads all of them anyway.
-    for hand in addresses {
-        let _ = hand.kernel.changed().now_or_never();
+    for managed in addresses {
+        let _ = managed.kernel.changed().now_or_never();
     }
 }
 
@@ -248,7 +248,7 @@ async fn changed<K: Kernel>(addresses: &mut [ManagedAddress<K>]) {
 struct ManagedAddress<K> {
     kernel: K,
     reconciler: Reconciler,
-    journal: Journal,
+    journal: ChangeLog,
     /// The number of consecutive failed reads of the kernel's state.
     failed_reads: u32,
     /// The version of the last desired state that was processed.

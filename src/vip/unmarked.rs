@@ -212,11 +212,11 @@ mod tests {
         let (address, _, record) = absent(&directory);
         let (file, writer) = (address.file.clone(), Arc::clone(&address.writer));
         let writing = lock(&writer);
-        let ending = std::thread::spawn(move || drop(address));
+        let dropper = std::thread::spawn(move || drop(address));
         std::thread::sleep(Duration::from_millis(50));
         file.write(&record).unwrap();
         drop(writing);
-        ending.join().unwrap();
+        dropper.join().unwrap();
         assert_eq!(file.read(), None);
     }
 

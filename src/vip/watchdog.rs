@@ -26,7 +26,7 @@ const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct Watched {
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) fence: Option<Arc<AddressFence>>,
-    pub(crate) orders: watch::Sender<DesiredVipState>,
+    pub(crate) desired_tx: watch::Sender<DesiredVipState>,
     pub(crate) reports: watch::Sender<Option<VipReport>>,
     pub(crate) counters: Arc<AddressCounters>,
 }
@@ -34,14 +34,14 @@ pub(crate) struct Watched {
 impl Watched {
     /// Applies each new desired state to the fence, and forwards it to the VIP task, until the
     /// driver exits.
-    pub(crate) async fn run(self, mut orders: watch::Receiver<DesiredVipState>) {
+    pub(crate) async fn run(self, mut desired_tx: watch::Receiver<DesiredVipState>) {
         let mut watchdog = Watchdog::default();
         loop {
-            let desired = *orders.borrow_and_update();
+            let desired = *desired_tx.borrow_and_update();
             let is_done = mute_at(&desired).is_some_and(|end| self.mute_at(end));
             // Do not wake the VIP task for a mere renewal, since that costs more than the renewal
             // itself. The task wakes on its own before the last lease that it saw expires.
-            self.orders.send_if_modified(|last| {
+            self.desired_tx.send_if_modified(|last| {
                 let last = std::mem::replace(last, desired);
                 last.version != desired.version || last != desired && !is_done
             });
@@ -57,10 +57,10 @@ impl Watched {
                 overdue.is_some() && std::mem::replace(last, overdue) != *last
             });
             let changed = match desired.target {
-                VipTarget::HeldUntil(_) => timeout(RENEWAL_PAUSE, orders.changed())
+                VipTarget::HeldUntil(_) => timeout(RENEWAL_PAUSE, desired_tx.changed())
                     .await
                     .unwrap_or(Ok(())),
-                VipTarget::Absent | VipTarget::Kept => orders.changed().await,
+                VipTarget::Absent | VipTarget::Kept => desired_tx.changed().await,
             };
             if changed.is_err() {
                 self.mute_at(Timestamp::ZERO);

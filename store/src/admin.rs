@@ -16,7 +16,7 @@ use vip_core::election::call::Failure;
 use vip_core::election::lock::{LockRead, LockState};
 
 pub use self::edit::Edit;
-pub use self::group::{GroupEntries, GroupState, Attribution, Ownership, RegularKey, TriggerKey};
+pub use self::group::{Attribution, GroupEntries, GroupState, Ownership, RegularKey, TriggerKey};
 pub(crate) use self::hosts::service_id;
 pub use self::hosts::{Check, CheckState, Instance, LIVENESS_SERVICE, READ_SESSIONS, Session};
 use crate::entries::{
@@ -89,7 +89,10 @@ pub trait Admin {
     ) -> Result<GroupEntries, Failure>;
 
     /// Returns the hosts that are drained in all their groups, each with who drained it and when.
-    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Attribution>, Failure>;
+    async fn read_host_drains(
+        &self,
+        timeout: Duration,
+    ) -> Result<BTreeMap<String, Attribution>, Failure>;
 
     /// Checks whether a trigger key belongs to another program, such as Patroni. `lock` is the
     /// state in which the key was last read.
@@ -126,11 +129,11 @@ pub trait Admin {
     ) -> Result<StoreHealth, Failure>;
 
     /// Applies the edits in batches; each edit succeeds or fails independently. Returns the index
-    /// of each write, or `Changed` if the edit's conditions do not hold. `doing` describes the
+    /// of each write, or `Changed` if the edit's conditions do not hold. `activity` describes the
     /// edits in error messages.
     async fn edit(
         &self,
-        doing: &str,
+        activity: &str,
         edits: &[Edit<'_>],
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>>;
@@ -173,11 +176,11 @@ pub trait Admin {
         by: &str,
         timeout: Duration,
     ) -> Result<u64, Failure> {
-        let asked = self
+        let requested = self
             .request_switchovers(&[(group, to)], by, timeout)
             .await
             .pop();
-        asked.unwrap_or_else(|| Err(unavailable(SWITCHOVER, "the store returned no result")))
+        requested.unwrap_or_else(|| Err(unavailable(SWITCHOVER, "the store returned no result")))
     }
 
     /// Requests switchovers for several groups in batches. Each item of `orders` is a group and its
@@ -188,9 +191,9 @@ pub trait Admin {
         by: &str,
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
-        let note = Attribution::now(by).to_bytes();
+        let attribution = Attribution::now(by).to_bytes();
         let edits = Vec::from_iter(orders.iter().map(|(group, to)| Edit {
-            annotation: Some((requester_key(group), note.clone())),
+            annotation: Some((requester_key(group), attribution.clone())),
             ..Edit::put(group, request_key(group), to.unwrap_or_default()).if_at(0)
         }));
         self.edit(SWITCHOVER, &edits, timeout).await
@@ -214,11 +217,17 @@ pub trait Admin {
         &self,
         group: &str,
         host: &str,
-        note: &Attribution,
+        attribution: &Attribution,
         stand_ins: &[&str],
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let edit = Edit::drain(group, |host| drain_key(group, host), host, note, stand_ins);
+        let edit = Edit::drain(
+            group,
+            |host| drain_key(group, host),
+            host,
+            attribution,
+            stand_ins,
+        );
         edit_all(self, &format!("drain {host}"), &[edit], timeout).await
     }
 
@@ -228,10 +237,10 @@ pub trait Admin {
         &self,
         groups: &[&str],
         host: &str,
-        note: &Attribution,
+        attribution: &Attribution,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let drain = |&group| Edit::put(group, drain_key(group, host), note.to_bytes());
+        let drain = |&group| Edit::put(group, drain_key(group, host), attribution.to_bytes());
         let edits = Vec::from_iter(groups.iter().map(drain));
         edit_all(self, &format!("drain {host}"), &edits, timeout).await
     }
@@ -242,13 +251,13 @@ pub trait Admin {
     async fn drain_everywhere(
         &self,
         host: &str,
-        note: &Attribution,
+        attribution: &Attribution,
         stand_ins: &[&str],
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let edit = Edit::drain(all_groups(), host_drain_key, host, note, stand_ins);
-        let doing = format!("drain {host} in all its groups");
-        edit_all(self, &doing, &[edit], timeout).await
+        let edit = Edit::drain(all_groups(), host_drain_key, host, attribution, stand_ins);
+        let activity = format!("drain {host} in all its groups");
+        edit_all(self, &activity, &[edit], timeout).await
     }
 
     /// Undrains a host in each of `groups`. After a failure, the host may still be drained in some
@@ -267,8 +276,8 @@ pub trait Admin {
     /// Removes the host-wide drain written by [`drain_everywhere`](Self::drain_everywhere), if any.
     async fn resume_everywhere(&self, host: &str, timeout: Duration) -> Result<(), Failure> {
         let edit = Edit::delete(all_groups(), host_drain_key(host));
-        let doing = format!("resume {host} in all its groups");
-        edit_all(self, &doing, &[edit], timeout).await
+        let activity = format!("resume {host} in all its groups");
+        edit_all(self, &activity, &[edit], timeout).await
     }
 
     /// Records in each of `groups` that the host belongs to the group. Rewriting an existing record
@@ -277,8 +286,8 @@ pub trait Admin {
     async fn enrol(&self, groups: &[&str], host: &str, timeout: Duration) -> Result<(), Failure> {
         let enrol = |&group| Edit::put(group, known_key(group, host), describe_known());
         let edits = Vec::from_iter(groups.iter().map(enrol));
-        let doing = format!("record that {host} belongs to the group");
-        edit_all(self, &doing, &edits, timeout).await
+        let activity = format!("record that {host} belongs to the group");
+        edit_all(self, &activity, &edits, timeout).await
     }
 
     /// Deletes a host's membership record and its report in each of `groups`. After a failure, they
@@ -317,7 +326,8 @@ pub trait Admin {
         // treated as newly configured.
         let content: &[u8] = if is_held { b"held" } else { b"" };
         let key = held_key(group, address);
-        self.write_or_delete(group, &key, Some(content), timeout).await
+        self.write_or_delete(group, &key, Some(content), timeout)
+            .await
     }
 
     /// Forces a failover in each group: deletes the voter list and the free lock's reference to it,
@@ -335,11 +345,11 @@ pub trait Admin {
 /// Applies the edits, and returns the first failure. The other edits may have succeeded.
 async fn edit_all(
     store: &(impl Admin + ?Sized),
-    doing: &str,
+    activity: &str,
     edits: &[Edit<'_>],
     timeout: Duration,
 ) -> Result<(), Failure> {
-    let results = store.edit(doing, edits, timeout).await;
+    let results = store.edit(activity, edits, timeout).await;
     results.into_iter().try_for_each(|result| result.map(drop))
 }
 

@@ -13,8 +13,8 @@ use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::session_record::PreviousSession;
 
 use crate::admin::{
-    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Attribution, Ownership, Session,
-    TriggerKey,
+    Admin, Attribution, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Ownership,
+    Session, TriggerKey,
 };
 use crate::connection::{
     BindingSettings, Connection, GuardedStore, HostDrains, LockToConfirm, Published,
@@ -92,16 +92,17 @@ impl<C: GuardedStore, E: GuardedStore> GuardedStore for Any<C, E> {
 }
 
 impl<C: Connection, E: Connection> Connection for Any<C, E> {
-    const LOCKS_PER_CONFIRMATION: usize = match C::LOCKS_PER_CONFIRMATION < E::LOCKS_PER_CONFIRMATION {
-        true => C::LOCKS_PER_CONFIRMATION,
-        false => E::LOCKS_PER_CONFIRMATION,
-    };
+    const LOCKS_PER_CONFIRMATION: usize =
+        match C::LOCKS_PER_CONFIRMATION < E::LOCKS_PER_CONFIRMATION {
+            true => C::LOCKS_PER_CONFIRMATION,
+            false => E::LOCKS_PER_CONFIRMATION,
+        };
 
     type Group = Any<C::Group, E::Group>;
     type Access = Any<C::Access, E::Access>;
 
     pass_on! {
-        prove_abandoned(locks: &[LockToConfirm]) -> ();
+        confirm_abandoned(locks: &[LockToConfirm]) -> ();
         watch_host_drains(index: u64, wait: Duration, timeout: Duration) -> Result<HostDrains, Failure>;
         store_leader(timeout: Duration) -> Result<Option<IpAddr>, Failure>;
     }
@@ -147,7 +148,7 @@ impl<C: Connection, E: Connection> Connection for Any<C, E> {
 
 impl<C: Reader, E: Reader> Reader for Any<C, E> {
     pass_on! {
-        prove_key(key: &str, timeout: Duration) -> Result<Option<Key>, Failure>;
+        confirm_key(key: &str, timeout: Duration) -> Result<Option<Key>, Failure>;
         watch_key(key: &str, index: u64, timeout: Duration) -> Result<u64, Failure>;
         read_key(key: &str, timeout: Duration) -> Result<Option<Key>, Failure>;
         read_below(prefix: &str, timeout: Duration) -> Result<Vec<Key>, Failure>;
@@ -171,7 +172,7 @@ impl<C: Admin, E: Admin> Admin for Any<C, E> {
         own_node(timeout: Duration) -> Option<String>;
         read_check(node: &str, id: &str, timeout: Duration) -> Result<Option<Check>, Failure>;
         list_checks(node: &str, timeout: Duration) -> Result<Vec<Check>, Failure>;
-        edit(doing: &str, edits: &[Edit<'_>], timeout: Duration) -> Vec<Result<u64, Failure>>;
+        edit(activity: &str, edits: &[Edit<'_>], timeout: Duration) -> Vec<Result<u64, Failure>>;
         force_failovers(locks: &[(&str, Option<u64>)], timeout: Duration) -> Vec<Result<(), Failure>>;
     }
 }

@@ -70,18 +70,21 @@ impl Clusters {
     }
 
     /// Spawns a cluster identity query for each endpoint that has not been queried within `QUERY_INTERVAL`.
-    /// `question` creates the query, which must [record](Self::record) its result.
-    pub(crate) fn spawn_queries(self: &Arc<Self>, question: impl Fn(usize) -> BoxFuture<'static, ()>) {
+    /// `query` creates the query, which must [record](Self::record) its result.
+    pub(crate) fn spawn_queries(self: &Arc<Self>, query: impl Fn(usize) -> BoxFuture<'static, ()>) {
         for (number, last) in lock(&self.queries).iter_mut().enumerate() {
-            if last.queried_at.is_some_and(|at| at.elapsed() < QUERY_INTERVAL) {
+            if last
+                .queried_at
+                .is_some_and(|at| at.elapsed() < QUERY_INTERVAL)
+            {
                 continue;
             }
             last.queried_at = Some(Instant::now());
-            let (clusters, question) = (Arc::clone(self), question(number));
+            let (clusters, query) = (Arc::clone(self), query(number));
             tokio::spawn(async move {
                 // An endpoint that times out keeps the cluster it last reported. Ordinary requests
                 // to that endpoint report the failure.
-                let _ = timeout(QUERY_INTERVAL, question).await;
+                let _ = timeout(QUERY_INTERVAL, query).await;
                 lock(&clusters.queries)[number].has_ever_ended = true;
                 clusters.query_ended.notify_waiters();
             });
@@ -110,9 +113,7 @@ impl Clusters {
         let until = *self.first_queried_at.get_or_init(Instant::now) + FIRST_WAIT;
         while Instant::now() < until {
             let ended = self.query_ended.notified();
-            let have_all_ended = lock(&self.queries)
-                .iter()
-                .all(|question| question.has_ever_ended);
+            let have_all_ended = lock(&self.queries).iter().all(|query| query.has_ever_ended);
             if have_all_ended || lock(&self.votes).is_settled_for(number) {
                 return;
             }

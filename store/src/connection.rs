@@ -20,7 +20,7 @@ use crate::reason::NotLeadingReason;
 
 /// A daemon's connection to its store. Clones share the same connection.
 pub trait Connection: Clone + Send + Sync + 'static {
-    /// The maximum number of locks in one call of [`prove_abandoned`](Self::prove_abandoned).
+    /// The maximum number of locks in one call of [`confirm_abandoned`](Self::confirm_abandoned).
     const LOCKS_PER_CONFIRMATION: usize;
 
     /// The store client of one group. Dropping it removes the group from the connection.
@@ -48,7 +48,7 @@ pub trait Connection: Clone + Send + Sync + 'static {
     ///
     /// The caller must ensure that no other process on this host can run these groups, since such a
     /// process could still extend the last leader's lease.
-    fn prove_abandoned(&self, locks: &[LockToConfirm]) -> impl Future<Output = ()> + Send;
+    fn confirm_abandoned(&self, locks: &[LockToConfirm]) -> impl Future<Output = ()> + Send;
 
     /// Returns the hosts that are drained in all their groups. Returns immediately if `index` is 0;
     /// otherwise blocks until the drains may have changed since `index`, or until `wait` has
@@ -178,7 +178,7 @@ impl Default for Published {
     }
 }
 
-/// A lock for `Connection::prove_abandoned` to read, with a slot for the result.
+/// A lock for `Connection::confirm_abandoned` to read, with a slot for the result.
 #[derive(Clone, Debug)]
 pub struct LockToConfirm {
     /// The trigger key.

@@ -15,20 +15,23 @@ pub(crate) fn join(parts: impl IntoIterator<Item = Explanation>) -> Explanation 
     Explanation::new(texts.join("; "), causes.concat())
 }
 
-/// Returns a failure with the message `cannot {doing}: {why}`. The message is reduced to one line
+/// Returns a failure with the message `cannot {activity}: {why}`. The message is reduced to one line
 /// of limited length, since `why` may quote arbitrary text from a server.
-pub(crate) fn failure(kind: FailureKind, doing: &str, why: impl Into<Explanation>) -> Failure {
+pub(crate) fn failure(kind: FailureKind, activity: &str, why: impl Into<Explanation>) -> Failure {
     let why = why.into();
     Failure {
         kind,
-        message: cut(&printable(&format!("cannot {doing}: {why}")), MAX_MESSAGE),
+        message: cut(
+            &printable(&format!("cannot {activity}: {why}")),
+            MAX_MESSAGE,
+        ),
         causes: why.causes,
     }
 }
 
 /// Returns the failure for a request without a usable answer.
-pub(crate) fn unavailable(doing: &str, why: impl Into<Explanation>) -> Failure {
-    failure(FailureKind::Unavailable, doing, why)
+pub(crate) fn unavailable(activity: &str, why: impl Into<Explanation>) -> Failure {
+    failure(FailureKind::Unavailable, activity, why)
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ pub struct Key {
 pub trait Reader: Sync {
     /// Reads a key linearizably: returns the state that it had at some instant between the request
     /// and the response.
-    fn prove_key(
+    fn confirm_key(
         &self,
         key: &str,
         timeout: Duration,

@@ -48,7 +48,8 @@ impl Move {
     /// Returns whether the previous leader has failed, and so has not logged the move itself.
     pub fn is_failover(&self) -> bool {
         self.from.as_deref().is_some_and(|from| {
-            self.why().contains(&unreachable_cause(from)) || self.cause == PreviousEnd::Lost.cause(Some(from))
+            self.why().contains(&unreachable_cause(from))
+                || self.cause == PreviousEnd::Lost.cause(Some(from))
         })
     }
 }
@@ -144,7 +145,7 @@ impl History {
     pub(crate) fn parse(content: &[u8]) -> Option<Self> {
         let content = Some(content).filter(|bytes| bytes.len() <= MAX_BYTES)?;
         let wire: Wire = serde_json::from_slice(content).ok()?;
-        let text = |place: usize| wire.texts.get(place).map(|text| line(text));
+        let text = |slot: usize| wire.texts.get(slot).map(|text| line(text));
         let newest = wire
             .moves
             .iter()
@@ -168,7 +169,7 @@ impl History {
     /// Serializes the newest moves that fit into this group's share of `SHARED_BYTES`, given the
     /// number of `groups` in the process. The latest move is always included.
     pub(crate) fn to_bytes(&self, groups: usize) -> Vec<u8> {
-        let room = MAX_BYTES.min(SHARED_BYTES / groups.max(1));
+        let capacity = MAX_BYTES.min(SHARED_BYTES / groups.max(1));
         let mut wire = Wire {
             ended: self.ended.clone(),
             ..Wire::default()
@@ -176,7 +177,7 @@ impl History {
         // Strings and numbers always serialise.
         let mut fitting = serde_json::to_vec(&wire).unwrap_or_default();
         for one in self.moves.iter().rev().take(MOVES) {
-            let mut place = |text: &String| {
+            let mut slot = |text: &String| {
                 wire.texts
                     .iter()
                     .position(|known| known == text)
@@ -186,11 +187,11 @@ impl History {
                     })
             };
             let at = milliseconds(&one.at).unwrap_or_default();
-            let (from, to) = (one.from.as_ref().map(&mut place), place(&one.to));
-            let cause = one.cause.as_ref().map(place);
+            let (from, to) = (one.from.as_ref().map(&mut slot), slot(&one.to));
+            let cause = one.cause.as_ref().map(slot);
             wire.moves.insert(0, (at, from, to, cause));
             let longer = serde_json::to_vec(&wire).unwrap_or_default();
-            if longer.len() > room && wire.moves.len() > 1 {
+            if longer.len() > capacity && wire.moves.len() > 1 {
                 break;
             }
             fitting = longer;
@@ -223,11 +224,15 @@ impl History {
             .peekable();
         while let Some(event) = events.next() {
             match event {
-                Event::Began { at, after, previous_end } => {
+                Event::Began {
+                    at,
+                    after,
+                    previous_end,
+                } => {
                     let at = rfc3339(*at);
                     let successor = events.peek().and_then(|_| self.successor(host, &at));
-                    let place = successor.unwrap_or(self.moves.len());
-                    self.begin(place, host, at, after.as_ref(), *previous_end);
+                    let slot = successor.unwrap_or(self.moves.len());
+                    self.begin(slot, host, at, after.as_ref(), *previous_end);
                 }
                 Event::Ended(why) => self.end(host, why),
                 Event::Drained => {
@@ -238,9 +243,9 @@ impl History {
                     );
                 }
                 Event::Switchover(request) => {
-                    let note = requesters.switchover.iter();
-                    let note = note.filter(|(index, _)| Some(*index) == *request);
-                    let by = String::from_iter(note.map(|(_, by)| format!(" by {by}")));
+                    let requester = requesters.switchover.iter();
+                    let requester = requester.filter(|(index, _)| Some(*index) == *request);
+                    let by = String::from_iter(requester.map(|(_, by)| format!(" by {by}")));
                     self.end_as_planned(host, &format!("a switchover was requested{by}"));
                 }
                 Event::Deposed {
@@ -256,18 +261,18 @@ impl History {
     fn successor(&self, host: &str, at: &str) -> Option<usize> {
         let moves = self.moves.iter().enumerate().rev();
         let later = moves.take_while(|(_, moved)| moved.to != host && *moved.at > *at);
-        later.last().map(|(place, _)| place)
+        later.last().map(|(slot, _)| slot)
     }
 
     fn begin(
         &mut self,
-        place: usize,
+        slot: usize,
         host: &str,
         at: String,
         after: Option<&(String, SystemTime)>,
         previous_end: PreviousEnd,
     ) {
-        let last = self.moves[..place].last();
+        let last = self.moves[..slot].last();
         if previous_end == PreviousEnd::Adopted && last.is_none_or(|moved| moved.to == host) {
             return;
         }
@@ -279,14 +284,14 @@ impl History {
             .or(last.map(|moved| &moved.to))
             .map(|name| line(name));
         let mut cause = previous_end.cause(from.as_deref());
-        if let Some((leader, Some(why))) = self.ended.take_if(|_| place == self.moves.len())
+        if let Some((leader, Some(why))) = self.ended.take_if(|_| slot == self.moves.len())
             && Some(&leader) == from.as_ref()
         {
             extend(&mut cause, &why);
         }
         let to = host.to_owned();
         self.moves.insert(
-            place,
+            slot,
             Move {
                 at,
                 from,

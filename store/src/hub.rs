@@ -199,7 +199,7 @@ impl<B: Backend> Hub<B> {
         };
         async move {
             let results = match work {
-                Some(work) => work.carry_out(&self.0.backend, batch.timeout).await,
+                Some(work) => work.execute(&self.0.backend, batch.timeout).await,
                 None => {
                     let gone = unanswered::<B>("sending a request", "the group has stopped");
                     vec![Err(gone); count]
@@ -221,11 +221,7 @@ enum Work<G> {
 }
 
 impl<G: Group> Work<G> {
-    async fn carry_out<B: Backend<Group = G>>(
-        self,
-        backend: &B,
-        timeout: Duration,
-    ) -> Vec<Outcome> {
+    async fn execute<B: Backend<Group = G>>(self, backend: &B, timeout: Duration) -> Vec<Outcome> {
         match self {
             Self::Read(groups) => backend.read(&groups, timeout).await,
             Self::Change(changes) => backend.change(&changes, timeout).await,

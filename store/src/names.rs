@@ -31,7 +31,7 @@ const MAX_AGENT_SILENCE: Duration = Duration::from_secs(10);
 
 /// Limits the number of concurrent DNS lookups, since each occupies one of a limited number of
 /// threads.
-static TURNS: Semaphore = Semaphore::const_new(4);
+static LOOKUP_PERMITS: Semaphore = Semaphore::const_new(4);
 
 const FOR_EVER: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -174,7 +174,7 @@ impl NamedHost {
             let in_flight = InFlight(self.clone());
             tokio::spawn(async move {
                 let InFlight(host) = &in_flight;
-                let _turn = TURNS.acquire().await;
+                let _permit = LOOKUP_PERMITS.acquire().await;
                 let found = lookup_host((&*host.0.name, 0)).await;
                 host.learn(found.map(Iterator::collect));
             });

@@ -74,8 +74,8 @@ impl Owner {
 /// leader key. Patroni leaves these keys in place even while it is stopped and its leader key is
 /// missing.
 pub fn patroni_siblings(key: &str) -> Option<[String; 2]> {
-    let folder = key.strip_suffix("/leader")?;
-    Some(["initialize", "config"].map(|name| format!("{folder}/{name}")))
+    let prefix = key.strip_suffix("/leader")?;
+    Some(["initialize", "config"].map(|name| format!("{prefix}/{name}")))
 }
 
 /// Returns the session that holds a key without the lock flag.

@@ -101,8 +101,8 @@ impl<T: Send + Sync + 'static> Renewable<T> {
     fn read(&self) {
         let (name, old) = (self.name, self.current());
         let next = self.next.as_ref().map_or(Ok(None), |next| next(&old));
-        let trouble = next.as_ref().err().cloned();
-        let last = std::mem::replace(&mut *lock(&self.last_problem), trouble);
+        let problem = next.as_ref().err().cloned();
+        let last = std::mem::replace(&mut *lock(&self.last_problem), problem);
         match next {
             Ok(Some(value)) => {
                 *lock(&self.current) = Arc::new(value);

@@ -45,10 +45,10 @@ pub(crate) fn node(text: String) -> Result<String, String> {
     }
 }
 
-/// Returns whether a text is a valid name: not blank, at most `most` bytes long, and without
+/// Returns whether a text is a valid name: not blank, at most `max` bytes long, and without
 /// control characters.
-pub(crate) fn is_name(text: &str, most: usize) -> bool {
-    !text.trim().is_empty() && text.len() <= most && !text.chars().any(char::is_control)
+pub(crate) fn is_name(text: &str, max: usize) -> bool {
+    !text.trim().is_empty() && text.len() <= max && !text.chars().any(char::is_control)
 }
 
 /// Converts untrusted text into one printable line, truncated to `SHOWN` characters.
@@ -82,8 +82,8 @@ pub fn printable(text: &str) -> String {
     text.replace(is_unprintable, " ")
 }
 
-pub fn cut(line: &str, most: usize) -> String {
-    match line.char_indices().nth(most) {
+pub fn cut(line: &str, max: usize) -> String {
+    match line.char_indices().nth(max) {
         Some((end, _)) => format!("{}…", &line[..end]),
         None => line.to_owned(),
     }

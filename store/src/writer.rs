@@ -86,7 +86,7 @@ impl<'a> Writer<'a> {
 /// The keys and the content of one change.
 pub(crate) struct Texts {
     /// What the change does, as it follows "cannot" in messages.
-    pub(crate) doing: String,
+    pub(crate) activity: String,
     /// The key of this host's entry as a candidate or a witness.
     pub(crate) entry_key: String,
     pub(crate) request_key: String,
@@ -112,7 +112,7 @@ impl Texts {
             format!("{what} of key '{key}' with session {session}")
         };
         let (mut other_key, mut content) = (String::new(), Vec::new());
-        let doing = match change {
+        let activity = match change {
             Change::MarkAbandoned { .. } => format!("mark key '{key}' as vacant"),
             Change::Acquire { session, .. } => locking("acquire the lock", session),
             Change::TakeOver { holder, entry, .. } => {
@@ -157,12 +157,12 @@ impl Texts {
                 format!("deregister as a standby with session {session}")
             }
             Change::RegisterMember => {
-                let doing = "register as a member";
+                let activity = "register as a member";
                 other_key = entries::member_key(key, writer.value);
-                let lost = || unavailable(doing, "this host has no IP address for heartbeats");
+                let lost = || unavailable(activity, "this host has no IP address for heartbeats");
                 content =
                     entries::describe_member(writer.contact.ok_or_else(lost)?, writer.machine);
-                doing.to_owned()
+                activity.to_owned()
             }
             Change::UnregisterMember { value, .. } => {
                 other_key = entries::member_key(key, value);
@@ -174,7 +174,7 @@ impl Texts {
             }
         };
         Ok(Self {
-            doing,
+            activity,
             entry_key: match writer.witness {
                 true => entries::witness_key(key, writer.value),
                 false => entries::candidate_key(key, writer.value),

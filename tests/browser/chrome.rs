@@ -19,7 +19,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// A headless browser with one page. The process is killed when this value is dropped.
 pub(crate) struct Browser {
     process: Child,
-    orders: ChildStdin,
+    commands: ChildStdin,
     answers: Receiver<Value>,
     page: Option<String>,
     number: u64,
@@ -59,15 +59,15 @@ impl Browser {
         let command = command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let complaints = File::create(profile.path().join(COMPLAINTS)).unwrap();
         let mut process = command.stderr(complaints).spawn().unwrap();
-        let said = BufReader::new(process.stdout.take().unwrap());
-        let (heard, answers) = channel();
+        let output = BufReader::new(process.stdout.take().unwrap());
+        let (received, answers) = channel();
         std::thread::spawn(move || {
-            for message in said.split(0).map_while(Result::ok) {
-                let _ = heard.send(serde_json::from_slice(&message).unwrap());
+            for message in output.split(0).map_while(Result::ok) {
+                let _ = received.send(serde_json::from_slice(&message).unwrap());
             }
         });
         let mut browser = Self {
-            orders: process.stdin.take().unwrap(),
+            commands: process.stdin.take().unwrap(),
             process,
             answers,
             page: None,
@@ -90,15 +90,15 @@ impl Browser {
     /// are recorded.
     pub(crate) fn call(&mut self, method: &str, params: Value) -> Value {
         self.number += 1;
-        let mut order = json!({"id": self.number, "method": method, "params": params});
+        let mut request = json!({"id": self.number, "method": method, "params": params});
         if let Some(page) = &self.page {
-            order["sessionId"] = json!(page);
+            request["sessionId"] = json!(page);
         }
-        let mut order = order.to_string().into_bytes();
-        order.push(0);
+        let mut request = request.to_string().into_bytes();
+        request.push(0);
         // Ignore write errors. If the browser has exited, the loop below reports that with its
         // stderr.
-        let _ = self.orders.write_all(&order);
+        let _ = self.commands.write_all(&request);
         let until = Instant::now() + LIMIT;
         loop {
             let left = until.saturating_duration_since(Instant::now());
@@ -106,19 +106,19 @@ impl Browser {
                 Ok(answer) => answer,
                 Err(RecvTimeoutError::Timeout) => panic!("the browser did not answer {method}"),
                 Err(RecvTimeoutError::Disconnected) => {
-                    let said = std::fs::read_to_string(self.profile.path().join(COMPLAINTS));
-                    panic!("the browser ended, and said: {}", said.unwrap());
+                    let output = std::fs::read_to_string(self.profile.path().join(COMPLAINTS));
+                    panic!("the browser ended, and said: {}", output.unwrap());
                 }
             };
             if answer["id"] == self.number {
                 assert!(answer["error"].is_null(), "{method}: {}", answer["error"]);
                 return answer["result"].clone();
             }
-            self.note(&answer);
+            self.record_event(&answer);
         }
     }
 
-    fn note(&mut self, event: &Value) {
+    fn record_event(&mut self, event: &Value) {
         let params = &event["params"];
         match event["method"].as_str() {
             Some("Network.requestWillBeSent") => {

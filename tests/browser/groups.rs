@@ -26,13 +26,13 @@ use vip_store::history::Move;
 const LIST: ListNumber = ListNumber(std::num::NonZero::<u32>::MIN);
 
 /// A builder that creates a group's status snapshot by replaying its history step by step.
-pub(crate) struct Told {
+pub(crate) struct SnapshotBuilder {
     snapshot: Snapshot,
     at: SystemTime,
     own: &'static str,
 }
 
-impl Told {
+impl SnapshotBuilder {
     /// Creates a group whose VIP in `192.0.2.0/24` is derived from `number`. Its simulated clock
     /// starts three hours ago.
     pub(crate) fn new(group: &str, number: usize) -> Self {
@@ -43,7 +43,7 @@ impl Told {
             group: group.to_owned(),
             value: "web1".to_owned(),
             priority: 0,
-            terms: LeaseParams::managed(lock_delay, ttl),
+            lease_params: LeaseParams::managed(lock_delay, ttl),
             vips: vec![Vip {
                 address,
                 prefix: 24,
@@ -102,11 +102,11 @@ impl Told {
             state,
         };
         let own = leader == self.own;
-        let terms = self.snapshot.about.terms;
-        self.hear(Answer::Lock(read), |status| {
+        let params = self.snapshot.about.lease_params;
+        self.apply_response(Answer::Lock(read), |status| {
             status.phase = match own {
                 // Use a lease that outlasts the test.
-                true => Phase::Leading(Lease::new(terms, clock::now() + Duration::from_secs(600))),
+                true => Phase::Leading(Lease::new(params, clock::now() + Duration::from_secs(600))),
                 false => Phase::Standby,
             };
             status.health = Health::Good;
@@ -165,19 +165,19 @@ impl Told {
                 },
             }),
         };
-        self.hear(Answer::Group(read), |status| status.candidate = true);
+        self.apply_response(Answer::Group(read), |status| status.candidate = true);
         self
     }
 
     /// Sets the health of the daemon's own host.
     pub(crate) fn health(mut self, health: Health) -> Self {
-        self.hear(Answer::Done, |status| {
+        self.apply_response(Answer::Done, |status| {
             (status.candidate, status.health) = (health == Health::Good, health)
         });
         self
     }
 
-    fn hear(&mut self, answer: Answer, change: impl FnOnce(&mut Status)) {
+    fn apply_response(&mut self, answer: Answer, change: impl FnOnce(&mut Status)) {
         let (op, result) = (OpId(1), Ok(answer));
         let event = Event::Completed { op, result };
         let said = self.snapshot.record_loop_run(clock::now(), Some(&event));
@@ -188,10 +188,10 @@ impl Told {
 }
 
 /// Converts `groups` into the snapshot channels that a running daemon would publish.
-pub(crate) fn published(groups: impl IntoIterator<Item = Told>) -> GroupSnapshots {
+pub(crate) fn published(groups: impl IntoIterator<Item = SnapshotBuilder>) -> GroupSnapshots {
     let groups = groups
         .into_iter()
-        .map(|told| watch::channel(told.snapshot).1);
+        .map(|builder| watch::channel(builder.snapshot).1);
     GroupSnapshots {
         present: groups.collect(),
         gone: Arc::default(),

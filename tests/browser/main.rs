@@ -14,13 +14,13 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use vip_core::election::health::Health;
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::registry::{StatusRegistry, GroupSnapshots};
+use vip_elector::status::registry::{GroupSnapshots, StatusRegistry};
 use vip_elector::status::serve::serve_tcp;
 use vip_store::reason::HostReason;
 use vip_store::servers::{Server, Servers};
 
 use self::chrome::Browser;
-use self::groups::{Told, published};
+use self::groups::{SnapshotBuilder, published};
 
 /// A stand-in for the daemon: the real HTTP server, serving simulated group snapshots.
 struct Daemon {
@@ -31,7 +31,7 @@ struct Daemon {
 }
 
 impl Daemon {
-    fn start(groups: impl IntoIterator<Item = Told>) -> Self {
+    fn start(groups: impl IntoIterator<Item = SnapshotBuilder>) -> Self {
         let free = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = free.local_addr().unwrap();
         drop(free);
@@ -41,14 +41,16 @@ impl Daemon {
         let board = StatusRegistry::new(started_at, metrics, shown);
         board.record_servers(Ok(servers(true)));
         let kept = board.clone();
-        let said = HostReason {
+        let output = HostReason {
             codes: Vec::new(),
             host: "web3".to_owned(),
             group: "web".to_owned(),
             is_alive: true,
             why: Some("http://127.0.0.1/health returned HTTP 500".to_owned()),
         };
-        board.host_reasons().update(Some([said].into_iter().collect()));
+        board
+            .host_reasons()
+            .update(Some([output].into_iter().collect()));
         let (listen, listened) = watch::channel(Some(address));
         std::thread::spawn(move || {
             let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -80,8 +82,8 @@ const EVIL: &str = "<img src=x onerror=alert(1)>";
 
 /// Returns a group of three hosts in which the leader has changed twice and web3 is no longer a
 /// candidate.
-fn three_hosts(group: &str) -> Told {
-    Told::new(group, 9)
+fn three_hosts(group: &str) -> SnapshotBuilder {
+    SnapshotBuilder::new(group, 9)
         .led_by("web1")
         .with(&["web1", "web2", "web3"], &[])
         .after(95)
@@ -168,10 +170,10 @@ fn page_shows_newest_move_first_and_escapes_html() {
     assert_quiet(&browser, &daemon);
 }
 
-fn many() -> impl Iterator<Item = Told> {
+fn many() -> impl Iterator<Item = SnapshotBuilder> {
     let hosts = ["web1", "web2", "web3"];
     (0..1000).map(move |number| {
-        let group = Told::new(&format!("service/shop-{number:03}/lock"), number);
+        let group = SnapshotBuilder::new(&format!("service/shop-{number:03}/lock"), number);
         let group = group.led_by(hosts[number % 3]);
         match number {
             417 => group.with(&hosts, &[]).after(170).led_by(""),
@@ -234,8 +236,10 @@ fn page_shows_leader_and_updates_live() {
 
 #[test]
 fn page_escapes_html_in_host_and_group_names() {
-    let evil = Told::new(EVIL, 1).led_by(EVIL).with(&[EVIL, "web1"], &[]);
-    let other = Told::new("other", 1)
+    let evil = SnapshotBuilder::new(EVIL, 1)
+        .led_by(EVIL)
+        .with(&[EVIL, "web1"], &[]);
+    let other = SnapshotBuilder::new("other", 1)
         .led_by("web1")
         .with(&["web1"], &[EVIL]);
     let daemon = Daemon::start([evil, other]);

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use vip_core::election::call::{Call, FailureKind};
 use vip_store::access::Access;
 
-use self::daemon::{Way, goes, refused};
+use self::daemon::{ConfigSource, goes, refused};
 use self::pki::Pki;
 use self::proxy::{Proxy, Request};
 use crate::agent::{Agent, Ports};
@@ -45,17 +45,17 @@ async fn plainly() {
     let agent = Agent::start("n1", ports, &addresses);
     let plain = format!("127.0.0.1:{}", ports.http());
     for way in [
-        Way::new("flag").flag("addr", &format!("http://{plain}")),
-        Way::new("variable").variable("CONSUL_HTTP_ADDR", &plain),
-        Way::new("endpoints").line(&format!("dcs-endpoints: [\"{plain}\"]")),
-        Way::new("option").option("addr", &plain),
-        Way::new("socket-flag").flag("addr", &socket),
-        Way::new("socket-variable").variable("CONSUL_HTTP_ADDR", &socket),
+        ConfigSource::new("flag").flag("addr", &format!("http://{plain}")),
+        ConfigSource::new("variable").variable("CONSUL_HTTP_ADDR", &plain),
+        ConfigSource::new("endpoints").line(&format!("dcs-endpoints: [\"{plain}\"]")),
+        ConfigSource::new("option").option("addr", &plain),
+        ConfigSource::new("socket-flag").flag("addr", &socket),
+        ConfigSource::new("socket-variable").variable("CONSUL_HTTP_ADDR", &socket),
     ] {
         goes(&agent, "", &way);
     }
     // The daemon has no capability that would override the socket's file permissions.
-    let at = |name: &str, socket: &str| Way::new(name).flag("addr", socket);
+    let at = |name: &str, socket: &str| ConfigSource::new(name).flag("addr", socket);
     let nobody = std::fs::Permissions::from_mode(0o000);
     std::fs::set_permissions(socket.trim_start_matches("unix://"), nobody).unwrap();
     refused(&at("closed", &socket), "may not write to the socket");
@@ -68,8 +68,10 @@ async fn private_ca() {
     let addresses = json!({ "addresses": { "https": "127.0.0.1 127.0.0.2" } });
     let agent = pki.agent(&json!({ "verify_incoming": false }), &addresses);
     let port = agent.ports.https();
-    let at = |name: &str| Way::new(name).flag("addr", &format!("https://127.0.0.1:{port}"));
-    let elsewhere = |name: &str| Way::new(name).flag("addr", &format!("https://127.0.0.2:{port}"));
+    let at =
+        |name: &str| ConfigSource::new(name).flag("addr", &format!("https://127.0.0.1:{port}"));
+    let elsewhere =
+        |name: &str| ConfigSource::new(name).flag("addr", &format!("https://127.0.0.2:{port}"));
     let (ca, directory) = (pki.file("consul-agent-ca.pem"), pki.directory_of_ca());
     for way in [
         at("ca-flag").flag("ca-file", &ca),
@@ -78,14 +80,14 @@ async fn private_ca() {
         at("path-flag").flag("ca-path", &directory),
         at("path-variable").variable("CONSUL_CAPATH", &directory),
         at("path-option").option("ca-path", &directory),
-        Way::new("ssl-variable")
+        ConfigSource::new("ssl-variable")
             .variable("CONSUL_HTTP_ADDR", &format!("127.0.0.1:{port}"))
             .variable("CONSUL_HTTP_SSL", "true")
             .variable("CONSUL_CACERT", &ca),
         elsewhere("name-flag")
             .flag("ca-file", &ca)
             .flag("tls-server-name", "server.dc1.consul"),
-        Way::new("name-of-a-name")
+        ConfigSource::new("name-of-a-name")
             .flag("addr", &format!("https://localhost:{port}"))
             .flag("ca-file", &ca)
             .flag("tls-server-name", "server.dc1.consul"),
@@ -96,8 +98,8 @@ async fn private_ca() {
             .flag("ca-file", &ca)
             .option("tls-server-name", "server.dc1.consul"),
     ] {
-        let said = goes(&agent, "", &way);
-        assert!(!said.contains("disables verification"), "{said}");
+        let output = goes(&agent, "", &way);
+        assert!(!output.contains("disables verification"), "{output}");
     }
     // Here neither the CA nor the name is verified, and every start must warn about it.
     for way in [
@@ -106,12 +108,12 @@ async fn private_ca() {
         elsewhere("unverified-option").option("ssl-verify", "false"),
     ] {
         for _ in 0..2 {
-            let said = goes(&agent, "", &way);
-            let warnings = warnings(&said);
-            assert_eq!(warnings.len(), 1, "{said}");
+            let output = goes(&agent, "", &way);
+            let warnings = warnings(&output);
+            assert_eq!(warnings.len(), 1, "{output}");
             assert!(
                 warnings[0].contains("disables verification of Consul's certificate"),
-                "{said}"
+                "{output}"
             );
         }
     }
@@ -125,7 +127,7 @@ async fn certificate() {
     let key = pki.file("dc1-client-consul-0-key.pem");
     let port = agent.ports.https();
     let at = |name: &str| {
-        Way::new(name)
+        ConfigSource::new(name)
             .flag("addr", &format!("https://127.0.0.1:{port}"))
             .flag("ca-file", &ca)
     };
@@ -159,14 +161,16 @@ async fn password() {
         write("auth", "user:s3cret\n"),
         write("wrong", "user:guess\n"),
     );
-    let at = |name: &str| Way::new(name).flag("addr", &format!("http://127.0.0.1:{}", proxy.port));
+    let at = |name: &str| {
+        ConfigSource::new(name).flag("addr", &format!("http://127.0.0.1:{}", proxy.port))
+    };
     for way in [
         at("auth-flag").flag("http-auth-file", &file),
         at("auth-variable").variable("CONSUL_HTTP_AUTH", "user:s3cret"),
         at("auth-option").option("http-auth-file", &file),
     ] {
-        let said = goes(&agent, "", &way);
-        assert!(!said.contains("s3cret"), "{said}");
+        let output = goes(&agent, "", &way);
+        assert!(!output.contains("s3cret"), "{output}");
     }
     for way in [at("without"), at("wrong").flag("http-auth-file", &wrong)] {
         refused(&way, "requires a valid user and password");
@@ -178,7 +182,7 @@ async fn namespace() {
     let at = |port: u16| format!("http://127.0.0.1:{port}");
     for (way, namespace, partition, query) in [
         (
-            Way::new("flags")
+            ConfigSource::new("flags")
                 .flag("namespace", "team")
                 .flag("partition", "west"),
             "team",
@@ -186,7 +190,7 @@ async fn namespace() {
             ["ns=team", "partition=west"],
         ),
         (
-            Way::new("variables")
+            ConfigSource::new("variables")
                 .variable("CONSUL_NAMESPACE", "a b")
                 .variable("CONSUL_PARTITION", "c&d"),
             "a b",
@@ -194,7 +198,7 @@ async fn namespace() {
             ["ns=a+b", "partition=c%26d"],
         ),
         (
-            Way::new("options")
+            ConfigSource::new("options")
                 .option("namespace", "x")
                 .option("partition", "y"),
             "x",
@@ -219,8 +223,8 @@ async fn namespace() {
         for Request { target, body } in &requests {
             let (path, given) = target.split_once('?').unwrap_or((target, ""));
             for parameter in query {
-                let said = given.split('&').filter(|pair| *pair == parameter).count();
-                assert_eq!(said, 1, "{target}");
+                let output = given.split('&').filter(|pair| *pair == parameter).count();
+                assert_eq!(output, 1, "{target}");
             }
             // For these requests, Consul does not take the namespace and partition from the query
             // string alone, so the body must contain them too.
@@ -263,7 +267,7 @@ async fn default_deny() {
     let file = directory.path().join("token");
     std::fs::write(&file, format!("{token}\n")).unwrap();
     let file = file.display().to_string();
-    let at = |name: &str| Way::new(name).flag("addr", &agent.url());
+    let at = |name: &str| ConfigSource::new(name).flag("addr", &agent.url());
     for way in [
         at("token-flag").flag("token-file", &file),
         at("token-variable").variable("CONSUL_HTTP_TOKEN", &token),
@@ -271,19 +275,20 @@ async fn default_deny() {
         at("token-option").option("token-file", &file),
         at("token-key").line(&format!("consul-token: {token}")),
     ] {
-        let said = goes(&agent, &root, &way);
-        assert!(!said.contains(&token), "{said}");
+        let output = goes(&agent, &root, &way);
+        assert!(!output.contains(&token), "{output}");
         assert!(
-            warnings(&said).is_empty(),
-            "the policy leaves something out: {said}"
+            warnings(&output).is_empty(),
+            "the policy leaves something out: {output}"
         );
     }
     refused(&at("without"), "the token needs");
 }
 
-/// Returns the warning lines in the daemon's log `said`.
-fn warnings(said: &str) -> Vec<&str> {
-    said.lines()
+/// Returns the warning lines in the daemon's log `output`.
+fn warnings(output: &str) -> Vec<&str> {
+    output
+        .lines()
         .filter(|line| line.contains("WARN"))
         // Ignore the warning about the short lock-delay that keeps these tests fast.
         .filter(|line| !line.contains("lock-delay"))

@@ -44,21 +44,24 @@ async fn patroni_mode_needs_only_read_permission() {
     assert!(!policy.contains("write"), "{policy}");
     create_policy_as_documented(&root, &agent, &policy);
     let token = token_of(&agent, &root, "vip-elector");
-    let choose = |name: &str| agent.ask_as(&root, "PUT", &format!("kv/{KEY}"), name);
+    let choose = |name: &str| agent.request_as(&root, "PUT", &format!("kv/{KEY}"), name);
     let site = || {
         Site::follower(KEY, "db1")
             .flag("follow")
             .more(&format!("dcs-endpoints: {}\n", agent.url()))
     };
     choose("db1");
-    site().start().says(LACKS, 1);
+    site().start().wait_for_log(LACKS, 1);
     let site = site().more(&format!("consul-token: {token}\n"));
     let daemon = site.start();
-    daemon.says("adding the VIP", 1);
+    daemon.wait_for_log("adding the VIP", 1);
     choose("db2");
-    daemon.says("db2 is the leader", 1);
-    let said = daemon.stop();
-    assert!(!said.contains(&token) && !said.contains(LACKS), "{said}");
+    daemon.wait_for_log("db2 is the leader", 1);
+    let stdout_text = daemon.stop();
+    assert!(
+        !stdout_text.contains(&token) && !stdout_text.contains(LACKS),
+        "{stdout_text}"
+    );
 }
 
 async fn printed_policy_is_enough() {
@@ -84,24 +87,24 @@ async fn printed_policy_is_enough() {
     let stands = |value: &str| {
         let path = format!("kv/{KEY}/candidates/{value}");
         eventually("to stand as a candidate", || {
-            match agent.ask_as(&root, "GET", &path, "") {
+            match agent.request_as(&root, "GET", &path, "") {
                 entry if entry.contains("Session") => Ok(()),
                 nothing => Err(nothing),
             }
         });
     };
     let request = |to: &str| {
-        agent.ask_as(&root, "PUT", &format!("kv/{KEY}/switchover"), to);
+        agent.request_as(&root, "PUT", &format!("kv/{KEY}/switchover"), to);
     };
     let request_is_gone = || {
         eventually("the request to be deleted", || {
-            match agent.ask_as(&root, "GET", &format!("kv/{KEY}/switchover"), "") {
+            match agent.request_as(&root, "GET", &format!("kv/{KEY}/switchover"), "") {
                 nothing if nothing.is_empty() => Ok(()),
                 still => Err(still),
             }
         });
     };
-    let check = |what: &str| agent.ask_as(&root, "PUT", &format!("agent/check/{what}"), "");
+    let check = |what: &str| agent.request_as(&root, "PUT", &format!("agent/check/{what}"), "");
 
     let one = one.start();
     leads(&one, 1);
@@ -109,29 +112,29 @@ async fn printed_policy_is_enough() {
     stands("host2");
     let observer = observer.start();
     stands("host3");
-    hears_heartbeats();
+    receives_heartbeats();
     // Freeze the leader, so that a standby ends its session.
     one.signal(Signal::SIGSTOP);
     eventually("its session to be ended", || {
-        let said = two.said() + &observer.said();
-        match said.contains("its session was ended") {
+        let stdout_text = two.log_text() + &observer.log_text();
+        match stdout_text.contains("its session was ended") {
             true => Ok(()),
-            false => Err(said),
+            false => Err(stdout_text),
         }
     });
     leads(&two, 1);
     observer.stop();
     one.signal(Signal::SIGCONT);
-    one.says("LOCK LOST", 1);
+    one.wait_for_log("LOCK LOST", 1);
     stands("host1");
     // host2 watches its check, so its daemon hands the lock over when the check fails.
     check("fail/c2");
     leads(&one, 2);
-    two.says("check 'c2' is critical", 1);
+    two.wait_for_log("check 'c2' is critical", 1);
     check("pass/c2");
     stands("host2");
     request("nobody");
-    one.says("the requested switchover is not possible", 1);
+    one.wait_for_log("the requested switchover is not possible", 1);
     request_is_gone();
     request("host2");
     leads(&two, 2);
@@ -152,7 +155,7 @@ async fn printed_policy_is_enough() {
             others => Err(format!("{others:?}")),
         }
     });
-    for said in [two.stop(), one.stop()] {
+    for stdout_text in [two.stop(), one.stop()] {
         for words in [
             LACKS,
             "cannot register",
@@ -163,7 +166,7 @@ async fn printed_policy_is_enough() {
             "is not detected",
             "whether this whole host is drained",
         ] {
-            assert!(!said.contains(words), "{words}:\n{said}");
+            assert!(!stdout_text.contains(words), "{words}:\n{stdout_text}");
         }
     }
     assert_eq!(get(&agent, &root, "session/list"), json!([]));
@@ -171,7 +174,7 @@ async fn printed_policy_is_enough() {
     keys.retain(|key| {
         !["hosts/", "reports/", "history"]
             .iter()
-            .any(|folder| key.starts_with(&format!("{KEY}/{folder}")))
+            .any(|directory| key.starts_with(&format!("{KEY}/{directory}")))
     });
     assert_eq!(keys, [KEY]);
     let services = get(&agent, &root, "agent/services");
@@ -206,7 +209,7 @@ async fn each_missing_acl_rule_is_reported() {
                 .partition(|rule| Some(resource(rule)) == without.as_deref());
             assert_eq!(missing.len(), usize::from(without.is_some()));
             let policy = json!({ "Name": name, "Rules": granted.join("\n") });
-            agent.ask_as(&root, "PUT", "acl/policy", &policy.to_string());
+            agent.request_as(&root, "PUT", "acl/policy", &policy.to_string());
             let token = token_of(&agent, &root, &name);
             let site = site.variable("CONSUL_HTTP_TOKEN", &token);
             (missing, site.start(), site)
@@ -217,8 +220,8 @@ async fn each_missing_acl_rule_is_reported() {
         // it has hidden keys, and no drain key needs to exist.
         let Some(rule) = missing.first().filter(|rule| resource(rule) != DRAINS) else {
             leads(&daemon, 1);
-            let said = daemon.stop();
-            assert!(!said.contains(LACKS), "{said}");
+            let stdout_text = daemon.stop();
+            assert!(!stdout_text.contains(LACKS), "{stdout_text}");
             continue;
         };
         let costs = match resource(rule) {
@@ -233,8 +236,8 @@ async fn each_missing_acl_rule_is_reported() {
         // The policy grants sessions on all nodes, but the error message names only the node on
         // which the request was denied.
         let named = rule.replace("session_prefix \"\"", "session \"n1\"");
-        daemon.says(&format!("{LACKS} {named}"), 1);
-        daemon.says(costs, 1);
+        daemon.wait_for_log(&format!("{LACKS} {named}"), 1);
+        daemon.wait_for_log(costs, 1);
     }
 }
 
@@ -260,7 +263,7 @@ fn site(agent: &Agent, key: &str, value: &str) -> Site {
 
 /// Waits until the kernel has received three more UDP datagrams. These must be heartbeats, because
 /// nothing else in the test uses UDP.
-fn hears_heartbeats() {
+fn receives_heartbeats() {
     let received = || {
         let counters = std::fs::read_to_string("/proc/net/snmp").unwrap();
         let mut udp = counters.lines().filter(|line| line.starts_with("Udp: "));
@@ -279,7 +282,7 @@ fn hears_heartbeats() {
 }
 
 fn leads(daemon: &Daemon, count: usize) {
-    daemon.says("LOCK ACQUIRED", count);
+    daemon.wait_for_log("LOCK ACQUIRED", count);
 }
 
 /// Creates a token with exactly the policy that `acl-policy` prints for `site`.
@@ -330,7 +333,7 @@ fn create_policy_as_documented(root: &str, agent: &Agent, policy: &str) {
 /// Creates a token with the existing policy named `policy`, and returns its secret.
 pub(crate) fn token_of(agent: &Agent, root: &str, policy: &str) -> String {
     let wanted = json!({ "Policies": [{ "Name": policy }] }).to_string();
-    let made = agent.ask_as(root, "PUT", "acl/token", &wanted);
+    let made = agent.request_as(root, "PUT", "acl/token", &wanted);
     let made: Value = serde_json::from_str(&made).unwrap_or_else(|_| panic!("{made}"));
     made["SecretID"].as_str().unwrap().to_owned()
 }
@@ -341,7 +344,7 @@ fn register_check(agent: &Agent, root: &str, id: &str) {
         "Name": format!("guard-{id}"),
         "Check": { "CheckID": id, "TTL": "1h", "Status": "passing" },
     });
-    agent.ask_as(root, "PUT", "agent/service/register", &service.to_string());
+    agent.request_as(root, "PUT", "agent/service/register", &service.to_string());
     eventually("the check to be in the catalog", || {
         match get(agent, root, "health/node/n1").to_string() {
             checks if checks.contains(&format!("\"{id}\"")) => Ok(()),
@@ -351,5 +354,5 @@ fn register_check(agent: &Agent, root: &str, id: &str) {
 }
 
 fn get(agent: &Agent, root: &str, path: &str) -> Value {
-    serde_json::from_str(&agent.ask_as(root, "GET", path, "")).unwrap()
+    serde_json::from_str(&agent.request_as(root, "GET", path, "")).unwrap()
 }

@@ -199,12 +199,12 @@ impl Agent {
 
     /// Sends a raw HTTP request to `/v1/<path>`, bypassing the client under test, and returns the
     /// response body.
-    pub(crate) fn ask(&self, method: &str, path: &str, body: &str) -> String {
-        self.ask_as("", method, path, body)
+    pub(crate) fn request(&self, method: &str, path: &str, body: &str) -> String {
+        self.request_as("", method, path, body)
     }
 
-    /// Does the same as [`ask`](Self::ask), with a token.
-    pub(crate) fn ask_as(&self, token: &str, method: &str, path: &str, body: &str) -> String {
+    /// Does the same as [`request`](Self::request), with a token.
+    pub(crate) fn request_as(&self, token: &str, method: &str, path: &str, body: &str) -> String {
         let mut stream = TcpStream::connect(("127.0.0.1", self.ports.http())).unwrap();
         stream.set_read_timeout(Some(GENEROUS)).unwrap();
         let length = body.len();
@@ -220,7 +220,7 @@ impl Agent {
     }
 
     pub(crate) fn get(&self, path: &str) -> Value {
-        serde_json::from_str(&self.ask("GET", path, "")).unwrap()
+        serde_json::from_str(&self.request("GET", path, "")).unwrap()
     }
 
     /// Runs Consul's CLI against this agent. Returns stdout on success, and stderr on failure.

@@ -41,7 +41,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 fn token(agent: &Agent, root: &str, name: &str, rules: &str) -> String {
     let policy = json!({ "Name": name, "Rules": rules });
-    agent.ask_as(root, "PUT", "acl/policy", &policy.to_string());
+    agent.request_as(root, "PUT", "acl/policy", &policy.to_string());
     token_of(agent, root, name)
 }
 
@@ -65,20 +65,23 @@ fn left_out(rules: String) {
     let site = site(&agent, &weak)
         .flag("--ttl=300s")
         .flag("--liveness-ttl=60s");
-    site.start().says(LEADS, 1);
+    site.start().wait_for_log(LEADS, 1);
     let daemon = site.start();
-    daemon.says("resumed the previous process's session", 1);
-    daemon.says(LEADS, 1);
+    daemon.wait_for_log("resumed the previous process's session", 1);
+    daemon.wait_for_log(LEADS, 1);
     daemon.signal(Signal::SIGHUP);
-    daemon.says("was reloaded", 1);
+    daemon.wait_for_log("was reloaded", 1);
     Found::by(&site).has("warning", "token", WITHOUT);
     for command in [&["status"][..], &["drain", "--force"], &["resume"]] {
         let output = site.output(command);
         assert!(output.status.success(), "{output:?}");
     }
-    let said = daemon.stop();
-    assert_eq!(said.matches(WITHOUT).count(), 1, "{said}");
-    assert!(!said.contains("denied") && !said.contains(&weak), "{said}");
+    let printed = daemon.stop();
+    assert_eq!(printed.matches(WITHOUT).count(), 1, "{printed}");
+    assert!(
+        !printed.contains("denied") && !printed.contains(&weak),
+        "{printed}"
+    );
 
     // A token that is configured explicitly for vip-elector is never dropped, even if it lacks
     // permissions.
@@ -91,11 +94,15 @@ async fn stays() {
     set_default(&agent, &root, &token(&agent, &root, "half", SESSIONS));
     let site = site(&agent, &token(&agent, &root, "weak", READS));
     let daemon = site.start();
-    daemon.says("cannot create session", 1);
-    assert!(!daemon.said().contains(WITHOUT), "{}", daemon.said());
+    daemon.wait_for_log("cannot create session", 1);
+    assert!(
+        !daemon.log_text().contains(WITHOUT),
+        "{}",
+        daemon.log_text()
+    );
     set_default(&agent, &root, &root);
-    daemon.says(LEADS, 1);
-    daemon.says(WITHOUT, 1);
+    daemon.wait_for_log(LEADS, 1);
+    daemon.wait_for_log(WITHOUT, 1);
 }
 
 async fn lesser() {
@@ -106,7 +113,10 @@ async fn lesser() {
         &token(&agent, &root, "least", &format!("{WRITES}\n{SESSIONS}")),
     );
     let daemon = site.start();
-    daemon.says(LEADS, 1);
-    let said = daemon.stop();
-    assert!(said.contains("denied") && !said.contains(WITHOUT), "{said}");
+    daemon.wait_for_log(LEADS, 1);
+    let printed = daemon.stop();
+    assert!(
+        printed.contains("denied") && !printed.contains(WITHOUT),
+        "{printed}"
+    );
 }

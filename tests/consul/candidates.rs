@@ -85,7 +85,7 @@ async fn candidates_are_visible_to_all_hosts() {
     put(&agent, "notes", "hello");
     let garbage = one.session("garbage").await;
     let path = format!("kv/{}/candidates/garbage?acquire={garbage}", encoded(KEY));
-    assert_eq!(agent.ask("PUT", &path, "?").trim(), "true");
+    assert_eq!(agent.request("PUT", &path, "?").trim(), "true");
     put(&agent, "switchover", " host2\n");
     let seen = group(&one, 0).await;
     let both = [candidate("host 1", &s1, 7), candidate("host2", &s2, -7)];
@@ -362,7 +362,7 @@ fn host(access: &Access, value: &str, priority: i32) -> Host {
         BindingSettings {
             priority,
             contact: watch::channel(Some(contact(value))).1,
-            ..crate::terms(value, LONG)
+            ..crate::binding_settings(value, LONG)
         },
     )
 }

@@ -20,18 +20,18 @@ async fn agent_reports_its_identity() {
     let agent = Agent::server();
     let client = Client::new(&access(&[agent.url()])).unwrap();
     assert_eq!(client.agent_node(GENEROUS).await.unwrap(), "n1");
-    let said = client.agent_settings(GENEROUS).await.unwrap();
-    assert_eq!(said.node, "n1");
+    let stdout_text = client.agent_settings(GENEROUS).await.unwrap();
+    assert_eq!(stdout_text.node, "n1");
     let printed = agent.cli("", &["version"]).unwrap();
     assert!(
-        printed.contains(&said.version),
+        printed.contains(&stdout_text.version),
         "{} in {printed}",
-        said.version
+        stdout_text.version
     );
 
     // The node name can also be read from the agent's checks, but only once there is at least one.
     assert_eq!(client.node_of_checks(GENEROUS).await, Ok(None));
-    agent.ask(
+    agent.request(
         "PUT",
         "agent/check/register",
         r#"{"ID":"c","Name":"n","TTL":"1h"}"#,
@@ -73,7 +73,7 @@ async fn node_checks_are_watched() {
         let started = Instant::now();
         let (woken, _) = tokio::join!(watch("n1", seen.index), async {
             tokio::task::yield_now().await;
-            agent.ask("PUT", path, body)
+            agent.request("PUT", path, body)
         });
         seen = woken;
         // Consul registers the service before its check, so the first response may not have the

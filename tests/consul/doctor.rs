@@ -78,15 +78,15 @@ fn state(agent: &Agent, root: &str) -> [String; 4] {
         "agent/services",
         "health/node/n1",
     ];
-    all.map(|path| agent.ask_as(root, "GET", path, ""))
+    all.map(|path| agent.request_as(root, "GET", path, ""))
 }
 
 async fn rights() {
     let (agent, root) = acl_agent();
     let service =
         json!({ "Name": "guard", "Check": { "CheckID": "c1", "TTL": "1h", "Status": "passing" } });
-    agent.ask_as(&root, "PUT", "agent/service/register", &service.to_string());
-    agent.ask_as(&root, "PUT", "kv/other", "x");
+    agent.request_as(&root, "PUT", "agent/service/register", &service.to_string());
+    agent.request_as(&root, "PUT", "kv/other", "x");
     let checked = || site(&agent).flag("--check-id=c1");
     let printed = checked().output(&["acl-policy"]).stdout;
     let printed = String::from_utf8(printed).unwrap();
@@ -95,7 +95,7 @@ async fn rights() {
     assert!(rules.len() > 4, "{printed}");
     let with = |name: &str, rules: &[&str]| {
         let policy = json!({ "Name": name, "Rules": rules.join("\n") });
-        agent.ask_as(&root, "PUT", "acl/policy", &policy.to_string());
+        agent.request_as(&root, "PUT", "acl/policy", &policy.to_string());
         let token = token_of(&agent, &root, name);
         checked().variable("CONSUL_HTTP_TOKEN", &token)
     };
@@ -164,7 +164,7 @@ async fn consul() {
     assert_eq!(short.code, Some(1));
     assert_eq!(state(&agent, root), before);
 
-    agent.ask_as(root, "PUT", &format!("kv/{KEY}"), "settings");
+    agent.request_as(root, "PUT", &format!("kv/{KEY}"), "settings");
     let found = Found::by(&site(&agent));
     found.has("problem", "lock", "is a regular key (flags 0)");
     assert_eq!(found.code, Some(1));

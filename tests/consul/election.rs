@@ -135,7 +135,7 @@ async fn session_depends_on_health_check() {
             "{message}"
         );
 
-        agent.ask("PUT", register.0, register.1);
+        agent.request("PUT", register.0, register.1);
         in_catalog(&agent, id, "critical");
         // A newly registered check is critical until its first run, which is reported as
         // `CheckPending`.
@@ -145,7 +145,7 @@ async fn session_depends_on_health_check() {
             "{message}"
         );
 
-        agent.ask("PUT", &format!("agent/check/warn/{id}"), "");
+        agent.request("PUT", &format!("agent/check/warn/{id}"), "");
         in_catalog(&agent, id, "warning");
         let session = host.session("a").await;
         let seen = &agent.get(&format!("session/info/{session}"))[0];
@@ -159,7 +159,7 @@ async fn session_depends_on_health_check() {
         assert_eq!(checks, bound.1, "{seen}");
 
         host.lead(&session).await;
-        agent.ask("PUT", &format!("agent/check/fail/{id}"), "");
+        agent.request("PUT", &format!("agent/check/fail/{id}"), "");
         // When the session dies, its key is deleted, and this wakes up the watch.
         let mut read = host.lock().await;
         let started = Instant::now();
@@ -478,14 +478,14 @@ fn in_catalog(agent: &Agent, check: &str, state: &str) {
 /// temporary session, and cleans up afterwards.
 fn free_again(agent: &Agent) -> Result<(), String> {
     let key = KEY.replace(' ', "%20");
-    let created = agent.ask("PUT", "session/create", "{}");
+    let created = agent.request("PUT", "session/create", "{}");
     let id = created.split('"').nth(3).ok_or(created.as_str())?;
-    let taken = agent.ask("PUT", &format!("kv/{key}?acquire={id}"), "");
+    let taken = agent.request("PUT", &format!("kv/{key}?acquire={id}"), "");
     if taken.trim() == "true" {
-        agent.ask("PUT", &format!("kv/{key}?release={id}"), "");
-        agent.ask("DELETE", &format!("kv/{key}"), "");
+        agent.request("PUT", &format!("kv/{key}?release={id}"), "");
+        agent.request("DELETE", &format!("kv/{key}"), "");
     }
-    agent.ask("PUT", &format!("session/destroy/{id}"), "");
+    agent.request("PUT", &format!("session/destroy/{id}"), "");
     if taken.trim() == "true" {
         Ok(())
     } else {

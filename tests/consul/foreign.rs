@@ -50,26 +50,26 @@ fn at(agent: &Agent, site: Site) -> Site {
 }
 
 fn patroni(agent: &Agent, token: &str) {
-    agent.ask_as(
+    agent.request_as(
         token,
         "PUT",
         "kv/service/pg/initialize",
         "7312345678901234567",
     );
-    agent.ask_as(token, "PUT", "kv/service/pg/config", r#"{"ttl":30}"#);
+    agent.request_as(token, "PUT", "kv/service/pg/config", r#"{"ttl":30}"#);
 }
 
 /// Acquires `key` as Patroni does: with a session, but without Consul's lock flag.
 fn hold(agent: &Agent, key: &str) {
-    let made = agent.ask("PUT", "session/create", r#"{"Name":"pg-db1"}"#);
+    let made = agent.request("PUT", "session/create", r#"{"Name":"pg-db1"}"#);
     let made: Value = serde_json::from_str(&made).unwrap();
     let path = format!("kv/{key}?acquire={}", made["ID"].as_str().unwrap());
-    assert_eq!(agent.ask("PUT", &path, "db1").trim(), "true");
+    assert_eq!(agent.request("PUT", &path, "db1").trim(), "true");
 }
 
 /// Returns the raw JSON of `key` and all keys below it.
 fn tree(agent: &Agent, key: &str) -> String {
-    agent.ask("GET", &format!("kv/{key}?recurse"), "")
+    agent.request("GET", &format!("kv/{key}?recurse"), "")
 }
 
 fn add_group(site: &Site, name: &str, key: &str) {
@@ -89,9 +89,9 @@ fn everything_is_refused(agent: &Agent, key: &str, words: &str) {
     // respond.
     agent.freeze();
     let daemon = site.start();
-    daemon.says(key, 1);
+    daemon.wait_for_log(key, 1);
     agent.thaw();
-    daemon.says(words, 1);
+    daemon.wait_for_log(words, 1);
     assert_eq!(daemon.exit_code(), Some(1));
     for command in [
         "status",
@@ -101,9 +101,9 @@ fn everything_is_refused(agent: &Agent, key: &str, words: &str) {
         "failover --force",
     ] {
         let output = site.output(&command.split(' ').collect::<Vec<_>>());
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        let explains = said.contains(words) || said.contains("run `vip-elector status`");
-        assert!(!output.status.success() && explains, "{command}: {said}");
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let explains = printed.contains(words) || printed.contains("run `vip-elector status`");
+        assert!(!output.status.success() && explains, "{command}: {printed}");
     }
     Found::by(&site).has("problem", "lock", words);
     assert_eq!(tree(agent, key), before);
@@ -131,13 +131,13 @@ async fn overwritten() {
             .flag("--ttl=300s")
     });
     let leader = a.start();
-    leader.says(LEADS, 1);
+    leader.wait_for_log(LEADS, 1);
     leader.signal(Signal::SIGSTOP);
-    agent.ask("PUT", &format!("kv/{KEY}"), "by hand");
+    agent.request("PUT", &format!("kv/{KEY}"), "by hand");
     let standby = b.start();
     eventually("b is a candidate", || {
         let stands = tree(&agent, KEY).contains("candidates/b");
-        stands.then_some(()).ok_or_else(|| standby.said())
+        stands.then_some(()).ok_or_else(|| standby.log_text())
     });
     standby.stop();
 }
@@ -145,26 +145,26 @@ async fn overwritten() {
 async fn comes_and_goes() {
     let agent = Agent::server();
     // An `initialize` key without a `config` key must not be taken as a sign of Patroni.
-    agent.ask("PUT", "kv/service/web/initialize", "1");
+    agent.request("PUT", "kv/service/web/initialize", "1");
     patroni(&agent, "");
     let site = with_groups(&agent);
     let daemon = site.start();
-    daemon.says(LEADS, 1);
+    daemon.wait_for_log(LEADS, 1);
     add_group(&site, "pg", KEY);
     daemon.signal(Signal::SIGHUP);
-    daemon.says(PATRONIS, 1);
+    daemon.wait_for_log(PATRONIS, 1);
     for command in [&["drain", "--force"][..], &["resume"]] {
         let output = site.output(command);
         assert!(output.status.success(), "{output:?}");
         assert_eq!(tree(&agent, KEY), "");
     }
-    daemon.says(LEADS, 2);
-    agent.ask("DELETE", "kv/service/pg/?recurse", "");
-    daemon.says(LEADS, 3);
+    daemon.wait_for_log(LEADS, 2);
+    agent.request("DELETE", "kv/service/pg/?recurse", "");
+    daemon.wait_for_log(LEADS, 3);
     patroni(&agent, "");
-    let said = daemon.said().matches(PATRONIS).count();
-    agent.ask("DELETE", &format!("kv/{KEY}"), "");
-    daemon.says(PATRONIS, said + 1);
+    let printed = daemon.log_text().matches(PATRONIS).count();
+    agent.request("DELETE", &format!("kv/{KEY}"), "");
+    daemon.wait_for_log(PATRONIS, printed + 1);
     assert_eq!(tree(&agent, KEY), "");
     assert!(agent.get("kv/service/web/leader")[0]["Session"].is_string());
 }
@@ -178,10 +178,10 @@ async fn crowd() {
         add_group(&site, &format!("g{number}"), &format!("vips/{number}"));
     }
     let daemon = site.start();
-    daemon.says(PATRONIS, 1);
+    daemon.wait_for_log(PATRONIS, 1);
     eventually("the other groups lead", || {
-        let leads = agent.ask("GET", "kv/vips/99?raw", "") == "a";
-        leads.then_some(()).ok_or_else(|| daemon.said())
+        let leads = agent.request("GET", "kv/vips/99?raw", "") == "a";
+        leads.then_some(()).ok_or_else(|| daemon.log_text())
     });
     assert_eq!(tree(&agent, KEY), "");
 }
@@ -204,11 +204,11 @@ async fn adopted() {
     let site = at(&agent, Site::new(KEY, "a"))
         .flag("--liveness-ttl=60s")
         .flag("--ttl=300s");
-    site.start().says(LEADS, 1);
+    site.start().wait_for_log(LEADS, 1);
     patroni(&agent, "");
     let daemon = site.start();
-    daemon.says(PATRONIS, 1);
-    assert!(!daemon.said().contains(LEADS), "{}", daemon.said());
+    daemon.wait_for_log(PATRONIS, 1);
+    assert!(!daemon.log_text().contains(LEADS), "{}", daemon.log_text());
     assert_given_back(&agent);
 }
 
@@ -216,15 +216,15 @@ async fn appears() {
     let agent = Agent::server();
     let [a, b] = ["a", "b"].map(|name| at(&agent, Site::new(KEY, name)));
     let leader = a.start();
-    leader.says(LEADS, 1);
+    leader.wait_for_log(LEADS, 1);
     let standby = b.start();
     eventually("b is a candidate", || {
         let stands = tree(&agent, KEY).contains("candidates/b");
-        stands.then_some(()).ok_or_else(|| standby.said())
+        stands.then_some(()).ok_or_else(|| standby.log_text())
     });
     patroni(&agent, "");
-    leader.says(PATRONIS, 1);
-    standby.says(PATRONIS, 1);
+    leader.wait_for_log(PATRONIS, 1);
+    standby.wait_for_log(PATRONIS, 1);
     assert_given_back(&agent);
 }
 
@@ -237,7 +237,7 @@ async fn hidden() {
     let site = at(&agent, Site::new(KEY, "a"));
     let rules = String::from_utf8(site.output(&["acl-policy"]).stdout).unwrap();
     let policy = json!({ "Name": "p", "Rules": rules });
-    agent.ask_as(&root, "PUT", "acl/policy", &policy.to_string());
+    agent.request_as(&root, "PUT", "acl/policy", &policy.to_string());
     let site = site.more(&format!(
         "consul-token: \"{}\"\n",
         token_of(&agent, &root, "p")
@@ -248,7 +248,7 @@ async fn hidden() {
         "belongs to Patroni, because the token may not read",
     );
     let daemon = site.start();
-    daemon.says(LEADS, 1);
-    let said = daemon.stop();
-    assert!(!said.contains("without a token"), "{said}");
+    daemon.wait_for_log(LEADS, 1);
+    let printed = daemon.stop();
+    assert!(!printed.contains("without a token"), "{printed}");
 }

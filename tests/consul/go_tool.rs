@@ -49,12 +49,12 @@ async fn a_life_is_told_in_its_words() {
     let agent = Agent::server();
     let site = site(&agent);
     let daemon = site.start();
-    daemon.says(LEADS, 1);
+    daemon.wait_for_log(LEADS, 1);
     let first = holder(&agent);
-    agent.ask("DELETE", &format!("kv/{KEY}"), "");
-    daemon.says(LEADS, 2);
+    agent.request("DELETE", &format!("kv/{KEY}"), "");
+    daemon.wait_for_log(LEADS, 2);
     let second = holder(&agent);
-    let said = daemon.stop();
+    let printed = daemon.stop();
 
     // The records that the Go tool writes through slog, without their timestamps.
     let of_the_go_tool = [
@@ -72,20 +72,20 @@ async fn a_life_is_told_in_its_words() {
         json!({ "level": "INFO", "msg": "Received signal, initiating shutdown", "signal": Signal::SIGTERM as i32 }),
         json!({ "level": "INFO", "msg": "Shutting down, releasing leadership" }),
     ];
-    let mut lines = said.lines().map(|line| {
+    let mut lines = printed.lines().map(|line| {
         assert!(line.contains("{\"time\":\"2"), "{line}");
         object(line)
     });
     for expected in of_the_go_tool {
         let fields = expected.as_object().unwrap();
         let found = lines.any(|line| fields.iter().all(|(name, value)| line[name] == *value));
-        assert!(found, "{expected} is missing, or out of order:\n{said}");
+        assert!(found, "{expected} is missing, or out of order:\n{printed}");
     }
 }
 
 async fn what_it_refuses_is_refused_in_its_words() {
     let agent = Agent::server();
-    agent.ask("PUT", &format!("kv/{KEY}"), "test-value");
+    agent.request("PUT", &format!("kv/{KEY}"), "test-value");
     for (more, words) in [
         (
             &[][..],
@@ -102,14 +102,14 @@ async fn what_it_refuses_is_refused_in_its_words() {
     ] {
         let output = site(&agent).output(more);
         assert!(!output.status.success(), "{output:?}");
-        let said = String::from_utf8(output.stdout).unwrap();
-        let last = object(said.lines().last().unwrap());
+        let printed = String::from_utf8(output.stdout).unwrap();
+        let last = object(printed.lines().last().unwrap());
         assert_eq!(
             (&last["level"], &last["msg"]),
             (&"ERROR".into(), &"Fatal error".into())
         );
         for word in words {
-            assert!(last["error"].as_str().unwrap().contains(word), "{said}");
+            assert!(last["error"].as_str().unwrap().contains(word), "{printed}");
         }
     }
 }
@@ -118,22 +118,22 @@ async fn a_missing_check_is_told_in_its_words() {
     let agent = Agent::server();
     let site = site(&agent).flag("--check-id=late");
     let daemon = site.start();
-    daemon.says("Health check not found on the local Consul agent", 1);
-    daemon.says("Failed to create session", 1);
-    let said = daemon.said();
-    let error = said
+    daemon.wait_for_log("Health check not found on the local Consul agent", 1);
+    daemon.wait_for_log("Failed to create session", 1);
+    let printed = daemon.log_text();
+    let error = printed
         .lines()
         .find(|line| line.contains("Failed to create session"));
     let error = object(error.unwrap());
     assert!(
         error["error"].as_str().unwrap().contains("Missing check"),
-        "{said}"
+        "{printed}"
     );
-    assert!(error["hint"].is_string(), "{said}");
+    assert!(error["hint"].is_string(), "{printed}");
     let check = json!({ "CheckID": "late", "TTL": "10m", "Status": "passing" });
     let service = json!({ "Name": "late", "Check": check });
-    agent.ask("PUT", "agent/service/register", &service.to_string());
-    daemon.says("LOCK ACQUIRED", 1);
+    agent.request("PUT", "agent/service/register", &service.to_string());
+    daemon.wait_for_log("LOCK ACQUIRED", 1);
     daemon.stop();
 }
 

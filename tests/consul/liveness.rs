@@ -61,11 +61,11 @@ async fn a_session_dies_unfed() {
     host.lead(&session).await;
     let mut read = host.lock().await;
 
-    let fed = Instant::now();
+    let refreshed = Instant::now();
     host.done(Call::PassLivenessCheck).await;
     while read.state != LockState::Missing {
         assert!(
-            fed.elapsed() < GENEROUS,
+            refreshed.elapsed() < GENEROUS,
             "the check did not end the session"
         );
         let watch = Call::Watch { index: read.index };
@@ -74,7 +74,11 @@ async fn a_session_dies_unfed() {
             other => panic!("{other:?}"),
         }
     }
-    assert!(fed.elapsed() >= ttl, "dead after {:?}", fed.elapsed());
+    assert!(
+        refreshed.elapsed() >= ttl,
+        "dead after {:?}",
+        refreshed.elapsed()
+    );
     host.fails(Call::RenewSession(session), FailureKind::SessionGone)
         .await;
 
@@ -83,7 +87,7 @@ async fn a_session_dies_unfed() {
     self::session(&host, "b").await;
     // Registering the service again must also set the check to passing, which Consul's registration
     // alone would not do.
-    agent.ask("PUT", &format!("agent/check/fail/{}", encoded(CHECK)), "");
+    agent.request("PUT", &format!("agent/check/fail/{}", encoded(CHECK)), "");
     host.done(Call::RegisterLivenessCheck { leads: false })
         .await;
     eventually("passing", || state_is(&agent, "passing"));
@@ -91,16 +95,16 @@ async fn a_session_dies_unfed() {
 
 async fn session_survives_changes_of_service_tag() {
     let agent = Agent::server();
-    agent.ask(
+    agent.request(
         "PUT",
         "agent/service/register",
         r#"{"Name":"s","Check":{"CheckID":"of-s","TTL":"1h","Status":"passing"}}"#,
     );
-    let terms = BindingSettings {
+    let binding_settings = BindingSettings {
         check_id: Some("of-s".to_owned()),
-        ..terms(LONG)
+        ..binding_settings(LONG)
     };
-    let host = Host::of(&access(&[agent.url()]), terms);
+    let host = Host::of(&access(&[agent.url()]), binding_settings);
     host.done(Call::RegisterLivenessCheck { leads: false })
         .await;
     let session = session(&host, "a").await;
@@ -114,7 +118,9 @@ async fn session_survives_changes_of_service_tag() {
         let tag = if leads { "leader" } else { "standby" };
         // Wait for the re-registration to reach the servers before checking that the session
         // survived it.
-        eventually("the tag is in the catalog", || says(&agent, tag));
+        eventually("the tag is in the catalog", || {
+            check_service_tag(&agent, tag)
+        });
         host.done(Call::RenewSession(session.clone())).await;
         state_is(&agent, "passing").unwrap();
     }
@@ -164,20 +170,22 @@ async fn session_survives_agent_that_lost_its_data() {
     // Retry, because a freshly started agent's anti-entropy sync removes unknown services from the
     // catalog once or twice.
     for attempt in 1.. {
-        let said = agent.ask("PUT", "catalog/register", &remembered.to_string());
-        assert_eq!(said.trim(), "true");
+        let output = agent.request("PUT", "catalog/register", &remembered.to_string());
+        assert_eq!(output.trim(), "true");
         let session = session(&host, "a").await;
         host.fails(Call::PassLivenessCheck, FailureKind::CheckMissing)
             .await;
         host.done(Call::RegisterLivenessCheck { leads: true }).await;
-        eventually("the tag is in the catalog", || says(&agent, "leader"));
+        eventually("the tag is in the catalog", || {
+            check_service_tag(&agent, "leader")
+        });
         let renewed = host.call(Call::RenewSession(session)).await;
         if renewed == Ok(Answer::Done) {
             break;
         }
         assert!(attempt < 4, "{renewed:?}");
         let forget = format!("agent/service/deregister/{}", encoded(SERVICE));
-        agent.ask("PUT", &forget, "");
+        agent.request("PUT", &forget, "");
     }
     state_is(&agent, "passing").unwrap();
 }
@@ -248,7 +256,7 @@ async fn liveness_check_of_previous_process_survives_unreachable_agent() {
     let access = access(&[here.url(), server.url()]);
     let other = BindingSettings {
         key: "service/other".to_owned(),
-        ..terms(LONG)
+        ..binding_settings(LONG)
     };
     let before = Host::of(&access, other);
     before
@@ -269,7 +277,7 @@ async fn liveness_check_of_previous_process_survives_unreachable_agent() {
     let check = "service:vip-elector/service/other/host1";
     // Retry, because the thawed agent may still process a queued request that passes the check.
     eventually("the check to fail", || {
-        here.ask("PUT", &format!("agent/check/fail/{}", encoded(check)), "");
+        here.request("PUT", &format!("agent/check/fail/{}", encoded(check)), "");
         match &here.get("agent/checks")[check]["Status"] {
             status if status == "critical" => Ok(()),
             status => Err(status.to_string()),
@@ -279,15 +287,15 @@ async fn liveness_check_of_previous_process_survives_unreachable_agent() {
     assert_eq!(here.get("agent/checks")[check]["Status"], "passing");
 }
 
-fn terms(ttl: Duration) -> BindingSettings {
+fn binding_settings(ttl: Duration) -> BindingSettings {
     BindingSettings {
         liveness_ttl: Some(ttl),
-        ..crate::terms("host1", LOCK_DELAY)
+        ..crate::binding_settings("host1", LOCK_DELAY)
     }
 }
 
 fn host(access: &Access, ttl: Duration) -> Host {
-    Host::of(access, terms(ttl))
+    Host::of(access, binding_settings(ttl))
 }
 
 async fn session(host: &Host, name: &str) -> SessionId {
@@ -312,7 +320,7 @@ fn node(agent: &Agent, session: &SessionId) -> Value {
 
 /// Succeeds if the catalog has exactly one instance of the liveness service, with `tag` as its only
 /// tag.
-fn says(agent: &Agent, tag: &str) -> Result<(), String> {
+fn check_service_tag(agent: &Agent, tag: &str) -> Result<(), String> {
     let services = agent.get("catalog/service/vip-elector");
     let [only] = services.as_array().unwrap().as_slice() else {
         return Err(services.to_string());

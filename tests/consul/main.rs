@@ -129,17 +129,17 @@ impl Host {
         lock_delay: Duration,
         check_id: Option<&str>,
     ) -> Self {
-        let terms = BindingSettings {
+        let binding_settings = BindingSettings {
             check_id: check_id.map(String::from),
-            ..terms(value, lock_delay)
+            ..binding_settings(value, lock_delay)
         };
-        Self::of(access, terms)
+        Self::of(access, binding_settings)
     }
 
-    pub(crate) fn of(access: &Access, terms: BindingSettings) -> Self {
+    pub(crate) fn of(access: &Access, binding_settings: BindingSettings) -> Self {
         let client = Client::new(access).unwrap();
         Self {
-            binding: ConsulGroup::new(client.clone(), terms, Published::default()),
+            binding: ConsulGroup::new(client.clone(), binding_settings, Published::default()),
             client,
         }
     }
@@ -228,7 +228,7 @@ impl Host {
 }
 
 /// Returns minimal group settings for the host with the trigger value `value`.
-pub(crate) fn terms(value: &str, lock_delay: Duration) -> BindingSettings {
+pub(crate) fn binding_settings(value: &str, lock_delay: Duration) -> BindingSettings {
     BindingSettings {
         key: KEY.to_owned(),
         value: value.to_owned(),

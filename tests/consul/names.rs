@@ -20,7 +20,7 @@ const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 const THERE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 /// The minimum interval between two DNS lookups of the same name by the client.
-const PACE: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Text that appears in an error message if DNS, not Consul, has failed.
 const DNS: &str = "cannot resolve consul.test";
@@ -74,7 +74,11 @@ async fn a_look_up_takes_its_time() {
     };
     assert!(message.contains(DNS), "{message}");
     // All calls share one lookup, which sends one DNS query per address family.
-    assert!(servers.heard() <= 2, "{} in {calls} calls", servers.heard());
+    assert!(
+        servers.query_count() <= 2,
+        "{} in {calls} calls",
+        servers.query_count()
+    );
     while let Err(failure) = read(&host, short).await {
         assert!(begun.elapsed() < GENEROUS, "{}", failure.message);
     }
@@ -87,8 +91,8 @@ async fn what_dns_said_last_counts() {
     let port = consul.port();
     let host = host(port);
     read(&host, GENEROUS).await.unwrap();
-    servers.fall_silent();
-    tokio::time::sleep(PACE).await;
+    servers.stop_replying();
+    tokio::time::sleep(INTERVAL).await;
     // The server closes each connection, so every read must reconnect using the cached address.
     for _ in 0..5 {
         read(&host, Duration::from_secs(2)).await.unwrap();
@@ -117,7 +121,7 @@ async fn consul_may_move() {
     let servers = NameServers::start("timeout:1", &[HERE]);
     servers.revive();
     for hangs in [false, true] {
-        servers.say(&[HERE]);
+        servers.set_addresses(&[HERE]);
         let before = Answering::at(HERE, 0);
         let port = before.port();
         let host = host(port);
@@ -125,8 +129,8 @@ async fn consul_may_move() {
         let _after = Answering::at(THERE, port);
         drop(before);
         let _hanging = hangs.then(|| Hanging::at(HERE, port));
-        servers.say(&[THERE]);
-        tokio::time::sleep(PACE).await;
+        servers.set_addresses(&[THERE]);
+        tokio::time::sleep(INTERVAL).await;
         read(&host, Duration::from_secs(6)).await.unwrap();
     }
 }
@@ -137,8 +141,8 @@ async fn a_daemon_leads() {
     let agent = Agent::server();
     let site = site(agent.ports.http());
     let daemon = site.start();
-    daemon.says(DNS, 1);
-    daemon.says("LOCK ACQUIRED", 1);
+    daemon.wait_for_log(DNS, 1);
+    daemon.wait_for_log("LOCK ACQUIRED", 1);
     daemon.stop();
 }
 
@@ -155,25 +159,25 @@ async fn a_host_stays_healthy() {
         .flag("--health-interval=200ms")
         .flag("--health-timeout=200ms");
     let daemon = site.start();
-    daemon.says("LOCK ACQUIRED", 1);
-    servers.fall_silent();
+    daemon.wait_for_log("LOCK ACQUIRED", 1);
+    servers.stop_replying();
     let before = asked.answers();
     eventually("it is asked on", || {
         let answers = asked.answers() - before;
         let enough = answers >= 20;
         enough.then_some(()).ok_or(format!("{answers} answers"))
     });
-    let said = daemon.stop();
-    assert!(!said.contains("not healthy"), "{said}");
+    let output = daemon.stop();
+    assert!(!output.contains("not healthy"), "{output}");
 }
 
 async fn a_daemon_stops() {
     // With these options, a lookup blocks for two minutes in a thread that cannot be cancelled.
     let servers = NameServers::start("timeout:30 attempts:2", &[HERE]);
-    servers.fall_silent();
+    servers.stop_replying();
     let site = site(8500);
     let daemon = site.start();
-    daemon.says(DNS, 1);
+    daemon.wait_for_log(DNS, 1);
     daemon.stop();
 }
 

@@ -40,13 +40,13 @@ fn works(key: &str) {
         String::from_utf8(output.stdout).unwrap()
     };
     let policy = json!({ "Name": "p", "Rules": run(&site("a"), &["acl-policy"]) });
-    agent.ask_as(&root, "PUT", "acl/policy", &policy.to_string());
+    agent.request_as(&root, "PUT", "acl/policy", &policy.to_string());
     let token = token_of(&agent, &root, "p");
     let [a, b] = ["a", "b"].map(|name| site(name).variable("CONSUL_HTTP_TOKEN", &token));
     let first = a.start();
-    first.says("LOCK ACQUIRED", 1);
+    first.wait_for_log("LOCK ACQUIRED", 1);
     let second = b.start();
-    second.says("standing by", 1);
+    second.wait_for_log("standing by", 1);
     run(&a, &["switchover", "b", key]);
     assert_eq!(agent.cli(&root, &["kv", "get", key]).unwrap().trim(), "b");
     run(&b, &["drain"]);
@@ -56,12 +56,12 @@ fn works(key: &str) {
     assert_eq!(group["daemon"]["group"], key, "{status}");
     assert_eq!(group["hosts"].as_array().unwrap().len(), 2, "{status}");
     Found::by(&a).has("ok", "lock", "is held by a");
-    for said in [second.stop(), first.stop()] {
-        let without_drain = said.replace("is drained, and cannot become the leader", "");
-        assert!(!without_drain.contains("cannot"), "{said}");
+    for printed in [second.stop(), first.stop()] {
+        let without_drain = printed.replace("is drained, and cannot become the leader", "");
+        assert!(!without_drain.contains("cannot"), "{printed}");
     }
     assert_eq!(
-        agent.ask_as(&root, "GET", "agent/services", "").trim(),
+        agent.request_as(&root, "GET", "agent/services", "").trim(),
         "{}"
     );
 }

@@ -68,7 +68,7 @@ impl Place {
     }
 
     fn get(&self, path: &str) -> String {
-        self.agent.ask_as(&self.root, "GET", path, "")
+        self.agent.request_as(&self.root, "GET", path, "")
     }
 
     /// Returns the value of the trigger key, read without our client.
@@ -104,8 +104,8 @@ fn done(output: &Output) -> String {
 #[track_caller]
 fn refused(output: &Output, why: &str) {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let said = text(&output.stderr);
-    assert!(said.contains(why), "{why}:\n{said}");
+    let printed = text(&output.stderr);
+    assert!(printed.contains(why), "{why}:\n{printed}");
 }
 
 async fn a_group_is_operated_from_elsewhere() {
@@ -124,7 +124,7 @@ async fn a_group_is_operated_from_elsewhere() {
     refused(&run(&["switchover"]), "service/op/leader has no leader");
 
     let first = one.start();
-    first.says("LOCK ACQUIRED", 1);
+    first.wait_for_log("LOCK ACQUIRED", 1);
     place.stands("host1");
     refused(&run(&["switchover"]), "there is no standby");
     let second = two.start();
@@ -154,26 +154,26 @@ async fn a_group_is_operated_from_elsewhere() {
         &run(&["switchover", "--to=host9"]),
         "known hosts: host1, host2",
     );
-    let said = done(&run(&["switchover", "--to=host2"]));
-    assert!(said.contains("host2 leads now, after"), "{said}");
-    assert!(!said.contains("no leader for"), "{said}");
+    let printed = done(&run(&["switchover", "--to=host2"]));
+    assert!(printed.contains("host2 leads now, after"), "{printed}");
+    assert!(!printed.contains("no leader for"), "{printed}");
     assert_eq!(place.holder(), "host2");
-    second.says("LOCK ACQUIRED", 1);
+    second.wait_for_log("LOCK ACQUIRED", 1);
     assert_eq!(place.get(&format!("kv/{KEY}/switchover")), "");
 
     // Drain the leader. It must stay drained after a restart.
     place.stands("host1");
-    let said = done(&run(&["drain", "host2"]));
-    assert!(said.contains("host2 is drained"), "{said}");
-    assert!(said.contains("host1 leads now"), "{said}");
-    second.says("drained", 1);
-    first.says("LOCK ACQUIRED", 2);
+    let printed = done(&run(&["drain", "host2"]));
+    assert!(printed.contains("host2 is drained"), "{printed}");
+    assert!(printed.contains("host1 leads now"), "{printed}");
+    second.wait_for_log("drained", 1);
+    first.wait_for_log("LOCK ACQUIRED", 2);
     refused(&run(&["switchover", "host2"]), "host2 is drained");
     second.stop();
     let second = two.start();
-    second.says("this host is drained", 1);
-    let said = done(&two.output(&["drain"]));
-    assert!(said.contains("host2 is already drained"), "{said}");
+    second.wait_for_log("this host is drained", 1);
+    let printed = done(&two.output(&["drain"]));
+    assert!(printed.contains("host2 is already drained"), "{printed}");
     first.stop();
     eventually("the lock to be free", || match place.holder() {
         free if free.is_empty() => Ok(()),
@@ -183,23 +183,23 @@ async fn a_group_is_operated_from_elsewhere() {
     assert!(shown.contains("no leader"), "{shown}");
     assert!(shown.contains("drained by"), "{shown}");
 
-    let said = done(&run(&["resume", "host2"]));
+    let printed = done(&run(&["resume", "host2"]));
     assert!(
-        said.contains("host2 is no longer drained, and is a standby"),
-        "{said}"
+        printed.contains("host2 is no longer drained, and is a standby"),
+        "{printed}"
     );
-    second.says("LOCK ACQUIRED", 1);
+    second.wait_for_log("LOCK ACQUIRED", 1);
     assert_eq!(place.get(&format!("kv/{KEY}/drain/host2")), "");
     assert!(done(&run(&["resume", "host2"])).contains("is not drained"));
 
     // A drained leader releases the lock even if there is no other host.
     refused(&two.output(&["drain", "--unless-last"]), "was not drained");
-    let said = done(&two.output(&["drain"]));
+    let printed = done(&two.output(&["drain"]));
     assert!(
-        said.contains("no other host can become the leader"),
-        "{said}"
+        printed.contains("no other host can become the leader"),
+        "{printed}"
     );
-    assert!(said.contains("no leader now"), "{said}");
+    assert!(printed.contains("no leader now"), "{printed}");
     assert_eq!(place.holder(), "");
     second.stop();
 }
@@ -216,12 +216,12 @@ async fn a_host_says_why_it_would_not_lead() {
         ("agent/service/register", guard),
         ("agent/check/fail/vip-http?note=503", ""),
     ] {
-        let said = place.agent.ask_as(&place.root, "PUT", path, body);
-        assert_eq!(said, "", "{path}");
+        let printed = place.agent.request_as(&place.root, "PUT", path, body);
+        assert_eq!(printed, "", "{path}");
     }
     let (first, second) = (one.start(), two.start());
-    first.says("this host is not healthy", 1);
-    second.says("waiting for check", 1);
+    first.wait_for_log("this host is not healthy", 1);
+    second.wait_for_log("waiting for check", 1);
 
     // `status` on a host without a daemon must learn from Consul alone why each host is unfit.
     let operator = place.elsewhere();
@@ -251,7 +251,7 @@ async fn a_host_says_why_it_would_not_lead() {
     };
     assert_eq!(why(), "health-command exited with status 1");
     std::fs::remove_file(sick).unwrap();
-    first.says("LOCK ACQUIRED", 1);
+    first.wait_for_log("LOCK ACQUIRED", 1);
     eventually("the reason to go", || {
         let why = why();
         why.is_null().then_some(()).ok_or_else(|| why.to_string())
@@ -265,10 +265,12 @@ async fn without_the_right_it_is_named() {
     let place = Place::new();
     let host = place.host("host1");
     let daemon = host.start();
-    daemon.says("LOCK ACQUIRED", 1);
+    daemon.wait_for_log("LOCK ACQUIRED", 1);
     place.stands("host1");
     let rules = r#"{"Name":"look","Rules":"key_prefix \"service/\" { policy = \"read\" }"}"#;
-    place.agent.ask_as(&place.root, "PUT", "acl/policy", rules);
+    place
+        .agent
+        .request_as(&place.root, "PUT", "acl/policy", rules);
     let token = crate::acl::token_of(&place.agent, &place.root, "look");
     let reader = Site::elsewhere(KEY)
         .flag(&format!("--addr={}", place.agent.url()))
@@ -306,31 +308,31 @@ async fn commands_operate_on_several_groups_at_once() {
         }
     };
     let first = one.start();
-    first.says("LOCK ACQUIRED", 2);
+    first.wait_for_log("LOCK ACQUIRED", 2);
     let second = two.start();
     stands("host2");
     assert_eq!(led_by("host1"), 2);
 
-    let said = done(&one.output(&["rebalance"]));
+    let printed = done(&one.output(&["rebalance"]));
     assert!(
-        said.contains("host1 -> host2  1 group: service/op/"),
-        "{said}"
+        printed.contains("host1 -> host2  1 group: service/op/"),
+        "{printed}"
     );
     assert_eq!((led_by("host1"), led_by("host2")), (1, 1));
     stands("host1");
-    let said = done(&one.output(&["rebalance"]));
-    assert!(said.contains("nothing to move"), "{said}");
+    let printed = done(&one.output(&["rebalance"]));
+    assert!(printed.contains("nothing to move"), "{printed}");
 
-    let said = done(&one.output(&["switchover", "host2"]));
-    assert!(said.contains("host2 already leads 1 group"), "{said}");
-    assert!(said.contains("host1 -> host2  1 group"), "{said}");
+    let printed = done(&one.output(&["switchover", "host2"]));
+    assert!(printed.contains("host2 already leads 1 group"), "{printed}");
+    assert!(printed.contains("host1 -> host2  1 group"), "{printed}");
     assert_eq!(led_by("host2"), 2);
     stands("host1");
 
-    let said = done(&one.output(&["switchover", "host1", "another"]));
+    let printed = done(&one.output(&["switchover", "host1", "another"]));
     assert!(
-        said.contains("service/op/another: host1 leads now"),
-        "{said}"
+        printed.contains("service/op/another: host1 leads now"),
+        "{printed}"
     );
     assert_eq!(led_by("host2"), 1);
     stands("host2");
@@ -351,18 +353,24 @@ async fn commands_operate_on_several_groups_at_once() {
     let root = place.root.clone();
     for token in [&place.token, &root] {
         let operator = another(place.host("host2")).variable("CONSUL_HTTP_TOKEN", token);
-        let said = done(&operator.output(&["drain", "host2"]));
-        assert!(said.contains("host2 is drained in 2 groups"), "{said}");
-        assert!(said.contains("host1 has taken over 2 groups"), "{said}");
+        let printed = done(&operator.output(&["drain", "host2"]));
+        assert!(
+            printed.contains("host2 is drained in 2 groups"),
+            "{printed}"
+        );
+        assert!(
+            printed.contains("host1 has taken over 2 groups"),
+            "{printed}"
+        );
         let shown = done(&operator.output(&["status"]));
         let is_drained = |line: &&str| line.starts_with("  host2 ") && line.contains("drained by");
         assert_eq!(shown.lines().filter(is_drained).count(), 2, "{shown}");
-        let said = done(&operator.output(&["resume", "host2"]));
-        assert!(said.contains("can lead 2 groups"), "{said}");
+        let printed = done(&operator.output(&["resume", "host2"]));
+        assert!(printed.contains("can lead 2 groups"), "{printed}");
         let left = place.get("kv/?keys");
         assert!(!left.contains("drain"), "{left}");
-        let said = done(&operator.output(&["switchover", "host2"]));
-        assert!(said.contains("host1 -> host2  2 groups"), "{said}");
+        let printed = done(&operator.output(&["switchover", "host2"]));
+        assert!(printed.contains("host1 -> host2  2 groups"), "{printed}");
         stands("host1");
     }
     first.stop();

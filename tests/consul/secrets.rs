@@ -34,7 +34,7 @@ async fn no_secret_is_written() {
     let mut written = String::new();
     // First run daemons whose token Consul does not know, configured in every possible way. The
     // second part runs a leader at trace level in each log format.
-    for (number, give) in ways().iter().enumerate() {
+    for (number, give) in sources().iter().enumerate() {
         let site = give(site(&agent, &format!("wrong-{number}")));
         for command in ["check-config", "acl-policy", "--help"] {
             let output = site.output(&[command]);
@@ -64,7 +64,7 @@ async fn no_secret_is_written() {
     let refused = site_of("refused").flag(&format!("--addr={secure}"));
     running.push((refused.start(), "start the URL with http://", refused));
     for (daemon, until, site) in running {
-        daemon.says(until, 1);
+        daemon.wait_for_log(until, 1);
         written += &daemon.stop();
         written += &left(&site.run());
     }
@@ -72,14 +72,14 @@ async fn no_secret_is_written() {
     let policy = json!({ "Name": "p", "Rules": "key_prefix \"\" { policy = \"write\" }
         session_prefix \"\" { policy = \"write\" } service_prefix \"\" { policy = \"write\" }
         node_prefix \"\" { policy = \"read\" } agent_prefix \"\" { policy = \"read\" }" });
-    agent.ask_as(&root, "PUT", "acl/policy", &policy.to_string());
+    agent.request_as(&root, "PUT", "acl/policy", &policy.to_string());
     let token = json!({ "SecretID": TOKEN, "Policies": [{ "Name": "p" }] });
-    agent.ask_as(&root, "PUT", "acl/token", &token.to_string());
+    agent.request_as(&root, "PUT", "acl/token", &token.to_string());
     let mut heartbeats = Vec::new();
     for format in ["text", "json", "go"] {
         let site = site_of(format).flag(&format!("--log-format={format}"));
         let daemon = site.start();
-        daemon.says("LOCK ACQUIRED", 1);
+        daemon.wait_for_log("LOCK ACQUIRED", 1);
         heartbeats.push(heartbeat_secret(&agent, &root, format));
         let left = left(&site.run());
         assert_eq!(left.matches("HTTP/1.1 200").count(), 2, "{left}");
@@ -98,11 +98,11 @@ async fn no_secret_is_written() {
     }
 }
 
-type Way = fn(Site) -> Site;
+type SecretSource = fn(Site) -> Site;
 
 /// Returns every way to configure a token. The last one also sets the HTTP password through a file
 /// instead of the environment.
-fn ways() -> [Way; 9] {
+fn sources() -> [SecretSource; 9] {
     [
         |site| site.flag(&format!("--token={TOKEN}")),
         |site| {
@@ -156,7 +156,9 @@ fn text(output: &Output) -> String {
 fn left(directory: &Path) -> String {
     let read = |path: &Path| {
         if std::fs::metadata(path).unwrap().file_type().is_socket() {
-            ["/status", "/metrics"].map(|what| ask(path, what)).concat()
+            ["/status", "/metrics"]
+                .map(|what| query_socket(path, what))
+                .concat()
         } else {
             String::from_utf8_lossy(&std::fs::read(path).unwrap()).into_owned()
         }
@@ -167,7 +169,7 @@ fn left(directory: &Path) -> String {
         .collect()
 }
 
-fn ask(socket: &Path, what: &str) -> String {
+fn query_socket(socket: &Path, what: &str) -> String {
     let Ok(mut stream) = UnixStream::connect(socket) else {
         return String::new();
     };
@@ -183,7 +185,7 @@ fn ask(socket: &Path, what: &str) -> String {
 fn heartbeat_secret(agent: &Agent, root: &str, name: &str) -> String {
     let path = format!("kv/service/{name}/leader/candidates/host1?raw");
     let entry: Value = eventually("the candidate's entry", || {
-        let entry = agent.ask_as(root, "GET", &path, "");
+        let entry = agent.request_as(root, "GET", &path, "");
         serde_json::from_str(&entry).map_err(|_| entry)
     });
     entry["secret"].as_str().unwrap().to_owned()

@@ -130,11 +130,11 @@ async fn an_old_policy_is_enough() {
         election_policy()
     );
     let new = token_for(&agent, &root, "new", &more);
-    let terms = BindingSettings {
+    let binding_settings = BindingSettings {
         liveness_ttl: Some(Duration::from_secs(600)),
-        ..crate::terms("host1", LOCK_DELAY)
+        ..crate::binding_settings("host1", LOCK_DELAY)
     };
-    let host = Host::of(&access(&[agent.url()]), terms);
+    let host = Host::of(&access(&[agent.url()]), binding_settings);
 
     // Create the liveness check and the candidate entry with the newer policy. The old policy must
     // not be able to change them.

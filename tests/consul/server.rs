@@ -24,11 +24,14 @@ impl Server for Agent {
     }
 
     fn put(&self, key: &str, value: &str) {
-        assert_eq!(self.ask("PUT", &format!("kv/{key}"), value).trim(), "true");
+        assert_eq!(
+            self.request("PUT", &format!("kv/{key}"), value).trim(),
+            "true"
+        );
     }
 
     fn delete(&self, key: &str) {
-        self.ask("DELETE", &format!("kv/{key}"), "");
+        self.request("DELETE", &format!("kv/{key}"), "");
     }
 
     fn sessions(&self) -> usize {

@@ -16,7 +16,7 @@ use vip_store::hub::{GroupClient, Hub};
 
 use crate::agent::{Agent, GENEROUS};
 use crate::store::calls::{candidates, lead, read, session};
-use crate::{access, terms, trial};
+use crate::{access, binding_settings, trial};
 
 const D: Duration = Duration::from_secs(15);
 
@@ -57,12 +57,12 @@ impl Process {
     }
 
     fn group(&self, key: &str) -> Line {
-        let terms = BindingSettings {
+        let params = BindingSettings {
             key: key.to_owned(),
-            ..terms(self.value, D)
+            ..binding_settings(self.value, D)
         };
         self.hub.enter(
-            ConsulGroup::new(self.client.clone(), terms, Published::default()),
+            ConsulGroup::new(self.client.clone(), params, Published::default()),
             &PreviousSession::Nothing,
         )
     }
@@ -76,7 +76,7 @@ async fn locks_are_confirmed_before_their_groups_start() {
     lead(&held, &session).await;
     let numbers = 0..preread::LOCKS - 1;
     let names = numbers.map(|number| format!("vips/{number}"));
-    let looks = || -> Vec<_> {
+    let reads = || -> Vec<_> {
         let keys = names.clone().chain(["vips/held".to_owned()]);
         keys.map(|key| LockToConfirm {
             key: key.into(),
@@ -84,15 +84,15 @@ async fn locks_are_confirmed_before_their_groups_start() {
         })
         .collect()
     };
-    let (ours, theirs) = (looks(), looks());
+    let (ours, theirs) = (reads(), reads());
     // Two processes race to create the missing trigger keys as vacant. Any state that either of
     // them confirms must match a later read.
     tokio::join!(
-        preread::prove(&here.client, &ours),
-        preread::prove(&there.client, &theirs)
+        preread::confirm(&here.client, &ours),
+        preread::confirm(&there.client, &theirs)
     );
-    let again = looks();
-    preread::prove(&here.client, &again).await;
+    let again = reads();
+    preread::confirm(&here.client, &again).await;
     let (last, free) = again.split_last().unwrap();
     assert_eq!(last.confirmation.get(), None, "{last:?}");
     for lock in free {
@@ -119,8 +119,8 @@ async fn locks_are_confirmed_before_their_groups_start() {
 async fn several_keys_are_read_in_one_request() {
     let agent = Agent::server();
     let client = Client::new(&access(&[agent.url()])).unwrap();
-    assert_eq!(agent.ask("PUT", "kv/vip/a", "one").trim(), "true");
-    assert_eq!(agent.ask("PUT", "kv/vip/c", "three").trim(), "true");
+    assert_eq!(agent.request("PUT", "kv/vip/a", "one").trim(), "true");
+    assert_eq!(agent.request("PUT", "kv/vip/c", "three").trim(), "true");
     let read = client
         .read_together(&["vip/a", "vip/b", "vip/c"], GENEROUS)
         .await
@@ -139,7 +139,8 @@ async fn several_keys_are_read_in_one_request() {
 
 async fn groups_registered_at_startup_share_one_key_listing_request() {
     let agent = Agent::server();
-    let drain = |key: &str, host: &str| agent.ask("PUT", &format!("kv/{key}/drain/{host}"), "x");
+    let drain =
+        |key: &str, host: &str| agent.request("PUT", &format!("kv/{key}/drain/{host}"), "x");
     let process = Process::new(&agent, "host1");
     let (first, second) = (process.group("vips/a"), process.group("vips/b"));
     drain("vips/b", "host1");

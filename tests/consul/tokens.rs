@@ -16,7 +16,7 @@ use vip_store::renewal::Renewal;
 use crate::agent::{Agent, Ports, eventually};
 use crate::daemon::Site;
 use crate::security::{acl_agent, election_policy};
-use crate::{Host, KEY, access, terms, trial};
+use crate::{Host, KEY, access, binding_settings, trial};
 
 const LOCK_DELAY: Duration = Duration::from_secs(1);
 
@@ -95,14 +95,14 @@ impl Tokens {
     /// Returns a host that uses token `number`. Its liveness check has a TTL that outlasts the
     /// test.
     fn host(&self, key: &str, number: usize) -> Host {
-        let terms = BindingSettings {
+        let binding_settings = BindingSettings {
             key: key.to_owned(),
             // Longer than any test takes, so that only the check can end the session.
             ttl: Duration::from_secs(60),
             liveness_ttl: Some(Duration::from_secs(600)),
-            ..terms("host1", LOCK_DELAY)
+            ..binding_settings("host1", LOCK_DELAY)
         };
-        Host::of(&self.access(number), terms)
+        Host::of(&self.access(number), binding_settings)
     }
 
     fn give(&self, host: &Host, number: usize) {
@@ -117,8 +117,8 @@ impl Tokens {
     }
 
     fn get(&self, path: &str) -> Value {
-        let said = self.agent.ask_as(&self.root, "GET", path, "");
-        serde_json::from_str(&said).unwrap()
+        let output = self.agent.request_as(&self.root, "GET", path, "");
+        serde_json::from_str(&output).unwrap()
     }
 
     /// Fails the liveness check that `session` is bound to, as if its TTL had expired, and waits
@@ -129,7 +129,7 @@ impl Tokens {
         let check = seen[0]["ServiceChecks"][0]["ID"].as_str().unwrap();
         let check = check.replace(' ', "%20").replace('/', "%2F");
         let fail = format!("agent/check/fail/{check}");
-        self.agent.ask_as(&self.root, "PUT", &fail, "");
+        self.agent.request_as(&self.root, "PUT", &fail, "");
         eventually("the check ends the session", || {
             let sessions = self.get(&path);
             let gone = sessions == json!([]);
@@ -149,7 +149,7 @@ impl Tokens {
 
 async fn a_session_outlives_its_token() {
     let tokens = Tokens::new();
-    let host = Host::of(&tokens.access(0), terms("host1", LOCK_DELAY));
+    let host = Host::of(&tokens.access(0), binding_settings("host1", LOCK_DELAY));
     let session = host.session("one").await;
     host.lead(&session).await;
 
@@ -238,29 +238,29 @@ async fn a_frozen_daemon_is_missed() {
         .flag("--ttl=60s")
         .flag("--log-level=trace");
     let daemon = site.start();
-    daemon.says("LOCK ACQUIRED", 1);
+    daemon.wait_for_log("LOCK ACQUIRED", 1);
     // Wait for both registrations, as standby and as leader. Each logs two lines: the request and
     // the response.
-    daemon.says("registering the liveness check", 4);
+    daemon.wait_for_log("registering the liveness check", 4);
     site.file("token", Tokens::BOTH[1][1]);
-    daemon.says("using the new Consul token", 1);
+    daemon.wait_for_log("using the new Consul token", 1);
     tokens.revoke_the_first();
     // Wait for two more updates of the check, each of which logs a request and a response. The
     // second is certain to use the new token.
     let passes = "refreshing the liveness check";
-    let before = daemon.said().matches(passes).count();
-    daemon.says(passes, before + 4);
+    let before = daemon.log_text().matches(passes).count();
+    daemon.wait_for_log(passes, before + 4);
 
     daemon.signal(Signal::SIGSTOP);
     eventually("the lock of a frozen daemon is free", || {
         let key = tokens
             .agent
-            .ask_as(&tokens.root, "GET", &format!("kv/{key}"), "");
+            .request_as(&tokens.root, "GET", &format!("kv/{key}"), "");
         let held = key.contains("Session");
         (!held).then_some(()).ok_or(key)
     });
     daemon.signal(Signal::SIGCONT);
-    daemon.says("LOCK ACQUIRED", 2);
+    daemon.wait_for_log("LOCK ACQUIRED", 2);
     daemon.stop();
     tokens.no_service_is_left();
 }
@@ -282,11 +282,11 @@ async fn a_check_is_found_again() {
     let server = Agent::server();
     let both = json!({ "client_addr": "127.0.0.1 127.0.0.2" });
     let here = Agent::client_of(&server, Ports::take(), &both);
-    let terms = BindingSettings {
+    let binding_settings = BindingSettings {
         liveness_ttl: Some(Duration::from_secs(600)),
-        ..terms("host1", LOCK_DELAY)
+        ..binding_settings("host1", LOCK_DELAY)
     };
-    let host = Host::of(&access(&[here.url()]), terms);
+    let host = Host::of(&access(&[here.url()]), binding_settings);
     host.done(Call::RegisterLivenessCheck { leads: false })
         .await;
     let session = bound_session(&host).await;

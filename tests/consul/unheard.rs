@@ -16,7 +16,7 @@ use crate::trial;
 const PIPE: usize = 4096;
 
 /// The largest capacity that any process may set (`pipe-max-size`, pipe(7)), in bytes.
-const ROOM: usize = 1024 * 1024;
+const PIPE_CAPACITY: usize = 1024 * 1024;
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![trial(
@@ -38,19 +38,23 @@ async fn unheard() {
     // Drop the test's copy of the pipe's write end, so that reading ends when the daemon exits.
     drop(command);
     eventually("the lock to be taken", || {
-        let key = agent.ask("GET", "kv/service/pg/leader", "");
+        let key = agent.request("GET", "kv/service/pg/leader", "");
         let locked = key.contains("\"Session\"");
         locked.then_some(()).ok_or(key)
     });
     let mut full = [0; PIPE];
     reader.read_exact(&mut full).unwrap();
     // From here on the pipe has room for everything that the daemon logs.
-    fcntl(&reader, FcntlArg::F_SETPIPE_SZ(ROOM.try_into().unwrap())).unwrap();
+    fcntl(
+        &reader,
+        FcntlArg::F_SETPIPE_SZ(PIPE_CAPACITY.try_into().unwrap()),
+    )
+    .unwrap();
     kill(Pid::from_raw(daemon.id().cast_signed()), Signal::SIGTERM).unwrap();
-    let mut said = String::new();
-    reader.read_to_string(&mut said).unwrap();
+    let mut output = String::new();
+    reader.read_to_string(&mut output).unwrap();
     for line in ["joining the election", "LOCK ACQUIRED", "stopping"] {
-        assert!(said.contains(line), "{line}: {said}");
+        assert!(output.contains(line), "{line}: {output}");
     }
     assert!(daemon.wait().unwrap().success());
 }

@@ -93,16 +93,19 @@ fn printed_etcd_role_is_sufficient_even_after_auth_tokens_expire(part: Part) {
         member.ctl(&["auth", "disable"]);
         member.ctl(&["auth", "enable"]);
         for command in ["doctor", "switchover"] {
-            let (code, said) = run(site, &[command]);
-            assert!(code == 0 && !said.contains("may not"), "{command}: {said}");
+            let (code, output) = run(site, &[command]);
+            assert!(
+                code == 0 && !output.contains("may not"),
+                "{command}: {output}"
+            );
         }
         member.names(leader);
     }
     first.says(LEADS, 2);
-    let said = second.stop() + &first.stop();
+    let output = second.stop() + &first.stop();
     assert!(
-        !said.contains("sesame") && !said.contains("denied"),
-        "{said}"
+        !output.contains("sesame") && !output.contains("denied"),
+        "{output}"
     );
 }
 
@@ -110,7 +113,7 @@ fn errors_name_each_missing_tls_or_auth_setting(part: Part) {
     let member = secured(part);
     let without = |missing: &[&str]| site(&member, "web1", missing);
     let plain = format!("--etcd-endpoints={}", member.url.replace("https", "http"));
-    let stranger = [
+    let outsider = [
         format!("--etcd-cert-file={PKI}/stranger.pem"),
         format!("--etcd-key-file={PKI}/key-rsa.pem"),
     ];
@@ -129,8 +132,8 @@ fn errors_name_each_missing_tls_or_auth_setting(part: Part) {
         ),
         (
             without(&["--etcd-cert", "--etcd-key"])
-                .flag(&stranger[0])
-                .flag(&stranger[1]),
+                .flag(&outsider[0])
+                .flag(&outsider[1]),
             "rejects this host's client certificate",
         ),
         (without(&USER), "the client certificate's common name"),
@@ -144,11 +147,11 @@ fn errors_name_each_missing_tls_or_auth_setting(part: Part) {
         ),
     ] {
         for command in ["status", "doctor"] {
-            let (code, said) = run(&site, &[command]);
-            let said = Vec::from_iter(said.split_whitespace()).join(" ");
+            let (code, output) = run(&site, &[command]);
+            let output = Vec::from_iter(output.split_whitespace()).join(" ");
             assert!(
-                code != 0 && said.contains(named),
-                "{command} lacks {named:?}: {said}"
+                code != 0 && output.contains(named),
+                "{command} lacks {named:?}: {output}"
             );
         }
         site.start().says(named, 1);
@@ -164,9 +167,12 @@ fn doctor_permission_advice_depends_on_etcd_user() {
         (as_user("nobody"), "grant-role nobody vip-elector"),
         (without_user(), "set etcd-user"),
     ] {
-        let (_, said) = run(&site, &["doctor"]);
-        let said = Vec::from_iter(said.split_whitespace()).join(" ");
-        assert!(said.contains(named) && !said.contains("sesame"), "{said}");
+        let (_, output) = run(&site, &["doctor"]);
+        let output = Vec::from_iter(output.split_whitespace()).join(" ");
+        assert!(
+            output.contains(named) && !output.contains("sesame"),
+            "{output}"
+        );
     }
 }
 
@@ -186,10 +192,10 @@ fn patroni_mode_needs_only_read_permission(part: Part) {
     daemon.says("adding the VIP", 1);
     member.ctl(&["put", key, "db2"]);
     daemon.says("db2 is the leader", 1);
-    let said = daemon.stop();
+    let output = daemon.stop();
     assert!(
-        !said.contains("sesame") && !said.contains("cannot determine the leader"),
-        "{said}"
+        !output.contains("sesame") && !output.contains("cannot determine the leader"),
+        "{output}"
     );
 }
 
@@ -208,8 +214,8 @@ fn all_concurrent_calls_report_cause_of_connection_failure() {
     let client = member.client();
     block_on(async {
         for read in join_all([(); 3].map(|()| client.read_host_drains(GENEROUS))).await {
-            let said = read.unwrap_err().message;
-            assert!(said.contains("--etcd-ca-file"), "{said}");
+            let output = read.unwrap_err().message;
+            assert!(output.contains("--etcd-ca-file"), "{output}");
         }
     });
 }

@@ -65,30 +65,30 @@ fn operator_commands_show_group_and_move_leader() {
         (&["resume"], "web2"),
         (&["doctor"], "web2"),
     ] {
-        let (code, said) = run(&sites[0], command);
+        let (code, output) = run(&sites[0], command);
         assert_eq!(
             (code, &*member.value(KEY)),
             (0, leader),
-            "{command:?}: {said}"
+            "{command:?}: {output}"
         );
     }
     let elsewhere = Site::elsewhere(KEY).flag("--dcs-type=etcd");
-    let (code, said) = run(
+    let (code, output) = run(
         &elsewhere.flag(&format!("--etcd-endpoints={}", member.url)),
         &["status"],
     );
     assert!(
         code == 0
-            && said.contains("web1")
-            && said.contains("web2")
-            && !said.contains("incomplete report"),
-        "{said}"
+            && output.contains("web1")
+            && output.contains("web2")
+            && !output.contains("incomplete report"),
+        "{output}"
     );
 
-    let said = second.stop();
+    let output = second.stop();
     first.says(LEADS, 3);
-    let said = said + &first.stop();
-    assert!(!said.to_lowercase().contains("consul"), "{said}");
+    let output = output + &first.stop();
+    assert!(!output.to_lowercase().contains("consul"), "{output}");
     let keys = member.ctl(&["get", "--keys-only", "--prefix", ""]);
     let left = ["holder", "hosts/web1", "hosts/web2"].map(|name| format!("{KEY}/{name}"));
     let keys = keys
@@ -154,14 +154,14 @@ fn dead_or_frozen_etcd_members_are_skipped() {
     );
     let sites = sites(&member).map(|site| site.flag(&endpoints));
     let [first, second] = pair(&member, &sites);
-    let (code, said) = run(&sites[1], &["switchover"]);
-    assert_eq!(code, 0, "{said}");
+    let (code, output) = run(&sites[1], &["switchover"]);
+    assert_eq!(code, 0, "{output}");
     second.says(LEADS, 1);
-    let (_, said) = run(&sites[1], &["doctor"]);
+    let (_, output) = run(&sites[1], &["doctor"]);
     assert_eq!(
-        said.matches("or remove it from the endpoints").count(),
+        output.matches("or remove it from the endpoints").count(),
         2,
-        "{said}"
+        "{output}"
     );
     first.stop();
 }
@@ -191,16 +191,16 @@ fn leader_keeps_lock_when_etcd_is_out_of_space(part: Part) {
     let is_full = (0..100).any(|_| !member.try_ctl(&["put", "large", &large]).status.success());
     assert!(is_full);
     for command in ["switchover", "drain"] {
-        let (code, said) = run(&sites[0], &[command]);
+        let (code, output) = run(&sites[0], &[command]);
         assert!(
-            code != 0 && said.contains("until etcd has free space"),
-            "{said}"
+            code != 0 && output.contains("until etcd has free space"),
+            "{output}"
         );
     }
-    let (_, said) = run(&sites[0], &["status"]);
-    assert!(said.contains("etcdctl alarm disarm"), "{said}");
-    let (code, said) = run(&sites[0], &["doctor"]);
-    assert!(code != 0 && said.contains("NOSPACE"), "{said}");
+    let (_, output) = run(&sites[0], &["status"]);
+    assert!(output.contains("etcdctl alarm disarm"), "{output}");
+    let (code, output) = run(&sites[0], &["doctor"]);
+    assert!(code != 0 && output.contains("NOSPACE"), "{output}");
     member.names("web1");
     assert!(!first.said().contains(LOSES), "{}", first.said());
 }
@@ -212,10 +212,10 @@ fn endpoint_of_other_cluster_does_not_cause_second_leader() {
     stranger.signal(Signal::SIGSTOP);
     let [_first, second] = pair(&member, &sites);
     stranger.signal(Signal::SIGCONT);
-    let (code, said) = run(&sites[1], &["doctor"]);
+    let (code, output) = run(&sites[1], &["doctor"]);
     assert!(
-        code != 0 && said.contains("only one etcd cluster"),
-        "{said}"
+        code != 0 && output.contains("only one etcd cluster"),
+        "{output}"
     );
     member.signal(Signal::SIGSTOP);
     second.says("belongs to another cluster", 1);
@@ -242,9 +242,9 @@ fn lost_liveness_check_is_not_treated_as_health_failure() {
         serde_json::from_str::<serde_json::Value>(&key).unwrap()["kvs"][0]["lease"].as_i64();
     member.ctl(&["lease", "revoke", &format!("{:x}", lease.unwrap())]);
     daemon.says("the liveness check is gone", 1);
-    let said = daemon.said();
+    let output = daemon.said();
     assert!(
-        !said.contains("Health check") && !said.contains(LOSES),
-        "{said}"
+        !output.contains("Health check") && !output.contains(LOSES),
+        "{output}"
     );
 }

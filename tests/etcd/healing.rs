@@ -188,14 +188,14 @@ fn election_works_through_grpc_proxy(part: Part) {
         until(metric, GENEROUS, is_reached).unwrap();
     }
     for command in ["doctor", "switchover"] {
-        let (code, said) = run(&sites[0], &[command]);
-        assert_eq!(code, 0, "{command}: {said}");
+        let (code, printed) = run(&sites[0], &[command]);
+        assert_eq!(code, 0, "{command}: {printed}");
     }
     second.says(LEADS, 1);
-    let said = second.stop();
+    let printed = second.stop();
     first.says(LEADS, 2);
-    let said = said + &first.stop();
-    assert!(!said.contains("cannot renew"), "{said}");
+    let printed = printed + &first.stop();
+    assert!(!printed.contains("cannot renew"), "{printed}");
 }
 
 fn through(site: Site, endpoints: &[&str]) -> Site {

@@ -86,25 +86,25 @@ fn non_root_user_finds_raft_leader_through_metrics() {
 fn doctor_reports_version_and_alarms_as_non_root_user() {
     let mut member = Member::start(Part::Etcd3530, &["--quota-backend-bytes=500000"]);
     member.add_user("secret");
-    let (code, said) = doctor(&member);
+    let (code, output) = doctor(&member);
     assert!(
-        code == 0 && said.contains("version 3.5.30") && !said.contains("denied"),
-        "{said}"
+        code == 0 && output.contains("version 3.5.30") && !output.contains("denied"),
+        "{output}"
     );
     let large = "x".repeat(100_000);
     assert!((0..100).any(|_| !member.try_ctl(&["put", "large", &large]).status.success()));
-    let (code, said) = doctor(&member);
-    assert!(code != 0 && said.contains("alarm:NOSPACE"), "{said}");
+    let (code, output) = doctor(&member);
+    assert!(code != 0 && output.contains("alarm:NOSPACE"), "{output}");
 }
 
 fn doctor_reports_missing_metrics_if_status_is_denied() {
     let apart = format!("--listen-client-http-urls={}", free_url("http", 1));
     let mut member = Member::start(Part::Etcd3530, &[&apart]);
     member.add_user("secret");
-    let (code, said) = doctor(&member);
+    let (code, output) = doctor(&member);
     assert!(
-        code == 0 && said.contains("does not serve /metrics"),
-        "{said}"
+        code == 0 && output.contains("does not serve /metrics"),
+        "{output}"
     );
 }
 

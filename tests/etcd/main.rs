@@ -109,8 +109,11 @@ fn doctor_reports_slow_store_in_patroni_mode() {
     member.ctl(&["put", key, "db2"]);
     let slow = relay::Relay::start(&member.url, Duration::from_millis(850));
     let site = daemon::Site::follower(key, "db1").more(&format!("dcs-endpoints: {}\n", slow.url));
-    let (_, said) = run(&site, &["doctor"]);
-    assert!(said.contains("too slow for a lock-delay of 4s"), "{said}");
+    let (_, printed) = run(&site, &["doctor"]);
+    assert!(
+        printed.contains("too slow for a lock-delay of 4s"),
+        "{printed}"
+    );
 }
 
 fn block_on(test: impl Future<Output = ()>) {
@@ -146,7 +149,7 @@ fn trial(name: &str, test: impl FnOnce() + Send + 'static) -> Trial {
 /// Runs a command of a host. Returns its exit code and all that it has printed.
 fn run(site: &daemon::Site, arguments: &[&str]) -> (i32, String) {
     let output = site.output(arguments);
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(!said.to_lowercase().contains("consul"), "{said}");
-    (output.status.code().unwrap(), said)
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(!printed.to_lowercase().contains("consul"), "{printed}");
+    (output.status.code().unwrap(), printed)
 }

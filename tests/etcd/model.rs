@@ -148,11 +148,11 @@ impl<'a> Pair<'a> {
                 Compare::Lease(name, lease),
             ]
         };
-        let question = Txn {
+        let request = Txn {
             compares: self.keys().into_iter().flat_map(is_so).collect(),
             ..Txn::default()
         };
-        let answer = self.client.transact(&question, TIMEOUT).await;
+        let answer = self.client.transact(&request, TIMEOUT).await;
         let is_same = answer.map(|revision| revision.is_some());
         assert_eq!(is_same, Ok(true), "{}\n{keys:?}", self.history);
 

@@ -49,8 +49,11 @@ fn patroni_leader_key_is_refused_and_not_modified() {
         }
         let before = keys();
         for command in [&[][..], &["doctor"], &["switchover"], &["drain"]] {
-            let (code, said) = run(&site, command);
-            assert!(code != 0 && said.contains("Patroni"), "{command:?}: {said}");
+            let (code, output) = run(&site, command);
+            assert!(
+                code != 0 && output.contains("Patroni"),
+                "{command:?}: {output}"
+            );
         }
         assert_eq!(keys(), before);
     }
@@ -60,10 +63,10 @@ fn trigger_key_without_lease_is_refused_and_not_modified() {
     let member = Member::start(Part::Etcd35, &[]);
     member.ctl(&["put", KEY, "by hand"]);
     for command in [&[][..], &["doctor"]] {
-        let (code, said) = run(&member.site("web1"), command);
+        let (code, output) = run(&member.site("web1"), command);
         assert!(
-            code != 0 && said.contains(&format!("etcdctl del {KEY}")),
-            "{said}"
+            code != 0 && output.contains(&format!("etcdctl del {KEY}")),
+            "{output}"
         );
     }
     assert_eq!(member.value(KEY), "by hand");
@@ -84,8 +87,8 @@ fn daemon_waits_for_go_implementation_leader_and_lock_delay() {
                 .ok_or_else(|| daemon.said())
         };
         vip_lab::time::until("the candidate", crate::GENEROUS, stands).unwrap();
-        let (_, said) = run(&site, &["doctor"]);
-        assert!(said.contains("such as the Go vip-elector"), "{said}");
+        let (_, output) = run(&site, &["doctor"]);
+        assert!(output.contains("such as the Go vip-elector"), "{output}");
         assert_eq!(member.value(KEY), "go");
         let revoked_at = Instant::now();
         member.ctl(&["lease", "revoke", &lease]);
@@ -106,10 +109,10 @@ fn status_omits_health_of_go_implementation_leader() {
     let member = Member::start(Part::Etcd35, &[]);
     member.ctl(&["put", &format!("{KEY}/hosts/go"), "{}"]);
     member.hold(KEY, "go", LONG);
-    let (_, said) = run(&member.site("web1"), &["status"]);
+    let (_, output) = run(&member.site("web1"), &["status"]);
     assert!(
-        said.contains("go leads") && !said.contains("healthy"),
-        "{said}"
+        output.contains("go leads") && !output.contains("healthy"),
+        "{output}"
     );
 }
 
@@ -119,8 +122,8 @@ fn go_log_format_reports_leases_instead_of_sessions() {
     let daemon = site.start();
     daemon.says(LEADS, 1);
     let field = |message: &str, name: &str| {
-        let said = daemon.said();
-        let line = said
+        let output = daemon.said();
+        let line = output
             .lines()
             .find(|line| line.contains(message))
             .expect(message);
@@ -132,9 +135,9 @@ fn go_log_format_reports_leases_instead_of_sessions() {
     assert_eq!(field(LEADS, "lease_id"), lease);
     member.ctl(&["lease", "revoke", lease.as_str().unwrap()]);
     daemon.says(LEADS, 2);
-    let said = daemon.stop();
+    let output = daemon.stop();
     assert!(
-        said.contains("Attempting to grant lease") && !said.contains("SESSION"),
-        "{said}"
+        output.contains("Attempting to grant lease") && !output.contains("SESSION"),
+        "{output}"
     );
 }

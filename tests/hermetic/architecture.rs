@@ -9,11 +9,11 @@ use crate::workspace::{Target, cargo, metadata};
 /// The source directories of the shipped binary, separated by spaces.
 pub(crate) const PRODUCT: &str = "src base/src core/src netlink/src store/src";
 
-fn has_product_code(folder: &Path) -> bool {
-    let mut names = fs::read_dir(folder)
+fn has_product_code(directory: &Path) -> bool {
+    let mut names = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().file_name());
-    !folder.ends_with("tests")
+    !directory.ends_with("tests")
         && names.any(|name| name != "tests.rs" && name.to_string_lossy().ends_with(".rs"))
 }
 
@@ -102,12 +102,12 @@ fn dependency_features_do_not_depend_on_selected_package() {
     }
 }
 
-/// Maps each module in `folder` to the sibling modules that it refers to. `path` is the folder's
+/// Maps each module in `directory` to the sibling modules that it refers to. `path` is the folder's
 /// module path, such as `crate::config::`.
-fn modules(folder: &Path, path: &str) -> BTreeMap<String, BTreeSet<String>> {
+fn modules(directory: &Path, path: &str) -> BTreeMap<String, BTreeSet<String>> {
     let mut modules: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (file, text) in sources(&folder.to_string_lossy()) {
-        let inside: Vec<_> = file.strip_prefix(folder).unwrap().iter().collect();
+    for (file, text) in sources(&directory.to_string_lossy()) {
+        let inside: Vec<_> = file.strip_prefix(directory).unwrap().iter().collect();
         let module = Path::new(inside[0]).file_stem().unwrap();
         let module = module.to_string_lossy().into_owned();
         let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
@@ -166,16 +166,16 @@ fn circles(mut modules: BTreeMap<String, BTreeSet<String>>) -> BTreeMap<String, 
 }
 
 /// Returns a folder and all below it that have product code, each with its module path.
-fn folders(folder: PathBuf, path: String) -> Vec<(PathBuf, String)> {
+fn directories(directory: PathBuf, path: String) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(&folder).unwrap() {
+    for entry in fs::read_dir(&directory).unwrap() {
         let inner = entry.unwrap().path();
         if inner.is_dir() && has_product_code(&inner) {
             let path = format!("{path}{}::", inner.file_name().unwrap().display());
-            found.extend(folders(inner, path));
+            found.extend(directories(inner, path));
         }
     }
-    found.push((folder, path));
+    found.push((directory, path));
     found
 }
 
@@ -183,11 +183,12 @@ fn folders(folder: PathBuf, path: String) -> Vec<(PathBuf, String)> {
 fn modules_have_no_import_cycles() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let packages = PRODUCT.split(' ').chain(["packaging/src"]);
-    let folders = packages.flat_map(|package| folders(root.join(package), "crate::".to_owned()));
-    let folders = Vec::from_iter(folders);
-    assert!(folders.len() > 15, "{folders:?}");
-    for (folder, path) in folders {
-        let mut modules = modules(&folder, &path);
+    let directories =
+        packages.flat_map(|package| directories(root.join(package), "crate::".to_owned()));
+    let directories = Vec::from_iter(directories);
+    assert!(directories.len() > 15, "{directories:?}");
+    for (directory, path) in directories {
+        let mut modules = modules(&directory, &path);
         if path == "crate::election::machine::roles::" {
             // Cycles among the state machine's states are allowed, because each state refers to its
             // successors.
@@ -198,10 +199,10 @@ fn modules_have_no_import_cycles() {
             }
         }
         let left = circles(modules);
-        let folder = folder.display();
+        let directory = directory.display();
         assert!(
             left.is_empty(),
-            "{folder}: in a circle, or above one: {left:#?}"
+            "{directory}: in a circle, or above one: {left:#?}"
         );
     }
 }
@@ -210,8 +211,8 @@ fn modules_have_no_import_cycles() {
 /// machine.
 #[test]
 fn election_components_do_not_import_state_machine_context() {
-    for folder in ["heartbeats", "host", "probes", "store_state", "voters"] {
-        for (path, text) in sources(&format!("core/src/election/machine/{folder}")) {
+    for directory in ["heartbeats", "host", "probes", "store_state", "voters"] {
+        for (path, text) in sources(&format!("core/src/election/machine/{directory}")) {
             assert!(!text.contains("MachineContext"), "{}", path.display());
         }
     }

@@ -139,10 +139,10 @@ fn non_default_packages_contain_no_unit_tests() {
     let left_out = packages
         .iter()
         .filter(|package| !taken.contains(&package.id));
-    let folders = left_out
+    let directories = left_out
         .flat_map(|package| &package.targets)
         .map(|target| target.src_path.parent().unwrap());
-    let sources = Vec::from_iter(folders.flat_map(|folder| files(folder.to_owned())));
+    let sources = Vec::from_iter(directories.flat_map(|directory| files(directory.to_owned())));
     assert!(sources.len() > 10, "{sources:?}");
     for path in sources
         .iter()

@@ -35,13 +35,13 @@ use vip_elector::status::takeover::describe_failover;
 
 const FILE: &str = "/etc/vip-manager.yml";
 const MINIMAL: &str = "dcs-type: consul\ntrigger-key: service/db/leader\n";
-/// Test PEM data. `PEM_KEY` belongs to `PEM_CERTIFICATE`, and `PEM_STRANGERS_KEY` to the unrelated
-/// `PEM_STRANGER`.
+/// Test PEM data. `PEM_KEY` belongs to `PEM_CERTIFICATE`, and `PEM_UNRELATED_KEY` to the unrelated
+/// `PEM_UNRELATED`.
 const PEM_CERTIFICATE: &str = include_str!("../pki/client.pem");
 const PEM_KEY: &str = include_str!("../pki/key.pem");
 const PEM_CA: &str = include_str!("../pki/ca.pem");
-const PEM_STRANGER: &str = include_str!("../pki/stranger.pem");
-const PEM_STRANGERS_KEY: &str = include_str!("../pki/key-rsa.pem");
+const PEM_UNRELATED: &str = include_str!("../pki/stranger.pem");
+const PEM_UNRELATED_KEY: &str = include_str!("../pki/key-rsa.pem");
 
 /// A simulated host with its own files, interfaces, environment and arguments. Nothing is read from
 /// the machine that runs the test.
@@ -180,21 +180,21 @@ fn missing() -> io::Error {
 
 #[test]
 fn environment_file_used_as_config_is_rejected_with_hint() {
-    let said = Host::with_file("# Debian's.\nVIP_IP=\"10.0.0.9\"\nVIP_KEY=/a/leader\n").refusal();
+    let output = Host::with_file("# Debian's.\nVIP_IP=\"10.0.0.9\"\nVIP_KEY=/a/leader\n").refusal();
     assert!(
-        said.contains("add --follow") && said.contains("EnvironmentFile="),
-        "{said}"
+        output.contains("add --follow") && output.contains("EnvironmentFile="),
+        "{output}"
     );
 }
 
 #[test]
 fn check_config_reports_expected_failover_time() {
-    let said_with = |flags: &[&str]| {
+    let messages_with = |flags: &[&str]| {
         let host = Host::minimal("ip: 192.168.0.10\nnetmask: 24\ninterface: bond0\n");
         let host = flags.iter().fold(host, |host, flag| host.argument(*flag));
         describe_failover(&host.load().unwrap())
     };
-    assert_eq!(said_with(&[]), None);
+    assert_eq!(messages_with(&[]), None);
     for (flag, end) in [
         (
             "--ttl=20s",
@@ -209,7 +209,7 @@ fn check_config_reports_expected_failover_time() {
             "3s after the leader's failure is detected; no fast takeover: vouching between the hosts is disabled",
         ),
     ] {
-        let said = said_with(&["--manage-vip", flag]).unwrap();
-        assert!(said.ends_with(end), "{flag}: {said}");
+        let output = messages_with(&["--manage-vip", flag]).unwrap();
+        assert!(output.ends_with(end), "{flag}: {output}");
     }
 }

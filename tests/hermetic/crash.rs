@@ -17,14 +17,19 @@ fn panic_in_task_aborts_process_without_printing_secrets() {
     }
     let name = "crash::panic_in_task_aborts_process_without_printing_secrets";
     let output = crate::once_more(name, CHILD);
-    let said = String::from_utf8_lossy(&output.stderr);
+    let printed = String::from_utf8_lossy(&output.stderr);
     let aborted = Some(Signal::SIGABRT as i32);
-    assert_eq!(output.status.signal(), aborted, "{}: {said}", output.status);
-    assert!(
-        said.contains("panicked at tests/hermetic/crash.rs:"),
-        "{said}"
+    assert_eq!(
+        output.status.signal(),
+        aborted,
+        "{}: {printed}",
+        output.status
     );
-    assert!(!said.contains(SECRET), "{said}");
+    assert!(
+        printed.contains("panicked at tests/hermetic/crash.rs:"),
+        "{printed}"
+    );
+    assert!(!printed.contains(SECRET), "{printed}");
     assert!(!String::from_utf8_lossy(&output.stdout).contains(SECRET));
 }
 

@@ -15,7 +15,8 @@ fn root() -> &'static Path {
 
 /// Returns every page with its path.
 fn pages() -> Vec<(PathBuf, String)> {
-    let entries = ["docs", "docs/design"].map(|folder| fs::read_dir(root().join(folder)).unwrap());
+    let entries =
+        ["docs", "docs/design"].map(|directory| fs::read_dir(root().join(directory)).unwrap());
     let docs = entries
         .into_iter()
         .flatten()
@@ -187,7 +188,7 @@ fn commands_in_manual_use_existing_flags() {
 /// Returns the identifiers that start a line in the test lab's sources, in kebab-case. These
 /// include the fields and variants from which clap derives the flags and subcommands of
 /// `cargo lab`.
-fn words_of_the_lab() -> BTreeSet<String> {
+fn lab_words() -> BTreeSet<String> {
     fn walk(path: &Path, words: &mut BTreeSet<String>) {
         if path.is_dir() {
             for entry in fs::read_dir(path).unwrap() {
@@ -214,7 +215,7 @@ fn words_of_the_lab() -> BTreeSet<String> {
 
 #[test]
 fn documented_cargo_lab_commands_exist() {
-    let known = words_of_the_lab();
+    let known = lab_words();
     let (mut calls, mut wrong) = (0, Vec::new());
     for (path, text) in pages() {
         let lines = text.split(['\n', '`']);
@@ -225,9 +226,9 @@ fn documented_cargo_lab_commands_exist() {
             let command = words.next().unwrap_or_default().trim_start_matches("--");
             let flags = words.filter_map(|word| word.strip_prefix("--"));
             let flags = flags.filter_map(|flag| flag.split('=').next());
-            let said = [command].into_iter().chain(flags);
+            let output = [command].into_iter().chain(flags);
             let missing =
-                said.filter(|word| !known.contains(*word) && *word != "help" && *word != "NAME");
+                output.filter(|word| !known.contains(*word) && *word != "help" && *word != "NAME");
             wrong.extend(missing.map(|word| format!("{}: {word} in {call}", path.display())));
         }
     }

@@ -175,7 +175,7 @@ fn doctor_reports_too_low_open_file_limit() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("vip.yml");
     fs::write(&file, "dcs-type: consul\ntrigger-key: k\n").unwrap();
-    for (limit, is_said) in [(192, true), (193, false)] {
+    for (limit, is_reported) in [(192, true), (193, false)] {
         let mut limited = Command::new("prlimit");
         limited
             .arg(format!("--nofile={limit}:{limit}"))
@@ -183,11 +183,11 @@ fn doctor_reports_too_low_open_file_limit() {
             .arg(format!("--vip-manager-config={}", file.display()))
             .arg(format!("--addr=http://{address}"))
             .env("RUNTIME_DIRECTORY", directory.path());
-        let said = String::from_utf8(limited.output().unwrap().stdout).unwrap();
+        let printed = String::from_utf8(limited.output().unwrap().stdout).unwrap();
         assert_eq!(
-            said.contains("need up to 193 open files"),
-            is_said,
-            "{said}"
+            printed.contains("need up to 193 open files"),
+            is_reported,
+            "{printed}"
         );
     }
 }
@@ -219,9 +219,9 @@ fn doctor_reports_exhausted_process_limit() {
             limited.uid(61_111);
         }
         let output = limited.output().unwrap();
-        let said = [output.stdout, output.stderr].concat();
-        let said = String::from_utf8_lossy(&said);
-        assert!(said.contains(expected), "{}: {said}", output.status);
+        let printed = [output.stdout, output.stderr].concat();
+        let printed = String::from_utf8_lossy(&printed);
+        assert!(printed.contains(expected), "{}: {printed}", output.status);
     }
 }
 

@@ -11,12 +11,12 @@ use vip_base::clock::Clock;
 use vip_core::election::health::Health;
 use vip_core::election::lease::LeaseParams;
 use vip_core::election::machine::{Options, Params};
-use vip_core::election::session_record::PreviousSession;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::election::status::Outcome;
-use vip_core::election::target::{DesiredVipState, VipReport, VipTarget};
 use vip_core::election::store_nouns::StoreNouns;
+use vip_core::election::target::{DesiredVipState, VipReport, VipTarget};
 use vip_elector::driver::{self, Environment, Link, SessionRecorder};
 use vip_elector::status::Role;
 use vip_elector::status::change::Cause;
@@ -36,7 +36,7 @@ const LIMIT: Duration = Duration::from_secs(3600);
 /// and sending reports.
 struct Host {
     driver: JoinHandle<Outcome>,
-    orders: watch::Receiver<DesiredVipState>,
+    desired_states: watch::Receiver<DesiredVipState>,
     reports: watch::Sender<Option<VipReport>>,
     stop: Option<oneshot::Sender<()>>,
     told: watch::Receiver<Snapshot>,
@@ -72,7 +72,8 @@ impl Host {
         turns: &Arc<Semaphore>,
         peers: Nobody,
     ) -> Self {
-        let (orders, orders_seen) = watch::channel(DesiredVipState::first(VipTarget::Absent));
+        let (desired_states, desired_rx) =
+            watch::channel(DesiredVipState::first(VipTarget::Absent));
         let (reports, reports_seen) = watch::channel(None);
         let (stop, stopping) = oneshot::channel();
         let terms = LeaseParams::managed(D, T);
@@ -92,7 +93,7 @@ impl Host {
         let consul = Arc::clone(consul);
         let driver = tokio::spawn(async move {
             let link = Some(Link {
-                orders,
+                desired_tx: desired_states,
                 reports: reports_seen,
             });
             let world = Environment {
@@ -104,13 +105,13 @@ impl Host {
                 health: watch::channel(Health::Good).1,
                 stop: stopping,
                 snapshot_tx: told,
-                turns,
+                handover_permits: turns,
             };
             driver::run("key", params, 1, world, None).await
         });
         let host = Self {
             driver,
-            orders: orders_seen,
+            desired_states: desired_rx,
             reports,
             stop: Some(stop),
             told: seen,
@@ -120,7 +121,7 @@ impl Host {
     }
 
     fn report(&self, held: bool) {
-        let version = self.orders.borrow().version;
+        let version = self.desired_states.borrow().version;
         self.reports.send_replace(Some(VipReport {
             version,
             held,
@@ -136,14 +137,14 @@ impl Host {
 
     async fn until_held(&mut self) {
         let held = |order: &DesiredVipState| matches!(order.target, VipTarget::HeldUntil(_));
-        let waited = tokio::time::timeout(LIMIT, self.orders.wait_for(held)).await;
+        let waited = tokio::time::timeout(LIMIT, self.desired_states.wait_for(held)).await;
         waited.expect("never led").unwrap();
         self.report(true);
     }
 
     async fn until_absent(&mut self) {
         let absent = |order: &DesiredVipState| matches!(order.target, VipTarget::Absent);
-        let waited = tokio::time::timeout(LIMIT, self.orders.wait_for(absent)).await;
+        let waited = tokio::time::timeout(LIMIT, self.desired_states.wait_for(absent)).await;
         waited.expect("led for ever").unwrap();
     }
 }
@@ -154,7 +155,7 @@ fn not_begun(value: &str, terms: LeaseParams) -> Snapshot {
         group: "key".into(),
         value: value.into(),
         priority: 0,
-        terms,
+        lease_params: terms,
         vips: Vec::new(),
         address_counters: Arc::default(),
         hooks: Arc::default(),
@@ -211,7 +212,7 @@ async fn stopping_leader_keeps_leading_while_concurrent_handover_limit_is_reache
     let taken = turns.acquire().await.unwrap();
     host.stop();
     tokio::time::sleep(10 * D).await;
-    let order = *host.orders.borrow();
+    let order = *host.desired_states.borrow();
     assert!(
         matches!(order.target, VipTarget::HeldUntil(lease) if lease.end() > PausedClock::new().now())
     );
@@ -254,7 +255,7 @@ async fn vip_is_removed_at_lease_end_if_consul_is_unreachable() {
     host.until_held().await;
     tokio::time::sleep(Duration::from_secs(7)).await;
     let last_confirm = consul.last_read_at();
-    consul.fall_silent();
+    consul.stop_responding();
     host.until_absent().await;
     let held_for = elapsed(last_confirm);
     assert!(
@@ -272,11 +273,11 @@ async fn host_leads_again_after_consul_recovers() {
     let consul = MemoryConsul::with_released_key();
     let mut host = Host::start("web1", &consul);
     host.until_held().await;
-    consul.fall_silent();
+    consul.stop_responding();
     host.until_absent().await;
     host.report(false);
     tokio::time::sleep(Duration::from_secs(600)).await;
-    consul.speak_again();
+    consul.resume_responding();
     let asked = tokio::time::Instant::now();
     host.until_held().await;
     // The 14 s limit covers the maximum retry delay plus the maximum request timeout.
@@ -294,7 +295,10 @@ async fn standby_takes_over_immediately_when_leader_stops() {
     first.until_held().await;
     let mut second = Host::start("web2", &consul);
     tokio::time::sleep(Duration::from_secs(30)).await;
-    assert!(matches!(second.orders.borrow().target, VipTarget::Absent));
+    assert!(matches!(
+        second.desired_states.borrow().target,
+        VipTarget::Absent
+    ));
 
     let stopped = tokio::time::Instant::now();
     first.stop();
@@ -349,9 +353,9 @@ async fn transitions_are_logged_once_and_steady_state_logs_nothing() {
         before,
         "a leader and a standby had something to say"
     );
-    consul.fall_silent();
+    consul.stop_responding();
     tokio::time::sleep(Duration::from_secs(120)).await;
-    consul.speak_again();
+    consul.resume_responding();
     tokio::time::sleep(Duration::from_secs(120)).await;
     drop(guard);
     drop((first, second));
@@ -453,13 +457,17 @@ async fn stalled_disk_does_not_prevent_leading() {
         "made before its name was written down"
     );
     host.until_held().await;
-    let held = *host.orders.borrow();
+    let held = *host.desired_states.borrow();
     tokio::time::sleep(10 * D).await;
     assert!(matches!(
-        host.orders.borrow().target,
+        host.desired_states.borrow().target,
         VipTarget::HeldUntil(_)
     ));
-    assert_ne!(*host.orders.borrow(), held, "the lease was prolonged");
+    assert_ne!(
+        *host.desired_states.borrow(),
+        held,
+        "the lease was prolonged"
+    );
     assert_eq!(host.told.borrow().transitions.len(), 2, "joined, acquired");
 }
 

@@ -322,7 +322,7 @@ async fn aborting_health_task_kills_running_command() {
 async fn health_is_unknown_until_all_sources_have_reported() {
     let (silent, web) = (Server::silent(), Server::of_one_page());
     let host = Host::start(Some(url(&web)), None, &silent);
-    tokio::time::timeout(GENEROUS, web.asked_again(3))
+    tokio::time::timeout(GENEROUS, web.wait_for_requests(3))
         .await
         .unwrap();
     assert_eq!(*host.health.borrow(), Health::Unknown);
@@ -371,7 +371,7 @@ async fn last_health_state_is_kept_during_consul_outage() {
     host.is_good().await;
     consul.show(500, "No cluster leader");
     // When the second request arrives, the failure of the first one has been handled.
-    tokio::time::timeout(GENEROUS, consul.asked_again(2))
+    tokio::time::timeout(GENEROUS, consul.wait_for_requests(2))
         .await
         .unwrap();
     assert_eq!(*host.health.borrow(), Health::Good);
@@ -456,8 +456,8 @@ async fn host_is_healthy_only_if_all_checks_pass() {
     let mut host = Host::start(Some(probe(ProbeTarget::All(parts))), None, &consul);
     host.is_good().await;
     std::fs::write(&broken, "first\nthe disk\x1b is full\n\n").unwrap();
-    let said = "exited with status 1, and said \"the disk  is full\", 2 times in a row";
-    host.is_bad(&format!("health-command {said}")).await;
+    let output = "exited with status 1, and said \"the disk  is full\", 2 times in a row";
+    host.is_bad(&format!("health-command {output}")).await;
     assert_eq!(
         host.public_reason(),
         "health-command exited with status 1, 2 times in a row"

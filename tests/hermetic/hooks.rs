@@ -235,8 +235,8 @@ async fn hanging_hook_is_killed_with_its_descendants() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let all_gone = tokio::task::spawn_blocking(move || std::fs::read_to_string(pipe).unwrap());
-    let said = tokio::time::timeout(GENEROUS, all_gone).await;
-    assert_eq!(said.expect("one of them lives").unwrap(), "up\n");
+    let output = tokio::time::timeout(GENEROUS, all_gone).await;
+    assert_eq!(output.expect("one of them lives").unwrap(), "up\n");
     let runs = Arc::clone(&group.runs);
     group.end().await;
     drop(capturing);

@@ -28,7 +28,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 fn daemon_retries_with_bounded_memory_against_malicious_consul() {
     let measured: Vec<(&str, u64)> = std::thread::scope(|scope| {
         let all: Vec<_> = Trick::ALL
-            .map(|trick| scope.spawn(move || (trick.name(), peak_beside(trick))))
+            .map(|trick| scope.spawn(move || (trick.name(), peak_memory_with(trick))))
             .into_iter()
             .collect();
         all.into_iter().map(|one| one.join().unwrap()).collect()
@@ -44,7 +44,7 @@ fn daemon_retries_with_bounded_memory_against_malicious_consul() {
 
 /// Runs a daemon against a server that responds with `trick`, and returns the daemon's peak memory
 /// in KiB after `READS` key reads.
-fn peak_beside(trick: Trick) -> u64 {
+fn peak_memory_with(trick: Trick) -> u64 {
     let server = Server::start(trick);
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::start(directory.path(), &server.url());

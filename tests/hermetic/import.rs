@@ -9,11 +9,11 @@ const GATEWAY: &str = include_str!("../../fuzz/corpus/keepalived/gateway");
 const CHECKS: &str = include_str!("../../fuzz/corpus/keepalived/checks");
 const TEMPLATE: &str = include_str!("../../fuzz/corpus/keepalived/template");
 
-/// Runs vip-elector in `folder`, and returns its stdout on success or its stderr on failure.
+/// Runs vip-elector in `directory`, and returns its stdout on success or its stderr on failure.
 /// Asserts that neither contains the test password.
-pub(crate) fn run_in(folder: &Path, arguments: &[&str]) -> Result<String, String> {
+pub(crate) fn run_in(directory: &Path, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
-    let (is_ok, out, error) = output(command.env_clear().current_dir(folder).args(arguments));
+    let (is_ok, out, error) = output(command.env_clear().current_dir(directory).args(arguments));
     assert!(!format!("{out}{error}").contains("hunter2"), "{out}{error}");
     if is_ok { Ok(out) } else { Err(error) }
 }
@@ -28,18 +28,18 @@ pub(crate) fn output(command: &mut Command) -> (bool, String, String) {
     )
 }
 
-pub(crate) fn folder_with(file: impl AsRef<[u8]>) -> tempfile::TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("k"), file).unwrap();
-    folder
+pub(crate) fn directory_with(file: impl AsRef<[u8]>) -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("k"), file).unwrap();
+    directory
 }
 
 pub(crate) fn import(file: impl AsRef<[u8]>) -> Result<String, String> {
-    run_in(folder_with(file).path(), &["import", "k"])
+    run_in(directory_with(file).path(), &["import", "k"])
 }
 
 fn check(file: impl AsRef<[u8]>) -> Result<String, String> {
-    run_in(folder_with(file).path(), &["check-config", "--config=k"])
+    run_in(directory_with(file).path(), &["check-config", "--config=k"])
 }
 
 pub(crate) fn accepted(file: &str) -> String {
@@ -181,16 +181,16 @@ fn imported_hook_receives_same_arguments_as_under_keepalived() {
         .find_map(|line| line.strip_prefix("  on-leader: "))
         .unwrap();
     let command: String = serde_json::from_str(command).unwrap();
-    let (_, said, _) = output(Command::new("/bin/sh").args(["-c", &command]));
-    assert_eq!(said, "[a b][$HOME][|][`id`][*][1.2][#!]");
+    let (_, printed, _) = output(Command::new("/bin/sh").args(["-c", &command]));
+    assert_eq!(printed, "[a b][$HOME][|][`id`][*][1.2][#!]");
     has(&text, &["runs commands without a shell"]);
 }
 
 #[test]
 fn multiple_groups_must_be_imported_as_separate_files() {
     check(import(GATEWAY).unwrap()).unwrap_err();
-    let folder = folder_with(GATEWAY);
-    let only = |name| run_in(folder.path(), &["import", "k", "--name", name]);
+    let directory = directory_with(GATEWAY);
+    let only = |name| run_in(directory.path(), &["import", "k", "--name", name]);
     for (name, port) in [("a-b", "8547"), ("a-b-2", "8549"), ("gateway", "8550")] {
         has(&check(only(name).unwrap()).unwrap(), &[port]);
     }
@@ -263,18 +263,18 @@ fn import_never_prints_passwords() {
 
 #[test]
 fn includes_are_read_in_order_relative_to_including_file() {
-    let folder = folder_with(instance("include d/*.conf\ninclude none/*"));
-    fs::create_dir(folder.path().join("d")).unwrap();
+    let directory = directory_with(instance("include d/*.conf\ninclude none/*"));
+    fs::create_dir(directory.path().join("d")).unwrap();
     for (name, text) in [
         ("1.conf", "priority 1"),
         ("2.conf", "include last"),
         ("last", "priority 2"),
         (".old.conf", "}"),
     ] {
-        fs::write(folder.path().join("d").join(name), text).unwrap();
+        fs::write(directory.path().join("d").join(name), text).unwrap();
     }
     has(
-        &run_in(folder.path(), &["import", "k"]).unwrap(),
+        &run_in(directory.path(), &["import", "k"]).unwrap(),
         &[
             "priority: 2",
             "d/1.conf:1: priority: not imported",
@@ -305,13 +305,17 @@ fn malformed_or_unbounded_keepalived_config_is_rejected() {
         ("include /dev/zero", "not a regular file"),
         (&format!("include {}x", "*/".repeat(30)), "too many files"),
     ] {
-        let folder = folder_with(file);
-        nix::unistd::mkfifo(&folder.path().join("pipe"), nix::sys::stat::Mode::S_IRWXU).unwrap();
+        let directory = directory_with(file);
+        nix::unistd::mkfifo(
+            &directory.path().join("pipe"),
+            nix::sys::stat::Mode::S_IRWXU,
+        )
+        .unwrap();
         for link in ["a", "b"] {
-            std::os::unix::fs::symlink(".", folder.path().join(link)).unwrap();
+            std::os::unix::fs::symlink(".", directory.path().join(link)).unwrap();
         }
         has(
-            &run_in(folder.path(), &["import", "k"]).unwrap_err(),
+            &run_in(directory.path(), &["import", "k"]).unwrap_err(),
             &[why],
         );
     }
@@ -349,11 +353,11 @@ const SITE: &str = "--host a=192.0.2.11 --host b=192.0.2.12 --witness w=192.0.2.
 #[test]
 fn init_evaluates_keepalived_config_separately_for_each_host() {
     let addresses = |lines| instance(&format!("virtual_ipaddress {{\n{lines}\n}}"));
-    let folder = folder_with(instance("@a priority 7\n@^a priority 9\n@c nopreempt"));
-    let init = |flags| crate::init::run(folder.path(), &format!("init {SITE} {flags}"));
+    let directory = directory_with(instance("@a priority 7\n@^a priority 9\n@c nopreempt"));
+    let init = |flags| crate::init::run(directory.path(), &format!("init {SITE} {flags}"));
     let groups = |path: &str| {
         let file: serde_json::Value =
-            serde_json::from_slice(&fs::read(folder.path().join(path)).unwrap()).unwrap();
+            serde_json::from_slice(&fs::read(directory.path().join(path)).unwrap()).unwrap();
         file["machine"]["groups"].to_string()
     };
     has(&init("--from k").unwrap(), &["no --host is named c"]);
@@ -361,12 +365,12 @@ fn init_evaluates_keepalived_config_separately_for_each_host() {
     has(&groups("b.join"), &["\"priority\",9"]);
 
     fs::write(
-        folder.path().join("a"),
+        directory.path().join("a"),
         addresses("192.0.2.1 dev eth1\n192.0.2.2 dev eth1"),
     )
     .unwrap();
     fs::write(
-        folder.path().join("b"),
+        directory.path().join("b"),
         addresses("192.0.2.2 dev ens4\n192.0.2.1 dev ens4"),
     )
     .unwrap();
@@ -380,17 +384,17 @@ fn init_evaluates_keepalived_config_separately_for_each_host() {
 
 #[test]
 fn init_and_join_print_only_notes_about_behaviour_changes() {
-    let folder = folder_with(instance(
+    let directory = directory_with(instance(
         "advert_int 1\ntrack_file { f }\ntrack_interface { eth9 }\nnotify_master /bin/true",
     ));
-    let run = |line| crate::init::run(folder.path(), line).unwrap();
-    let said = [
+    let run = |line| crate::init::run(directory.path(), line).unwrap();
+    let printed = [
         run("init --from k --host a=127.0.0.1"),
         run("join a.join --output root"),
     ];
-    has(&said[0], &["no health check"]);
-    for said in said {
-        has(&said, &["[lost] k:4: track_file", "without a sandbox"]);
-        assert!(!said.contains("advert_int"), "{said}");
+    has(&printed[0], &["no health check"]);
+    for printed in printed {
+        has(&printed, &["[lost] k:4: track_file", "without a sandbox"]);
+        assert!(!printed.contains("advert_int"), "{printed}");
     }
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 
-use crate::import::{accepted, folder_with, has, import, instance, output, run_in, settings};
+use crate::import::{accepted, directory_with, has, import, instance, output, run_in, settings};
 
 fn checked_by(script: &str) -> String {
     instance("track_script { s }") + &format!("vrrp_script s {{ script \"{script}\" }}")
@@ -83,8 +83,8 @@ fn simple_systemctl_check_becomes_health_unit_without_root() {
 
 #[test]
 fn script_that_stops_keepalived_is_reported_and_never_run() {
-    let folder = folder_with("");
-    let (here, script) = (folder.path(), folder.path().join("check"));
+    let directory = directory_with("");
+    let (here, script) = (directory.path(), directory.path().join("check"));
     fs::write(
         here.join("k"),
         checked_by(&format!("/bin/sh {}", script.display())),
@@ -118,9 +118,9 @@ fn script_that_stops_keepalived_is_reported_and_never_run() {
 
 #[test]
 fn imported_track_process_passes_only_while_process_runs() {
-    let folder = folder_with("");
+    let directory = directory_with("");
     let name = format!("w+{}", std::process::id());
-    let path = format!("{}/{name}", folder.path().display());
+    let path = format!("{}/{name}", directory.path().display());
     std::os::unix::fs::symlink("/bin/sleep", &path).unwrap();
     let passes = |lines: &str| {
         let text = accepted(

@@ -18,10 +18,10 @@ const THREE: &str =
     "init --ip 192.0.2.10/24 --host lb1=192.0.2.11 --host lb2=192.0.2.12 --witness arb=192.0.2.13";
 
 /// Returns what the command has printed, or why it has failed.
-pub(crate) fn run(folder: &Path, line: &str) -> Result<String, String> {
+pub(crate) fn run(directory: &Path, line: &str) -> Result<String, String> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
     let output = command
-        .current_dir(folder)
+        .current_dir(directory)
         .args(line.split(' '))
         .output()
         .map_err(|error| error.to_string())?;
@@ -33,10 +33,10 @@ pub(crate) fn run(folder: &Path, line: &str) -> Result<String, String> {
 
 #[test]
 fn each_machine_gets_private_join_file_with_only_its_key() {
-    let folder = tempfile::tempdir().unwrap();
-    insta::assert_snapshot!(run(folder.path(), THREE).unwrap());
-    let paths =
-        ["lb1.join", "lb2.join", "arb.join", "ca/ca-key.pem"].map(|name| folder.path().join(name));
+    let directory = tempfile::tempdir().unwrap();
+    insta::assert_snapshot!(run(directory.path(), THREE).unwrap());
+    let paths = ["lb1.join", "lb2.join", "arb.join", "ca/ca-key.pem"]
+        .map(|name| directory.path().join(name));
     let read = || {
         paths
             .each_ref()
@@ -59,7 +59,7 @@ fn each_machine_gets_private_join_file_with_only_its_key() {
         );
     }
     assert!(
-        run(folder.path(), THREE)
+        run(directory.path(), THREE)
             .unwrap_err()
             .contains("never overwrites files")
     );
@@ -68,31 +68,35 @@ fn each_machine_gets_private_join_file_with_only_its_key() {
 
 #[test]
 fn shared_vip_config_is_written_once_and_never_overwritten() {
-    let folder = tempfile::tempdir().unwrap();
-    let read = |path| fs::read_to_string(folder.path().join(path));
+    let directory = tempfile::tempdir().unwrap();
+    let read = |path| fs::read_to_string(directory.path().join(path));
     let alone = "init --ip 127.0.0.9/8 --host one=127.0.0.1";
-    let said = run(
-        folder.path(),
+    let printed = run(
+        directory.path(),
         &format!("{alone} --health-port 127.0.0.9:80"),
     )
     .unwrap();
-    assert!(said.starts_with("warning: health-port"), "{said}");
+    assert!(printed.starts_with("warning: health-port"), "{printed}");
     let shared = read("addresses/vip.yml").unwrap();
     insta::assert_snapshot!(shared);
-    run(folder.path(), "join one.join --output root --interface lo").unwrap();
+    run(
+        directory.path(),
+        "join one.join --output root --interface lo",
+    )
+    .unwrap();
     assert_eq!(read("root/etc/vip-elector/vip.yml").unwrap(), shared);
     let local = read("root/etc/vip-elector/local/vip.yml").unwrap();
     assert!(local.contains("\ninterface: lo\n"), "{local}");
 
     let update = "init --update ca --output new --name api --ip 127.0.0.8/8";
-    run(folder.path(), update).unwrap();
+    run(directory.path(), update).unwrap();
     assert!(read("new/addresses/api.yml").unwrap().contains("8549"));
     assert!(read("new/addresses/vip.yml").is_err());
 
-    fs::remove_dir_all(folder.path().join("ca")).unwrap();
-    fs::remove_file(folder.path().join("one.join")).unwrap();
+    fs::remove_dir_all(directory.path().join("ca")).unwrap();
+    fs::remove_file(directory.path().join("one.join")).unwrap();
     assert!(
-        run(folder.path(), alone)
+        run(directory.path(), alone)
             .unwrap()
             .contains("already exists and was kept")
     );
@@ -101,22 +105,22 @@ fn shared_vip_config_is_written_once_and_never_overwritten() {
 
 #[test]
 fn update_without_changes_prints_renewal_and_replacement_steps() {
-    let folder = tempfile::tempdir().unwrap();
-    run(folder.path(), THREE).unwrap();
-    let said = run(folder.path(), "init --update ca --output new").unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    run(directory.path(), THREE).unwrap();
+    let printed = run(directory.path(), "init --update ca --output new").unwrap();
     for words in [
         "To renew",
         "only that machine's file",
         "your addresses directory",
     ] {
-        assert!(said.contains(words), "{said}");
+        assert!(printed.contains(words), "{printed}");
     }
 }
 
 #[test]
 fn invalid_init_reports_all_errors_and_writes_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    run(folder.path(), THREE).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    run(directory.path(), THREE).unwrap();
     let lines = [
         "",
         " --ip 192.0.2.11/24 --host a=192.0.2.11 --host b=192.0.2.12",
@@ -130,21 +134,21 @@ fn invalid_init_reports_all_errors_and_writes_nothing() {
         " --update ca --change-ip 192.0.2.10=192.0.2.11",
         " --update ca --remove-ip 192.0.2.10 --ip 192.0.2.10/24 --name again",
     ];
-    let said = lines.map(|flags| {
+    let printed = lines.map(|flags| {
         format!(
             "init{flags}\n{}",
-            run(folder.path(), &format!("init --output new{flags}")).unwrap_err()
+            run(directory.path(), &format!("init --output new{flags}")).unwrap_err()
         )
     });
-    insta::assert_snapshot!(said.join("\n"));
-    assert!(!folder.path().join("new").exists());
+    insta::assert_snapshot!(printed.join("\n"));
+    assert!(!directory.path().join("new").exists());
 }
 
 #[test]
 fn comma_separated_vip_list_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     run(
-        folder.path(),
+        directory.path(),
         &format!("{THREE} --ip 192.0.2.20/24 --ip 192.0.2.21/24"),
     )
     .unwrap();
@@ -155,18 +159,18 @@ fn comma_separated_vip_list_is_rejected() {
         "--change-ip 192.0.2.20=192.0.2.30/24,192.0.2.21=192.0.2.31/24",
         "--name api --ip 192.0.2.30/24,192.0.2.31/24",
     ] {
-        let said = run(
-            folder.path(),
+        let printed = run(
+            directory.path(),
             &format!("init --update ca --output new {flag}"),
         );
-        assert!(said.expect_err(flag).contains("nothing was changed"));
+        assert!(printed.expect_err(flag).contains("nothing was changed"));
     }
 }
 
 #[test]
 fn groups_keep_their_ports_across_updates() {
-    let folder = tempfile::tempdir().unwrap();
-    run(folder.path(), &format!("{THREE} --output 0")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    run(directory.path(), &format!("{THREE} --output 0")).unwrap();
     let updates = [
         "--name api --ip 192.0.2.20/24 --ip 192.0.2.21/24 --ip 192.0.2.22/24",
         "--remove-ip 192.0.2.10 --remove-ip 192.0.2.21 --change-ip 192.0.2.22=192.0.2.23",
@@ -175,10 +179,10 @@ fn groups_keep_their_ports_across_updates() {
     ];
     for (last, flags) in updates.iter().enumerate() {
         let line = format!("init --update {last}/ca --output {} {flags}", last + 1);
-        run(folder.path(), &line).unwrap();
+        run(directory.path(), &line).unwrap();
     }
     let file: Value =
-        serde_json::from_slice(&fs::read(folder.path().join("4/lb1.join")).unwrap()).unwrap();
+        serde_json::from_slice(&fs::read(directory.path().join("4/lb1.join")).unwrap()).unwrap();
     let groups = file["machine"]["groups"].as_array().unwrap();
     let ports = Value::from_iter(
         groups
@@ -205,13 +209,13 @@ fn groups_keep_their_ports_across_updates() {
 /// Also pins format 1 of the `.join` file, which later versions must be able to read.
 #[test]
 fn join_installs_config_from_format_1_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     run(
-        folder.path(),
+        directory.path(),
         "init --ip 192.0.2.10/24 --host one=127.0.0.1",
     )
     .unwrap();
-    let path = folder.path().join("one.join");
+    let path = directory.path().join("one.join");
     let made: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     let machine = serde_json::json!({"name": "no", "address": "127.0.0.1", "is_witness": false, "groups": [{
         "name": "vip", "ip": "192.0.2.10/24", "interface": "lo", "runs_as_root": false,
@@ -222,31 +226,31 @@ fn join_installs_config_from_format_1_file() {
         "site": {"format": 1, "token": "t", "etcd_port": 8579, "machines": [machine], "ca": made["site"]["ca"]},
     });
     fs::write(&path, file.to_string()).unwrap();
-    run(folder.path(), "join one.join --output root").unwrap();
+    run(directory.path(), "join one.join --output root").unwrap();
     insta::assert_snapshot!(
-        fs::read_to_string(folder.path().join("root/etc/vip-elector/vip.yml")).unwrap()
+        fs::read_to_string(directory.path().join("root/etc/vip-elector/vip.yml")).unwrap()
     );
 
     fs::write(&path, format!("{{\"machine\": {}}}", made["key"])).unwrap();
-    let said = run(folder.path(), "join one.join --output root").unwrap_err();
+    let printed = run(directory.path(), "join one.join --output root").unwrap_err();
     assert!(
-        said.contains("copy the file again") && !said.contains("PRIVATE"),
-        "{said}"
+        printed.contains("copy the file again") && !printed.contains("PRIVATE"),
+        "{printed}"
     );
 }
 
 #[test]
 fn update_converts_site_from_format_1_to_format_3() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = |name| read_json(&folder.path().join(name));
-    run(folder.path(), THREE).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let file = |name| read_json(&directory.path().join(name));
+    run(directory.path(), THREE).unwrap();
     let created = file("ca/site.json");
     assert_eq!(created["format"], 3);
     let mut old = created.clone();
     old["format"] = json!(1);
-    std::fs::write(folder.path().join("ca/site.json"), old.to_string()).unwrap();
+    std::fs::write(directory.path().join("ca/site.json"), old.to_string()).unwrap();
     run(
-        folder.path(),
+        directory.path(),
         "init --update ca --output more --add-host lb3=192.0.2.14",
     )
     .unwrap();
@@ -256,7 +260,7 @@ fn update_converts_site_from_format_1_to_format_3() {
         assert_eq!(file("more/lb1.join")["site"][key], created[key]);
     }
     run(
-        folder.path(),
+        directory.path(),
         "init --update more/ca --output api --name api --ip 192.0.2.20/24",
     )
     .unwrap();
@@ -265,7 +269,7 @@ fn update_converts_site_from_format_1_to_format_3() {
         file("api/lb2.join")["machine"]["groups"]
     );
     run(
-        folder.path(),
+        directory.path(),
         "init --update more/ca --output less --remove-host lb3",
     )
     .unwrap();
@@ -280,16 +284,16 @@ fn new_site_gets_2s_lock_delay_and_update_preserves_timings() {
         ["liveness-ttl", "4s"]
     ]);
     let chosen = json!([["lock-delay", "5s"]]);
-    for (flag, is_released, expected, said) in [
+    for (flag, is_released, expected, printed) in [
         ("", false, patient, "gets lock-delay: 2s"),
         (" --lock-delay 5s", false, chosen, "gets lock-delay: 5s"),
         ("", true, json!([]), "has no lock-delay setting"),
     ] {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(run(folder.path(), &format!("{THREE} --lock-delay=")).is_err());
-        run(folder.path(), &format!("{THREE}{flag}")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        assert!(run(directory.path(), &format!("{THREE} --lock-delay=")).is_err());
+        run(directory.path(), &format!("{THREE}{flag}")).unwrap();
         if is_released {
-            let path = folder.path().join("ca/site.json");
+            let path = directory.path().join("ca/site.json");
             let mut site = read_json(&path);
             for machine in site["machines"].as_array_mut().unwrap() {
                 machine["groups"][0]["options"] = json!([]);
@@ -298,10 +302,10 @@ fn new_site_gets_2s_lock_delay_and_update_preserves_timings() {
         }
         let update =
             "init --update ca --output api --name api --ip 192.0.2.20/24 --add-host lb3=192.0.2.14";
-        assert!(run(folder.path(), &format!("{update} --lock-delay 1s")).is_err());
-        assert!(run(folder.path(), update).unwrap().contains(said));
+        assert!(run(directory.path(), &format!("{update} --lock-delay 1s")).is_err());
+        assert!(run(directory.path(), update).unwrap().contains(printed));
         for machine in ["lb1", "lb2", "lb3", "arb"] {
-            let file = read_json(&folder.path().join(format!("api/{machine}.join")));
+            let file = read_json(&directory.path().join(format!("api/{machine}.join")));
             for group in [0, 1] {
                 assert_eq!(
                     file["machine"]["groups"][group]["options"], expected,
@@ -314,9 +318,9 @@ fn new_site_gets_2s_lock_delay_and_update_preserves_timings() {
 
 #[test]
 fn new_certificates_are_valid_in_1970() {
-    let folder = tempfile::tempdir().unwrap();
-    run(folder.path(), THREE).unwrap();
-    let file = read_json(&folder.path().join("lb1.join"));
+    let directory = tempfile::tempdir().unwrap();
+    run(directory.path(), THREE).unwrap();
+    let file = read_json(&directory.path().join("lb1.join"));
     let certificate = |pem: &Value| X509::from_pem(pem.as_str().unwrap().as_bytes()).unwrap();
     let (mut store, mut clock) = (
         X509StoreBuilder::new().unwrap(),
@@ -336,11 +340,12 @@ fn new_certificates_are_valid_in_1970() {
 
 #[test]
 fn invalid_or_oversized_join_file_is_rejected_with_short_error() {
-    let folder = tempfile::tempdir().unwrap();
-    run(folder.path(), THREE).unwrap();
-    let good = read_json(&folder.path().join("lb1.join"));
-    let key = PKey::private_key_from_pem(&fs::read(folder.path().join("ca/ca-key.pem")).unwrap())
-        .unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    run(directory.path(), THREE).unwrap();
+    let good = read_json(&directory.path().join("lb1.join"));
+    let key =
+        PKey::private_key_from_pem(&fs::read(directory.path().join("ca/ca-key.pem")).unwrap())
+            .unwrap();
     let mut expired = X509::builder().unwrap();
     expired.set_pubkey(&key).unwrap();
     expired
@@ -369,9 +374,12 @@ fn invalid_or_oversized_join_file_is_rejected_with_short_error() {
     ] {
         let mut bad = good.clone();
         *bad.pointer_mut(place).unwrap() = value;
-        fs::write(folder.path().join("bad.join"), bad.to_string()).unwrap();
-        let said = run(folder.path(), "join bad.join --output root").unwrap_err();
-        assert!(said.contains(words) && said.lines().count() <= 2, "{said}");
+        fs::write(directory.path().join("bad.join"), bad.to_string()).unwrap();
+        let printed = run(directory.path(), "join bad.join --output root").unwrap_err();
+        assert!(
+            printed.contains(words) && printed.lines().count() <= 2,
+            "{printed}"
+        );
     }
 }
 

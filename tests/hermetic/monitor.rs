@@ -12,15 +12,15 @@ fn is_unknown(words: &[&str], why: &str) {
         .args(words)
         .output()
         .unwrap();
-    let said = String::from_utf8(output.stdout).unwrap();
+    let printed = String::from_utf8(output.stdout).unwrap();
     assert!(
-        said.starts_with("UNKNOWN: ") && said.contains(why),
-        "{said}"
+        printed.starts_with("UNKNOWN: ") && printed.contains(why),
+        "{printed}"
     );
     assert_eq!(
-        (said.lines().count(), output.status.code()),
+        (printed.lines().count(), output.status.code()),
         (1, Some(3)),
-        "{said}"
+        "{printed}"
     );
 }
 
@@ -43,8 +43,8 @@ fn status_check_failure_prints_one_line_and_exits_3() {
 
 #[test]
 fn status_check_times_out_as_unknown_if_config_read_hangs() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("vip.yml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("vip.yml");
     nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
     let began = Instant::now();
     is_unknown(

@@ -20,23 +20,23 @@ use self::consul::{Consul, Content};
 const GROUPS: usize = 200;
 
 /// Creates a temporary config directory with one file for each of `groups`.
-fn folder<'a>(groups: impl IntoIterator<Item = &'a str>) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
+fn config_dir<'a>(groups: impl IntoIterator<Item = &'a str>) -> TempDir {
+    let config_dir = tempfile::tempdir().unwrap();
     for group in groups {
         let text = format!("dcs-type: consul\ntrigger-key: {group}\n");
-        write(folder.path(), group, &text);
+        write(config_dir.path(), group, &text);
     }
-    folder
+    config_dir
 }
 
 /// Writes the file of a group, which is named after the last part of the trigger key.
-fn write(folder: &Path, group: &str, text: &str) {
+fn write(config_dir: &Path, group: &str, text: &str) {
     let name = group.rsplit('/').next().unwrap();
-    std::fs::write(folder.join(format!("{name}.yml")), text).unwrap();
+    std::fs::write(config_dir.join(format!("{name}.yml")), text).unwrap();
 }
 
 /// Returns the exit status, and what was printed.
-fn said(output: &Output) -> (Option<i32>, String) {
+fn code_and_output(output: &Output) -> (Option<i32>, String) {
     let text = [output.stdout.as_slice(), &output.stderr].concat();
     (output.status.code(), String::from_utf8(text).unwrap())
 }
@@ -46,13 +46,13 @@ fn said(output: &Output) -> (Option<i32>, String) {
 struct Daemon(Child);
 
 impl Daemon {
-    fn start(consul: &Consul, folder: &Path) -> Self {
-        let mut command = consul.command(folder, &["--peer-watch=off", "--hostname=web2"]);
+    fn start(consul: &Consul, config_dir: &Path) -> Self {
+        let mut command = consul.command(config_dir, &["--peer-watch=off", "--hostname=web2"]);
         let command = command.stdout(Stdio::null()).stderr(Stdio::null());
         let daemon = Self(command.spawn().unwrap());
         let until = Instant::now() + Duration::from_secs(20);
         let is_up = || {
-            let files = std::fs::read_dir(folder).unwrap().flatten();
+            let files = std::fs::read_dir(config_dir).unwrap().flatten();
             files
                 .filter(|file| file.path().extension().is_some_and(|kind| kind == "sock"))
                 .count()
@@ -80,8 +80,8 @@ fn status_reads_200_groups_with_few_requests() {
         .iter()
         .fold(Content::default(), |content, name| content.group(name, &[]));
     let consul = Consul::with(content);
-    let folder = folder(names.iter().map(String::as_str));
-    let output = consul.run(folder.path(), &["status", "--json"]);
+    let config_dir = config_dir(names.iter().map(String::as_str));
+    let output = consul.run(config_dir.path(), &["status", "--json"]);
     assert_eq!(output.status.code(), Some(1), "nobody leads: {output:?}");
     let survey: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(survey["groups"].as_array().unwrap().len(), GROUPS);
@@ -97,8 +97,8 @@ fn status_reads_200_groups_with_few_requests() {
 fn doctor_reads_each_group_once() {
     let names: Vec<String> = (0..20).map(|number| format!("vip/{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let (consul, folder) = (Consul::with(led(&names)), folder(names.iter().copied()));
-    let (_, text) = said(&consul.run(folder.path(), &["doctor", "--json"]));
+    let (consul, config_dir) = (Consul::with(led(&names)), config_dir(names.iter().copied()));
+    let (_, text) = code_and_output(&consul.run(config_dir.path(), &["doctor", "--json"]));
     assert!(
         !text.contains("cannot determine whether a failover would work"),
         "{text}"
@@ -127,10 +127,11 @@ fn led(groups: &[&str]) -> Content {
 #[test]
 fn unless_last_flag_refuses_to_drain_the_last_host() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
-        let folder = folder(groups.iter().copied());
+        let config_dir = config_dir(groups.iter().copied());
         let alone = |content: Content, name: &&str| content.group(name, &["web1"]);
         let consul = Consul::with(groups.iter().fold(Content::default(), alone));
-        let (status, text) = said(&consul.run(folder.path(), &["drain", "web1", "--unless-last"]));
+        let (status, text) =
+            code_and_output(&consul.run(config_dir.path(), &["drain", "web1", "--unless-last"]));
         assert_eq!(status, Some(1), "{text}");
         assert!(
             text.contains("no other host can become the leader"),
@@ -140,7 +141,7 @@ fn unless_last_flag_refuses_to_drain_the_last_host() {
 
         // Without the flag the drain is attempted. The mock Consul records the write but rejects
         // it.
-        let (_, text) = said(&consul.run(folder.path(), &["drain", "web1"]));
+        let (_, text) = code_and_output(&consul.run(config_dir.path(), &["drain", "web1"]));
         assert!(
             text.contains("no other host can become the leader"),
             "{text}"
@@ -149,7 +150,8 @@ fn unless_last_flag_refuses_to_drain_the_last_host() {
 
         let together = |content: Content, name: &&str| content.group(name, &["web1", "web2"]);
         let consul = Consul::with(groups.iter().fold(Content::default(), together));
-        let (_, text) = said(&consul.run(folder.path(), &["drain", "web1", "--unless-last"]));
+        let (_, text) =
+            code_and_output(&consul.run(config_dir.path(), &["drain", "web1", "--unless-last"]));
         assert_ne!(consul.changes(), [""; 0], "{text}");
     }
 }
@@ -157,15 +159,16 @@ fn unless_last_flag_refuses_to_drain_the_last_host() {
 #[test]
 fn unless_last_flag_refuses_drain_if_remaining_host_is_failing() {
     for groups in [&["vip/a"][..], &["vip/a", "vip/b"]] {
-        let folder = folder(groups.iter().copied());
+        let config_dir = config_dir(groups.iter().copied());
         let pair = |content: Content, name: &&str| content.group(name, &["web1", "failing"]);
         let consul = Consul::with(groups.iter().fold(Content::default(), pair));
-        let (status, text) = said(&consul.run(folder.path(), &["drain", "web1", "--unless-last"]));
+        let (status, text) =
+            code_and_output(&consul.run(config_dir.path(), &["drain", "web1", "--unless-last"]));
         assert_eq!(status, Some(1), "{text}");
         assert!(text.contains("fails its health check"), "{text}");
         assert_eq!(consul.changes(), [""; 0]);
 
-        let (_, text) = said(&consul.run(folder.path(), &["drain", "web1"]));
+        let (_, text) = code_and_output(&consul.run(config_dir.path(), &["drain", "web1"]));
         assert!(text.contains("fails its health check"), "{text}");
         assert_ne!(consul.changes(), [""; 0], "{text}");
     }
@@ -178,8 +181,9 @@ fn unless_last_flag_refuses_drain_that_endangers_quorum() {
         let add = |content: Content, name: &&str| content.group(name, &["s1", "s2", "s3"]);
         let sound = || groups.iter().fold(Content::default(), add);
         for (content, is_refused) in [(sound(), false), (sound().drained("s3"), true)] {
-            let (consul, folder) = (Consul::with(content), folder(groups.iter().copied()));
-            let (_, text) = said(&consul.run(folder.path(), &["drain", "s2", "--unless-last"]));
+            let (consul, config_dir) = (Consul::with(content), config_dir(groups.iter().copied()));
+            let (_, text) =
+                code_and_output(&consul.run(config_dir.path(), &["drain", "s2", "--unless-last"]));
             assert_eq!(text.contains("would lose its quorum"), is_refused, "{text}");
             assert_eq!(consul.changes().is_empty(), is_refused, "{text}");
         }
@@ -190,15 +194,18 @@ fn unless_last_flag_refuses_drain_that_endangers_quorum() {
 fn unless_last_flag_does_not_count_drained_leader_as_remaining_host() {
     let groups = ["vip/a", "vip/b"];
     let consul = Consul::with(led(&groups).drained("web1").drained("web3"));
-    let (_, text) = said(&consul.run(folder(groups).path(), &["drain", "web2", "--unless-last"]));
+    let (_, text) = code_and_output(&consul.run(
+        config_dir(groups).path(),
+        &["drain", "web2", "--unless-last"],
+    ));
     assert!(text.contains("web2 was not drained"), "{text}");
 }
 
 #[test]
 fn empty_config_directory_is_reported() {
-    let (consul, folder) = (Consul::with(Content::default()), folder([]));
+    let (consul, config_dir) = (Consul::with(Content::default()), config_dir([]));
     for (command, expected) in [("status", 0), ("drain", 64)] {
-        let (status, text) = said(&consul.run(folder.path(), &[command]));
+        let (status, text) = code_and_output(&consul.run(config_dir.path(), &[command]));
         assert_eq!(status, Some(expected), "{text}");
         assert!(text.contains("no group is configured"), "{text}");
     }
@@ -207,12 +214,13 @@ fn empty_config_directory_is_reported() {
 #[test]
 fn switchover_to_drained_host_is_refused_in_every_group() {
     let groups = ["vip/a", "vip/b"];
-    let folder = folder(groups);
+    let config_dir = config_dir(groups);
     let consul = Consul::with(led(&groups).drained("web3"));
     // The drain must be detected in both groups, although web3's session is named after the first
     // one.
     for group in ["a", "b"] {
-        let (status, text) = said(&consul.run(folder.path(), &["switchover", "web3", group]));
+        let (status, text) =
+            code_and_output(&consul.run(config_dir.path(), &["switchover", "web3", group]));
         assert_eq!(status, Some(1), "{text}");
         assert!(text.contains("web3 is drained; first run"), "{text}");
     }
@@ -222,9 +230,9 @@ fn switchover_to_drained_host_is_refused_in_every_group() {
 #[test]
 fn switchover_with_group_name_as_host_prints_usage_hint() {
     let groups = ["vip/a", "vip/b"];
-    let folder = folder(groups);
+    let config_dir = config_dir(groups);
     let consul = Consul::with(led(&groups));
-    let (status, text) = said(&consul.run(folder.path(), &["switchover", "b"]));
+    let (status, text) = code_and_output(&consul.run(config_dir.path(), &["switchover", "b"]));
     assert_eq!(status, Some(1), "{text}");
     assert!(text.contains("vip-elector switchover HOST b"), "{text}");
     assert_eq!(consul.changes(), [""; 0]);
@@ -241,16 +249,16 @@ fn switchover_without_arguments_asks_before_moving_all_groups() {
         (2, &["switchover", "web2"], Some("n\n"), true),
         (1, &["switchover"], Some("n\n"), true),
     ] {
-        let folder = folder(groups.into_iter().take(count));
+        let config_dir = config_dir(groups.into_iter().take(count));
         let consul = Consul::with(led(&groups));
-        let mut command = consul.command(folder.path(), words);
+        let mut command = consul.command(config_dir.path(), words);
         let terminal = nix::pty::openpty(None, None).unwrap();
         if let Some(answer) = answer {
             nix::unistd::write(&terminal.master, answer.as_bytes()).unwrap();
             command.stdin(terminal.slave.try_clone().unwrap());
             command.stdout(terminal.slave);
         }
-        let (_, text) = said(&command.output().unwrap());
+        let (_, text) = code_and_output(&command.output().unwrap());
         assert_eq!(
             !consul.changes().is_empty(),
             moves,
@@ -262,14 +270,14 @@ fn switchover_without_arguments_asks_before_moving_all_groups() {
 #[test]
 fn switchover_accepts_vip_as_group_name() {
     let groups = ["vip/a", "vip/b"];
-    let folder = folder([]);
+    let config_dir = config_dir([]);
     for (group, ip) in groups.into_iter().zip(["192.0.2.1", "2001:db8::2"]) {
         let address = format!("ip: {ip}\nnetmask: 32\ninterface: eth0");
         let text = format!("dcs-type: consul\ntrigger-key: {group}\n{address}\n");
-        write(folder.path(), group, &text);
+        write(config_dir.path(), group, &text);
     }
     let consul = Consul::with(led(&groups));
-    let run = |ip| said(&consul.run(folder.path(), &["switchover", "web2", ip]));
+    let run = |ip| code_and_output(&consul.run(config_dir.path(), &["switchover", "web2", ip]));
     let (status, text) = run("192.0.2.3");
     assert_eq!(status, Some(64), "{text}");
     let (_, text) = run("2001:DB8:0::2");
@@ -278,14 +286,14 @@ fn switchover_accepts_vip_as_group_name() {
 
 #[test]
 fn history_accepts_vip_as_group_name() {
-    let folder = folder(["vip/a"]);
+    let config_dir = config_dir(["vip/a"]);
     write(
-        folder.path(),
+        config_dir.path(),
         "b",
         "dcs-type: consul\ntrigger-key: vip/b\nip: 192.0.2.2\n",
     );
     let consul = Consul::with(led(&["vip/a", "vip/b"]));
-    let (status, text) = said(&consul.run(folder.path(), &["history", "192.0.2.2"]));
+    let (status, text) = code_and_output(&consul.run(config_dir.path(), &["history", "192.0.2.2"]));
     assert_eq!(status, Some(0), "{text}");
     assert!(text.contains("vip/b") && !text.contains("vip/a"), "{text}");
 }
@@ -296,36 +304,37 @@ fn history_accepts_vip_as_group_name() {
 fn groups_with_thousands_of_stale_hosts_are_readable() {
     let groups = ["vip/a", "vip/b"];
     let consul = Consul::with(led(&groups).stale_hosts("vip/a", 15_000));
-    let (status, text) = said(&consul.run(folder(groups).path(), &["status", "--list"]));
+    let (status, text) =
+        code_and_output(&consul.run(config_dir(groups).path(), &["status", "--list"]));
     assert_eq!(status, Some(0), "{text}");
 }
 
 #[test]
 fn commands_work_on_running_group_whose_file_became_invalid() {
     let groups = ["vip/a", "vip/b"];
-    let folder = folder(groups);
+    let config_dir = config_dir(groups);
     let consul = Consul::with(led(&groups));
     let unknown = |text: &str| text.contains("no group named b in this configuration");
-    let daemon = Daemon::start(&consul, folder.path());
+    let daemon = Daemon::start(&consul, config_dir.path());
     write(
-        folder.path(),
+        config_dir.path(),
         "vip/b",
         "dcs-type: consul\ntrigger-key: vip/b\ninterval: soon\n",
     );
 
-    let (status, text) = said(&consul.run(folder.path(), &["status", "b"]));
+    let (status, text) = code_and_output(&consul.run(config_dir.path(), &["status", "b"]));
     assert_eq!(status, Some(0), "{text}");
     assert!(text.contains("vip/b  web1 leads"), "{text}");
     assert!(
         text.contains("b.yml") && text.contains("the daemon keeps using"),
         "{text}"
     );
-    let (_, text) = said(&consul.run(folder.path(), &["switchover", "web2", "b"]));
+    let (_, text) = code_and_output(&consul.run(config_dir.path(), &["switchover", "web2", "b"]));
     assert!(!unknown(&text), "{text}");
     assert_eq!(consul.changes(), ["vip/b/switchover"], "{text}");
 
     drop(daemon);
-    let (status, text) = said(&consul.run(folder.path(), &["status", "b"]));
+    let (status, text) = code_and_output(&consul.run(config_dir.path(), &["status", "b"]));
     assert_eq!(status, Some(64), "{text}");
     assert!(unknown(&text) && text.contains("--trigger-key"), "{text}");
 }
@@ -335,25 +344,25 @@ fn commands_work_on_running_group_whose_file_became_invalid() {
 #[test]
 fn drain_uses_host_name_of_running_daemon() {
     let groups = ["vip/a", "vip/b"];
-    let folder = folder(groups);
+    let config_dir = config_dir(groups);
     let consul = Consul::with(led(&groups));
-    let _daemon = Daemon::start(&consul, folder.path());
+    let _daemon = Daemon::start(&consul, config_dir.path());
     let before = consul.changes().len();
-    let (_, text) = said(&consul.run(folder.path(), &["drain"]));
+    let (_, text) = code_and_output(&consul.run(config_dir.path(), &["drain"]));
     let drained = "vip-elector/drain/web2".to_owned();
     assert!(consul.changes()[before..].contains(&drained), "{text}");
 }
 
 #[test]
 fn doctor_reports_invalid_file_and_checks_other_groups() {
-    let folder = folder(["vip/a", "vip/b"]);
+    let config_dir = config_dir(["vip/a", "vip/b"]);
     write(
-        folder.path(),
+        config_dir.path(),
         "vip/b",
         "dcs-type: consul\ntrigger-key: []\n",
     );
     let consul = Consul::with(led(&["vip/a"]));
-    let (status, text) = said(&consul.run(folder.path(), &["doctor", "--verbose"]));
+    let (status, text) = code_and_output(&consul.run(config_dir.path(), &["doctor", "--verbose"]));
     assert_eq!(status, Some(1), "{text}");
     assert!(text.contains("b.yml"), "{text}");
     assert!(text.contains("group vip/a"), "{text}");
@@ -363,14 +372,14 @@ fn doctor_reports_invalid_file_and_checks_other_groups() {
 fn status_lists_groups_and_filters_by_vip_or_leader() {
     let names: Vec<String> = (1..=20).map(|number| format!("vip/{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let folder = folder(names.iter().copied());
+    let config_dir = config_dir(names.iter().copied());
     for name in &names {
         let address = name.replace("vip/", "192.0.2.");
         let text = format!("dcs-type: consul\ntrigger-key: {name}\nip: {address}\n");
-        write(folder.path(), name, &text);
+        write(config_dir.path(), name, &text);
     }
     let consul = Consul::with(led(&names[1..]).group("vip/1", &[]));
-    let run = |words: &[&str]| said(&consul.run(folder.path(), words));
+    let run = |words: &[&str]| code_and_output(&consul.run(config_dir.path(), words));
 
     let (status, text) = run(&["status", "--list", "--wide"]);
     assert_eq!(status, Some(1), "nobody leads one: {text}");
@@ -405,8 +414,8 @@ fn status_lists_groups_and_filters_by_vip_or_leader() {
 
 #[test]
 fn commands_report_why_systemd_service_failed_to_start() {
-    let folder = tempfile::tempdir().unwrap();
-    let systemctl = folder.path().join("systemctl");
+    let config_dir = tempfile::tempdir().unwrap();
+    let systemctl = config_dir.path().join("systemctl");
     let script = "#!/bin/sh\nprintf 'Id=vip-elector.service\nLoadState=loaded\nActiveState=activating\nResult=exit-code\n\
          StatusText=interval \"soon\" is no number\n\
          ExecStart={ path=/x ; argv[]=/x --config-dir=/etc/vip --token=secret ; ignore_errors=no }'\n";
@@ -414,7 +423,7 @@ fn commands_report_why_systemd_service_failed_to_start() {
     std::fs::set_permissions(&systemctl, Permissions::from_mode(0o755)).unwrap();
     let path = format!(
         "{}:{}",
-        folder.path().display(),
+        config_dir.path().display(),
         std::env::var("PATH").unwrap()
     );
     let advice = "vip-elector check-config --config-dir=/etc/vip";
@@ -426,8 +435,8 @@ fn commands_report_why_systemd_service_failed_to_start() {
     ] {
         let mut program = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
         let program = program.arg(command).env("PATH", &path);
-        let output = program.env("RUNTIME_DIRECTORY", folder.path()).output();
-        let (status, text) = said(&output.unwrap());
+        let output = program.env("RUNTIME_DIRECTORY", config_dir.path()).output();
+        let (status, text) = code_and_output(&output.unwrap());
         assert_eq!(status, Some(64), "{text}");
         assert_eq!(
             text.contains("interval \"soon\" is no number"),
@@ -442,11 +451,11 @@ fn commands_report_why_systemd_service_failed_to_start() {
 /// `status --json | head` closes the pipe before everything is written.
 #[test]
 fn closed_stdout_pipe_is_not_reported_as_error() {
-    let folder = folder(["vip/a"]);
+    let config_dir = config_dir(["vip/a"]);
     let consul = Consul::with(led(&["vip/a"]));
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut command = consul.command(folder.path(), &["status", "--json"]);
+    let mut command = consul.command(config_dir.path(), &["status", "--json"]);
     let output = command.stdout(writer).output().unwrap();
-    assert_eq!(said(&output), (Some(0), String::new()));
+    assert_eq!(code_and_output(&output), (Some(0), String::new()));
 }

@@ -17,7 +17,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::voters::VoterKind;
 use vip_elector::peers::socket::{Counts, Inbox, PeerSocket};
 use vip_elector::peers::wire::Key;
-use vip_elector::peers::{Received, PeerUpdate, own};
+use vip_elector::peers::{PeerUpdate, Received, own};
 
 /// A time limit in real time; nothing here takes more than milliseconds.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -25,7 +25,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// A host with one inbox.
 struct Host {
     contact: Contact,
-    letterbox: Inbox,
+    mailbox: Inbox,
     counts: Arc<Counts>,
     post: PeerSocket,
 }
@@ -44,7 +44,7 @@ impl Host {
                 address: (Ipv4Addr::LOCALHOST, post.listen().port()).into(),
                 secret,
             },
-            letterbox: post.open(&secret, GroupId(1)),
+            mailbox: post.open(&secret, GroupId(1)),
             counts: post.counts(),
             post,
         }
@@ -52,7 +52,7 @@ impl Host {
 
     fn deliver(self) -> (Contact, Inbox, Arc<Counts>, JoinHandle<()>) {
         let task = tokio::spawn(self.post.deliver());
-        (self.contact, self.letterbox, self.counts, task)
+        (self.contact, self.mailbox, self.counts, task)
     }
 }
 
@@ -68,14 +68,17 @@ fn heartbeat(sequence: u64) -> Datagram {
     }
 }
 
-async fn next(letterbox: &mut Inbox) -> Datagram {
-    heard(letterbox, None).await.datagram
+async fn next(mailbox: &mut Inbox) -> Datagram {
+    receive(mailbox, None).await.datagram
 }
 
-async fn heard(inbox: &mut Inbox, leader: Option<SessionId>) -> Received {
+async fn receive(inbox: &mut Inbox, leader: Option<SessionId>) -> Received {
     match inbox.next_update(leader).await {
-        PeerUpdate::Received(heard) => heard,
-        other @ (PeerUpdate::Silence | PeerUpdate::Vouched(_) | PeerUpdate::Moved(_) | PeerUpdate::Reachability { .. }) => {
+        PeerUpdate::Received(receive) => receive,
+        other @ (PeerUpdate::Silence
+        | PeerUpdate::Vouched(_)
+        | PeerUpdate::Moved(_)
+        | PeerUpdate::Reachability { .. }) => {
             panic!("{other:?}")
         }
     }
@@ -151,7 +154,7 @@ async fn each_group_receives_only_its_own_datagrams() {
 #[tokio::test]
 async fn flood_of_forged_datagrams_does_not_displace_valid_ones() {
     let (_, mut sender, _, _) = Host::new().await.deliver();
-    let (contact, mut letterbox, counts, _) = Host::new().await.deliver();
+    let (contact, mut mailbox, counts, _) = Host::new().await.deliver();
     let (attacker, key) = (attacker(contact.address), Key::new(&contact.secret));
     sender.send(&contact, &heartbeat(1));
     // Send no more at a time than the kernel has room for, because datagrams that it drops cannot
@@ -163,9 +166,9 @@ async fn flood_of_forged_datagrams_does_not_displace_valid_ones() {
         }
     }
     sender.send(&contact, &heartbeat(2));
-    assert_eq!(soon(next(&mut letterbox)).await, heartbeat(1));
-    assert_eq!(soon(next(&mut letterbox)).await, heartbeat(2));
-    assert_eq!(next(&mut letterbox).now_or_never(), None);
+    assert_eq!(soon(next(&mut mailbox)).await, heartbeat(1));
+    assert_eq!(soon(next(&mut mailbox)).await, heartbeat(2));
+    assert_eq!(next(&mut mailbox).now_or_never(), None);
     assert_eq!((counts.received(), counts.refused()), (2, 10_000));
 }
 
@@ -188,7 +191,7 @@ async fn socket_task_yields_to_other_tasks_during_flood() {
 #[tokio::test]
 async fn full_inbox_keeps_newest_datagrams() {
     let (_, mut sender, _, _) = Host::new().await.deliver();
-    let (contact, mut letterbox, counts, _) = Host::new().await.deliver();
+    let (contact, mut mailbox, counts, _) = Host::new().await.deliver();
     for number in 1..=100 {
         sender.send(&contact, &heartbeat(number));
         soon(async {
@@ -199,32 +202,32 @@ async fn full_inbox_keeps_newest_datagrams() {
         .await;
     }
     for number in 37..=100 {
-        assert_eq!(next(&mut letterbox).now_or_never(), Some(heartbeat(number)));
+        assert_eq!(next(&mut mailbox).now_or_never(), Some(heartbeat(number)));
     }
-    assert_eq!(next(&mut letterbox).now_or_never(), None);
+    assert_eq!(next(&mut mailbox).now_or_never(), None);
     assert_eq!((counts.received(), counts.overrun()), (100, 36));
 }
 
 #[tokio::test]
 async fn failed_sends_are_counted() {
-    let (contact, mut letterbox, counts, _) = Host::new().await.deliver();
+    let (contact, mut mailbox, counts, _) = Host::new().await.deliver();
     let mut nameless = heartbeat(1);
     nameless.leader = SessionId::new("not a uuid");
-    letterbox.send(&contact, &nameless);
+    mailbox.send(&contact, &nameless);
     let other_family = Contact {
         address: "[::1]:9".parse().unwrap(),
         ..contact
     };
-    letterbox.send(&other_family, &heartbeat(2));
+    mailbox.send(&other_family, &heartbeat(2));
     assert_eq!((counts.sent(), counts.unsent()), (0, 2));
 }
 
 #[tokio::test]
 async fn inbox_stays_pending_after_socket_task_ends() {
-    let (_, mut letterbox, _, delivering) = Host::new().await.deliver();
+    let (_, mut mailbox, _, delivering) = Host::new().await.deliver();
     delivering.abort();
     assert!(delivering.await.unwrap_err().is_cancelled());
-    assert_eq!(next(&mut letterbox).now_or_never(), None);
+    assert_eq!(next(&mut mailbox).now_or_never(), None);
 }
 
 #[tokio::test]

@@ -22,9 +22,9 @@ use vip_core::vip::announce::Announcing;
 use vip_elector::config::HookKind;
 use vip_elector::config::MetricsDetail;
 use vip_elector::config::Vip;
-use vip_elector::status::registry::View;
 use vip_elector::status::counters::Timed;
 use vip_elector::status::http::{self, Response};
+use vip_elector::status::registry::View;
 use vip_elector::status::snapshot::{About, EventSummary, Snapshot};
 use vip_elector::status::takeover::Obstacles;
 use vip_store::consul::kv::{Entry, KeyRead};
@@ -54,7 +54,7 @@ fn group(key: &str, managed: bool) -> Snapshot {
         group: key.into(),
         value: "web1".into(),
         priority: 7,
-        terms: match managed {
+        lease_params: match managed {
             true => LeaseParams::managed(lock_delay, ttl),
             false => LeaseParams::companion(lock_delay, ttl),
         },
@@ -105,13 +105,13 @@ pub(crate) fn leader(key: &str) -> Snapshot {
     };
     let entry = Some(entry);
     let read = KeyRead { index: 42, entry };
-    let said = group.record_loop_run(NOW, Some(&completed(Ok(Answer::Lock(read.lock(key))))));
-    let lease = Lease::new(group.about.terms, NOW);
+    let output = group.record_loop_run(NOW, Some(&completed(Ok(Answer::Lock(read.lock(key))))));
+    let lease = Lease::new(group.about.lease_params, NOW);
     let status = Status {
         phase: Phase::Leading(lease),
         ..group.status.clone()
     };
-    assert!(group.update_status(group.since + Duration::from_secs(1), said, status));
+    assert!(group.update_status(group.since + Duration::from_secs(1), output, status));
     let report = VipReport {
         version: 1,
         held: true,
@@ -170,8 +170,8 @@ pub(crate) fn view(groups: Vec<Snapshot>) -> View {
     }
 }
 
-pub(crate) fn ask(view: &View, now: Timestamp, question: &str) -> Response {
-    let head = format!("GET {question} HTTP/1.1\r\nHost: a\r\n\r\n");
+pub(crate) fn respond_to(view: &View, now: Timestamp, request_text: &str) -> Response {
+    let head = format!("GET {request_text} HTTP/1.1\r\nHost: a\r\n\r\n");
     let request = http::parse(head.as_bytes()).unwrap().unwrap();
     vip_elector::status::routes::answer(view.clone(), now, &request)
 }

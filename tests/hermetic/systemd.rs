@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use vip_core::election::lease::LeaseParams;
 use vip_core::election::time::Timestamp;
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::registry::{StatusRegistry, GroupSnapshots};
+use vip_elector::status::registry::{GroupSnapshots, StatusRegistry};
 use vip_elector::status::snapshot::{About, Snapshot};
 use vip_elector::status::takeover::Obstacles;
 use vip_elector::systemd::{Notification, Systemd};
@@ -50,12 +50,12 @@ impl Manager {
     }
 
     /// Returns the next message, if there is one.
-    fn hears(&self) -> Option<String> {
-        hear(&self.socket)
+    fn next_message(&self) -> Option<String> {
+        receive(&self.socket)
     }
 }
 
-fn hear(socket: &UnixDatagram) -> Option<String> {
+fn receive(socket: &UnixDatagram) -> Option<String> {
     let mut bytes = [0; 1024];
     let length = socket.recv(&mut bytes).ok()?;
     Some(String::from_utf8(bytes[..length].to_vec()).unwrap())
@@ -76,18 +76,18 @@ fn each_notification_is_sent_as_one_datagram() {
         ),
     ] {
         systemd.send_notification(&word);
-        assert_eq!(manager.hears().as_deref(), Some(message));
+        assert_eq!(manager.next_message().as_deref(), Some(message));
     }
-    assert_eq!(manager.hears(), None);
+    assert_eq!(manager.next_message(), None);
 }
 
 #[test]
 fn reload_notification_includes_monotonic_timestamp() {
     let manager = Manager::new();
     manager.find().reloading();
-    let said = manager.hears().unwrap();
-    let since = said.strip_prefix("RELOADING=1\nMONOTONIC_USEC=").unwrap();
-    assert!(since.parse::<u64>().unwrap() > 0, "{said}");
+    let output = manager.next_message().unwrap();
+    let since = output.strip_prefix("RELOADING=1\nMONOTONIC_USEC=").unwrap();
+    assert!(since.parse::<u64>().unwrap() > 0, "{output}");
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn abstract_notify_socket_is_supported() {
     let systemd =
         Systemd::find(|known| (known == "NOTIFY_SOCKET").then(|| format!("@{name}").into()));
     systemd.send_notification(&Notification::Ready);
-    assert_eq!(hear(&socket).as_deref(), Some("READY=1"));
+    assert_eq!(receive(&socket).as_deref(), Some("READY=1"));
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn full_notify_socket_does_not_block_sender() {
             break;
         }
     }
-    let heard = std::iter::from_fn(|| manager.hears()).count();
+    let heard = std::iter::from_fn(|| manager.next_message()).count();
     assert!((1..600).contains(&heard), "{heard}");
 }
 
@@ -134,7 +134,7 @@ fn group(name: &str) -> (watch::Sender<Snapshot>, watch::Receiver<Snapshot>) {
         group: name.to_owned(),
         value: "host1".to_owned(),
         priority: 0,
-        terms: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),
+        lease_params: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),
         vips: Vec::new(),
         address_counters: Arc::default(),
         hooks: Arc::default(),
@@ -147,16 +147,21 @@ fn group(name: &str) -> (watch::Sender<Snapshot>, watch::Receiver<Snapshot>) {
     ))
 }
 
-fn board(present: Vec<watch::Receiver<Snapshot>>) -> (watch::Sender<GroupSnapshots>, StatusRegistry) {
+fn board(
+    present: Vec<watch::Receiver<Snapshot>>,
+) -> (watch::Sender<GroupSnapshots>, StatusRegistry) {
     let (seats, seated) = watch::channel(GroupSnapshots {
         present,
         gone: Arc::default(),
     });
     let metrics = watch::channel(MetricsDetail::Groups).1;
-    (seats, StatusRegistry::new(SystemTime::UNIX_EPOCH, metrics, seated))
+    (
+        seats,
+        StatusRegistry::new(SystemTime::UNIX_EPOCH, metrics, seated),
+    )
 }
 
-fn turn(group: &watch::Sender<Snapshot>) {
+fn run_loop_once(group: &watch::Sender<Snapshot>) {
     group.send_if_modified(|group| {
         group.loop_ran_at = group.loop_ran_at + Duration::from_millis(1);
         false
@@ -164,7 +169,7 @@ fn turn(group: &watch::Sender<Snapshot>) {
 }
 
 /// Waits for one check by the watchdog task. The watchdog's timeout is 4 s, so it checks every 2 s.
-async fn one_look() {
+async fn wait_for_watchdog_check() {
     tokio::time::sleep(Duration::from_secs(2)).await;
     tokio::task::yield_now().await;
 }
@@ -174,7 +179,11 @@ async fn watchdog_is_fed_only_while_every_group_loop_runs() {
     let manager = Manager::new().watching(std::process::id());
     let (one, one_seen) = group("one");
     let (other, other_seen) = group("other");
-    let feeding = tokio::spawn(manager.find().run_watchdog(board(vec![one_seen, other_seen]).1));
+    let feeding = tokio::spawn(
+        manager
+            .find()
+            .run_watchdog(board(vec![one_seen, other_seen]).1),
+    );
     tokio::task::yield_now().await;
     for (turning, fed) in [
         (vec![&one, &other], true),
@@ -183,10 +192,10 @@ async fn watchdog_is_fed_only_while_every_group_loop_runs() {
         (vec![&one, &other], true),
     ] {
         for group in &turning {
-            turn(group);
+            run_loop_once(group);
         }
-        one_look().await;
-        let heard = manager.hears();
+        wait_for_watchdog_check().await;
+        let heard = manager.next_message();
         assert_eq!(
             heard.as_deref(),
             fed.then_some("WATCHDOG=1"),
@@ -196,14 +205,14 @@ async fn watchdog_is_fed_only_while_every_group_loop_runs() {
     }
     // The watchdog is still fed if a failed group stops running its loop.
     other.send_modify(|group| group.fail("no lock".to_owned(), SystemTime::UNIX_EPOCH));
-    turn(&one);
-    one_look().await;
-    assert_eq!(manager.hears().as_deref(), Some("WATCHDOG=1"));
+    run_loop_once(&one);
+    wait_for_watchdog_check().await;
+    assert_eq!(manager.next_message().as_deref(), Some("WATCHDOG=1"));
     // The watchdog does not wait for a group that has ended.
     drop(other);
-    turn(&one);
-    one_look().await;
-    assert_eq!(manager.hears().as_deref(), Some("WATCHDOG=1"));
+    run_loop_once(&one);
+    wait_for_watchdog_check().await;
+    assert_eq!(manager.next_message().as_deref(), Some("WATCHDOG=1"));
     feeding.abort();
 }
 
@@ -212,7 +221,7 @@ async fn watchdog_of_another_process_is_not_fed() {
     let manager = Manager::new().watching(1);
     let (_one, seen) = group("one");
     manager.find().run_watchdog(board(vec![seen]).1).await;
-    assert_eq!(manager.hears(), None);
+    assert_eq!(manager.next_message(), None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -222,36 +231,42 @@ async fn status_line_updates_at_most_once_per_second() {
     let (seats, board) = board(vec![seen]);
     let showing = tokio::spawn(manager.find().show(board));
     tokio::task::yield_now().await;
-    assert_eq!(manager.hears(), None, "nothing is known yet");
+    assert_eq!(manager.next_message(), None, "nothing is known yet");
     for last in ["a", "b", "c"] {
         one.send_modify(|group| group.about.group = format!("service/{last}"));
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let said = manager.hears().unwrap();
-    assert!(said.starts_with("STATUS=joining service/a: "), "{said}");
-    assert_eq!(manager.hears(), None);
+    let output = manager.next_message().unwrap();
+    assert!(output.starts_with("STATUS=joining service/a: "), "{output}");
+    assert_eq!(manager.next_message(), None);
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    let said = manager.hears().unwrap();
-    assert!(said.starts_with("STATUS=joining service/c: "), "{said}");
+    let output = manager.next_message().unwrap();
+    assert!(output.starts_with("STATUS=joining service/c: "), "{output}");
     one.send_modify(|_| ());
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(manager.hears(), None, "nothing new");
+    assert_eq!(manager.next_message(), None, "nothing new");
 
     let (_two, seen) = group("service/two");
     seats.send_modify(|seats| seats.present.push(seen));
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    let said = manager.hears().unwrap();
+    let output = manager.next_message().unwrap();
     assert!(
-        said.starts_with("STATUS=joining service/c, service/two; 2 unknown: "),
-        "{said}"
+        output.starts_with("STATUS=joining service/c, service/two; 2 unknown: "),
+        "{output}"
     );
     drop(one);
     seats.send_modify(|seats| drop(seats.present.remove(0)));
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    let said = manager.hears().unwrap();
-    assert!(said.starts_with("STATUS=joining service/two: "), "{said}");
+    let output = manager.next_message().unwrap();
+    assert!(
+        output.starts_with("STATUS=joining service/two: "),
+        "{output}"
+    );
     seats.send_replace(GroupSnapshots::default());
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(manager.hears().as_deref(), Some("STATUS=no group yet"));
+    assert_eq!(
+        manager.next_message().as_deref(),
+        Some("STATUS=no group yet")
+    );
     showing.abort();
 }

@@ -101,7 +101,7 @@ impl Kernel for FickleKernel {
 /// A group with three VIPs, and the task that manages them.
 struct Group {
     kernels: [FickleKernel; 3],
-    orders: watch::Sender<DesiredVipState>,
+    desired_tx: watch::Sender<DesiredVipState>,
     reports: watch::Receiver<Option<VipReport>>,
     task: JoinHandle<()>,
 }
@@ -109,10 +109,10 @@ struct Group {
 impl Group {
     fn start() -> Self {
         let kernels: [FickleKernel; 3] = Default::default();
-        let (orders, orders_seen) = watch::channel(DesiredVipState::first(VipTarget::Absent));
+        let (desired_tx, orders_seen) = watch::channel(DesiredVipState::first(VipTarget::Absent));
         let (reports, reports_seen) = watch::channel(None);
         let ends = task::Link {
-            orders: orders_seen,
+            desired_rx: orders_seen,
             reports,
             counters: Arc::default(),
         };
@@ -135,7 +135,7 @@ impl Group {
         };
         Self {
             kernels,
-            orders,
+            desired_tx,
             reports: reports_seen,
             task: tokio::spawn(running),
         }
@@ -144,26 +144,26 @@ impl Group {
     /// Tells the task to hold the VIPs, with a lease that outlasts the test.
     fn hold(&self) {
         let ten = Duration::from_secs(10);
-        let terms = LeaseParams::managed(ten, ten).without_kernel_lease();
-        let lease = Lease::new(terms, PausedClock::new().now() + Duration::from_secs(3600));
-        self.order(VipTarget::HeldUntil(lease));
+        let params = LeaseParams::managed(ten, ten).without_kernel_lease();
+        let lease = Lease::new(params, PausedClock::new().now() + Duration::from_secs(3600));
+        self.set_target(VipTarget::HeldUntil(lease));
     }
 
-    fn order(&self, target: VipTarget) {
-        self.orders.send_modify(|order| {
-            order.version += 1;
-            order.target = target;
+    fn set_target(&self, target: VipTarget) {
+        self.desired_tx.send_modify(|set_target| {
+            set_target.version += 1;
+            set_target.target = target;
         });
     }
 
-    async fn told(&mut self, is: impl Fn(&VipReport) -> bool) -> VipReport {
-        let version = self.orders.borrow().version;
-        let told = |report: &Option<VipReport>| {
+    async fn wait_for_report(&mut self, is: impl Fn(&VipReport) -> bool) -> VipReport {
+        let version = self.desired_tx.borrow().version;
+        let wait_for_report = |report: &Option<VipReport>| {
             let report = report.as_ref();
             report.is_some_and(|report| report.version == version && is(report))
         };
         let limit = Duration::from_secs(60);
-        let report = tokio::time::timeout(limit, self.reports.wait_for(told)).await;
+        let report = tokio::time::timeout(limit, self.reports.wait_for(wait_for_report)).await;
         report.expect("it is told").unwrap().clone().unwrap()
     }
 
@@ -175,17 +175,17 @@ impl Group {
 #[tokio::test(start_paused = true)]
 async fn vip_task_reports_only_after_all_vips_are_added_or_removed() {
     let mut group = Group::start();
-    group.told(|report| !report.held).await;
+    group.wait_for_report(|report| !report.held).await;
     group.hold();
-    group.told(|report| report.held).await;
+    group.wait_for_report(|report| report.held).await;
     assert_eq!(group.held(), [true; 3]);
-    group.order(VipTarget::Absent);
-    group.told(|report| !report.held).await;
+    group.set_target(VipTarget::Absent);
+    group.wait_for_report(|report| !report.held).await;
     assert_eq!(group.held(), [false; 3]);
 
     group.hold();
-    group.told(|report| report.held).await;
-    drop(group.orders);
+    group.wait_for_report(|report| report.held).await;
+    drop(group.desired_tx);
     group.task.await.unwrap();
     let held = group.kernels.iter().any(FickleKernel::is_held);
     assert!(!held, "the driver is gone");
@@ -194,7 +194,7 @@ async fn vip_task_reports_only_after_all_vips_are_added_or_removed() {
 #[tokio::test(start_paused = true)]
 async fn problem_with_one_vip_prevents_adding_all_vips_of_group() {
     type Change = fn(&mut State, bool);
-    let troubles: [(Change, Blocker); 3] = [
+    let problems: [(Change, Blocker); 3] = [
         (|state, is| state.gone = is, Blocker::InterfaceMissing),
         (|state, is| state.foreign = is, Blocker::Foreign),
         (
@@ -202,19 +202,21 @@ async fn problem_with_one_vip_prevents_adding_all_vips_of_group() {
             Blocker::Refused("no room".to_owned()),
         ),
     ];
-    for (change, blocker) in troubles {
+    for (change, blocker) in problems {
         for number in 0..3 {
             let mut group = Group::start();
             group.kernels[number].set(|state| change(state, true));
             group.hold();
-            let report = group.told(|report| report.blocker.is_some()).await;
+            let report = group
+                .wait_for_report(|report| report.blocker.is_some())
+                .await;
             assert_eq!(report.blocker, Some(blocker.clone()), "{number}");
             assert!(!report.held, "{number}: {blocker}");
             assert_eq!(group.held(), [false; 3], "{number}: {blocker}");
             // Once the blocker is gone, the VIPs are added without a new request.
             group.kernels[number].set(|state| change(state, false));
             group
-                .told(|report| report.held && report.blocker.is_none())
+                .wait_for_report(|report| report.held && report.blocker.is_none())
                 .await;
             assert_eq!(group.held(), [true; 3], "{number}: {blocker}");
         }
@@ -225,12 +227,14 @@ async fn problem_with_one_vip_prevents_adding_all_vips_of_group() {
 async fn losing_interface_of_one_vip_removes_all_vips() {
     let mut group = Group::start();
     group.hold();
-    group.told(|report| report.held).await;
+    group.wait_for_report(|report| report.held).await;
     group.kernels[1].set(|state| {
         state.gone = true;
         state.held = false;
     });
-    let report = group.told(|report| report.blocker.is_some()).await;
+    let report = group
+        .wait_for_report(|report| report.blocker.is_some())
+        .await;
     assert!(!report.held);
     assert_eq!(group.held(), [false; 3]);
 }
@@ -239,7 +243,7 @@ async fn losing_interface_of_one_vip_removes_all_vips() {
 async fn externally_removed_vip_is_restored_without_touching_others() {
     let mut group = Group::start();
     group.hold();
-    group.told(|report| report.held).await;
+    group.wait_for_report(|report| report.held).await;
     group.kernels[1].set(|state| state.held = false);
     let back = async {
         while !group.kernels[1].is_held() {
@@ -257,9 +261,9 @@ async fn externally_removed_vip_is_restored_without_touching_others() {
 async fn removal_is_not_reported_while_one_vip_is_unreadable() {
     let mut group = Group::start();
     group.hold();
-    group.told(|report| report.held).await;
+    group.wait_for_report(|report| report.held).await;
     group.kernels[2].set(|state| state.blind = true);
-    group.order(VipTarget::Absent);
+    group.set_target(VipTarget::Absent);
     let seen = tokio::time::timeout(
         Duration::from_secs(3),
         group
@@ -273,6 +277,6 @@ async fn removal_is_not_reported_while_one_vip_is_unreadable() {
         "the others are off meanwhile"
     );
     group.kernels[2].set(|state| state.blind = false);
-    group.told(|report| !report.held).await;
+    group.wait_for_report(|report| !report.held).await;
     assert_eq!(group.held(), [false; 3]);
 }

@@ -10,7 +10,7 @@ use vip_core::election::target::{DesiredVipState, VipReport, VipTarget};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::{Observed, OwnAddress, Step};
 use vip_elector::status::counters::AddressCounters;
-use vip_elector::vip::add_permits::{AT_ONCE, AddPermits};
+use vip_elector::vip::add_permits::{AddPermits, MAX_CONCURRENT};
 use vip_elector::vip::task::{self, Kernel};
 
 use crate::driver::memory::{self, MemoryKernel, PausedClock};
@@ -23,28 +23,28 @@ const LIMIT: Duration = Duration::from_secs(3600);
 
 /// A running VIP task. The test stands in for the election driver, by sending the desired VIP state
 /// and reading reports.
-struct Hand {
+struct Harness {
     kernel: MemoryKernel,
-    orders: watch::Sender<DesiredVipState>,
+    desired_tx: watch::Sender<DesiredVipState>,
     reports: watch::Receiver<Option<VipReport>>,
-    deeds: Arc<AddressCounters>,
+    operations: Arc<AddressCounters>,
     task: JoinHandle<()>,
 }
 
-impl Hand {
+impl Harness {
     fn start(first: VipTarget) -> Self {
         Self::among(AddPermits::default(), first)
     }
 
     fn among(turns: AddPermits, first: VipTarget) -> Self {
         let kernel = MemoryKernel::default();
-        let (orders, orders_seen) = watch::channel(DesiredVipState::first(first));
+        let (desired_tx, orders_seen) = watch::channel(DesiredVipState::first(first));
         let (reports, reports_seen) = watch::channel(None);
-        let deeds = Arc::new(AddressCounters::default());
+        let operations = Arc::new(AddressCounters::default());
         let ends = task::Link {
-            orders: orders_seen,
+            desired_rx: orders_seen,
             reports,
-            counters: Arc::clone(&deeds),
+            counters: Arc::clone(&operations),
         };
         let address = "192.0.2.1".parse().unwrap();
         let kernels = vec![(address, Announcing::of(address), kernel.clone())];
@@ -61,44 +61,48 @@ impl Hand {
         };
         Self {
             kernel,
-            orders,
+            desired_tx,
             reports: reports_seen,
-            deeds,
+            operations,
             task: tokio::spawn(running),
         }
     }
 
-    fn order(&self, version: u64, target: VipTarget) {
-        self.orders.send_replace(DesiredVipState { version, target });
+    fn set_target(&self, version: u64, target: VipTarget) {
+        self.desired_tx
+            .send_replace(DesiredVipState { version, target });
     }
 
     async fn is(&mut self, held: bool) {
-        self.says(|report| report.held == held).await;
+        self.wait_for_report(|report| report.held == held).await;
     }
 
-    async fn says(&mut self, so: impl Fn(&VipReport) -> bool) {
-        let so = |report: &Option<VipReport>| report.as_ref().is_some_and(&so);
-        let said = tokio::time::timeout(LIMIT, self.reports.wait_for(so)).await;
-        said.unwrap().unwrap();
+    async fn wait_for_report(&mut self, predicate: impl Fn(&VipReport) -> bool) {
+        let predicate = |report: &Option<VipReport>| report.as_ref().is_some_and(&predicate);
+        let output = tokio::time::timeout(LIMIT, self.reports.wait_for(predicate)).await;
+        output.unwrap().unwrap();
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn vip_task_adds_vip_and_removes_it_when_driver_exits() {
-    let mut hand = Hand::start(VipTarget::Absent);
-    hand.is(false).await;
-    hand.order(1, VipTarget::HeldUntil(memory::lease_from_now(D, T)));
-    hand.is(true).await;
-    assert_eq!(hand.reports.borrow().as_ref().unwrap().version, 1);
-    assert!(hand.kernel.is_up());
+    let mut harness = Harness::start(VipTarget::Absent);
+    harness.is(false).await;
+    harness.set_target(1, VipTarget::HeldUntil(memory::lease_from_now(D, T)));
+    harness.is(true).await;
+    assert_eq!(harness.reports.borrow().as_ref().unwrap().version, 1);
+    assert!(harness.kernel.is_up());
 
-    drop(hand.orders);
-    hand.task.await.unwrap();
-    assert!(!hand.kernel.is_up());
-    let steps = hand.kernel.steps();
+    drop(harness.desired_tx);
+    harness.task.await.unwrap();
+    assert!(!harness.kernel.is_up());
+    let steps = harness.kernel.steps();
     let announced = steps.iter().filter(|step| *step == "Announce").count() as u64;
     assert!(announced > 0);
-    assert_eq!(hand.deeds.announcements.load(Ordering::Relaxed), announced);
+    assert_eq!(
+        harness.operations.announcements.load(Ordering::Relaxed),
+        announced
+    );
     assert_eq!(
         steps.last().map(String::as_str),
         Some("Remove { prefix: 32 }")
@@ -109,54 +113,58 @@ async fn vip_task_adds_vip_and_removes_it_when_driver_exits() {
 async fn vip_task_removes_vip_when_lease_expires() {
     let lease = memory::lease_from_now(Duration::from_secs(1), T);
     let started = tokio::time::Instant::now();
-    let mut hand = Hand::start(VipTarget::HeldUntil(lease));
-    hand.is(true).await;
-    hand.is(false).await;
+    let mut harness = Harness::start(VipTarget::HeldUntil(lease));
+    harness.is(true).await;
+    harness.is(false).await;
     let margin = Duration::from_millis(60);
     assert_eq!(
         started.elapsed().as_millis(),
         (Duration::from_secs(1) - margin).as_millis()
     );
-    drop(hand.orders);
-    hand.task.await.unwrap();
+    drop(harness.desired_tx);
+    harness.task.await.unwrap();
 }
 
 /// Starts the VIP tasks of 1000 groups in one process, which all try to add their VIPs at once.
-fn thousand_new_leaders() -> Vec<Hand> {
+fn thousand_new_leaders() -> Vec<Harness> {
     let (turns, lease) = (AddPermits::default(), memory::lease_from_now(D, T));
-    let start = |_| Hand::among(turns.clone(), VipTarget::HeldUntil(lease));
+    let start = |_| Harness::among(turns.clone(), VipTarget::HeldUntil(lease));
     (0..1000).map(start).collect()
 }
 
 #[tokio::test(start_paused = true)]
 async fn adding_many_vips_yields_to_other_tasks_after_each_batch() {
     let started = tokio::time::Instant::now();
-    let mut hands = thousand_new_leaders();
-    let kernels: Vec<_> = hands.iter().map(|hand| hand.kernel.clone()).collect();
+    let mut harnesses = thousand_new_leaders();
+    let kernels: Vec<_> = harnesses
+        .iter()
+        .map(|harness| harness.kernel.clone())
+        .collect();
     let other_work = async move { kernels.iter().filter(|kernel| kernel.is_up()).count() };
-    assert_eq!(tokio::spawn(other_work).await.unwrap(), AT_ONCE);
-    for hand in &mut hands {
-        hand.is(true).await;
+    assert_eq!(tokio::spawn(other_work).await.unwrap(), MAX_CONCURRENT);
+    for harness in &mut harnesses {
+        harness.is(true).await;
     }
     assert_eq!(started.elapsed(), Duration::ZERO, "turns take no time");
 }
 
 #[tokio::test(start_paused = true)]
 async fn queued_vip_add_can_be_cancelled_without_blocking_others() {
-    let mut hands = thousand_new_leaders();
-    let (resigning, leading) = hands.split_at_mut(900);
+    let mut harnesses = thousand_new_leaders();
+    let (resigning, leading) = harnesses.split_at_mut(900);
     let resigning = &mut resigning[500..];
     resigning[0].is(false).await;
-    for hand in &*resigning {
-        hand.order(1, VipTarget::Absent);
+    for harness in &*resigning {
+        harness.set_target(1, VipTarget::Absent);
     }
-    for hand in leading {
-        hand.is(true).await;
+    for harness in leading {
+        harness.is(true).await;
     }
-    for hand in resigning {
-        hand.says(|report| report.version == 1 && !report.held)
+    for harness in resigning {
+        harness
+            .wait_for_report(|report| report.version == 1 && !report.held)
             .await;
-        assert_eq!(hand.kernel.steps(), [""; 0]);
+        assert_eq!(harness.kernel.steps(), [""; 0]);
     }
 }
 
@@ -185,11 +193,11 @@ impl Kernel for StalledKernel {
 async fn stalled_vip_adds_do_not_block_other_groups() {
     let turns = AddPermits::default();
     let held = VipTarget::HeldUntil(memory::lease_from_now(D, T));
-    let (_orders, orders) = watch::channel(DesiredVipState::first(held));
+    let (_orders, desired_tx) = watch::channel(DesiredVipState::first(held));
     let address = "192.0.2.2".parse().unwrap();
-    for _ in 0..AT_ONCE {
+    for _ in 0..MAX_CONCURRENT {
         let ends = task::Link {
-            orders: orders.clone(),
+            desired_rx: desired_tx.clone(),
             reports: watch::channel(None).0,
             counters: Arc::default(),
         };
@@ -204,5 +212,5 @@ async fn stalled_vip_adds_do_not_block_other_groups() {
             task::LeftOut::default(),
         ));
     }
-    Hand::among(turns, held).is(true).await;
+    Harness::among(turns, held).is(true).await;
 }

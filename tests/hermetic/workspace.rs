@@ -38,7 +38,7 @@ pub(crate) fn cargo(arguments: &[&str]) -> String {
         .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"))
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&asked.stderr);
-    assert!(asked.status.success(), "{said}");
+    let printed = String::from_utf8_lossy(&asked.stderr);
+    assert!(asked.status.success(), "{printed}");
     String::from_utf8(asked.stdout).unwrap()
 }

@@ -63,8 +63,12 @@ fn renew(site: &Site) -> Outcome<()> {
         site,
         "cp consul-token /root/old-token; token >consul-token; cat /root/new-ca.pem >>etcd-ca.pem; client new",
     )?;
-    let said = site.run("vip-elector-renew 2>&1")?;
-    assert_eq!(said.matches("has the new credentials").count(), 3, "{said}");
+    let output = site.run("vip-elector-renew 2>&1")?;
+    assert_eq!(
+        output.matches("has the new credentials").count(),
+        3,
+        "{output}"
+    );
     run(
         site,
         "revoke /root/old-token; systemctl stop etcd-old; start_etcd new new-ca.pem",
@@ -115,22 +119,22 @@ fn refuses_what_would_not_work(site: &Site) -> Outcome<()> {
         run(site, mistake)?;
         for unit in units {
             let before = site.process(unit)?;
-            let said = site.run(&format!("vip-elector-renew {unit} 2>&1 || echo status $?"))?;
+            let output = site.run(&format!("vip-elector-renew {unit} 2>&1 || echo status $?"))?;
             for words in ["is still using its old credentials", cause, "status 1"] {
                 assert!(
-                    said.contains(words),
-                    "{mistake}: {words:?} is missing: {said}"
+                    output.contains(words),
+                    "{mistake}: {words:?} is missing: {output}"
                 );
             }
             assert_eq!(site.process(unit)?, before, "{mistake}");
         }
         run(site, "cp -a /root/good/. .")?;
     }
-    let said = site.run("! vip-elector-renew vip-elector@typo etcd-old 2>&1")?;
+    let output = site.run("! vip-elector-renew vip-elector@typo etcd-old 2>&1")?;
     assert_eq!(
-        said.matches("is not a running vip-elector unit").count(),
+        output.matches("is not a running vip-elector unit").count(),
         2,
-        "{said}"
+        "{output}"
     );
     Ok(())
 }

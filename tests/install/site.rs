@@ -63,11 +63,11 @@ impl Site {
 
     pub(crate) fn wait_for_leader(&self, unit: &str) -> Outcome<()> {
         let leads = until(&format!("{unit} to lead"), LIMIT, || {
-            let said = self.run(&format!(
+            let output = self.run(&format!(
                 "systemctl show --value --property=StatusText {unit}"
             ))?;
-            let leads = said.starts_with("leader of ");
-            leads.then_some(()).ok_or(said)
+            let leads = output.starts_with("leader of ");
+            leads.then_some(()).ok_or(output)
         });
         leads.map_err(text)
     }

@@ -93,23 +93,26 @@ fn upgrade(site: &Site, rpm_script: &str) -> Outcome<()> {
         site.run(&format!(
             "cp {FILE} /root/good.yml; echo 'netmask: [24' >>{FILE}"
         ))?;
-        let said = site.run(upgrade)?;
+        let printed = site.run(upgrade)?;
         for words in [
             &format!("{HOLDER} is still running the old version"),
             &format!("systemctl restart '{HOLDER}'"),
             FILE,
         ] {
-            assert!(said.contains(words), "{words:?} is missing: {said}");
+            assert!(printed.contains(words), "{words:?} is missing: {printed}");
         }
-        assert!(!said.contains(OTHER), "{said}");
+        assert!(!printed.contains(OTHER), "{printed}");
         assert_eq!(site.process(HOLDER)?, holder);
         site.wait_for_another(OTHER, &other)?;
         site.wait_for_leader(OTHER)?;
         assert!(site.has(VIP)?);
 
         site.run(&format!("cp /root/good.yml {FILE}"))?;
-        let said = site.run(upgrade)?;
-        assert!(!said.contains("is still running the old version"), "{said}");
+        let printed = site.run(upgrade)?;
+        assert!(
+            !printed.contains("is still running the old version"),
+            "{printed}"
+        );
         site.wait_for_another(HOLDER, &holder)?;
         assert!(site.has(VIP)?);
         site.wait_for_leader(HOLDER)?;

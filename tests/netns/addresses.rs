@@ -11,13 +11,13 @@ use vip_lab::time::until;
 use crate::alone::{LIMIT, Test, ends_with, lead, run, shown};
 use crate::network::{Cable, V4, V6, start};
 
-type Tried<T> = Result<T, Box<dyn Error>>;
+type TestResult<T> = Result<T, Box<dyn Error>>;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 5] = [
         (
             "host_keeps_own_addresses_when_network_is_reconfigured",
-            configured_anew,
+            reconfigured,
         ),
         (
             "clients_are_served_after_host_address_has_moved_away",
@@ -50,7 +50,7 @@ fn both() -> String {
 /// The host's own IP addresses on `eth9`, each with its options for `ip address add`.
 const OWN: [&[&str]; 2] = [&["192.0.2.1/24"], &["2001:db8::1/64", "nodad"]];
 
-fn own(host: &Host, verb: &str) -> Tried<()> {
+fn own(host: &Host, verb: &str) -> TestResult<()> {
     for address in OWN {
         let words = [&["address", verb], address, &["dev", "eth9"]].concat();
         host.namespace().ip(&words)?;
@@ -60,7 +60,7 @@ fn own(host: &Host, verb: &str) -> Tried<()> {
 
 /// Waits until the kernel picks the host's own address, not the VIP, as the source of unicast and
 /// multicast packets.
-fn until_speaks_as_itself(host: &Host) -> Tried<()> {
+fn until_speaks_as_itself(host: &Host) -> TestResult<()> {
     for (to, own) in [
         ("192.0.2.2", "src 192.0.2.1 "),
         ("224.0.0.18", "src 192.0.2.1 "),
@@ -80,7 +80,7 @@ fn until_speaks_as_itself(host: &Host) -> Tried<()> {
 /// Deletes and re-adds the host's own addresses, as dhclient, ifup and netplan do.
 /// `promote_secondaries` is off, so the kernel deletes secondary addresses together with their
 /// primary address.
-fn configured_anew(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn reconfigured(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     for which in ["all", "eth9"] {
         let path = format!("net/ipv4/conf/{which}/promote_secondaries");
@@ -123,14 +123,14 @@ fn configured_anew(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-fn moved_away(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn moved_away(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     let _daemon = start(host, &both(), &[])?;
-    let answered = || -> Tried<()> {
+    let answered = || -> TestResult<()> {
         cable.until_answered(V4)?;
         cable.until_answered(V6)
     };
-    let routes = || -> Tried<String> {
+    let routes = || -> TestResult<String> {
         let show = |family| {
             let routes = ["-o", family, "route", "show", "dev", "eth9"];
             host.namespace().ip(&routes)
@@ -161,7 +161,7 @@ fn moved_away(cluster: &Cluster, host: &Host) -> Tried<()> {
 
 /// Checks that adding the VIPs does not change the routing of a host that has a /32 and a /128
 /// address and reaches its neighbours through a gateway, as in some clouds.
-fn single(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn single(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     own(host, "delete")?;
     let steps: [&[&str]; 4] = [
@@ -193,7 +193,7 @@ fn single(cluster: &Cluster, host: &Host) -> Tried<()> {
     for step in steps {
         host.namespace().ip(step)?;
     }
-    let ways = || -> Tried<String> {
+    let ways = || -> TestResult<String> {
         let way = |to| host.namespace().ip(&["route", "get", to]);
         Ok(way("192.0.2.7")? + &way("2001:db8::7")?)
     };
@@ -225,7 +225,7 @@ fn sorted(routes: &str) -> Vec<String> {
 
 /// Tests a VIP on the loopback interface. If the VIP were added there with its subnet's netmask,
 /// the host would treat every address of that subnet as local.
-fn loopback(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn loopback(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     let daemon = cable.start(V4, "lo", &[])?;
     daemon.log.wait_for("address added", 0, LIMIT)?;
@@ -237,9 +237,9 @@ fn loopback(cluster: &Cluster, host: &Host) -> Tried<()> {
 
 /// Makes the VIP permanent, as `ip address change` does when it is given no lifetime. The daemon
 /// must restore the lifetime, and still remove the VIP when its lease ends.
-fn made_to_last(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn made_to_last(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let daemon = lead(host, &["--lock-delay=3s"])?;
-    let make_last = || -> Tried<()> {
+    let make_last = || -> TestResult<()> {
         let change = ["address", "change", "10.77.0.200/32", "dev", "eth0"];
         host.namespace().ip(&change)?;
         Ok(())

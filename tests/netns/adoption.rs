@@ -129,9 +129,9 @@ fn restarted_with_a_short_lease(cluster: &mut Cluster, leader: &str) -> Result<(
         std::thread::sleep(Duration::from_secs(1));
         let (mark, events) = (log.len(), cluster.addresses().events()?.len());
         let took = restart(cluster, leader, Duration::from_secs(1) + KERNEL_LATENESS)?;
-        let said = |text| log.wait_for(text, mark, Duration::ZERO).is_ok();
-        let has_lapsed = said("the leader's lease expired");
-        assert!(has_lapsed || !said("address removed"), "it was taken off");
+        let output = |text| log.wait_for(text, mark, Duration::ZERO).is_ok();
+        let has_lapsed = output("the leader's lease expired");
+        assert!(has_lapsed || !output("address removed"), "it was taken off");
         let news = cluster.addresses().events()?.split_off(events);
         assert!(has_lapsed || took > RESTART || news.is_empty(), "{news:?}");
     }
@@ -278,12 +278,12 @@ impl Refreshes {
         let address = gone.address.to_string();
         // Wait until this monitor has reported the removal as well.
         until("the monitor to say that it is gone", LIMIT, || {
-            let said = self.log.tail(20);
+            let output = self.log.tail(20);
             let deleted = |line: &str| line.contains("Deleted") && line.contains(&address);
-            if said.lines().any(deleted) {
+            if output.lines().any(deleted) {
                 Ok(())
             } else {
-                Err(said)
+                Err(output)
             }
         })?;
         let found = self.log.read(|lines| {

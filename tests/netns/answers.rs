@@ -18,7 +18,7 @@ use vip_lab::{drill, parts};
 use crate::alone::{self, LIMIT, lead};
 use crate::site_daemon;
 
-type Tried<T> = Result<T, Box<dyn Error>>;
+type TestResult<T> = Result<T, Box<dyn Error>>;
 
 const OPENMETRICS: &str = "Accept: application/openmetrics-text;version=1.0.0";
 
@@ -51,7 +51,7 @@ pub(crate) struct Answer {
 
 /// Runs the prepared `curl` command with `arguments`, and parses the response. The caller chooses
 /// the network namespace when it creates the command.
-pub(crate) fn curl(mut curl: Command, arguments: &[&str]) -> Tried<Answer> {
+pub(crate) fn curl(mut curl: Command, arguments: &[&str]) -> TestResult<Answer> {
     curl.args([
         "--silent",
         "--max-time",
@@ -59,9 +59,9 @@ pub(crate) fn curl(mut curl: Command, arguments: &[&str]) -> Tried<Answer> {
         "--write-out",
         "\n%{http_code} %{content_type}",
     ]);
-    let said = curl.args(arguments).stdin(Stdio::null()).output()?.stdout;
-    let said = String::from_utf8(said)?;
-    let (body, last) = said.rsplit_once('\n').ok_or("curl said nothing")?;
+    let printed = curl.args(arguments).stdin(Stdio::null()).output()?.stdout;
+    let printed = String::from_utf8(printed)?;
+    let (body, last) = printed.rsplit_once('\n').ok_or("curl said nothing")?;
     let (code, kind) = last.split_once(' ').ok_or("curl said no code")?;
     Ok(Answer {
         code: code.parse()?,
@@ -70,7 +70,7 @@ pub(crate) fn curl(mut curl: Command, arguments: &[&str]) -> Tried<Answer> {
     })
 }
 
-pub(crate) fn asked(host: &Host, path: &str) -> Tried<Answer> {
+pub(crate) fn fetch(host: &Host, path: &str) -> TestResult<Answer> {
     curl(
         host.command("curl"),
         &[&format!("http://127.0.0.1:8548{path}")],
@@ -78,7 +78,7 @@ pub(crate) fn asked(host: &Host, path: &str) -> Tried<Answer> {
 }
 
 /// Sends a GET request for `path` to the daemon's Unix socket for the trigger key `key`.
-pub(crate) fn get_from_socket(host: &Host, key: &str, path: &str) -> Tried<Answer> {
+pub(crate) fn get_from_socket(host: &Host, key: &str, path: &str) -> TestResult<Answer> {
     let name = format!("{}.sock", key.replace('/', "_2f"));
     let socket = host.directory().join("run").join(name);
     let url = format!("http://localhost{path}");
@@ -89,7 +89,7 @@ pub(crate) fn get_from_socket(host: &Host, key: &str, path: &str) -> Tried<Answe
 }
 
 /// Fetches `/status` through the daemon's Unix socket, as `vip-elector status` does.
-pub(crate) fn report(host: &Host, key: &str) -> Tried<Report> {
+pub(crate) fn report(host: &Host, key: &str) -> TestResult<Report> {
     let answer = get_from_socket(host, key, "/status")?;
     assert_eq!(
         (answer.code, answer.kind.as_str()),
@@ -99,10 +99,10 @@ pub(crate) fn report(host: &Host, key: &str) -> Tried<Report> {
 }
 
 /// Waits until `/leader` returns 200 on `leader` only, and `/readyz` returns 200 on every host.
-fn until_alone(cluster: &Cluster, leader: &str) -> Tried<()> {
+fn until_alone(cluster: &Cluster, leader: &str) -> TestResult<()> {
     Ok(until("one host to answer that it leads", LIMIT, || {
         for host in cluster.hosts() {
-            let (leads, ready) = (asked(host, "/leader"), asked(host, "/readyz"));
+            let (leads, ready) = (fetch(host, "/leader"), fetch(host, "/readyz"));
             let (leads, ready) = match (leads, ready) {
                 (Ok(leads), Ok(ready)) => (leads.code, ready),
                 (Err(error), _) | (_, Err(error)) => return Err(error.to_string()),
@@ -121,7 +121,7 @@ fn until_alone(cluster: &Cluster, leader: &str) -> Tried<()> {
     })?)
 }
 
-fn moves(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+fn moves(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
     until_alone(cluster, leader)?;
     let outcome = drill::run(cluster, Fault::Stop, leader, |_| {})?;
     assert!(outcome.is_good(), "{outcome:?}");
@@ -132,7 +132,7 @@ fn moves(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     let key = cluster.key();
     let entry = cluster.host(&next)?.agent().key(key)?.ok_or("no key")?;
     for host in cluster.hosts() {
-        assert_eq!(asked(host, "/livez")?.code, 200);
+        assert_eq!(fetch(host, "/livez")?.code, 200);
         let report = report(host, key)?;
         let [group] = report.groups.as_slice() else {
             return Err(format!("{report:?}").into());
@@ -172,19 +172,19 @@ fn moves(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     Ok(())
 }
 
-fn judged(_: &Cluster, host: &Host) -> Tried<()> {
+fn judged(_: &Cluster, host: &Host) -> TestResult<()> {
     let promtool = parts::promtool()?;
-    let judge = |arguments: &[&str], input: &str| judge(&promtool, arguments, input);
+    let run_promtool = |arguments: &[&str], input: &str| run_promtool(&promtool, arguments, input);
     let daemon = lead(host, &["--listen=127.0.0.1:8548"])?;
-    until("an answer", LIMIT, || match asked(host, "/leader") {
+    until("an answer", LIMIT, || match fetch(host, "/leader") {
         Ok(Answer { code: 200, .. }) => Ok(()),
         Ok(Answer { code, .. }) => Err(code.to_string()),
         Err(error) => Err(error.to_string()),
     })?;
 
-    let plain = asked(host, "/metrics")?;
+    let plain = fetch(host, "/metrics")?;
     assert_eq!(plain.kind, "text/plain; version=0.0.4; charset=utf-8");
-    judge(&["check", "metrics"], &plain.body)?;
+    run_promtool(&["check", "metrics"], &plain.body)?;
 
     // Promtool reads OpenMetrics only if every sample has a timestamp.
     let open = curl(
@@ -206,7 +206,7 @@ fn judged(_: &Cluster, host: &Host) -> Tried<()> {
     );
     fs::write(&file, timed)?;
     let (file, blocks) = (file.to_string_lossy(), blocks.to_string_lossy());
-    judge(
+    run_promtool(
         &["tsdb", "create-blocks-from", "openmetrics", &file, &blocks],
         "",
     )?;
@@ -218,15 +218,15 @@ fn judged(_: &Cluster, host: &Host) -> Tried<()> {
     let mark = daemon.log.len();
     daemon.process.signal(Signal::SIGHUP)?;
     daemon.log.wait_for("was reloaded", mark, LIMIT)?;
-    let summary = asked(host, "/metrics")?.body;
+    let summary = fetch(host, "/metrics")?.body;
     assert!(
         summary.contains("vip_elector_groups_ready 1\n"),
         "{summary}"
     );
-    judge(&["check", "metrics"], &summary)?;
+    run_promtool(&["check", "metrics"], &summary)?;
 
     let place = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/monitoring");
-    judge(
+    run_promtool(
         &[
             "check",
             "rules",
@@ -234,7 +234,7 @@ fn judged(_: &Cluster, host: &Host) -> Tried<()> {
         ],
         "",
     )?;
-    judge(
+    run_promtool(
         &[
             "test",
             "rules",
@@ -245,7 +245,7 @@ fn judged(_: &Cluster, host: &Host) -> Tried<()> {
     let dashboard = serde_json::from_str(&fs::read_to_string(place.join("dashboard.json"))?)?;
     let rules = host.directory().join("dashboard.yml");
     fs::write(&rules, as_rules(&dashboard).to_string())?;
-    judge(&["check", "rules", &rules.to_string_lossy()], "")?;
+    run_promtool(&["check", "rules", &rules.to_string_lossy()], "")?;
 
     let before = memory(&daemon)?;
     let many = ["metrics", "status"].map(|path| format!("http://127.0.0.1:8548/{path}?[1-100]"));
@@ -265,7 +265,7 @@ fn judged(_: &Cluster, host: &Host) -> Tried<()> {
 }
 
 /// Runs promtool, and fails with its output if it reports an error.
-fn judge(promtool: &Path, arguments: &[&str], input: &str) -> Tried<()> {
+fn run_promtool(promtool: &Path, arguments: &[&str], input: &str) -> TestResult<()> {
     let mut child = Command::new(promtool)
         .args(arguments)
         .stdin(Stdio::piped())
@@ -306,7 +306,7 @@ fn as_rules(dashboard: &Value) -> Value {
 }
 
 /// Returns the daemon's resident memory, in KiB.
-fn memory(daemon: &alone::Daemon) -> Tried<u64> {
+fn memory(daemon: &alone::Daemon) -> TestResult<u64> {
     let status = fs::read_to_string(format!("/proc/{}/status", daemon.process.id()))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let number = line.and_then(|line| line.trim().strip_suffix(" kB"));

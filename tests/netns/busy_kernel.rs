@@ -18,8 +18,8 @@ use crate::alone::LIMIT;
 use crate::doctor::{doctor_of_file, has};
 use crate::takeover::until_all_stand;
 
-type Tried<T = ()> = Result<T, Box<dyn Error>>;
-type Test = fn(&mut Cluster, &str) -> Tried;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str) -> TestResult;
 
 /// A wait that outlasts the leader's lease in every test of this file.
 const WHILE: Duration = Duration::from_secs(4);
@@ -124,7 +124,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     trials
 }
 
-fn stays(cluster: &mut Cluster, leader: &str) -> Tried {
+fn stays(cluster: &mut Cluster, leader: &str) -> TestResult {
     let start = Instant::now();
     let stalled = stall(cluster.host(leader)?)?;
     sleep(WHILE);
@@ -139,7 +139,7 @@ fn stays(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(())
 }
 
-fn gives_up(cluster: &mut Cluster, leader: &str) -> Tried {
+fn gives_up(cluster: &mut Cluster, leader: &str) -> TestResult {
     let stalled = stall(cluster.host(leader)?)?;
     let start = Instant::now();
     cluster.switch_over("")?;
@@ -151,7 +151,7 @@ fn gives_up(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(cluster.wait_for_removal(leader, LIMIT)?)
 }
 
-fn cannot_add(cluster: &mut Cluster, leader: &str) -> Tried {
+fn cannot_add(cluster: &mut Cluster, leader: &str) -> TestResult {
     let next = cluster
         .others(leader)
         .next()
@@ -173,7 +173,7 @@ fn cannot_add(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(())
 }
 
-fn stop(cluster: &mut Cluster, leader: &str) -> Tried {
+fn stop(cluster: &mut Cluster, leader: &str) -> TestResult {
     let stalled = stall(cluster.host(leader)?)?;
     cluster.begin_to_stop_daemon(leader)?;
     let log = cluster.host(leader)?.log();
@@ -187,7 +187,7 @@ fn stop(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(())
 }
 
-fn dead(cluster: &mut Cluster, leader: &str) -> Tried {
+fn dead(cluster: &mut Cluster, leader: &str) -> TestResult {
     until_renewed(cluster.host(leader)?)?;
     let start = Instant::now();
     cluster.kill_daemon(leader)?;
@@ -206,7 +206,7 @@ fn dead(cluster: &mut Cluster, leader: &str) -> Tried {
     })
 }
 
-fn taken_out(cluster: &mut Cluster, leader: &str) -> Tried {
+fn taken_out(cluster: &mut Cluster, leader: &str) -> TestResult {
     until_renewed(cluster.host(leader)?)?;
     cluster.kill_daemon(leader)?;
     let host = cluster.host(leader)?;
@@ -220,7 +220,7 @@ fn taken_out(cluster: &mut Cluster, leader: &str) -> Tried {
 
 /// A second daemon on the host must leave a frozen daemon's VIP in the nftables fence, because the
 /// frozen daemon could be about to add the VIP again.
-fn neighbour(cluster: &mut Cluster, leader: &str) -> Tried {
+fn neighbour(cluster: &mut Cluster, leader: &str) -> TestResult {
     until_renewed(cluster.host(leader)?)?;
     cluster.freeze_daemon(leader)?;
     cluster.wait_for_removal(leader, LIMIT)?;
@@ -239,7 +239,7 @@ fn neighbour(cluster: &mut Cluster, leader: &str) -> Tried {
 
 /// A thawed ex-leader may see its successor's announcement either before or after it removes its
 /// own copy of the VIP. The test repeats to cover both orders.
-fn wakes_up(cluster: &mut Cluster, leader: &str) -> Tried {
+fn wakes_up(cluster: &mut Cluster, leader: &str) -> TestResult {
     let mut leader = leader.to_owned();
     for _ in 0..3 {
         until_renewed(cluster.host(&leader)?)?;
@@ -257,7 +257,7 @@ fn wakes_up(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(())
 }
 
-fn lost_fence(cluster: &mut Cluster, leader: &str) -> Tried {
+fn lost_fence(cluster: &mut Cluster, leader: &str) -> TestResult {
     let host = cluster.host(leader)?;
     until_renewed(host)?;
     let start = Instant::now();
@@ -277,7 +277,7 @@ fn lost_fence(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(())
 }
 
-fn stall(leader: &Host) -> Tried<StalledAddresses> {
+fn stall(leader: &Host) -> TestResult<StalledAddresses> {
     until_renewed(leader)?;
     Ok(StalledAddresses::of(
         leader.daemon().id().ok_or("no daemon")?,
@@ -285,18 +285,18 @@ fn stall(leader: &Host) -> Tried<StalledAddresses> {
 }
 
 /// Returns the host's configuration, changed to a different VIP and trigger key.
-fn other_group(host: &Host) -> Tried<String> {
+fn other_group(host: &Host) -> TestResult<String> {
     let text = std::fs::read_to_string(host.directory().join("vip-manager.yml"))?;
     Ok(text
         .replace(&VIP.to_string(), "10.77.0.222")
         .replace("trigger-key: ", "trigger-key: other/"))
 }
 
-fn until_renewed(host: &Host) -> Tried {
+fn until_renewed(host: &Host) -> TestResult {
     wait("a long lifetime", || Ok(lifetime(host)? >= Some(12)))
 }
 
-fn wait(what: &str, is_there: impl Fn() -> Tried<bool>) -> Tried {
+fn wait(what: &str, is_there: impl Fn() -> TestResult<bool>) -> TestResult {
     Ok(until(what, LIMIT, || match is_there() {
         Ok(true) => Ok(()),
         other => Err(format!("{other:?}")),
@@ -304,7 +304,7 @@ fn wait(what: &str, is_there: impl Fn() -> Tried<bool>) -> Tried {
 }
 
 /// Returns the VIP's remaining lifetime in seconds, or `None` if the host does not have the VIP.
-fn lifetime(host: &Host) -> Tried<Option<u64>> {
+fn lifetime(host: &Host) -> TestResult<Option<u64>> {
     let shown: Value =
         serde_json::from_str(&host.namespace().ip(&["-j", "address", "show", "eth0"])?)?;
     let mut all = shown[0]["addr_info"].as_array().into_iter().flatten();
@@ -312,11 +312,11 @@ fn lifetime(host: &Host) -> Tried<Option<u64>> {
     Ok(vip.and_then(|vip| vip["valid_life_time"].as_u64()))
 }
 
-fn is_in_fence(host: &Host) -> Tried<bool> {
+fn is_in_fence(host: &Host) -> TestResult<bool> {
     Ok(nft(host, "list ruleset")?.contains(&VIP.to_string()))
 }
 
-fn nft(host: &Host, commands: &str) -> Tried<String> {
+fn nft(host: &Host, commands: &str) -> TestResult<String> {
     let output = host.command("nft").arg(commands).output()?;
     if !output.status.success() {
         // Listing can fail while the daemon is changing its tables. Return an error instead of

@@ -85,16 +85,16 @@ pub(crate) fn configure(host: &Host, options: &str) -> Outcome {
 
 /// Runs `vip-elector` with the arguments `words`. Returns whether it succeeded, and its stdout and
 /// stderr.
-fn ask(host: &Host, words: &[&str]) -> Result<(bool, String), String> {
+fn run_command(host: &Host, words: &[&str]) -> Result<(bool, String), String> {
     let output = host
         .command(DAEMON)
         .args(words)
         .output()
         .map_err(|error| error.to_string())?;
-    let said = [output.stdout, output.stderr].concat();
+    let printed = [output.stdout, output.stderr].concat();
     Ok((
         output.status.success(),
-        String::from_utf8_lossy(&said).into_owned(),
+        String::from_utf8_lossy(&printed).into_owned(),
     ))
 }
 
@@ -119,20 +119,20 @@ fn every_kind(_: &Cluster, host: &Host) -> Outcome {
         ("check-id: down", "check 'down' is critical"),
     ] {
         configure(host, options)?;
-        let (is_done, said) = ask(host, &["reload"])?;
+        let (is_done, printed) = run_command(host, &["reload"])?;
         assert!(
             !is_done
                 && [FAILS, reason, "--force"]
                     .iter()
-                    .all(|part| said.contains(part)),
-            "{options}: {said}"
+                    .all(|part| printed.contains(part)),
+            "{options}: {printed}"
         );
     }
     assert!(!shown(host)?.is_empty());
     for options in ["health-port: 8500", "check-id: serfHealth"] {
         configure(host, options)?;
         assert_eq!(
-            ask(host, &["reload"])?,
+            run_command(host, &["reload"])?,
             (true, "configuration reloaded\n".to_owned())
         );
     }
@@ -143,16 +143,17 @@ fn every_kind(_: &Cluster, host: &Host) -> Outcome {
         ("health-port: 2", &["reload"]),
     ] {
         configure(host, options)?;
-        let (is_done, said) = ask(host, words)?;
-        assert!(is_done && said.contains(FAILS), "{said}");
+        let (is_done, printed) = run_command(host, words)?;
+        assert!(is_done && printed.contains(FAILS), "{printed}");
         daemon.log.wait_for("this host is not healthy", 0, LIMIT)?;
         // The reload restarts the group's election, which may learn of the failed check only after
         // that is logged.
         until("the group to be unfit", LIMIT, || {
-            let (_, said) = ask(host, &["status", "--verbose"])?;
-            said.contains("is not the leader: unhealthy")
+            let (_, printed) = run_command(host, &["status", "--verbose"])?;
+            printed
+                .contains("is not the leader: unhealthy")
                 .then_some(())
-                .ok_or(said)
+                .ok_or(printed)
         })?;
         until_up(host, false)?;
     }
@@ -169,8 +170,8 @@ fn hangs(_: &Cluster, host: &Host) -> Outcome {
             begun.display()
         ),
     )?;
-    let (is_done, said) = ask(host, &["reload"])?;
-    assert!(!is_done && said.contains("within 20s"), "{said}");
+    let (is_done, printed) = run_command(host, &["reload"])?;
+    assert!(!is_done && printed.contains("within 20s"), "{printed}");
     assert!(!daemon.log.tail(100).contains("LOCK LOST"));
 
     fs::remove_file(&begun)?;
@@ -238,12 +239,12 @@ fn everywhere(cluster: &mut Cluster, leader: &str) -> Outcome {
 fn on_the_leader(cluster: &mut Cluster, leader: &str) -> Outcome {
     until_all_know_each_other(cluster)?;
     configure(cluster.host(leader)?, "health-port: 1")?;
-    let (is_done, said) = ask(cluster.host(leader)?, &["reload"])?;
-    assert!(is_done && said.contains(FAILS), "{said}");
+    let (is_done, printed) = run_command(cluster.host(leader)?, &["reload"])?;
+    assert!(is_done && printed.contains(FAILS), "{printed}");
     let next = cluster.others(leader).next().ok_or("no standby")?;
     configure(next, "health-port: 1")?;
-    let (is_done, said) = ask(next, &["reload"])?;
-    assert!(!is_done, "{said}");
+    let (is_done, printed) = run_command(next, &["reload"])?;
+    assert!(!is_done, "{printed}");
     until_up(next, true)?;
     Ok(())
 }
@@ -257,23 +258,25 @@ fn present_reason(cluster: &mut Cluster, leader: &str) -> Outcome {
         fs::write(ill.directory().join("new"), format!("{tens}0"))?;
         fs::rename(ill.directory().join("new"), ill.directory().join("ill"))?;
         until("the output on the failing host", LIMIT, || {
-            let (_, said) = ask(ill, &["status", "--json"])?;
-            said.contains(&format!("@{tens}0"))
+            let (_, printed) = run_command(ill, &["status", "--json"])?;
+            printed
+                .contains(&format!("@{tens}0"))
                 .then_some(())
-                .ok_or(said)
+                .ok_or(printed)
         })?;
         until("the present reason on the leader", 2 * LIMIT, || {
             std::thread::sleep(Duration::from_millis(300));
-            let (_, said) = ask(leader, &["status", "--json"])?;
+            let (_, printed) = run_command(leader, &["status", "--json"])?;
             // The command's output must not reach the leader, which reads the failure reason from
             // Consul's service metadata or from `vip-elector/daemons/`.
-            assert!(!said.contains(&format!("@{tens}0")), "{said}");
-            if let Some((_, words)) = said.split_once("exited with status ") {
+            assert!(!printed.contains(&format!("@{tens}0")), "{printed}");
+            if let Some((_, words)) = printed.split_once("exited with status ") {
                 wordings.extend(words.lines().next().map(str::to_owned));
             }
-            said.contains(&format!("exited with status {tens}"))
+            printed
+                .contains(&format!("exited with status {tens}"))
                 .then_some(())
-                .ok_or(said)
+                .ok_or(printed)
         })?;
     }
     // A changed failure reason is written to the store at most once every 10 s.
@@ -305,17 +308,20 @@ fn secrets_stay_in_configuration(cluster: &mut Cluster, first: &str) -> Outcome 
         (second, first, "health-url", "http://127.0.0.1:1/?token="),
     ] {
         configure(host, &format!("{option}: '{value}{SECRET}', {hooks}"))?;
-        outputs.push(ask(host, &["reload", "--force"])?.1);
+        outputs.push(run_command(host, &["reload", "--force"])?.1);
         host.log().wait_for("hook failed", 0, LIMIT)?;
         for command in ["status", "history"] {
             outputs.push(until(&format!("{option} in {command}"), LIMIT, || {
-                let (_, said) = ask(other, &[command, "--json"])?;
-                said.contains(option).then_some(said.clone()).ok_or(said)
+                let (_, printed) = run_command(other, &[command, "--json"])?;
+                printed
+                    .contains(option)
+                    .then_some(printed.clone())
+                    .ok_or(printed)
             })?);
         }
-        outputs.push(ask(host, &["status", "--json"])?.1);
+        outputs.push(run_command(host, &["status", "--json"])?.1);
         configure(host, &hooks)?;
-        outputs.push(ask(host, &["reload"])?.1);
+        outputs.push(run_command(host, &["reload"])?.1);
         host.log().wait_for("this host is healthy", 0, LIMIT)?;
     }
     let variables = fs::read_to_string(variables)?;

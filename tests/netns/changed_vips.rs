@@ -11,7 +11,7 @@ use vip_lab::time::until;
 use crate::duplicates::until_has;
 use crate::failover::{LIMIT, Outcome, run};
 use crate::interference::ip;
-use crate::new_addresses::until_said;
+use crate::new_addresses::until_status_contains;
 use crate::site_daemon;
 
 type Test = fn(&mut Cluster, [&str; 2]) -> Outcome;
@@ -70,8 +70,8 @@ fn replace_with_used_ip(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> 
     let began = Instant::now();
     for host in [standby, leader] {
         edit(cluster, host, |text| text.replace(&vip, &used))?;
-        let (is_done, said) = run(cluster, host, &["reload"])?;
-        assert!(!is_done && said.contains(&mac), "{said}");
+        let (is_done, output) = run(cluster, host, &["reload"])?;
+        assert!(!is_done && output.contains(&mac), "{output}");
     }
     assert_eq!(cluster.removals(began..Instant::now())?, 0);
 
@@ -81,7 +81,7 @@ fn replace_with_used_ip(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> 
     for host in [standby, leader] {
         cluster.stop_daemon(host)?;
         cluster.start_daemon(host)?;
-        until_said(cluster, host, &[&format!("{host}: {waits}")])?;
+        until_status_contains(cluster, host, &[&format!("{host}: {waits}")])?;
         assert!(!has(cluster, host, &used)?);
         if host == standby {
             cluster.stop_daemon(standby)?;
@@ -111,7 +111,7 @@ fn add_used_and_free_ip(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> 
     // still probe it.
     cluster.stop_daemon(standby)?;
     cluster.start_daemon(standby)?;
-    until_said(
+    until_status_contains(
         cluster,
         standby,
         &[&format!("{standby}: 10.77.0.201 is new"), &mac],
@@ -122,8 +122,8 @@ fn add_used_and_free_ip(cluster: &mut Cluster, [leader, standby]: [&str; 2]) -> 
 
     let delete = ["address", "delete", "10.77.0.201/32", "dev", "eth0"];
     cluster.client().ip(&delete)?;
-    let (is_done, said) = run(cluster, standby, &["failover", "--force", "leader"])?;
-    assert!(is_done, "{said}");
+    let (is_done, output) = run(cluster, standby, &["failover", "--force", "leader"])?;
+    assert!(is_done, "{output}");
     until_has(cluster, standby, "012")
 }
 
@@ -166,8 +166,8 @@ fn edit(cluster: &Cluster, host: &str, change: impl Fn(&str) -> String) -> Outco
 }
 
 fn reload(cluster: &Cluster, host: &str) -> Outcome {
-    let (is_done, said) = run(cluster, host, &["reload"])?;
-    assert!(is_done, "{said}");
+    let (is_done, output) = run(cluster, host, &["reload"])?;
+    assert!(is_done, "{output}");
     Ok(())
 }
 

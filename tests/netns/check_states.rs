@@ -27,12 +27,12 @@ pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Value, Test); 5] = [
         (
             "history_shows_output_of_critical_check",
-            by_hand(),
+            manual_check(),
             ill_leader,
         ),
         (
             "standby_with_missing_check_cannot_lead",
-            by_hand(),
+            manual_check(),
             standby_without_check,
         ),
         (
@@ -42,12 +42,12 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         (
             "warning_from_non_script_check_is_reported_without_moving_vip",
-            by_hand(),
+            manual_check(),
             other_warns,
         ),
         (
             "unhealthy_standby_is_shown_with_check_output",
-            by_hand(),
+            manual_check(),
             ill_standby,
         ),
     ];
@@ -87,7 +87,7 @@ fn play(check: Value, mode: &str, manages: bool, test: Test) -> Result<(), Faile
             .ok_or("one host")?
             .name()
             .to_owned();
-        until_said(
+        until_output(
             cluster,
             leader,
             &["status"],
@@ -107,7 +107,7 @@ fn script(status: u8) -> Value {
 }
 
 /// Returns the Consul configuration of a TTL check, whose state the test sets manually.
-fn by_hand() -> Value {
+fn manual_check() -> Value {
     json!({ "service": { "check": { "http": "", "interval": "0s", "ttl": "24h", "status": "passing" } } })
 }
 
@@ -123,7 +123,7 @@ fn exit_with(cluster: &mut Cluster, host: &str, status: u8) -> Outcome {
 
 /// Reruns `command` until its output contains all of `words`, whatever its exit status. Returns
 /// that output.
-fn until_said(
+fn until_output(
     cluster: &Cluster,
     host: &str,
     command: &[&str],
@@ -133,10 +133,10 @@ fn until_said(
         &format!("{command:?} on {host} to say {words:?}"),
         LIMIT,
         || {
-            let said = run(cluster, host, command).unwrap_or_else(|said| said);
-            match words.iter().all(|part| said.contains(part)) {
-                true => Ok(said),
-                false => Err(said),
+            let output = run(cluster, host, command).unwrap_or_else(|output| output);
+            match words.iter().all(|part| output.contains(part)) {
+                true => Ok(output),
+                false => Err(output),
             }
         },
     )?)
@@ -149,14 +149,14 @@ fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     );
     exit_with(cluster, leader, 1)?;
     cluster.wait_for_successor(since, leader, LIMIT)?;
-    until_said(
+    until_output(
         cluster,
         standby,
         &["status", "--check"],
         &["AT RISK", &format!("{leader} would take over"), &why],
     )?;
-    until_said(cluster, standby, &["history", "--wide"], &[&why])?;
-    let said = until_said(
+    until_output(cluster, standby, &["history", "--wide"], &[&why])?;
+    let output = until_output(
         cluster,
         leader,
         &["doctor"],
@@ -164,12 +164,15 @@ fn script_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
             "{why}; this host can be the leader only while no other host is healthy"
         )],
     )?;
-    assert!(!said.contains("cannot become the leader until"), "{said}");
+    assert!(
+        !output.contains("cannot become the leader until"),
+        "{output}"
+    );
 
     // If the check warns on every host, the VIP does not move.
     let all_warn = Instant::now();
     exit_with(cluster, standby, 1)?;
-    until_said(
+    until_output(
         cluster,
         leader,
         &["status", "--check"],
@@ -196,15 +199,15 @@ fn other_warns(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     );
     set(cluster, leader, "warn")?;
     for host in [leader, standby] {
-        until_said(cluster, host, &["status"], &[&format!("{leader}: {what}")])?;
+        until_output(cluster, host, &["status"], &[&format!("{leader}: {what}")])?;
     }
-    until_said(cluster, leader, &["doctor"], &[&what])?;
+    until_output(cluster, leader, &["doctor"], &[&what])?;
     sleep(A_WHILE);
     assert_eq!(cluster.removals(since..Instant::now())?, 0);
     set(cluster, leader, "pass")?;
     Ok(until("the note to go", LIMIT, || {
-        let said = run(cluster, standby, &["status"]).unwrap_or_else(|said| said);
-        (!said.contains("warns")).then_some(()).ok_or(said)
+        let output = run(cluster, standby, &["status"]).unwrap_or_else(|output| output);
+        (!output.contains("warns")).then_some(()).ok_or(output)
     })?)
 }
 
@@ -215,19 +218,19 @@ fn ill_leader(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
     );
     set(cluster, leader, "fail")?;
     cluster.wait_for_successor(since, leader, LIMIT)?;
-    until_said(cluster, standby, &["history", "--wide"], &[&why])?;
-    let said = until_said(
+    until_output(cluster, standby, &["history", "--wide"], &[&why])?;
+    let output = until_output(
         cluster,
         leader,
         &["status", "--verbose"],
         &["is not the leader", &why],
     )?;
     // Ignore the list of recent role changes, which quotes old log messages verbatim.
-    let present = said
+    let present = output
         .split("recent role changes on this host")
         .next()
         .unwrap_or_default();
-    assert!(!present.contains("cannot create session"), "{said}");
+    assert!(!present.contains("cannot create session"), "{output}");
     Ok(())
 }
 
@@ -239,13 +242,13 @@ fn standby_without_check(cluster: &mut Cluster, leader: &str, standby: &str) -> 
     cluster.host(standby)?.agent().put(&path, "")?;
     let unfit = format!("{standby} cannot lead");
     for host in [leader, standby] {
-        until_said(cluster, host, &["status", "--check"], &[&unfit, CHECK_ID])?;
+        until_output(cluster, host, &["status", "--check"], &[&unfit, CHECK_ID])?;
     }
     sleep(A_WHILE);
     for host in [leader, standby] {
-        let said = until_said(cluster, host, &["status"], &[&unfit, CHECK_ID])?;
+        let output = until_output(cluster, host, &["status"], &[&unfit, CHECK_ID])?;
         for wrong in ["retire", "cannot create session"] {
-            assert!(!said.contains(wrong), "{said}");
+            assert!(!output.contains(wrong), "{output}");
         }
     }
     assert_eq!(cluster.removals(since..Instant::now())?, 0);
@@ -262,10 +265,10 @@ fn ill_standby(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
         agent.key(&known).ok().flatten().ok_or_else(String::new)
     })?;
     set(cluster, standby, "fail")?;
-    until_said(cluster, leader, &["status"], &[&unfit])?;
+    until_output(cluster, leader, &["status"], &[&unfit])?;
     sleep(A_WHILE);
-    let row = until_said(cluster, leader, &["status"], &[&unfit, "said-fail"])?;
-    let verdict = until_said(
+    let row = until_output(cluster, leader, &["status"], &[&unfit, "said-fail"])?;
+    let verdict = until_output(
         cluster,
         leader,
         &["status", "--check"],
@@ -275,7 +278,7 @@ fn ill_standby(cluster: &mut Cluster, leader: &str, standby: &str) -> Outcome {
 
     // If the unfit host's daemon dies, `status` must show the host as missing.
     cluster.kill_daemon(standby)?;
-    until_said(
+    until_output(
         cluster,
         leader,
         &["status"],

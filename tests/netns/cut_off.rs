@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, Host, Network, Program, Setup, Store, ProxyFault};
+use vip_lab::cluster::{Cluster, Host, Network, Program, ProxyFault, Setup, Store};
 use vip_lab::time::until;
 
 use crate::takeover::{until_all_stand, until_voter};

@@ -61,8 +61,8 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 fn output(mut command: Command) -> Result<(Output, String), Box<dyn Error>> {
     let output = command.output()?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    Ok((output, said))
+    let stdout_text = String::from_utf8_lossy(&output.stderr).into_owned();
+    Ok((output, stdout_text))
 }
 
 fn nothing_is_touched(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
@@ -74,10 +74,13 @@ fn nothing_is_touched(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Erro
 
 fn missing_capability(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let without = ["--bounding-set=-net_admin,-net_raw", DAEMON, "--manage-vip"];
-    let (output, said) = output(command(host, "setpriv", &without))?;
-    assert_eq!(output.status.code(), Some(77), "{said}");
-    assert!(said.contains("CAP_NET_ADMIN and CAP_NET_RAW"), "{said}");
-    assert_eq!(said.lines().count(), 1, "{said}");
+    let (output, stdout_text) = output(command(host, "setpriv", &without))?;
+    assert_eq!(output.status.code(), Some(77), "{stdout_text}");
+    assert!(
+        stdout_text.contains("CAP_NET_ADMIN and CAP_NET_RAW"),
+        "{stdout_text}"
+    );
+    assert_eq!(stdout_text.lines().count(), 1, "{stdout_text}");
     nothing_is_touched(cluster, host)
 }
 
@@ -95,8 +98,8 @@ fn bad_input(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "--lock-delay=61s",
         "--token-file=/nowhere",
     ]);
-    let (output, said) = output(command)?;
-    assert_eq!(output.status.code(), Some(64), "{said}");
+    let (output, stdout_text) = output(command)?;
+    assert_eq!(output.status.code(), Some(64), "{stdout_text}");
     let wrong = [
         "dcs-type",
         "dcs-endpoints",
@@ -109,14 +112,17 @@ fn bad_input(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "trigger-key",
     ];
     for wrong in wrong {
-        assert!(said.contains(wrong), "{wrong} is not in:\n{said}");
+        assert!(
+            stdout_text.contains(wrong),
+            "{wrong} is not in:\n{stdout_text}"
+        );
     }
     nothing_is_touched(cluster, host)
 }
 
 fn check_config(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
-    let (output, said) = output(command(host, DAEMON, &["check-config", "--manage-vip"]))?;
-    assert_eq!(output.status.code(), Some(0), "{said}");
+    let (output, stdout_text) = output(command(host, DAEMON, &["check-config", "--manage-vip"]))?;
+    assert_eq!(output.status.code(), Some(0), "{stdout_text}");
     let printed = String::from_utf8(output.stdout)?;
     for value in [
         "10.77.0.200",
@@ -139,7 +145,7 @@ fn not_a_lock(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         .put(&format!("/v1/kv/{}", cluster.key()), "settings")?;
     let mut daemon = start(host, &["--manage-vip"])?;
     ends_with(&mut daemon, 1)?;
-    let said = daemon.log.tail(20);
+    let stdout_text = daemon.log.tail(20);
     let words = "trigger-key pre-flight check failed: existing key at 'service/demo/leader' is a \
                  regular KV entry (Flags=0), not a lock key (expected Flags=3304740253564472344)";
     for words in [
@@ -148,7 +154,10 @@ fn not_a_lock(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         "restart",
         "consul kv put",
     ] {
-        assert!(said.contains(words), "{words} is not in:\n{said}");
+        assert!(
+            stdout_text.contains(words),
+            "{words} is not in:\n{stdout_text}"
+        );
     }
     assert_eq!(host.agent().sessions()?, []);
     let key = host.agent().key(cluster.key())?.ok_or("the key is gone")?;
@@ -418,7 +427,7 @@ fn second_signal(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     ends_with(&mut daemon, 1)?;
     let log = &daemon.log;
     log.wait_for("exited without releasing the lock", 0, LIMIT)?;
-    let said = log.tail(20);
-    assert!(!said.contains("shutdown timed out"), "{said}");
+    let stdout_text = log.tail(20);
+    assert!(!stdout_text.contains("shutdown timed out"), "{stdout_text}");
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::error::Error;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Network, Program, Setup, Store, ProxyFault};
+use vip_lab::cluster::{Cluster, Network, Program, ProxyFault, Setup, Store};
 use vip_lab::netns::Losses;
 use vip_lab::time::until;
 

@@ -210,10 +210,10 @@ fn examined(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     assert_eq!(host.agent().sessions()?.len(), 1);
     daemon.process.signal(Signal::SIGTERM)?;
     ends_with(&mut daemon, 0)?;
-    let said = daemon.log.tail(usize::MAX);
+    let printed = daemon.log.tail(usize::MAX);
     assert!(
-        !said.contains("LOST") || said.contains("reason=stopping"),
-        "{said}"
+        !printed.contains("LOST") || printed.contains("reason=stopping"),
+        "{printed}"
     );
     Ok(())
 }

@@ -14,10 +14,10 @@ use vip_lab::verdict::{Verdict, read};
 use crate::changed_checks::configure;
 use crate::{DAEMON, site_daemon};
 
-type Tried = Result<(), Box<dyn Error>>;
+type TestResult = Result<(), Box<dyn Error>>;
 
 /// A test function. Its arguments are the cluster and the names of the leader and of one standby.
-type Test = fn(&mut Cluster, &str, &str) -> Tried;
+type Test = fn(&mut Cluster, &str, &str) -> TestResult;
 
 const LIMIT: Duration = Duration::from_secs(45);
 
@@ -52,7 +52,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     trials.into_iter().flatten().collect()
 }
 
-fn settings(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
+fn settings(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
     reload(cluster, leader, "health-command: sleep 0")?;
     let lack = format!("{standby} lacks health-command, which {leader} has");
     until_all(cluster, |verdict| {
@@ -80,7 +80,7 @@ fn settings(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
     until_ready(cluster)
 }
 
-fn typo(cluster: &mut Cluster, _: &str, standby: &str) -> Tried {
+fn typo(cluster: &mut Cluster, _: &str, standby: &str) -> TestResult {
     configure(cluster.host(standby)?, "helth-command: SECRET")?;
     let what =
         format!("{standby}: the configuration is invalid, so the daemon would fail to restart");
@@ -89,14 +89,14 @@ fn typo(cluster: &mut Cluster, _: &str, standby: &str) -> Tried {
     for other in cluster.others(standby) {
         until("the verdict of another host", LIMIT, || {
             std::thread::sleep(Duration::from_millis(500));
-            let (_, said) = other
+            let (_, printed) = other
                 .output(&["status", "--check"])
                 .map_err(|error| error.to_string())?;
-            let is_right = said.starts_with("AT RISK")
-                && said.contains(&what)
-                && said.contains("helth-command");
-            assert!(!said.contains("SECRET"), "{said}");
-            is_right.then_some(()).ok_or(said)
+            let is_right = printed.starts_with("AT RISK")
+                && printed.contains(&what)
+                && printed.contains("helth-command");
+            assert!(!printed.contains("SECRET"), "{printed}");
+            is_right.then_some(()).ok_or(printed)
         })?;
     }
     configure(host, "")?;
@@ -105,7 +105,7 @@ fn typo(cluster: &mut Cluster, _: &str, standby: &str) -> Tried {
 
 /// Tests the advice after a refused reload. The daemon refuses because the new health check fails
 /// on the only host that could lead.
-fn refused_edit(cluster: &mut Cluster, leader: &str, _: &str) -> Tried {
+fn refused_edit(cluster: &mut Cluster, leader: &str, _: &str) -> TestResult {
     let others = Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
     for host in others {
         cluster.stop_daemon(&host)?;
@@ -123,20 +123,20 @@ fn refused_edit(cluster: &mut Cluster, leader: &str, _: &str) -> Tried {
     advises(cluster, "run `sudo vip-elector reload")
 }
 
-fn edit(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
+fn edit(cluster: &mut Cluster, leader: &str, standby: &str) -> TestResult {
     let file = cluster.host(leader)?.directory().join("vip-manager.yml");
     fs::write(&file, fs::read_to_string(&file)? + "# only a comment\n")?;
     configure(cluster.host(standby)?, "health-command: true SECRET")?;
     assert_check(cluster, standby, 0, "READY")?;
     let what = "vip-manager.yml was changed but not applied";
     until_all(cluster, |verdict| has_risk(verdict, "edited-file", what))?;
-    let (_, said) = cluster.host(standby)?.output(&["doctor"])?;
+    let (_, printed) = cluster.host(standby)?.output(&["doctor"])?;
     assert!(
-        said.contains(what) && said.contains("vip-elector reload"),
-        "{said}"
+        printed.contains(what) && printed.contains("vip-elector reload"),
+        "{printed}"
     );
-    let (_, said) = cluster.host(leader)?.output(&["status"])?;
-    assert!(!said.contains("SECRET"), "{said}");
+    let (_, printed) = cluster.host(leader)?.output(&["status"])?;
+    assert!(!printed.contains("SECRET"), "{printed}");
     reload(cluster, standby, "health-command: true SECRET")?;
     // Wait until the leader has reread its own file, where only a comment has changed.
     std::thread::sleep(Duration::from_secs(16));
@@ -145,7 +145,7 @@ fn edit(cluster: &mut Cluster, leader: &str, standby: &str) -> Tried {
 
 /// Simulates a host cloned from the leader. The clone also has the leader's `peer-listen`, so it
 /// cannot bind its heartbeat port.
-fn copied_name(cluster: &mut Cluster, leader: &str, copy: &str) -> Tried {
+fn copied_name(cluster: &mut Cluster, leader: &str, copy: &str) -> TestResult {
     // All test hosts share one `/etc/machine-id`, so bind-mount a different one for the clone.
     let directory = cluster.host(copy)?.directory().to_owned();
     let (id, program) = (directory.join("machine-id"), directory.join("elsewhere"));
@@ -176,7 +176,7 @@ fn copied_name(cluster: &mut Cluster, leader: &str, copy: &str) -> Tried {
     Ok(())
 }
 
-fn reload(cluster: &Cluster, host: &str, options: &str) -> Tried {
+fn reload(cluster: &Cluster, host: &str, options: &str) -> TestResult {
     let host = cluster.host(host)?;
     configure(host, options)?;
     let output = host.command(DAEMON).arg("reload").output()?;
@@ -184,15 +184,18 @@ fn reload(cluster: &Cluster, host: &str, options: &str) -> Tried {
     Ok(())
 }
 
-fn restart(cluster: &mut Cluster, host: &str, program: Program) -> Tried {
+fn restart(cluster: &mut Cluster, host: &str, program: Program) -> TestResult {
     cluster.stop_daemon(host)?;
     cluster.install_daemon(host, program)?;
     Ok(cluster.start_daemon(host)?)
 }
 
-fn assert_check(cluster: &Cluster, host: &str, status: i32, what: &str) -> Tried {
-    let (exit, said) = cluster.host(host)?.output(&["status", "--check"])?;
-    assert!(exit.code() == Some(status) && said.contains(what), "{said}");
+fn assert_check(cluster: &Cluster, host: &str, status: i32, what: &str) -> TestResult {
+    let (exit, printed) = cluster.host(host)?.output(&["status", "--check"])?;
+    assert!(
+        exit.code() == Some(status) && printed.contains(what),
+        "{printed}"
+    );
     Ok(())
 }
 
@@ -202,7 +205,7 @@ fn has_risk(verdict: &Verdict, code: &str, what: &str) -> bool {
         && reasons.any(|reason| reason.code == code && reason.what.contains(what))
 }
 
-fn until_ready(cluster: &Cluster) -> Tried {
+fn until_ready(cluster: &Cluster) -> TestResult {
     until_all(cluster, |verdict| {
         verdict.state == "ready" && verdict.notes.is_empty()
     })
@@ -210,7 +213,7 @@ fn until_ready(cluster: &Cluster) -> Tried {
 
 /// Waits until, on every host, both the daemon and the `status` command give a verdict that
 /// satisfies `is_right`.
-fn until_all(cluster: &Cluster, is_right: impl Fn(&Verdict) -> bool) -> Tried {
+fn until_all(cluster: &Cluster, is_right: impl Fn(&Verdict) -> bool) -> TestResult {
     Ok(until("the verdict", LIMIT, || {
         std::thread::sleep(Duration::from_millis(500));
         let mut readings = read(cluster).into_iter();

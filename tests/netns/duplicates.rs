@@ -36,7 +36,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![
         Trial::test(
             "no_leader_adds_vip_while_another_machine_uses_it",
-            move || Ok(setup(FILE.to_owned()).run(beside_printer)?),
+            move || Ok(setup(FILE.to_owned()).run(with_printer)?),
         ),
         Trial::test("one_conflicting_vip_does_not_delay_other_vips", move || {
             let more = Vec::from_iter((160..200).map(|last| format!(", 10.77.0.{last}")));
@@ -64,11 +64,11 @@ fn rolled_out(cluster: &mut Cluster, leader: &str) -> Outcome {
     let text = std::fs::read_to_string(&file)? + "  addresses: [10.77.0.201]\n";
     std::fs::write(file, text)?;
     cluster.start_daemon(&standby)?;
-    until_says(cluster, &standby, "--json", "have different VIPs")?;
-    until_says(cluster, &standby, "--json", "\"address-answers\": true")
+    until_output(cluster, &standby, "--json", "have different VIPs")?;
+    until_output(cluster, &standby, "--json", "\"address-answers\": true")
 }
 
-fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
+fn with_printer(cluster: &mut Cluster, first: &str) -> Outcome {
     let others = Vec::from_iter(cluster.others(first).map(|host| host.name().to_owned()));
     let (second, printer) = (&others[0], &others[1]);
     // Wait until the store records the VIPs as served. Otherwise they would be held back as newly
@@ -87,9 +87,9 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
     until_has(cluster, first, "0234567")?;
     cluster.start_daemon(second)?;
     for host in [first, second] {
-        until_says(cluster, host, "--check", &named)?;
+        until_output(cluster, host, "--check", &named)?;
     }
-    until_says(cluster, first, "--json", "\"lock-delay-ms\": 2000")?;
+    until_output(cluster, first, "--json", "\"lock-delay-ms\": 2000")?;
     // The printer does not listen on the service port. The standby must not report that as a fault
     // of the leader.
     until(|| {
@@ -128,7 +128,7 @@ fn beside_printer(cluster: &mut Cluster, first: &str) -> Outcome {
         "rule add priority 2 from 10.77.0.192/27 ipproto 1 blackhole",
     )?;
     cluster.start_daemon(second)?;
-    until_says(cluster, second, "--check", "the VIP is still in use")?;
+    until_output(cluster, second, "--check", "the VIP is still in use")?;
     until_has(cluster, second, "")
 }
 
@@ -185,10 +185,10 @@ pub(crate) fn until_has(cluster: &Cluster, host: &str, digits: &str) -> Outcome 
     })
 }
 
-fn until_says(cluster: &Cluster, host: &str, flag: &str, words: &str) -> Outcome {
+fn until_output(cluster: &Cluster, host: &str, flag: &str, words: &str) -> Outcome {
     until(|| {
-        let (_, said) = run(cluster, host, &["status", flag])?;
-        Ok((said.contains(words), said))
+        let (_, output) = run(cluster, host, &["status", flag])?;
+        Ok((output.contains(words), output))
     })
 }
 

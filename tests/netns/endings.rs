@@ -56,7 +56,7 @@ fn raft_leader(cluster: &mut Cluster, signal: Signal) -> Result<(), Box<dyn Erro
     cluster.destroy_session()?;
     std::thread::sleep(Duration::from_secs(LONG / 3));
     cluster.host(&raft)?.store().signal(signal)?;
-    watch.expect_nobody_before(cluster, Duration::from_secs(LONG))?;
+    watch.expect_no_holder_before(cluster, Duration::from_secs(LONG))?;
     if signal == Signal::SIGSTOP {
         cluster.host(&raft)?.store().signal(Signal::SIGCONT)?;
     } else {
@@ -69,7 +69,7 @@ fn raft_leader(cluster: &mut Cluster, signal: Signal) -> Result<(), Box<dyn Erro
 fn deleted(cluster: &mut Cluster, _: &str) -> Result<(), Box<dyn Error>> {
     let watch = Watch::start(cluster)?;
     cluster.delete_key()?;
-    watch.expect_nobody_before(cluster, Duration::from_secs(USUAL))?;
+    watch.expect_no_holder_before(cluster, Duration::from_secs(USUAL))?;
     watch.settle(cluster)
 }
 
@@ -80,7 +80,7 @@ fn abandoned(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> 
     cluster.delete_key()?;
     let path = format!("/v1/kv/{}?flags={LOCK_FLAG}", cluster.key());
     cluster.host(leader)?.agent().put(&path, "stranger")?;
-    watch.expect_nobody_before(cluster, Duration::from_secs(USUAL))?;
+    watch.expect_no_holder_before(cluster, Duration::from_secs(USUAL))?;
     watch.settle(cluster)
 }
 
@@ -100,7 +100,7 @@ impl Watch {
 
     /// Waits until any host adds the VIP, and fails if that happens less than `delay` after the
     /// watch started.
-    fn expect_nobody_before(
+    fn expect_no_holder_before(
         &self,
         cluster: &Cluster,
         delay: Duration,

@@ -17,8 +17,8 @@ use crate::pauses::until_direct;
 use crate::takeover::{until_backed, until_leader_sees_all};
 use crate::{DAEMON, site_daemon};
 
-type Tried<T = ()> = Result<T, Box<dyn Error>>;
-type Test = fn(&mut Cluster, &str) -> Tried;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str) -> TestResult;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -116,7 +116,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .collect()
 }
 
-fn handed_over(cluster: &mut Cluster, leader: &str) -> Tried {
+fn handed_over(cluster: &mut Cluster, leader: &str) -> TestResult {
     let mut leader = leader.to_owned();
     for fault in [Fault::Stop, Fault::Switchover] {
         until("all hosts to stand ready", LIMIT, || cluster.ready())?;
@@ -130,7 +130,7 @@ fn handed_over(cluster: &mut Cluster, leader: &str) -> Tried {
 }
 
 /// Injects `fault` on the leader, checks the failover, and returns the new leader's name.
-fn replaced(cluster: &mut Cluster, leader: &str, fault: Fault) -> Tried<String> {
+fn replaced(cluster: &mut Cluster, leader: &str, fault: Fault) -> TestResult<String> {
     let outcome = drill::run(cluster, fault, leader, |_| {})?;
     assert!(outcome.is_good(), "{outcome:?}");
     Ok(outcome.settled?)
@@ -138,14 +138,14 @@ fn replaced(cluster: &mut Cluster, leader: &str, fault: Fault) -> Tried<String> 
 
 /// Checks that vip-manager moves the VIP after the leader stops. Overlap is not checked, because
 /// vip-manager does not guarantee its absence.
-fn followed(cluster: &mut Cluster, leader: &str) -> Tried {
+fn followed(cluster: &mut Cluster, leader: &str) -> TestResult {
     let outcome = drill::run(cluster, Fault::Stop, leader, |_| {})?;
     assert!(outcome.after.is_some(), "{outcome:?}");
     Ok(outcome.settled.map(drop)?)
 }
 
 /// Checks that the leader keeps the VIP and keeps answering on it while `trouble` runs.
-fn ridden_out(cluster: &mut Cluster, leader: &str, trouble: Test) -> Tried {
+fn ridden_out(cluster: &mut Cluster, leader: &str, trouble: Test) -> TestResult {
     until_direct(cluster)?;
     until_backed(cluster, leader)?;
     let start = Instant::now();
@@ -163,7 +163,7 @@ fn ridden_out(cluster: &mut Cluster, leader: &str, trouble: Test) -> Tried {
     Ok(())
 }
 
-fn restart_in_turn(cluster: &mut Cluster, _: &str) -> Tried {
+fn restart_in_turn(cluster: &mut Cluster, _: &str) -> TestResult {
     for host in ["web1", "web2", "web3"] {
         cluster.stop_store(host)?;
         cluster.start_store(host)?;
@@ -172,13 +172,13 @@ fn restart_in_turn(cluster: &mut Cluster, _: &str) -> Tried {
     Ok(())
 }
 
-fn fall_silent(cluster: &mut Cluster, _: &str) -> Tried {
+fn fall_silent(cluster: &mut Cluster, _: &str) -> TestResult {
     cluster.signal_every_store(Signal::SIGSTOP)?;
     sleep(WHILE);
     Ok(cluster.signal_every_store(Signal::SIGCONT)?)
 }
 
-fn revoke(cluster: &mut Cluster, leader: &str) -> Tried {
+fn revoke(cluster: &mut Cluster, leader: &str) -> TestResult {
     let before = lock(cluster, leader)?.session;
     cluster.destroy_session()?;
     cluster.settle(LIMIT)?;

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, Program, Setup, ProxyFault};
+use vip_lab::cluster::{Cluster, Program, ProxyFault, Setup};
 use vip_lab::time::until;
 
 use crate::doctor::run_doctor;
@@ -113,12 +113,12 @@ fn replaced(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     }
     refused(cluster, other, &["failover"], COMMAND)?;
     let began = Instant::now();
-    let said = forced(cluster, other)?;
+    let printed = forced(cluster, other)?;
     assert!(
-        said.contains(&format!(
+        printed.contains(&format!(
             "you confirm that the previous leader ({leader}) is powered off"
         )),
-        "{said}"
+        "{printed}"
     );
     let answer = cluster.wait_for_successor(began, "nobody", LIMIT)?;
     assert!(
@@ -177,8 +177,8 @@ fn routed(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     set_address(cluster, leader, "del")?;
     // Do not wait for the client to get replies. Either host may win, and a VIP on loopback is not
     // announced, so the client may need a minute to find it.
-    let (is_done, said) = run(cluster, other, &FORCE)?;
-    assert!(is_done && said.contains("leads now"), "{said}");
+    let (is_done, printed) = run(cluster, other, &FORCE)?;
+    assert!(is_done && printed.contains("leads now"), "{printed}");
     Ok(())
 }
 
@@ -195,8 +195,8 @@ fn gateway(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
         "is still in use on the machine with the MAC",
     )?;
     set_address(cluster, leader, "del")?;
-    let (is_done, said) = run(cluster, other, &FORCE)?;
-    assert!(is_done && said.contains("leads now"), "{said}");
+    let (is_done, printed) = run(cluster, other, &FORCE)?;
+    assert!(is_done && printed.contains("leads now"), "{printed}");
     Ok(())
 }
 
@@ -240,8 +240,8 @@ fn proxy_arp(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     refused(cluster, other, &FORCE, "on the machine with the MAC")?;
     set_address(cluster, leader, "del")?;
     assert_eq!(levels(cluster)?, ["ok"; 2]);
-    let (is_done, said) = run(cluster, other, &FORCE)?;
-    assert!(is_done && said.contains("leads now"), "{said}");
+    let (is_done, printed) = run(cluster, other, &FORCE)?;
+    assert!(is_done && printed.contains("leads now"), "{printed}");
     for host in [other, leader] {
         cluster.stop_daemon(host)?;
     }
@@ -264,10 +264,10 @@ fn overtaken(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     BufReader::new(running.stdout.as_mut().ok_or("no output")?).read_line(&mut String::new())?;
     host.agent()
         .put(&format!("/v1/kv/{key}?flags={flags}"), other)?;
-    let said = String::from_utf8(running.wait_with_output()?.stderr)?;
+    let printed = String::from_utf8(running.wait_with_output()?.stderr)?;
     assert!(
-        said.contains("the trigger key changed while this command ran"),
-        "{said}"
+        printed.contains("the trigger key changed while this command ran"),
+        "{printed}"
     );
     assert!(host.agent().key(&format!("{key}/voters"))?.is_some());
     Ok(())
@@ -275,14 +275,14 @@ fn overtaken(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
 
 fn several(cluster: &mut Cluster, leader: &str, other: &str) -> Outcome {
     replace(cluster, &[leader, other])?;
-    let (is_done, said) = run(cluster, other, &["failover", "--force", cluster.key()])?;
-    assert!(is_done, "{said}");
-    let said = forced(cluster, other)?;
+    let (is_done, printed) = run(cluster, other, &["failover", "--force", cluster.key()])?;
+    assert!(is_done, "{printed}");
+    let printed = forced(cluster, other)?;
     for group in cluster.groups() {
         assert_eq!(
-            said.contains(group.key()),
+            printed.contains(group.key()),
             group.key() != cluster.key(),
-            "{said}"
+            "{printed}"
         );
     }
     Ok(())
@@ -325,12 +325,14 @@ fn replace(cluster: &mut Cluster, hosts: &[&str]) -> Outcome {
     }
     for host in hosts {
         until("status to explain the wait", LIMIT, || {
-            let (is_led, said) =
+            let (is_led, printed) =
                 run(cluster, host, &["status"]).map_err(|error| error.to_string())?;
-            let is_ready = said.contains("(this host)  standby");
-            let explains =
-                said.contains(COMMAND) && (said.contains(" s left") || said.contains(" s more"));
-            (is_ready && explains && !is_led).then_some(()).ok_or(said)
+            let is_ready = printed.contains("(this host)  standby");
+            let explains = printed.contains(COMMAND)
+                && (printed.contains(" s left") || printed.contains(" s more"));
+            (is_ready && explains && !is_led)
+                .then_some(())
+                .ok_or(printed)
         })?;
     }
     Ok(())
@@ -346,10 +348,10 @@ pub(crate) fn set_address(cluster: &Cluster, host: &str, verb: &str) -> Outcome 
 }
 
 fn forced(cluster: &Cluster, host: &str) -> Outcome<String> {
-    let (is_done, said) = run(cluster, host, &FORCE)?;
-    assert!(is_done && said.contains("leads now"), "{said}");
+    let (is_done, printed) = run(cluster, host, &FORCE)?;
+    assert!(is_done && printed.contains("leads now"), "{printed}");
     cluster.wait_for_answers(Instant::now(), LIMIT)?;
-    Ok(said)
+    Ok(printed)
 }
 
 fn refused(cluster: &Cluster, host: &str, words: &[&str], why: &str) -> Outcome {
@@ -360,8 +362,8 @@ fn refused(cluster: &Cluster, host: &str, words: &[&str], why: &str) -> Outcome 
             .map(|key| key.and_then(|key| key.value))
     };
     let before = value()?;
-    let (is_done, said) = run(cluster, host, words)?;
-    assert!(!is_done && said.contains(why), "{said}");
+    let (is_done, printed) = run(cluster, host, words)?;
+    assert!(!is_done && printed.contains(why), "{printed}");
     assert_eq!(value()?, before);
     Ok(())
 }
@@ -370,6 +372,6 @@ fn refused(cluster: &Cluster, host: &str, words: &[&str], why: &str) -> Outcome 
 /// whether it succeeded, and its stdout and stderr.
 pub(crate) fn run(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome<(bool, String)> {
     let output = cluster.host(host)?.command(DAEMON).args(words).output()?;
-    let said = String::from_utf8([output.stdout, output.stderr].concat())?;
-    Ok((output.status.success(), said))
+    let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
+    Ok((output.status.success(), printed))
 }

@@ -11,7 +11,7 @@ use vip_lab::time::until;
 
 use crate::site_daemon;
 
-type Tried<T> = Result<T, Box<dyn Error>>;
+type TestResult<T> = Result<T, Box<dyn Error>>;
 
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -26,7 +26,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .into()
 }
 
-fn second_interface(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+fn second_interface(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
     let (_switch, neighbour) = plug_in(cluster.host(leader)?)?;
     let until_found = |wanted| {
         until(
@@ -58,7 +58,7 @@ fn second_interface(cluster: &mut Cluster, leader: &str) -> Tried<()> {
 
 /// Connects `host` through a new `eth1` to a separate switch, in a subnet that contains the VIP but
 /// no other cluster host. Returns the switch and a neighbour attached to it.
-fn plug_in(host: &Host) -> Tried<(Switch, Namespace)> {
+fn plug_in(host: &Host) -> TestResult<(Switch, Namespace)> {
     let (switch, neighbour) = (Switch::new("second")?, Namespace::new("neighbour")?);
     switch.plug(&neighbour, "10.77.0.194".parse()?)?;
     switch.plug_with(host.namespace(), "eth1", &["10.77.0.193/28".to_owned()])?;
@@ -66,7 +66,7 @@ fn plug_in(host: &Host) -> Tried<(Switch, Namespace)> {
 }
 
 /// Returns whether `neighbour` gets a reply to an ARP request for the VIP.
-fn finds_address(neighbour: &Namespace) -> Tried<bool> {
+fn finds_address(neighbour: &Namespace) -> TestResult<bool> {
     neighbour.ip(&["neighbour", "flush", "all"])?;
     neighbour.enter(|| UdpSocket::bind("0.0.0.0:0")?.send_to(&[], (VIP, 9)))??;
     Ok(neighbour

@@ -16,14 +16,14 @@ use vip_lab::time::until;
 
 use crate::DAEMON;
 
-type Tried = Result<(), Box<dyn Error>>;
+type TestResult = Result<(), Box<dyn Error>>;
 
 /// The longest outage allowed for a handover. Without a handover, no host would have the VIP for
 /// the whole lock-delay of 4 s.
 const HANDED_OVER: Duration = Duration::from_secs(2);
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let trial = |name: &str, store, test: fn(&mut Cluster) -> Tried| {
+    let trial = |name: &str, store, test: fn(&mut Cluster) -> TestResult| {
         Trial::test(name, move || {
             let follower = Program::follower(Path::new(DAEMON));
             let setup = Setup::patroni(store, follower).map_err(|error| chain(&error))?;
@@ -54,7 +54,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-fn handed_over(cluster: &mut Cluster) -> Tried {
+fn handed_over(cluster: &mut Cluster) -> TestResult {
     let cost = Scene::Switchover.play(cluster)?;
     assert_eq!(cost.overlap, Duration::ZERO);
     assert!(cost.outage < HANDED_OVER, "{cost:?}");
@@ -67,14 +67,14 @@ fn handed_over(cluster: &mut Cluster) -> Tried {
     Ok(())
 }
 
-fn frozen(cluster: &mut Cluster) -> Tried {
+fn frozen(cluster: &mut Cluster) -> TestResult {
     let cost = Scene::FrozenFollower.play(cluster)?;
     assert_eq!(cost.overlap, Duration::ZERO);
     assert!(cost.reached.is_some(), "{cost:?}");
     Ok(())
 }
 
-fn kept(cluster: &mut Cluster) -> Tried {
+fn kept(cluster: &mut Cluster) -> TestResult {
     let cost = Scene::SilentStore.play(cluster)?;
     assert_eq!(
         (cost.removals, cost.overlap),
@@ -84,7 +84,7 @@ fn kept(cluster: &mut Cluster) -> Tried {
     Ok(())
 }
 
-fn replica(cluster: &mut Cluster) -> Tried {
+fn replica(cluster: &mut Cluster) -> TestResult {
     let primary = cluster.settle_on_primary()?;
     let hosts = ["web1", "web2", "web3"].map(|name| cluster.host(name));
     let hosts = hosts.into_iter().collect::<Result<Vec<_>, _>>()?;

@@ -18,7 +18,7 @@ use vip_lab::process::{Log, Process};
 use crate::DAEMON;
 use crate::alone::{Daemon, LIMIT, Test, ends_with, run, shown, until_up};
 
-type Tried = Result<(), Box<dyn Error>>;
+type TestResult = Result<(), Box<dyn Error>>;
 
 const VIP: &str = "10.77.0.200";
 
@@ -53,7 +53,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     tests.into_iter().map(trial).collect()
 }
 
-pub(crate) fn choose(host: &Host, leader: &str) -> Tried {
+pub(crate) fn choose(host: &Host, leader: &str) -> TestResult {
     host.agent().put("/v1/kv/service/pg/leader", leader)?;
     Ok(())
 }
@@ -93,7 +93,7 @@ fn removals(addresses: &Addresses) -> Result<usize, Box<dyn Error>> {
         .count())
 }
 
-fn guards(_: &Cluster, host: &Host) -> Tried {
+fn guards(_: &Cluster, host: &Host) -> TestResult {
     choose(host, "web2")?;
     let member = r#"{"conn_url": "postgres://10.88.0.7:5432/postgres"}"#;
     host.agent().put("/v1/kv/service/pg/members/web1", member)?;
@@ -157,10 +157,10 @@ fn guards(_: &Cluster, host: &Host) -> Tried {
         let before = words(addresses()?);
         let mut daemon = follow(host, &[("VIP_IP", address), ("VIP_INTERFACE", "lan0")])?;
         ends_with(&mut daemon, 64)?;
-        let said = daemon.log.wait_for(why, 0, LIMIT)?.text;
+        let output = daemon.log.wait_for(why, 0, LIMIT)?.text;
         assert!(
-            said.contains(&format!("ip address del {address}/")),
-            "{said}"
+            output.contains(&format!("ip address del {address}/")),
+            "{output}"
         );
         assert_eq!(words(addresses()?), before, "{why}");
         ip(host, "link del lan0")?;
@@ -168,7 +168,7 @@ fn guards(_: &Cluster, host: &Host) -> Tried {
     Ok(())
 }
 
-fn taken_over(cluster: &Cluster, host: &Host) -> Tried {
+fn taken_over(cluster: &Cluster, host: &Host) -> TestResult {
     choose(host, "web1")?;
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     let daemon = follow(host, &[])?;
@@ -183,7 +183,7 @@ fn taken_over(cluster: &Cluster, host: &Host) -> Tried {
     until_up(host, false)
 }
 
-fn left_behind(_: &Cluster, host: &Host) -> Tried {
+fn left_behind(_: &Cluster, host: &Host) -> TestResult {
     choose(host, "web2")?;
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     let _daemon = follow(host, &[])?;
@@ -196,7 +196,7 @@ fn left_behind(_: &Cluster, host: &Host) -> Tried {
 
 /// A daemon that cannot tell who the primary is must leave an existing VIP alone, because
 /// vip-manager may still be running and may have added it correctly.
-fn unknown(cluster: &Cluster, host: &Host) -> Tried {
+fn unknown(cluster: &Cluster, host: &Host) -> TestResult {
     ip(host, &format!("address add {VIP}/24 dev eth0"))?;
     let mut daemon = follow(host, &[])?;
     ends_with(&mut daemon, 1)?;
@@ -215,7 +215,7 @@ fn unknown(cluster: &Cluster, host: &Host) -> Tried {
     until_up(host, false)
 }
 
-fn copied(_: &Cluster, host: &Host) -> Tried {
+fn copied(_: &Cluster, host: &Host) -> TestResult {
     choose(host, "web2")?;
     let member = r#"{"api_url": "http://10.77.0.99:8008/patroni"}"#;
     host.agent().put("/v1/kv/service/pg/members/web2", member)?;
@@ -240,7 +240,7 @@ fn copied(_: &Cluster, host: &Host) -> Tried {
 
 /// Starts with a VIP that has a short lifetime but no protocol ID. Before Linux 6.4, a killed
 /// daemon leaves a VIP that it had taken over in this state.
-fn unmarked(cluster: &Cluster, host: &Host) -> Tried {
+fn unmarked(cluster: &Cluster, host: &Host) -> TestResult {
     choose(host, "web1")?;
     ip(
         host,
@@ -252,7 +252,7 @@ fn unmarked(cluster: &Cluster, host: &Host) -> Tried {
     Ok(())
 }
 
-fn route_kept(_: &Cluster, host: &Host) -> Tried {
+fn route_kept(_: &Cluster, host: &Host) -> TestResult {
     choose(host, "web1")?;
     ip(host, "address add fd77::1/64 dev eth0 nodad")?;
     std::thread::sleep(Duration::from_millis(30));
@@ -268,7 +268,7 @@ fn route_kept(_: &Cluster, host: &Host) -> Tried {
     Ok(())
 }
 
-fn inherited(cluster: &Cluster, host: &Host) -> Tried {
+fn inherited(cluster: &Cluster, host: &Host) -> TestResult {
     choose(host, "web1")?;
     let lock_delay = host.directory().join("follow.yml");
     // With the default lock-delay, a busy machine might not start the second daemon before the VIP
@@ -285,7 +285,7 @@ fn inherited(cluster: &Cluster, host: &Host) -> Tried {
     Ok(())
 }
 
-fn hetzner(_: &Cluster, host: &Host) -> Tried {
+fn hetzner(_: &Cluster, host: &Host) -> TestResult {
     let routed_to = |server: &str| {
         format!(r#"{{"failover": {{"ip": "{VIP}", "active_server_ip": "{server}"}}}}"#)
     };

@@ -13,9 +13,9 @@ use vip_lab::time::until;
 
 use crate::DAEMON;
 use crate::alone::LIMIT;
-use crate::answers::asked;
+use crate::answers::fetch;
 
-type Tried = Result<(), Box<dyn Error>>;
+type TestResult = Result<(), Box<dyn Error>>;
 
 const PORT: u16 = 8547;
 const LEADER: &str = "/v1/kv/service/pg/leader";
@@ -37,8 +37,8 @@ pub(crate) fn trials() -> Vec<Trial> {
     ]
 }
 
-fn trial(name: &str, test: fn(&Host, &Host, &Log) -> Tried) -> Trial {
-    let beside_follower = move |cluster: &mut Cluster| -> Tried {
+fn trial(name: &str, test: fn(&Host, &Host, &Log) -> TestResult) -> Trial {
+    let beside_follower = move |cluster: &mut Cluster| -> TestResult {
         let (replica, primary) = (cluster.host("web1")?, cluster.host("web2")?);
         for host in [replica, primary] {
             let member = format!(r#"{{"api_url": "http://{}:8008/patroni"}}"#, host.address());
@@ -59,7 +59,7 @@ fn trial(name: &str, test: fn(&Host, &Host, &Log) -> Tried) -> Trial {
     Trial::test(name, move || Ok(setup.run_unsettled(beside_follower)?))
 }
 
-fn answers(replica: &Host, primary: &Host, log: &Log) -> Tried {
+fn answers(replica: &Host, primary: &Host, log: &Log) -> TestResult {
     let address = |verb| {
         primary
             .namespace()
@@ -67,7 +67,7 @@ fn answers(replica: &Host, primary: &Host, log: &Log) -> Tried {
     };
     let until_metric = |wanted: Option<&str>| {
         until(&format!("the metric to be {wanted:?}"), LIMIT, || {
-            let page = asked(replica, "/metrics")
+            let page = fetch(replica, "/metrics")
                 .map_err(|error| error.to_string())?
                 .body;
             let sample = page
@@ -88,7 +88,7 @@ fn answers(replica: &Host, primary: &Host, log: &Log) -> Tried {
     Ok(until_metric(None)?)
 }
 
-fn other_port(replica: &Host, primary: &Host, _: &Log) -> Tried {
+fn other_port(replica: &Host, primary: &Host, _: &Log) -> TestResult {
     let address = primary.address();
     let bind = |port| {
         primary
@@ -108,9 +108,9 @@ fn other_port(replica: &Host, primary: &Host, _: &Log) -> Tried {
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b""), &hello);
     hello.extend(tag.as_ref());
     for (socket, is_silent) in [(other, true), (followers, false)] {
-        let greet = || -> Tried {
+        let greet = || -> TestResult {
             socket.send_to(&hello, (replica.address(), PORT))?;
-            let status: serde_json::Value = serde_json::from_str(&asked(replica, "/status")?.body)?;
+            let status: serde_json::Value = serde_json::from_str(&fetch(replica, "/status")?.body)?;
             match (status["groups"][0]["silent-hosts"][0] == "web2") == is_silent {
                 true => Ok(()),
                 false => Err(status.to_string().into()),

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
-use vip_lab::cluster::{Cluster, Program, Setup, Store, ProxyFault};
+use vip_lab::cluster::{Cluster, Program, ProxyFault, Setup, Store};
 use vip_lab::time::until;
 
 use self::site::Site;
@@ -23,8 +23,8 @@ use self::stand_in::{Patroni, Settings};
 use crate::DAEMON;
 use crate::alone::LIMIT;
 
-type Tried = Result<(), Box<dyn Error>>;
-type Test = fn(&mut Cluster, &mut Patroni) -> Tried;
+type TestResult = Result<(), Box<dyn Error>>;
+type Test = fn(&mut Cluster, &mut Patroni) -> TestResult;
 
 const HOSTS: [&str; 3] = ["web1", "web2", "web3"];
 
@@ -227,7 +227,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     tests.map(trial).chain([busy]).collect()
 }
 
-fn slow_return(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+fn slow_return(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     cluster.set_proxy_fault("web1", ProxyFault::LateAnswers(Duration::from_secs(2)))?;
     cluster.freeze_daemon("web1")?;
     sleep(LEASE);
@@ -236,14 +236,14 @@ fn slow_return(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     until_only(cluster, "web1")
 }
 
-fn dead_replica(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+fn dead_replica(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     let start = Instant::now();
     cluster.signal_every_store(Signal::SIGSTOP)?;
     cluster.crash("web3")?;
     stays(cluster, start, LEASE)
 }
 
-fn blink(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+fn blink(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     let start = lose_store(cluster)?;
     cluster.partition("web2")?;
     sleep(LEASE);
@@ -251,25 +251,25 @@ fn blink(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     stays(cluster, start, Duration::from_secs(1))
 }
 
-fn upgrade_without_store(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+fn upgrade_without_store(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     let start = lose_store(cluster)?;
     cluster.upgrade_daemon("web1")?;
     stays(cluster, start, LEASE)
 }
 
-fn removed_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+fn removed_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> TestResult {
     let start = stop_patroni(patroni)?;
     patroni.set_key("config", None)?;
     stays(cluster, start, LOOK)
 }
 
-fn upgrade_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+fn upgrade_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> TestResult {
     let start = stop_patroni(patroni)?;
     cluster.upgrade_daemon("web1")?;
     stays(cluster, start, LEASE)
 }
 
-fn silence_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+fn silence_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> TestResult {
     stop_patroni(patroni)?;
     cluster.signal_every_store(Signal::SIGSTOP)?;
     sleep(LEASE);
@@ -280,7 +280,7 @@ fn silence_in_pause(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
 
 /// Creates two primaries: web1 loses the store while it is the only Patroni member, and is never
 /// demoted when web2 is promoted.
-fn two_primaries(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+fn two_primaries(cluster: &mut Cluster, patroni: &mut Patroni) -> TestResult {
     patroni.end("web2")?;
     sleep(LOOK);
     ip(cluster, "web1", "rule add ipproto tcp dport 2379 blackhole")?;
@@ -291,7 +291,7 @@ fn two_primaries(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     until_only(cluster, "web2")
 }
 
-fn deleted_key(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+fn deleted_key(cluster: &mut Cluster, patroni: &mut Patroni) -> TestResult {
     let start = Instant::now();
     cluster.partition("web1")?;
     patroni.set_key("leader", None)?;
@@ -307,7 +307,7 @@ fn deleted_key(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
     Ok(())
 }
 
-fn death(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+fn death(cluster: &mut Cluster, patroni: &mut Patroni) -> TestResult {
     cluster.crash("web1")?;
     sleep(Duration::from_secs(SHORT_TTL));
     patroni.end("web1")?;
@@ -317,13 +317,13 @@ fn death(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
 
 /// web2's promises not to take the VIP last longer than this test. web2 can therefore take over
 /// early only if web1's daemon reports that it has given the VIP up.
-fn killed(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+fn killed(cluster: &mut Cluster, patroni: &mut Patroni) -> TestResult {
     patroni.end("web1")?;
     sleep(LEASE);
     moves_early(cluster, patroni)
 }
 
-fn muted(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+fn muted(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     // Use a long lifetime, so that the VIP is still there when the next daemon starts, even on a
     // busy machine.
     let follower = Program::follower(DAEMON.as_ref()).args(["--address-lifetime=15s"]);
@@ -356,7 +356,7 @@ fn muted(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     Ok(())
 }
 
-fn short_pause(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+fn short_pause(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     // Without web2's promises, web1 falls back to short leases.
     cluster.crash("web2")?;
     sleep(LEASE);
@@ -395,7 +395,7 @@ fn stop_patroni(patroni: &mut Patroni) -> Result<Instant, Box<dyn Error>> {
 }
 
 /// Runs ip(8) on a host.
-fn ip(cluster: &Cluster, host: &str, command: &str) -> Tried {
+fn ip(cluster: &Cluster, host: &str, command: &str) -> TestResult {
     cluster
         .host(host)?
         .namespace()
@@ -405,7 +405,7 @@ fn ip(cluster: &Cluster, host: &str, command: &str) -> Tried {
 
 /// Sleeps for `time`, and then checks that the VIP has been neither removed nor muted since
 /// `start`.
-fn stays(cluster: &Cluster, start: Instant, time: Duration) -> Tried {
+fn stays(cluster: &Cluster, start: Instant, time: Duration) -> TestResult {
     sleep(time);
     let window = start..Instant::now();
     assert_eq!(
@@ -418,7 +418,7 @@ fn stays(cluster: &Cluster, start: Instant, time: Duration) -> Tried {
     Ok(())
 }
 
-fn moves_early(cluster: &Cluster, patroni: &Patroni) -> Tried {
+fn moves_early(cluster: &Cluster, patroni: &Patroni) -> TestResult {
     let start = Instant::now();
     patroni.choose("web2")?;
     let took = cluster.wait_for_successor(start, "web1", LIMIT)?.at - start;
@@ -427,7 +427,7 @@ fn moves_early(cluster: &Cluster, patroni: &Patroni) -> Tried {
 }
 
 /// Waits until `host` is the only one with the VIP, and the client gets its replies from that host.
-fn until_only(cluster: &Cluster, host: &str) -> Tried {
+fn until_only(cluster: &Cluster, host: &str) -> TestResult {
     Ok(until(
         &format!("only {host} to have the address"),
         LIMIT,

@@ -61,11 +61,11 @@ fn come_and_go(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     site.write("c", &["10.77.0.203", "10.77.0.211"], "")?;
     let mark = daemon.log.len();
     site.reload(&daemon)?;
-    for said in [
+    for output in [
         "restarting this group to change ttl from 10s to 20s, because the setting is fixed when the session is created group=\"vips/a\"",
         "restarting this group to change priority from 0 to 7, because the other hosts already use the old value group=\"vips/a\"",
     ] {
-        daemon.log.wait_for(said, mark, LIMIT)?;
+        daemon.log.wait_for(output, mark, LIMIT)?;
     }
     site.holds_no(&["10.77.0.221"])?;
     site.holds(&["10.77.0.201", "10.77.0.203", "10.77.0.211"])?;
@@ -124,9 +124,9 @@ fn failing(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     site.write("good", &["10.77.0.202"], "")?;
     let mut daemon = site.start()?;
     site.holds(&["10.77.0.202"])?;
-    let said = "this group has stopped, and will be restarted: trigger-key pre-flight check failed: existing key \
+    let output = "this group has stopped, and will be restarted: trigger-key pre-flight check failed: existing key \
                 at 'vips/bad' is a regular KV entry";
-    daemon.log.wait_for(said, 0, LIMIT)?;
+    daemon.log.wait_for(output, 0, LIMIT)?;
     until("the one that failed to be shown", LIMIT, || {
         let shown = site.status(host).map_err(|error| error.to_string())?;
         let bad = &shown["groups"][0];
@@ -236,9 +236,9 @@ fn announced(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let times = |address: &str| {
         let address = format!("address={address} ");
         daemon.log.read(|lines| {
-            let said =
+            let output =
                 |line: &&Line| line.text.contains("Announce") && line.text.contains(&address);
-            lines.iter().filter(said).count()
+            lines.iter().filter(output).count()
         })
     };
     // By the fourth periodic announcement of `always`, the other VIPs have sent all of their

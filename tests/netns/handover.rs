@@ -9,7 +9,7 @@ use libtest_mimic::{Failed, Trial};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, socket,
 };
-use vip_lab::cluster::{Cluster, Host, Setup, Store, ProxyFault};
+use vip_lab::cluster::{Cluster, Host, ProxyFault, Setup, Store};
 use vip_lab::observer::measure;
 
 use crate::site_daemon;

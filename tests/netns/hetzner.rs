@@ -17,7 +17,7 @@ use crate::DAEMON;
 use crate::alone::{Daemon, LIMIT, ends_with, run};
 use crate::follower::{choose, follow, request};
 
-type Tried<T = ()> = Result<T, Box<dyn Error>>;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
 
 const OTHER: &str = "10.77.0.99";
 const ROUTED: &str = "Hetzner routes the VIP to this host";
@@ -46,7 +46,7 @@ struct Robot {
 
 /// Makes this host the leader, and starts a mock of Hetzner's Robot API. The mock accepts the
 /// password `p`, and initially routes the VIP to `active`.
-fn robot(host: &Host, active: &str) -> Tried<Arc<Mutex<Robot>>> {
+fn robot(host: &Host, active: &str) -> TestResult<Arc<Mutex<Robot>>> {
     choose(host, "web1")?;
     let network = host.namespace();
     network.ip(&["route", "replace", "default", "via", "10.77.0.254"])?;
@@ -80,12 +80,12 @@ fn robot(host: &Host, active: &str) -> Tried<Arc<Mutex<Robot>>> {
     Ok(robot)
 }
 
-fn set_password(host: &Host, password: &str) -> Tried {
+fn set_password(host: &Host, password: &str) -> TestResult {
     let text = format!("user=\"u\"\npass=\"{password}\"\n");
     Ok(fs::write(host.directory().join("hetzner"), text)?)
 }
 
-fn start(host: &Host) -> Tried<Daemon> {
+fn start(host: &Host) -> TestResult<Daemon> {
     let [file, credentials] = ["follow.yml", "hetzner"].map(|name| host.directory().join(name));
     fs::write(
         &file,
@@ -101,7 +101,7 @@ fn start(host: &Host) -> Tried<Daemon> {
     )
 }
 
-fn assert_shown(host: &Host, is_routed: bool) -> Tried {
+fn assert_shown(host: &Host, is_routed: bool) -> TestResult {
     for command in ["status", "doctor"] {
         let output = host.command(DAEMON).arg(command).output()?;
         let names_it = String::from_utf8_lossy(&output.stdout).contains("UNAUTHORIZED");
@@ -127,7 +127,7 @@ fn assert_shown(host: &Host, is_routed: bool) -> Tried {
     Ok(())
 }
 
-fn refusal_shows(_: &Cluster, host: &Host) -> Tried {
+fn refusal_shows(_: &Cluster, host: &Host) -> TestResult {
     robot(host, OTHER)?;
     set_password(host, "old")?;
     let daemon = start(host)?;
@@ -138,7 +138,7 @@ fn refusal_shows(_: &Cluster, host: &Host) -> Tried {
     assert_shown(host, true)
 }
 
-fn no_third_login(_: &Cluster, host: &Host) -> Tried {
+fn no_third_login(_: &Cluster, host: &Host) -> TestResult {
     let robot = robot(host, OTHER)?;
     for (password, refused) in [(Some("a"), 1), (None, 1), (Some("b"), 2), (Some("c"), 2)] {
         password.map_or(Ok(()), |password| set_password(host, password))?;
@@ -155,7 +155,7 @@ fn no_third_login(_: &Cluster, host: &Host) -> Tried {
     Ok(())
 }
 
-fn late_move(_: &Cluster, host: &Host) -> Tried {
+fn late_move(_: &Cluster, host: &Host) -> TestResult {
     let own = host.address().to_string();
     let robot = robot(host, &own)?;
     set_password(host, "p")?;

@@ -16,10 +16,10 @@ use crate::answers::report;
 use crate::site_daemon;
 use crate::unanswered::silence_service;
 
-type Tried<T = ()> = Result<T, Box<dyn Error>>;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
 
 /// A test function. Its arguments are the cluster and the names of the leader and the two standbys.
-type Test = fn(&mut Cluster, [&str; 3]) -> Tried;
+type Test = fn(&mut Cluster, [&str; 3]) -> TestResult;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -93,13 +93,17 @@ fn run(arguments: &[&str], test: Test) -> Result<(), Failed> {
     tried.map_err(Failed::from)
 }
 
-fn write_hook(cluster: &Cluster, host: &str, command: &str, mode: u32) -> Tried {
+fn write_hook(cluster: &Cluster, host: &str, command: &str, mode: u32) -> TestResult {
     let file = cluster.host(host)?.directory().join("hook");
     fs::write(&file, format!("#!/bin/sh\n{command}\n"))?;
     Ok(fs::set_permissions(file, Permissions::from_mode(mode))?)
 }
 
-fn until_verdict(cluster: &Cluster, hosts: &[&str], is_right: impl Fn(&Verdict) -> bool) -> Tried {
+fn until_verdict(
+    cluster: &Cluster,
+    hosts: &[&str],
+    is_right: impl Fn(&Verdict) -> bool,
+) -> TestResult {
     for name in hosts {
         let host = cluster.host(name)?;
         until("the verdict", LIMIT, || {
@@ -115,7 +119,7 @@ fn until_verdict(cluster: &Cluster, hosts: &[&str], is_right: impl Fn(&Verdict) 
     Ok(())
 }
 
-fn until_reason(cluster: &Cluster, hosts: &[&str], state: State, code: &str) -> Tried {
+fn until_reason(cluster: &Cluster, hosts: &[&str], state: State, code: &str) -> TestResult {
     until_verdict(cluster, hosts, |verdict| {
         verdict.state == state && verdict.reasons.iter().any(|reason| reason.code == code)
     })
@@ -123,7 +127,7 @@ fn until_reason(cluster: &Cluster, hosts: &[&str], state: State, code: &str) -> 
 
 /// Waits until the verdict on all `hosts` is `ready`, with no notes and no outstanding check about
 /// any of them.
-fn until_ready(cluster: &Cluster, hosts: [&str; 3]) -> Tried {
+fn until_ready(cluster: &Cluster, hosts: [&str; 3]) -> TestResult {
     until_verdict(cluster, &hosts, |verdict| {
         let unchecked = verdict.unchecked.concat();
         verdict.state == State::Ready
@@ -132,7 +136,7 @@ fn until_ready(cluster: &Cluster, hosts: [&str; 3]) -> Tried {
     })
 }
 
-fn standbys_port(cluster: &mut Cluster, hosts @ [leader, standby, other]: [&str; 3]) -> Tried {
+fn standbys_port(cluster: &mut Cluster, hosts @ [leader, standby, other]: [&str; 3]) -> TestResult {
     cluster.stop_daemon(other)?;
     cluster.cut_off(standby, Network::Clients)?;
     until_reason(cluster, &[leader, standby], State::AtRisk, "no-standby")?;
@@ -143,7 +147,7 @@ fn standbys_port(cluster: &mut Cluster, hosts @ [leader, standby, other]: [&str;
     Ok(())
 }
 
-fn last_port(cluster: &mut Cluster, [leader, one, other]: [&str; 3]) -> Tried {
+fn last_port(cluster: &mut Cluster, [leader, one, other]: [&str; 3]) -> TestResult {
     for standby in [one, other] {
         cluster.stop_daemon(standby)?;
     }
@@ -152,7 +156,7 @@ fn last_port(cluster: &mut Cluster, [leader, one, other]: [&str; 3]) -> Tried {
     until_reason(cluster, &[leader], State::Unknown, "cut-off")
 }
 
-fn proxy(cluster: &mut Cluster, [leader, ..]: [&str; 3]) -> Tried {
+fn proxy(cluster: &mut Cluster, [leader, ..]: [&str; 3]) -> TestResult {
     let gateway = cluster.client();
     gateway.sysctl("net/ipv4/ip_forward", "1")?;
     gateway.sysctl("net/ipv4/conf/eth0/proxy_arp_pvlan", "1")?;
@@ -162,24 +166,27 @@ fn proxy(cluster: &mut Cluster, [leader, ..]: [&str; 3]) -> Tried {
     Ok(())
 }
 
-fn survivor(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> Tried {
+fn survivor(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> TestResult {
     cluster.kill_every_store()?;
     until_reason(cluster, &[standby], State::AtRisk, "store-silent")?;
     cluster.crash(leader)?;
     until_reason(cluster, &[standby], State::Down, "no-address")
 }
 
-fn hook(cluster: &mut Cluster, hosts @ [leader, standby, _]: [&str; 3]) -> Tried {
+fn hook(cluster: &mut Cluster, hosts @ [leader, standby, _]: [&str; 3]) -> TestResult {
     write_hook(cluster, standby, "false", 0o644)?;
     until_reason(cluster, &hosts, State::AtRisk, "hook")?;
-    let (is_drained, said) = crate::failover::run(cluster, leader, &["drain", "--unless-last"])?;
-    assert!(!is_drained && said.contains("cannot be run"), "{said}");
+    let (is_drained, printed) = crate::failover::run(cluster, leader, &["drain", "--unless-last"])?;
+    assert!(
+        !is_drained && printed.contains("cannot be run"),
+        "{printed}"
+    );
     write_hook(cluster, standby, "false", 0o755)?;
     cluster.switch_over(standby)?;
     until_reason(cluster, &hosts, State::Unknown, "hook")
 }
 
-fn firewall(cluster: &mut Cluster, hosts @ [_, standby, _]: [&str; 3]) -> Tried {
+fn firewall(cluster: &mut Cluster, hosts @ [_, standby, _]: [&str; 3]) -> TestResult {
     silence_service(cluster.host(standby)?, "add")?;
     until_reason(cluster, &hosts, State::AtRisk, "firewall")?;
     silence_service(cluster.host(standby)?, "delete")?;

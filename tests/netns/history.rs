@@ -13,8 +13,8 @@ use crate::pauses::until_direct;
 use crate::roster::run;
 use crate::site_daemon;
 
-type Tried<T = ()> = Result<T, Box<dyn Error>>;
-type Test = fn(&mut Cluster, &str) -> Tried;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str) -> TestResult;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -66,7 +66,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         .into()
 }
 
-fn other(cluster: &Cluster, leader: &str) -> Tried<String> {
+fn other(cluster: &Cluster, leader: &str) -> TestResult<String> {
     Ok(cluster
         .others(leader)
         .next()
@@ -75,7 +75,7 @@ fn other(cluster: &Cluster, leader: &str) -> Tried<String> {
         .to_owned())
 }
 
-fn ready(cluster: &Cluster) -> Tried {
+fn ready(cluster: &Cluster) -> TestResult {
     until("every host to be a standby", LIMIT, || cluster.ready())?;
     Ok(())
 }
@@ -87,10 +87,10 @@ pub(crate) fn moved(
     from: Option<&str>,
     to: &str,
     cause: &str,
-) -> Tried<Vec<Value>> {
+) -> TestResult<Vec<Value>> {
     Ok(until(cause, LIMIT, || {
-        let said = run(cluster, to, &["history", "--json"])?;
-        let json: Value = serde_json::from_str(&said).map_err(|_| said.clone())?;
+        let output = run(cluster, to, &["history", "--json"])?;
+        let json: Value = serde_json::from_str(&output).map_err(|_| output.clone())?;
         let is_expected = |entry: &Value| {
             entry["from"].as_str() == from
                 && entry["to"] == to
@@ -100,11 +100,11 @@ pub(crate) fn moved(
         moves
             .filter(|all| all.last().is_some_and(is_expected))
             .cloned()
-            .ok_or(said)
+            .ok_or(output)
     })?)
 }
 
-fn causes(cluster: &mut Cluster, a: &str) -> Tried {
+fn causes(cluster: &mut Cluster, a: &str) -> TestResult {
     let b = &other(cluster, a)?;
     moved(cluster, None, a, "first leader")?;
 
@@ -120,8 +120,8 @@ fn causes(cluster: &mut Cluster, a: &str) -> Tried {
         &["status", "--json"],
         &["history", "--wide"],
     ] {
-        let said = run(cluster, b, words)?;
-        assert!(said.contains(&unhealthy), "{said}");
+        let output = run(cluster, b, words)?;
+        assert!(output.contains(&unhealthy), "{output}");
     }
 
     run(cluster, a, &["switchover", a])?;
@@ -152,16 +152,17 @@ fn causes(cluster: &mut Cluster, a: &str) -> Tried {
     moved(cluster, Some(a), b, &format!("{a} fell silent")).map(drop)
 }
 
-fn outlasts(cluster: &mut Cluster, a: &str) -> Tried {
+fn outlasts(cluster: &mut Cluster, a: &str) -> TestResult {
     let b = &other(cluster, a)?;
     moved(cluster, None, a, "first leader")?;
     let key = format!("{}/history", cluster.key());
     cluster.host(a)?.store_client().write(&key, "garbage")?;
-    let said = run(cluster, b, &["history"]);
+    let output = run(cluster, b, &["history"]);
     assert!(
-        said.as_ref()
+        output
+            .as_ref()
             .is_err_and(|error| error.contains("contains no valid history")),
-        "{said:?}"
+        "{output:?}"
     );
     run(cluster, a, &["switchover", b])?;
     let before = moved(cluster, Some(a), b, "switchover")?;
@@ -173,7 +174,7 @@ fn outlasts(cluster: &mut Cluster, a: &str) -> Tried {
     Ok(())
 }
 
-fn consul_check(cluster: &mut Cluster, a: &str) -> Tried {
+fn consul_check(cluster: &mut Cluster, a: &str) -> TestResult {
     cluster.fail_check(a)?;
     moved(
         cluster,
@@ -184,7 +185,7 @@ fn consul_check(cluster: &mut Cluster, a: &str) -> Tried {
     .map(drop)
 }
 
-fn adoption(cluster: &mut Cluster, a: &str) -> Tried {
+fn adoption(cluster: &mut Cluster, a: &str) -> TestResult {
     let before = moved(cluster, None, a, "first leader")?;
     let log = cluster.host(a)?.log().clone();
     let mark = log.len();

@@ -14,14 +14,14 @@ use crate::alone::{LIMIT, Test, ends_with, lead, run, until_up};
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 1] = [(
         "hooks_run_and_hanging_hook_blocks_neither_vip_removal_nor_lock_release",
-        told,
+        check_hook_environment,
     )];
     tests
         .map(|(name, test)| Trial::test(name, move || run(test)))
         .into()
 }
 
-fn told(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
+fn check_hook_environment(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let path = |name: &str| host.directory().join(name);
     // The `on-leader` hook saves its environment, the host's addresses and its process status to a
     // file, renames the finished file into place, and then hangs.
@@ -81,10 +81,10 @@ fn told(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         assert!(seen.contains(line), "{line} is not in:\n{seen}");
     }
     assert!(seen.contains(&format!("VIP_ELECTOR_TERM={term}")), "{seen}");
-    let said = daemon.log.tail(50);
+    let output = daemon.log.tail(50);
     assert!(
-        said.contains("did not finish within 3s, and was killed"),
-        "{said}"
+        output.contains("did not finish within 3s, and was killed"),
+        "{output}"
     );
     Ok(())
 }

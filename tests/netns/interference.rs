@@ -22,14 +22,14 @@ pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 4] = [
         (
             "leader_does_not_hand_over_while_another_program_has_added_vip_on_its_host",
-            |cluster, hosts| beside_copy(cluster, hosts, "eth0"),
+            |cluster, hosts| with_foreign_copy(cluster, hosts, "eth0"),
         ),
         (
             "leader_with_vip_copy_on_other_interface_does_not_hand_over",
             |cluster, hosts| {
                 ip(cluster, hosts[0], "link add eth7 type veth peer name eth8")?;
                 ip(cluster, hosts[0], "link set eth7 up")?;
-                beside_copy(cluster, hosts, "eth7")
+                with_foreign_copy(cluster, hosts, "eth7")
             },
         ),
         (
@@ -66,7 +66,11 @@ pub(crate) fn trials() -> Vec<Trial> {
     tests.map(trial).into()
 }
 
-fn beside_copy(cluster: &mut Cluster, [leader, standby]: [&str; 2], interface: &str) -> Outcome {
+fn with_foreign_copy(
+    cluster: &mut Cluster,
+    [leader, standby]: [&str; 2],
+    interface: &str,
+) -> Outcome {
     let copy = format!("{}/31 dev {interface} noprefixroute", cluster.vip());
     let (began, from) = (Instant::now(), cluster.host(standby)?.log().len());
     ip(cluster, leader, &format!("address add {copy}"))?;
@@ -85,13 +89,13 @@ fn beside_copy(cluster: &mut Cluster, [leader, standby]: [&str; 2], interface: &
 fn refuses_to_move(cluster: &Cluster, [leader, standby]: [&str; 2]) -> Outcome {
     let cure = format!("ip address del {}/31 dev eth0", cluster.vip());
     until("the verdict to name the copy", LIMIT, || {
-        let (_, said) =
+        let (_, output) =
             run(cluster, standby, &["status", "--check"]).map_err(|error| error.to_string())?;
-        said.contains(&cure).then_some(()).ok_or(said)
+        output.contains(&cure).then_some(()).ok_or(output)
     })?;
     for words in [&["switchover"][..], &["drain", "--unless-last", leader]] {
-        let (is_done, said) = run(cluster, standby, words)?;
-        assert!(!is_done && said.contains(&cure), "{said}");
+        let (is_done, output) = run(cluster, standby, words)?;
+        assert!(!is_done && output.contains(&cure), "{output}");
     }
     assert!(!cluster.host(leader)?.log().tail(200).contains("LOCK LOST"));
     Ok(())

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use libtest_mimic::{Failed, Trial};
 use nix::sys::signal::Signal;
 use vip_lab::chaos::{self, Fault, Kind, Target, Verdicts};
-use vip_lab::cluster::{Cluster, Group, LOCAL_URL, Program, SETTLE_LIMIT, Setup, Store, ProxyFault};
+use vip_lab::cluster::{
+    Cluster, Group, LOCAL_URL, Program, ProxyFault, SETTLE_LIMIT, Setup, Store,
+};
 use vip_lab::exodus::{self, Ending};
 use vip_lab::observer::AddressEvent;
 use vip_lab::runner::ALONE;

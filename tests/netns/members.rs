@@ -13,8 +13,8 @@ use vip_lab::time::until;
 use crate::takeover::{until_all_stand, until_backed};
 use crate::{DAEMON, site_daemon};
 
-type Tried<T = ()> = Result<T, Box<dyn Error>>;
-type Test = fn(&mut Cluster) -> Tried;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster) -> TestResult;
 
 /// The general timeout. It is far below the 10 minutes that a host outside the leader's voter list
 /// must wait before taking over.
@@ -84,7 +84,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 /// Starts a clone of the host `twin`, and checks that no split brain results. All test hosts share
 /// one machine ID, so using the same name is enough to make a clone.
-fn cloned(cluster: &mut Cluster, twin: &str) -> Tried {
+fn cloned(cluster: &mut Cluster, twin: &str) -> TestResult {
     cluster.stop_daemon(SERVER)?;
     cluster.stop_daemon(CLONE)?;
     until_listed(cluster, &[LEADER, VOTER])?;
@@ -105,7 +105,7 @@ fn cloned(cluster: &mut Cluster, twin: &str) -> Tried {
     Ok(())
 }
 
-fn only_voter_is_ill(cluster: &mut Cluster) -> Tried {
+fn only_voter_is_ill(cluster: &mut Cluster) -> TestResult {
     until_listed(cluster, &[LEADER, VOTER])?;
     cluster.fail_check(VOTER)?;
     until_session(cluster, VOTER, false)?;
@@ -115,7 +115,7 @@ fn only_voter_is_ill(cluster: &mut Cluster) -> Tried {
     is_replaced_by(cluster, SERVER)
 }
 
-fn renamed(cluster: &mut Cluster) -> Tried {
+fn renamed(cluster: &mut Cluster) -> TestResult {
     cluster.stop_daemon(SERVER)?;
     until_listed(cluster, &[LEADER, VOTER])?;
     // The runtime directory is kept, so the renamed voter still signs its datagrams with the same
@@ -127,7 +127,7 @@ fn renamed(cluster: &mut Cluster) -> Tried {
     is_replaced_by(cluster, VOTER)
 }
 
-fn replicas_vouch(cluster: &mut Cluster) -> Tried {
+fn replicas_vouch(cluster: &mut Cluster) -> TestResult {
     until_listed(cluster, &[LEADER, VOTER])?;
     until_backed(cluster, LEADER)?;
     let (start, consul) = (Instant::now(), cluster.host(SERVER)?.store());
@@ -139,7 +139,7 @@ fn replicas_vouch(cluster: &mut Cluster) -> Tried {
     Ok(())
 }
 
-fn promoted(cluster: &mut Cluster) -> Tried {
+fn promoted(cluster: &mut Cluster) -> TestResult {
     let clients = cluster.connect_clients(30, LEADER)?;
     sleep(Cluster::LISTED);
     let start = Instant::now();
@@ -174,7 +174,7 @@ fn database() -> Program {
 }
 
 /// Moves the VIP from the initial leader `first` to [`LEADER`].
-fn make_lead(cluster: &mut Cluster, first: &str) -> Tried {
+fn make_lead(cluster: &mut Cluster, first: &str) -> TestResult {
     if first != LEADER {
         until_all_stand(cluster, first)?;
         let start = Instant::now();
@@ -186,7 +186,7 @@ fn make_lead(cluster: &mut Cluster, first: &str) -> Tried {
 }
 
 /// Crashes the leader's host, and checks that `next` takes over without a split brain.
-fn is_replaced_by(cluster: &mut Cluster, next: &str) -> Tried {
+fn is_replaced_by(cluster: &mut Cluster, next: &str) -> TestResult {
     let start = Instant::now();
     cluster.crash(LEADER)?;
     assert_eq!(&*cluster.wait_for_successor(start, LEADER, LIMIT)?.by, next);
@@ -195,7 +195,7 @@ fn is_replaced_by(cluster: &mut Cluster, next: &str) -> Tried {
 }
 
 /// Waits until the voter list contains exactly `names`, which must be sorted.
-fn until_listed(cluster: &Cluster, names: &[&str]) -> Tried {
+fn until_listed(cluster: &Cluster, names: &[&str]) -> TestResult {
     let agent = cluster.host(SERVER)?.agent();
     let path = format!("/v1/kv/{}/voters?raw", cluster.key());
     Ok(until(&format!("a list of {names:?}"), LIMIT, || {
@@ -208,7 +208,7 @@ fn until_listed(cluster: &Cluster, names: &[&str]) -> Tried {
 }
 
 /// Waits until `host` has a Consul session or, if `exists` is false, until it has none.
-fn until_session(cluster: &Cluster, host: &str, exists: bool) -> Tried {
+fn until_session(cluster: &Cluster, host: &str, exists: bool) -> TestResult {
     let agent = cluster.host(SERVER)?.agent();
     let what = format!("{host} to have {} session", if exists { "a" } else { "no" });
     Ok(until(&what, LIMIT, || match agent.sessions() {

@@ -19,7 +19,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             format!("{on}migration_makes_new_leader_step_down_if_keepalived_backup_still_runs");
         [
             Trial::test(name, move || Ok(setup().run_unsettled(migrate)?)),
-            Trial::test(forgotten, move || Ok(setup().run_unsettled(give_way)?)),
+            Trial::test(forgotten, move || Ok(setup().run_unsettled(step_down)?)),
         ]
     };
     [("", Store::Consul), ("on_etcd_", Store::Etcd)]
@@ -42,8 +42,8 @@ fn migrate(cluster: &mut Cluster) -> Outcome {
         .log()
         .wait_for("its VIP is already in use", 0, LIMIT)?;
     assert!(run(cluster, "web2", &["switchover", "web2"]).is_err());
-    let said = run(cluster, "web1", &["switchover", "web1"])?;
-    assert!(said.contains("Now stop keepalived"), "{said}");
+    let output = run(cluster, "web1", &["switchover", "web1"])?;
+    assert!(output.contains("Now stop keepalived"), "{output}");
 
     set_address(cluster, "web1", "del")?;
     // Every lock-delay wait takes at least 3 s, so this timeout shows that the daemon did not wait.
@@ -59,10 +59,12 @@ fn migrate(cluster: &mut Cluster) -> Outcome {
             .ok_or(shown)
     })?;
     assert_eq!(cluster.overlap(began..Instant::now())?, Duration::ZERO);
-    let said = run(cluster, "web1", &["switchover", "web1"]);
+    let output = run(cluster, "web1", &["switchover", "web1"]);
     assert!(
-        said.as_ref().is_err_and(|error| error.contains("already")),
-        "{said:?}"
+        output
+            .as_ref()
+            .is_err_and(|error| error.contains("already")),
+        "{output:?}"
     );
     Ok(())
 }
@@ -70,7 +72,7 @@ fn migrate(cluster: &mut Cluster) -> Outcome {
 /// Simulates a forgotten keepalived backup on web3, which claims the VIP after web1's daemon has
 /// added it. web3 runs no daemon and ignores pings, so only its gratuitous ARP reveals it. web1
 /// must step down, and web2 must not take over.
-fn give_way(cluster: &mut Cluster) -> Outcome {
+fn step_down(cluster: &mut Cluster) -> Outcome {
     cluster.wait_for_store(LIMIT)?;
     set_address(cluster, "web1", "add")?;
     start(cluster, "web1", "--priority=0")?;
@@ -90,10 +92,11 @@ fn give_way(cluster: &mut Cluster) -> Outcome {
     log.wait_for("its VIP is already in use", 0, LIMIT)?;
     for host in ["web1", "web2"] {
         until("the wait of a first leader", LIMIT, || {
-            let said = run(cluster, host, &["status"]).unwrap_or_else(|said| said);
-            said.contains("has never had a leader")
+            let output = run(cluster, host, &["status"]).unwrap_or_else(|output| output);
+            output
+                .contains("has never had a leader")
                 .then_some(())
-                .ok_or(said)
+                .ok_or(output)
         })?;
         let shown = cluster.host(host)?.namespace().ip(&["address"])?;
         assert!(!shown.contains(&format!(" {}/", cluster.vip())), "{shown}");
@@ -109,8 +112,11 @@ fn start(cluster: &mut Cluster, host: &str, flag: &str) -> Outcome {
     cluster.install_daemon(host, site_daemon().args([flag]))?;
     cluster.start_daemon(host)?;
     until("the daemon to take part", LIMIT, || {
-        let said = run(cluster, host, &["status", "--json"]).unwrap_or_else(|said| said);
-        said.contains(r#""session": ""#).then_some(()).ok_or(said)
+        let output = run(cluster, host, &["status", "--json"]).unwrap_or_else(|output| output);
+        output
+            .contains(r#""session": ""#)
+            .then_some(())
+            .ok_or(output)
     })?;
     Ok(())
 }

@@ -77,25 +77,25 @@ fn wrong_address(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Ou
     // Wait longer than the misconfigured host, with its higher priority, would need to preempt the
     // leader.
     sleep(Duration::from_secs(3));
-    for said in [log.tail(20), run(cluster, right, &["status"])?.1] {
+    for output in [log.tail(20), run(cluster, right, &["status"])?.1] {
         assert!(
-            said.contains(&vip) && said.contains(&typo.to_string()),
-            "{said}"
+            output.contains(&vip) && output.contains(&typo.to_string()),
+            "{output}"
         );
     }
-    let (_, said) = run(cluster, wrong, &["doctor"])?;
+    let (_, output) = run(cluster, wrong, &["doctor"])?;
     assert!(
-        said.contains("this host is configured with the VIP"),
-        "{said}"
+        output.contains("this host is configured with the VIP"),
+        "{output}"
     );
     assert_eq!(cluster.removals(began..Instant::now())?, 0);
     die(cluster, leader)?;
     cluster.wait_for_successor(began, leader, LIMIT)?;
     assert!(!has_added(cluster, wrong, began)?);
-    let (is_done, said) = run(cluster, right, &["drain", "--unless-last"])?;
+    let (is_done, output) = run(cluster, right, &["drain", "--unless-last"])?;
     assert!(
-        !is_done && said.contains("configured with different VIPs"),
-        "{said}"
+        !is_done && output.contains("configured with different VIPs"),
+        "{output}"
     );
     cluster.stop_daemon(right)?;
     wait_until_added(cluster, wrong, began)
@@ -165,16 +165,16 @@ fn forced(cluster: &mut Cluster, [leader, wrong, right]: [&str; 3]) -> Outcome {
     let began = start_with_key(cluster, wrong, "new")?;
     let mac = wait_until_named(cluster, wrong, leader)?;
     for command in ["status", "doctor", "failover"] {
-        let (is_well, said) = run(cluster, wrong, &[command])?;
+        let (is_well, output) = run(cluster, wrong, &[command])?;
         assert!(
-            !is_well && said.contains(&mac) && said.contains("--force"),
-            "{said}"
+            !is_well && output.contains(&mac) && output.contains("--force"),
+            "{output}"
         );
     }
     set_address(cluster, leader, "del")?;
     assert!(!has_added(cluster, wrong, began)?);
-    let (is_done, said) = run(cluster, wrong, &FORCE)?;
-    assert!(is_done && said.contains("leads now"), "{said}");
+    let (is_done, output) = run(cluster, wrong, &FORCE)?;
+    assert!(is_done && output.contains("leads now"), "{output}");
     wait_until_added(cluster, wrong, began)
 }
 

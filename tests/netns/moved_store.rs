@@ -15,7 +15,7 @@ use crate::DAEMON;
 use crate::alone::{LIMIT, ends_with, run, until_up};
 use crate::follower::{choose, follow, request};
 
-type Tried<T = ()> = Result<T, Box<dyn Error>>;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
 
 const ETCD: &str = "http://127.0.0.1:23790";
 
@@ -32,7 +32,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// Starts a new single-member etcd cluster in which Patroni's leader key names `leader`.
-fn etcd(host: &Host, leader: &str) -> Tried<Process> {
+fn etcd(host: &Host, leader: &str) -> TestResult<Process> {
     let (mut command, log) = (host.command(parts::etcd()?), Log::default());
     command
         .args([
@@ -51,7 +51,7 @@ fn etcd(host: &Host, leader: &str) -> Tried<Process> {
     Ok(process)
 }
 
-fn rebuilt(_: &Cluster, host: &Host) -> Tried {
+fn rebuilt(_: &Cluster, host: &Host) -> TestResult {
     let mut first = etcd(host, "web2")?;
     let daemon = follow(
         host,
@@ -67,7 +67,7 @@ fn rebuilt(_: &Cluster, host: &Host) -> Tried {
     Ok(())
 }
 
-fn elsewhere(_: &Cluster, host: &Host) -> Tried {
+fn elsewhere(_: &Cluster, host: &Host) -> TestResult {
     let patroni = host
         .namespace()
         .enter(|| TcpListener::bind("127.0.0.1:8008"))??;

@@ -18,7 +18,7 @@ use crate::DAEMON;
 use crate::alone::{Daemon, LIMIT, Test, release_lock, run};
 use crate::answers::curl;
 
-type Tried<T> = Result<T, Box<dyn Error>>;
+type TestResult<T> = Result<T, Box<dyn Error>>;
 
 pub(crate) fn trials() -> Vec<Trial> {
     let tests: [(&str, Test); 12] = [
@@ -79,7 +79,7 @@ pub(crate) struct Cable<'a> {
 }
 
 impl<'a> Cable<'a> {
-    pub(crate) fn lay(cluster: &'a Cluster, host: &'a Host) -> Tried<Self> {
+    pub(crate) fn lay(cluster: &'a Cluster, host: &'a Host) -> TestResult<Self> {
         let neighbour = cluster.client();
         let ends = [
             "link", "add", "eth9", "type", "veth", "peer", "name", "eth8",
@@ -99,7 +99,12 @@ impl<'a> Cable<'a> {
     }
 
     /// Starts a daemon that competes for `vip` on `interface`.
-    pub(crate) fn start(&self, vip: &str, interface: &str, arguments: &[&str]) -> Tried<Daemon> {
+    pub(crate) fn start(
+        &self,
+        vip: &str,
+        interface: &str,
+        arguments: &[&str],
+    ) -> TestResult<Daemon> {
         let text = std::fs::read_to_string(self.host.directory().join("vip-manager.yml"))?;
         let other = |line: &str| {
             let own = ["ip:", "netmask:", "interface:"];
@@ -111,12 +116,12 @@ impl<'a> Cable<'a> {
         start(self.host, &lines.join("\n"), arguments)
     }
 
-    pub(crate) fn has(&self, vip: &str) -> Tried<bool> {
+    pub(crate) fn has(&self, vip: &str) -> TestResult<bool> {
         let shown = self.host.namespace().ip(&["-o", "address", "show"])?;
         Ok(shown.contains(&format!(" {vip}/")))
     }
 
-    pub(crate) fn until_has(&self, vip: &str) -> Tried<()> {
+    pub(crate) fn until_has(&self, vip: &str) -> TestResult<()> {
         Ok(until("the address to come up", LIMIT, || {
             match self.has(vip) {
                 Ok(true) => Ok(()),
@@ -126,7 +131,7 @@ impl<'a> Cable<'a> {
     }
 
     /// Waits until the neighbour gets a reply from `vip`.
-    pub(crate) fn until_answered(&self, vip: &str) -> Tried<()> {
+    pub(crate) fn until_answered(&self, vip: &str) -> TestResult<()> {
         let closed = match vip.parse()? {
             IpAddr::V4(v4) => SocketAddr::from((v4, 9)),
             IpAddr::V6(v6) => SocketAddrV6::new(v6, 9, 0, self.index()?).into(),
@@ -142,7 +147,7 @@ impl<'a> Cable<'a> {
     }
 
     /// Returns a description of the neighbour's interface, `eth8`.
-    pub(crate) fn far_end(&self) -> Tried<Link> {
+    pub(crate) fn far_end(&self) -> TestResult<Link> {
         Ok(Link {
             index: self.index()?,
             name: "eth8".to_owned(),
@@ -158,12 +163,12 @@ impl<'a> Cable<'a> {
     }
 
     /// Returns the interface index of `eth8`.
-    fn index(&self) -> Tried<u32> {
+    fn index(&self) -> TestResult<u32> {
         let shown = self.neighbour.ip(&["-o", "link", "show", "dev", "eth8"])?;
         Ok(shown.split(':').next().unwrap_or_default().parse()?)
     }
 
-    fn neighbour_takes(&self, verb: &str, vip: &str) -> Tried<()> {
+    fn neighbour_takes(&self, verb: &str, vip: &str) -> TestResult<()> {
         let prefix = if vip == V4 { 32 } else { 128 };
         let vip = format!("{vip}/{prefix}");
         self.neighbour.ip(&["address", verb, &vip, "dev", "eth8"])?;
@@ -171,7 +176,7 @@ impl<'a> Cable<'a> {
     }
 }
 
-pub(crate) fn start(host: &Host, text: &str, arguments: &[&str]) -> Tried<Daemon> {
+pub(crate) fn start(host: &Host, text: &str, arguments: &[&str]) -> TestResult<Daemon> {
     let file = host.directory().join("cable.yml");
     std::fs::write(&file, text)?;
     let mut command = host.command(DAEMON);
@@ -191,7 +196,7 @@ fn lost_the_lock(daemon: &Daemon, from: usize) -> bool {
     })
 }
 
-fn carrier(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn carrier(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     let daemon = cable.start(V4, "eth9", &["--carrier-delay=3s", "--log-level=debug"])?;
     cable.until_has(V4)?;
@@ -209,8 +214,12 @@ fn carrier(cluster: &Cluster, host: &Host) -> Tried<()> {
     let mark = daemon.log.len();
     let lost = Instant::now();
     eth8("down")?;
-    let said = daemon.log.wait_for("has no carrier", mark, LIMIT)?;
-    assert!(said.at - lost >= Duration::from_secs(3), "{}", said.text);
+    let printed = daemon.log.wait_for("has no carrier", mark, LIMIT)?;
+    assert!(
+        printed.at - lost >= Duration::from_secs(3),
+        "{}",
+        printed.text
+    );
     daemon.log.wait_for("address removed", mark, LIMIT)?;
     assert!(!cable.has(V4)?);
     let mark = daemon.log.len();
@@ -219,7 +228,7 @@ fn carrier(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-fn parent(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn parent(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     let ip = |words: &[&str]| host.namespace().ip(words);
     let child = [
@@ -250,7 +259,7 @@ fn parent(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-fn conflict(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn conflict(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     let daemon = cable.start(V4, "eth9", &["--listen=127.0.0.1:8548"])?;
     cable.until_has(V4)?;
@@ -260,8 +269,8 @@ fn conflict(cluster: &Cluster, host: &Host) -> Tried<()> {
     // Announce repeatedly, because the daemon ignores claims during its first second with the VIP:
     // they may have been sent before it took over.
     until("the conflict to be told", LIMIT, || {
-        let said = announcer.announce(&eth8, address, NodeKind::Host);
-        said.map_err(|error| error.to_string())?;
+        let printed = announcer.announce(&eth8, address, NodeKind::Host);
+        printed.map_err(|error| error.to_string())?;
         daemon.log.read(|lines| {
             let told = |line: &vip_lab::process::Line| {
                 line.text.contains("another machine claims the VIP")
@@ -282,7 +291,7 @@ fn conflict(cluster: &Cluster, host: &Host) -> Tried<()> {
 }
 
 /// Returns the value of the daemon's `vip_elector_address_conflicts_total` metric.
-fn conflicts(host: &Host) -> Tried<u64> {
+fn conflicts(host: &Host) -> TestResult<u64> {
     let metrics = curl(host.command("curl"), &["http://127.0.0.1:8548/metrics"])?;
     let counted = metrics.body.lines().find_map(|line| {
         let rest = line.strip_prefix("vip_elector_address_conflicts_total{")?;
@@ -292,7 +301,7 @@ fn conflicts(host: &Host) -> Tried<u64> {
 }
 
 /// Checks that the daemon detects another machine that has the VIP but never announces it.
-fn quiet(cluster: &Cluster, host: &Host, vip: &str) -> Tried<()> {
+fn quiet(cluster: &Cluster, host: &Host, vip: &str) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     let daemon = cable.start(vip, "eth9", &["--listen=127.0.0.1:8548"])?;
     cable.until_has(vip)?;
@@ -310,7 +319,7 @@ fn quiet(cluster: &Cluster, host: &Host, vip: &str) -> Tried<()> {
     Ok(())
 }
 
-fn stays_and_goes(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn stays_and_goes(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     let daemon = cable.start(V4, "eth9", &[])?;
     cable.until_has(V4)?;
@@ -320,14 +329,14 @@ fn stays_and_goes(cluster: &Cluster, host: &Host) -> Tried<()> {
             .neighbour
             .ip(&["address", verb, &there, "dev", "eth8"])
     };
-    let is_reported = || -> Tried<bool> {
+    let is_reported = || -> TestResult<bool> {
         let output = host
             .command(crate::DAEMON)
             .args(["status", "--json"])
             .output()?;
-        let said = String::from_utf8_lossy(&output.stdout);
-        assert!(said.contains("\"verdict\""), "{said}");
-        Ok(said.contains("two-holders"))
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert!(printed.contains("\"verdict\""), "{printed}");
+        Ok(printed.contains("two-holders"))
     };
     change("add")?;
     daemon
@@ -359,7 +368,7 @@ fn stays_and_goes(cluster: &Cluster, host: &Host) -> Tried<()> {
 
 /// Tests a network whose gateway answers ARP for every address, which must not be counted as a
 /// conflict.
-fn answers_for_all(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn answers_for_all(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     let all = ["route", "add", "local", "192.0.2.0/24", "dev", "lo"];
     cable.neighbour.ip(&all)?;
@@ -378,13 +387,17 @@ fn answers_for_all(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-fn answered(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn answered(cluster: &Cluster, host: &Host) -> TestResult<()> {
     release_lock(host)?;
     let cable = Cable::lay(cluster, host)?;
     cable.neighbour_takes("add", V4)?;
     let daemon = cable.start(V4, "eth9", &["--probe-before-takeover=1s"])?;
-    let said = daemon.log.wait_for("responds for 192.0.2.9", 0, LIMIT)?;
-    assert!(said.text.contains("02:00:00:00:00:99"), "{}", said.text);
+    let printed = daemon.log.wait_for("responds for 192.0.2.9", 0, LIMIT)?;
+    assert!(
+        printed.text.contains("02:00:00:00:00:99"),
+        "{}",
+        printed.text
+    );
     daemon.log.wait_for(
         "this host cannot hold the VIP, and cannot be the leader",
         0,
@@ -395,7 +408,7 @@ fn answered(cluster: &Cluster, host: &Host) -> Tried<()> {
     cable.until_has(V4)
 }
 
-fn detected(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn detected(cluster: &Cluster, host: &Host) -> TestResult<()> {
     release_lock(host)?;
     let cable = Cable::lay(cluster, host)?;
     cable.neighbour_takes("add", V6)?;
@@ -444,7 +457,7 @@ fn detected(cluster: &Cluster, host: &Host) -> Tried<()> {
 
 /// Tests a host that uses only IPv6 for Consul, heartbeats and the VIP. Its interface has just one
 /// address apart from the VIP.
-fn without_ipv4(cluster: &Cluster, _: &Host) -> Tried<()> {
+fn without_ipv4(cluster: &Cluster, _: &Host) -> TestResult<()> {
     let six = Namespace::new("six")?;
     let directory = cluster.host("web1")?.directory().join("six");
     std::fs::create_dir_all(&directory)?;
@@ -489,7 +502,7 @@ fn without_ipv4(cluster: &Cluster, _: &Host) -> Tried<()> {
 
 /// Tests one link-local and one global IPv6 VIP on an interface whose only own address is
 /// link-local.
-fn link_local(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn link_local(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     for [family, address] in [["-4", "192.0.2.1/24"], ["-6", "2001:db8::1/64"]] {
         host.namespace()
@@ -510,7 +523,7 @@ fn link_local(cluster: &Cluster, host: &Host) -> Tried<()> {
 
 /// With IPv6 disabled on the interface, the daemon must not take the lock for an IPv6 VIP. It must
 /// take the lock once IPv6 is enabled.
-fn disabled(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn disabled(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     let setting = |value| {
         host.namespace()

@@ -11,7 +11,7 @@ use crate::DAEMON;
 use crate::duplicates::until_has;
 use crate::failover::{LIMIT, Outcome, run};
 use crate::interference::ip;
-use crate::removed::until_says;
+use crate::removed::until_reports;
 
 const IS_TAKEN: &str = "10.77.0.201 is new to the group, and the machine with the MAC";
 
@@ -63,7 +63,7 @@ fn reverted(cluster: &mut Cluster, leader: &str) -> Outcome {
     ip(cluster, server, "address add 10.77.0.201/32 dev eth0")?;
     fs::write(&file, with)?;
     run(cluster, leader, &["reload"])?;
-    until_said(
+    until_status_contains(
         cluster,
         leader,
         &[IS_TAKEN, "failover --force service/demo/leader"],
@@ -71,8 +71,8 @@ fn reverted(cluster: &mut Cluster, leader: &str) -> Outcome {
     until_has(cluster, leader, "0")?;
 
     let refuses = |command: &[&str], why: &str| -> Outcome {
-        let (is_done, said) = run(cluster, leader, command)?;
-        assert!(!is_done && said.contains(why), "{said}");
+        let (is_done, printed) = run(cluster, leader, command)?;
+        assert!(!is_done && printed.contains(why), "{printed}");
         Ok(())
     };
     let force = ["failover", "--force", "leader"];
@@ -80,11 +80,11 @@ fn reverted(cluster: &mut Cluster, leader: &str) -> Outcome {
     ip(cluster, server, "address delete 10.77.0.201/32 dev eth0")?;
     refuses(&force[..2], "failover --force service/demo/leader")?;
     refuses(&["failover", "leader"], "nothing was changed")?;
-    until_said(cluster, leader, &["may be rebooting", " s more"])?;
+    until_status_contains(cluster, leader, &["may be rebooting", " s more"])?;
     until_has(cluster, leader, "0")?;
     let since = Instant::now();
-    let (is_done, said) = run(cluster, leader, &force)?;
-    assert!(is_done, "{said}");
+    let (is_done, printed) = run(cluster, leader, &force)?;
+    assert!(is_done, "{printed}");
     until_has(cluster, leader, "01")?;
     // Without `failover --force`, the wait would have lasted at least another 20 s.
     assert!(since.elapsed() < Duration::from_secs(12));
@@ -92,14 +92,14 @@ fn reverted(cluster: &mut Cluster, leader: &str) -> Outcome {
     Ok(())
 }
 
-pub(crate) fn until_said(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome {
+pub(crate) fn until_status_contains(cluster: &Cluster, host: &str, words: &[&str]) -> Outcome {
     Ok(until(&format!("{words:?}"), LIMIT, || {
-        let (_, said) = run(cluster, host, &["status"]).map_err(|error| error.to_string())?;
+        let (_, printed) = run(cluster, host, &["status"]).map_err(|error| error.to_string())?;
         words
             .iter()
-            .all(|part| said.contains(part))
+            .all(|part| printed.contains(part))
             .then_some(())
-            .ok_or(said)
+            .ok_or(printed)
     })?)
 }
 
@@ -132,16 +132,16 @@ fn added(cluster: &mut Cluster, first: &str) -> Outcome {
 
     // Only the standby gets `machine-file` and the new VIP. The leader keeps its old config file.
     share(cluster, second)?;
-    until_says(cluster, second, "AT RISK", IS_TAKEN)?;
+    until_reports(cluster, second, "AT RISK", IS_TAKEN)?;
     cluster.stop_daemon(first)?;
     until_has(cluster, second, "0")?;
-    until_says(cluster, second, "AT RISK", IS_TAKEN)?;
+    until_reports(cluster, second, "AT RISK", IS_TAKEN)?;
 
     // A daemon that starts after the other server has dropped the IP has never seen it answer, so
     // the shorter wait applies.
     share(cluster, first)?;
     cluster.start_daemon(first)?;
-    until_says(cluster, first, "AT RISK", IS_TAKEN)?;
+    until_reports(cluster, first, "AT RISK", IS_TAKEN)?;
     cluster.stop_daemon(first)?;
     ip(cluster, server, "address delete 10.77.0.201/32 dev eth0")?;
     cluster.stop_daemon(second)?;
@@ -163,33 +163,36 @@ fn added(cluster: &mut Cluster, first: &str) -> Outcome {
 
     // Retire the VIP and give it to another server. After `resume` deletes its tombstone, the VIP
     // must be treated as new again.
-    order(cluster, second, "retire")?;
+    run_for_vip(cluster, second, "retire")?;
     cluster.stop_daemon(second)?;
     ip(cluster, server, "address add 10.77.0.201/32 dev eth0")?;
     cluster.start_daemon(first)?;
-    until_says(
+    until_reports(
         cluster,
         first,
         "AT RISK",
         "10.77.0.201 was removed from the group",
     )?;
-    order(cluster, first, "resume")?;
-    until_says(cluster, first, "AT RISK", IS_TAKEN)?;
+    run_for_vip(cluster, first, "resume")?;
+    until_reports(cluster, first, "AT RISK", IS_TAKEN)?;
     until_has(cluster, first, "0")?;
-    let (is_done, said) = run(cluster, first, &["retire", "--ip=10.77.0.209"])?;
-    assert!(!is_done && said.contains("no group here has had"), "{said}");
+    let (is_done, printed) = run(cluster, first, &["retire", "--ip=10.77.0.209"])?;
+    assert!(
+        !is_done && printed.contains("no group here has had"),
+        "{printed}"
+    );
     Ok(())
 }
 
 /// Changes the config of `host` to use `machine-file` and a second VIP, and reloads its daemon if
 /// one is running.
 fn share(cluster: &Cluster, host: &str) -> Outcome {
-    let folder = cluster.host(host)?.directory();
+    let dir = cluster.host(host)?.directory();
     let (file, name) = (
-        folder.join(cluster.group().file()),
+        dir.join(cluster.group().file()),
         format!("trigger-value: {host}\n"),
     );
-    fs::write(folder.join("machine"), &name)?;
+    fs::write(dir.join("machine"), &name)?;
     let text = fs::read_to_string(&file)?
         .replace(&name, "")
         .replace("interface: eth0\n", "");
@@ -200,8 +203,8 @@ fn share(cluster: &Cluster, host: &str) -> Outcome {
     run(cluster, host, &["reload"]).map(drop)
 }
 
-fn order(cluster: &Cluster, host: &str, command: &str) -> Outcome {
-    let (is_done, said) = run(cluster, host, &[command, "--ip=10.77.0.201"])?;
-    assert!(is_done, "{said}");
+fn run_for_vip(cluster: &Cluster, host: &str, command: &str) -> Outcome {
+    let (is_done, printed) = run(cluster, host, &[command, "--ip=10.77.0.201"])?;
+    assert!(is_done, "{printed}");
     Ok(())
 }

@@ -40,7 +40,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         (
             "foreign_machine_using_vip_delays_daemon_startup_but_not_failover",
             with(site_daemon()),
-            stranger,
+            unknown_host,
         ),
         (
             "switch_answering_from_arp_cache_does_not_delay_failover",
@@ -73,10 +73,10 @@ fn left_behind(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> Outcom
     cluster.kill_daemon(leader)?;
     cluster.host(standby)?.log().wait_for(WAITS, 0, LIMIT)?;
     for command in ["status", "doctor"] {
-        let (is_well, said) = run(cluster, standby, &[command])?;
+        let (is_well, output) = run(cluster, standby, &[command])?;
         assert!(
-            !is_well && said.contains(&mac_of(cluster, leader)?),
-            "{said}"
+            !is_well && output.contains(&mac_of(cluster, leader)?),
+            "{output}"
         );
     }
     let removed = Instant::now();
@@ -95,9 +95,9 @@ fn left_behind(cluster: &mut Cluster, [leader, standby, _]: [&str; 3]) -> Outcom
     Ok(())
 }
 
-fn stranger(cluster: &mut Cluster, [leader, standby, stranger]: [&str; 3]) -> Outcome {
-    cluster.provoke_overlap(stranger);
-    add_address(cluster, stranger, "eth0")?;
+fn unknown_host(cluster: &mut Cluster, [leader, standby, unknown_host]: [&str; 3]) -> Outcome {
+    cluster.provoke_overlap(unknown_host);
+    add_address(cluster, unknown_host, "eth0")?;
     fails_over(cluster, leader, standby)?;
     cluster.stop_daemon(standby)?;
     cluster.start_daemon(standby)?;

@@ -86,14 +86,14 @@ fn until_all_groups(
     is_wanted: impl Fn(&Value) -> bool,
 ) -> Result<(), Box<dyn Error>> {
     Ok(until(what, LIMIT, || {
-        let (_, said) = failover::run(cluster, "web1", &["status", "--json"])
+        let (_, printed) = failover::run(cluster, "web1", &["status", "--json"])
             .map_err(|error| error.to_string())?;
-        let shown: Value = serde_json::from_str(&said).map_err(|_| said.clone())?;
+        let shown: Value = serde_json::from_str(&printed).map_err(|_| printed.clone())?;
         let groups = shown["groups"].as_array();
         groups
             .is_some_and(|groups| groups.iter().all(&is_wanted))
             .then_some(())
-            .ok_or(said)
+            .ok_or(printed)
     })?)
 }
 
@@ -106,8 +106,8 @@ fn second_successor(
     // handover goes to it.
     for host in [first, leader] {
         until("every host to stand ready", LIMIT, || cluster.ready())?;
-        let (is_done, said) = failover::run(cluster, leader, &["switchover", host])?;
-        assert!(is_done, "{said}");
+        let (is_done, printed) = failover::run(cluster, leader, &["switchover", host])?;
+        assert!(is_done, "{printed}");
         // Wait for the move to appear in the history. Without heartbeats, only the history shows
         // that a host which was handed the lock has actually started leading.
         until_all_groups(cluster, "the move to be on record", |group| {
@@ -116,11 +116,11 @@ fn second_successor(
     }
     until("every host to stand ready", LIMIT, || cluster.ready())?;
     cluster.inject(Fault::Freeze, first)?;
-    let (is_done, said) = failover::run(cluster, leader, &["drain"])?;
+    let (is_done, printed) = failover::run(cluster, leader, &["drain"])?;
     cluster.repair(Fault::Freeze, first)?;
     assert!(
-        is_done && said.contains(&format!("{second} leads now")),
-        "{said}"
+        is_done && printed.contains(&format!("{second} leads now")),
+        "{printed}"
     );
     Ok(())
 }
@@ -131,20 +131,20 @@ fn successor_frozen(cluster: &mut Cluster, words: &[&str]) -> Result<(), Box<dyn
     until("every host to stand ready", LIMIT, || cluster.ready())?;
     // After these switchovers, web1 leads every group, and each group's history records that.
     for host in ["web2", "web1"] {
-        let (is_done, said) = failover::run(cluster, "web1", &["switchover", host])?;
-        assert!(is_done || said.contains("already"), "{said}");
+        let (is_done, printed) = failover::run(cluster, "web1", &["switchover", host])?;
+        assert!(is_done || printed.contains("already"), "{printed}");
     }
     cluster.stop_daemon("web3")?;
     until_all_groups(cluster, "web2 to stand by", |group| {
         group["last-move"]["to"] == "web1" && group["hosts"][1]["role"] == "candidate"
     })?;
     cluster.inject(Fault::Freeze, "web2")?;
-    let (is_done, said) = failover::run(cluster, "web1", words)?;
+    let (is_done, printed) = failover::run(cluster, "web1", words)?;
     cluster.repair(Fault::Freeze, "web2")?;
     for claim in ["web2 leads now", "-> web2", "web2 has taken over"] {
-        assert!(!said.contains(claim), "{words:?}: {said}");
+        assert!(!printed.contains(claim), "{words:?}: {printed}");
     }
-    assert!(!is_done, "{said}");
+    assert!(!is_done, "{printed}");
     Ok(())
 }
 
@@ -176,10 +176,10 @@ fn drained_at_once(cluster: &Cluster) -> Result<(), Box<dyn Error>> {
     assert_eq!(successes(&["drain"])?, 3, "no leader is wanted");
     // web1 runs the only Consul server, so `--unless-last` must fail even though the host is
     // already drained.
-    let (is_done, said) = failover::run(cluster, "web1", &["drain", "--unless-last"])?;
+    let (is_done, printed) = failover::run(cluster, "web1", &["drain", "--unless-last"])?;
     assert!(
-        !is_done && said.contains("web1 is already drained"),
-        "{said}"
+        !is_done && printed.contains("web1 is already drained"),
+        "{printed}"
     );
     Ok(())
 }
@@ -200,10 +200,10 @@ fn gone(cluster: &mut Cluster) -> Result<(), Box<dyn Error>> {
             .directory()
             .join(cluster.group().file()),
     )?;
-    let said = run(cluster, &["status", cluster.key()])?;
+    let printed = run(cluster, &["status", cluster.key()])?;
     assert!(
-        said.contains("keeps running 1 group without a config file"),
-        "{said}"
+        printed.contains("keeps running 1 group without a config file"),
+        "{printed}"
     );
     Ok(())
 }
@@ -250,8 +250,8 @@ fn refused(cluster: &Cluster, on: &str, words: &[&str], why: &str) -> Result<(),
     let output = command(cluster, on, words)?;
     assert_eq!(output.status.code(), Some(1), "{words:?}: {output:?}");
     assert!(output.stdout.is_empty(), "{words:?}: {output:?}");
-    let said = String::from_utf8(output.stderr)?;
-    assert!(said.contains(why), "{words:?}: {why}: {said}");
+    let printed = String::from_utf8(output.stderr)?;
+    assert!(printed.contains(why), "{words:?}: {why}: {printed}");
     let request = format!("{}/switchover", cluster.key());
     assert!(cluster.host(on)?.agent().key(&request)?.is_none());
     Ok(())
@@ -284,9 +284,12 @@ fn drained(
     [second, third]: [&str; 2],
 ) -> Result<(), Box<dyn Error>> {
     let start = Instant::now();
-    let said = done(cluster, second, &["drain", leader])?;
-    assert!(said.contains(&format!("{leader} is drained\n")), "{said}");
-    assert!(said.contains("leads now, after"), "{said}");
+    let printed = done(cluster, second, &["drain", leader])?;
+    assert!(
+        printed.contains(&format!("{leader} is drained\n")),
+        "{printed}"
+    );
+    assert!(printed.contains("leads now, after"), "{printed}");
     cluster.wait_for_successor(start, leader, LIMIT)?;
 
     let from = cluster.host(leader)?.log().len();
@@ -307,10 +310,10 @@ fn drained(
     assert_ne!(now, leader);
     assert_eq!(status(cluster, leader, leader)?["drained"], true);
 
-    let said = done(cluster, third, &["resume", leader])?;
+    let printed = done(cluster, third, &["resume", leader])?;
     assert!(
-        said.contains("is no longer drained, and is a standby"),
-        "{said}"
+        printed.contains("is no longer drained, and is a standby"),
+        "{printed}"
     );
     let key = format!("{}/drain/{leader}", cluster.key());
     assert!(cluster.host(leader)?.agent().key(&key)?.is_none());
@@ -379,11 +382,11 @@ fn explained(
 
     let doctor = crate::alone::command(cluster.host(second)?, DAEMON, &["doctor", "--manage-vip"]);
     let output = { doctor }.output()?;
-    let said = String::from_utf8(output.stdout)?;
+    let printed = String::from_utf8(output.stdout)?;
     let expected = format!("at risk: {leader} is still the leader, but has lost its session");
-    assert!(said.contains(&expected), "{said}");
+    assert!(printed.contains(&expected), "{printed}");
     for advice in ["choose another VIP", "an unused IP address"] {
-        assert!(!said.contains(advice), "{said}");
+        assert!(!printed.contains(advice), "{printed}");
     }
     Ok(cluster.start_store(leader)?)
 }
@@ -394,8 +397,11 @@ fn switched_over(
     [idle, third]: [&str; 2],
 ) -> Result<(), Box<dyn Error>> {
     cluster.stop_daemon(idle)?;
-    let said = done(cluster, idle, &["drain", third])?;
-    assert!(said.contains(&format!("{third} is drained")), "{said}");
+    let printed = done(cluster, idle, &["drain", third])?;
+    assert!(
+        printed.contains(&format!("{third} is drained")),
+        "{printed}"
+    );
     let no_candidate = "there is no standby that could lead";
     refused(cluster, idle, &["switchover"], no_candidate)?;
     let is_drained = format!("{third} is drained; first run: vip-elector resume {third}");
@@ -407,14 +413,14 @@ fn switched_over(
 
     done(cluster, idle, &["resume", third])?;
     let start = Instant::now();
-    let said = done(cluster, idle, &["switchover"])?;
+    let printed = done(cluster, idle, &["switchover"])?;
     let asked = format!("requested a handover from {leader} to the best standby\n");
     let passed = format!("{third} leads now, after ");
-    let lines: Vec<&str> = said.split_inclusive('\n').collect();
-    assert_eq!(lines.len(), 2, "{said}");
-    assert!(lines[0].ends_with(&asked), "{said}");
-    assert!(lines[1].contains(&passed), "{said}");
-    assert!(!lines[1].contains("no leader for"), "{said}");
+    let lines: Vec<&str> = printed.split_inclusive('\n').collect();
+    assert_eq!(lines.len(), 2, "{printed}");
+    assert!(lines[0].ends_with(&asked), "{printed}");
+    assert!(lines[1].contains(&passed), "{printed}");
+    assert!(!lines[1].contains("no leader for"), "{printed}");
     let answer = cluster.wait_for_successor(start, leader, LIMIT)?;
     assert_eq!(*answer.by, *third);
 

@@ -113,15 +113,15 @@ fn pause_and_death(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Er
 
     let file = cluster.host(&leader)?.directory().join("vip-manager.yml");
     let mut doctor = cluster.host(&leader)?.command(DAEMON);
-    let said = doctor
+    let printed = doctor
         .args(["doctor", "--manage-vip", "--config"])
         .arg(file)
         .output()?
         .stdout;
-    let said = String::from_utf8_lossy(&said);
+    let printed = String::from_utf8_lossy(&printed);
     assert!(
-        said.contains("set lock-delay: "),
-        "the pause is too long for the default: {said}"
+        printed.contains("set lock-delay: "),
+        "the pause is too long for the default: {printed}"
     );
 
     until_direct(cluster)?;

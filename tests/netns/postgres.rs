@@ -41,7 +41,7 @@ fn follows(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let vip = cluster.vip().to_string();
     let log = Log::default();
     let file = cluster.host(leader)?.directory().join("psql.log");
-    let query = postgres.ask(cluster, &vip, "select pg_sleep(600)");
+    let query = postgres.query_command(cluster, &vip, "select pg_sleep(600)");
     let mut query = Process::start(query, &log, &file)?;
     let busy = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'";
     postgres.wait_for_answer(cluster, &vip, busy, "1")?;
@@ -100,7 +100,7 @@ impl Postgres {
 
     /// Returns a `psql` command that sends `query` from the cluster's client to the server at
     /// `address`.
-    fn ask(&self, cluster: &Cluster, address: &str, query: &str) -> Command {
+    fn query_command(&self, cluster: &Cluster, address: &str, query: &str) -> Command {
         let mut psql = self.command("psql", |program| cluster.client().command(program));
         psql.args([
             "--no-psqlrc",
@@ -125,13 +125,16 @@ impl Postgres {
     ) -> Result<(), Box<dyn Error>> {
         let what = format!("{address} to answer {query:?} with {answer}");
         until(&what, LIMIT, || {
-            let output = self.ask(cluster, address, query).output();
+            let output = self.query_command(cluster, address, query).output();
             let output = output.map_err(|error| error.to_string())?;
-            let said = String::from_utf8_lossy(&output.stdout);
-            if said.trim() == answer {
+            let printed = String::from_utf8_lossy(&output.stdout);
+            if printed.trim() == answer {
                 return Ok(());
             }
-            Err(format!("{said}{}", String::from_utf8_lossy(&output.stderr)))
+            Err(format!(
+                "{printed}{}",
+                String::from_utf8_lossy(&output.stderr)
+            ))
         })?;
         Ok(())
     }

@@ -60,11 +60,12 @@ fn prefers(cluster: &mut Cluster, a: &str) -> Outcome {
         b,
         &format!("{a} would take over, but is unhealthy"),
     )?;
-    let said = run(cluster, b, &["switchover", a]);
+    let output = run(cluster, b, &["switchover", a]);
     assert!(
-        said.as_ref()
+        output
+            .as_ref()
             .is_err_and(|error| error.contains("cannot lead")),
-        "{said:?}"
+        "{output:?}"
     );
 
     fs::write(&a_is_well, "")?;
@@ -102,8 +103,8 @@ fn reloaded(cluster: &mut Cluster, host: &str) -> Outcome {
     ] {
         let own = format!("vip-elector: {{health-mode: {mode}, health-command: exit {status}}}");
         fs::write(&file, format!("{plain}\n{own}\n"))?;
-        let said = run(cluster, host, &["reload"]).unwrap_or_else(|said| said);
-        assert!(said.contains(answer), "{said}");
+        let output = run(cluster, host, &["reload"]).unwrap_or_else(|output| output);
+        assert!(output.contains(answer), "{output}");
         until_status(cluster, host, shown)?;
     }
     assert_eq!(cluster.removals(began..Instant::now())?, 0);
@@ -112,7 +113,7 @@ fn reloaded(cluster: &mut Cluster, host: &str) -> Outcome {
 
 fn until_status(cluster: &Cluster, host: &str, words: &str) -> Outcome {
     Ok(until(words, LIMIT, || {
-        let said = run(cluster, host, &["status"])?;
-        said.contains(words).then_some(()).ok_or(said)
+        let output = run(cluster, host, &["status"])?;
+        output.contains(words).then_some(()).ok_or(output)
     })?)
 }

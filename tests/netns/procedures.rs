@@ -13,8 +13,8 @@ use vip_lab::time::until;
 
 use crate::DAEMON;
 
-type Tried<T = ()> = Result<T, Box<dyn Error>>;
-type Test = fn(&mut Cluster, &str) -> Tried;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str) -> TestResult;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -41,7 +41,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 }
 
 /// Restores a snapshot that was taken before a switchover, and so names an outdated leader.
-fn restore(cluster: &mut Cluster, first: &str) -> Tried {
+fn restore(cluster: &mut Cluster, first: &str) -> TestResult {
     let (start, store) = (Instant::now(), cluster.store());
     let (tool, part) = match store {
         Store::Consul => ("consul", Part::Consul),
@@ -88,7 +88,7 @@ fn restore(cluster: &mut Cluster, first: &str) -> Tried {
 
 /// Restores the snapshot on every etcd member. The new cluster token gives the restored cluster a
 /// different ID.
-fn restore_members(cluster: &mut Cluster, restore: &str) -> Tried {
+fn restore_members(cluster: &mut Cluster, restore: &str) -> TestResult {
     cluster.kill_every_store()?;
     let url = |host: &Host| format!("http://{}:2380", host.store_address());
     let all = cluster
@@ -110,7 +110,7 @@ fn restore_members(cluster: &mut Cluster, restore: &str) -> Tried {
 }
 
 /// Migrates the daemons from Consul to a new etcd, while Consul keeps running.
-fn move_to_etcd(cluster: &mut Cluster, leader: &str) -> Tried {
+fn move_to_etcd(cluster: &mut Cluster, leader: &str) -> TestResult {
     let (start, log, host) = (Instant::now(), Log::default(), cluster.host(leader)?);
     let url = format!("http://{}:2379", host.store_address());
     let mut etcd = host.command(Part::Etcd.path()?);
@@ -147,7 +147,7 @@ fn move_to_etcd(cluster: &mut Cluster, leader: &str) -> Tried {
     Ok(())
 }
 
-fn stop_all(cluster: &mut Cluster, leader: &str) -> Tried {
+fn stop_all(cluster: &mut Cluster, leader: &str) -> TestResult {
     for name in names(cluster).iter().filter(|name| *name != leader) {
         cluster.stop_daemon(name)?;
     }
@@ -161,7 +161,7 @@ fn stop_all(cluster: &mut Cluster, leader: &str) -> Tried {
     })?)
 }
 
-fn start_all(cluster: &mut Cluster) -> Tried {
+fn start_all(cluster: &mut Cluster) -> TestResult {
     for name in names(cluster) {
         cluster.start_daemon(&name)?;
     }
@@ -172,7 +172,7 @@ fn names(cluster: &Cluster) -> Vec<String> {
     Vec::from_iter(cluster.hosts().iter().map(|host| host.name().to_owned()))
 }
 
-fn run(host: &Host, tool: Part, arguments: &str) -> Tried {
+fn run(host: &Host, tool: Part, arguments: &str) -> TestResult {
     let mut command = host.command(tool.path()?);
     let output = command.args(arguments.split_whitespace()).output()?;
     assert!(output.status.success(), "{arguments}: {output:?}");

@@ -125,10 +125,10 @@ fn refused(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let why = "this change needs a restart: check-mode from session to watch, because the setting is fixed when the session is created";
     daemon.log.wait_for(why, mark, LIMIT)?;
     let doctor = alone::command(host, DAEMON, &["doctor", "--json"]).output()?;
-    let said = String::from_utf8(doctor.stdout)?;
+    let printed = String::from_utf8(doctor.stdout)?;
     assert!(
-        said.contains(&format!("rejected the last reload: {why}")),
-        "{said}"
+        printed.contains(&format!("rejected the last reload: {why}")),
+        "{printed}"
     );
 
     fs::write(&file, format!("{chatty}trigger-key: [\n"))?;
@@ -256,11 +256,11 @@ fn lead(cluster: &Cluster, host: &Host) -> Result<Daemon, Box<dyn Error>> {
     Ok(Daemon { process, log })
 }
 
-/// Sends SIGHUP, and waits for a new log line that contains `said`.
-fn hang_up(daemon: &Daemon, said: &str) -> Result<(), Box<dyn Error>> {
+/// Sends SIGHUP, and waits for a new log line that contains `printed`.
+fn hang_up(daemon: &Daemon, printed: &str) -> Result<(), Box<dyn Error>> {
     let mark = daemon.log.len();
     daemon.process.signal(Signal::SIGHUP)?;
-    daemon.log.wait_for(said, mark, LIMIT)?;
+    daemon.log.wait_for(printed, mark, LIMIT)?;
     Ok(())
 }
 

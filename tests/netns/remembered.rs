@@ -43,7 +43,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
         (
             "session_with_different_lease_parameters_is_destroyed",
-            other_terms,
+            other_lease_params,
         ),
         (
             "leftover_vip_on_previously_configured_interface_is_removed",
@@ -116,7 +116,7 @@ fn changes(cluster: &Cluster) -> Result<Vec<Change>, Box<dyn Error>> {
 }
 
 /// Creates a Consul session that belongs to no daemon, and returns its ID.
-fn somebody_else(host: &Host) -> Result<String, Box<dyn Error>> {
+fn other_holder(host: &Host) -> Result<String, Box<dyn Error>> {
     let body = r#"{"Name":"somebody else"}"#;
     let made: Value = serde_json::from_str(&host.agent().put("/v1/session/create", body)?)?;
     Ok(made["ID"].as_str().ok_or("no id")?.to_owned())
@@ -140,8 +140,8 @@ fn adopted(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     next.log
         .wait_for("resumed the previous process's session", 0, LIMIT)?;
     next.log.wait_for("*** LOCK ACQUIRED ***", 0, LIMIT)?;
-    let said = next.log.tail(100);
-    assert!(!said.contains("cannot resume the previous"), "{said}");
+    let output = next.log.tail(100);
+    assert!(!output.contains("cannot resume the previous"), "{output}");
     assert_eq!(holder(cluster, host)?, Some(session.clone()));
     assert_eq!(sessions(host)?, [session]);
     assert_eq!(shown(host)?.len(), 1);
@@ -150,7 +150,7 @@ fn adopted(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 }
 
 fn standby_adopted(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
-    let other = &somebody_else(host)?;
+    let other = &other_holder(host)?;
     let path = acquire(cluster, other);
     host.agent().put(&path, "web9")?;
     let mut daemon = start(host, &LONG)?;
@@ -189,7 +189,7 @@ fn dead(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 }
 
 fn foreign(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
-    let other = &somebody_else(host)?;
+    let other = &other_holder(host)?;
     let mut daemon = lead(host, &SHORT)?;
     let own = holder(cluster, host)?.ok_or("no holder")?;
     kill(&mut daemon)?;
@@ -203,8 +203,8 @@ fn foreign(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let path = acquire(cluster, other);
     until("somebody else to get the lock", LIMIT, || {
         match host.agent().put(&path, "web9") {
-            Ok(said) if said.trim() == "true" => Ok(()),
-            said => Err(format!("{said:?}")),
+            Ok(output) if output.trim() == "true" => Ok(()),
+            output => Err(format!("{output:?}")),
         }
     })?;
     let next = start(host, &SHORT)?;
@@ -231,7 +231,7 @@ fn spent(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     destroyed(cluster, host, &LONG, |record| record["spent"] = true.into())
 }
 
-fn other_terms(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
+fn other_lease_params(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     destroyed(cluster, host, &SHORT, |_| {})
 }
 
@@ -257,19 +257,19 @@ fn other_interface(_: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
 }
 
 /// Kills the leader, applies `change` to its session record, and restarts it with the options
-/// `terms`. The new process must destroy the old session long before its TTL ends, and remove the
+/// `params`. The new process must destroy the old session long before its TTL ends, and remove the
 /// VIP.
 fn destroyed(
     cluster: &Cluster,
     host: &Host,
-    terms: &[&str],
+    params: &[&str],
     change: fn(&mut Value),
 ) -> Result<(), Box<dyn Error>> {
     let mut daemon = lead(host, &LONG)?;
     let old = holder(cluster, host)?.ok_or("no holder")?;
     kill(&mut daemon)?;
     rewrite(host, change)?;
-    let next = start(host, terms)?;
+    let next = start(host, params)?;
     let joined = next.log.wait_for("session created", 0, LIMIT)?;
     assert!(!joined.text.contains(&old), "{}", joined.text);
     assert_ne!(only_session(host)?, old);
@@ -305,12 +305,12 @@ fn second(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
     let mut second = start(host, &LONG)?;
     ends_with(&mut second, 1)?;
     let pid = first.process.id();
-    let said = second.log.tail(20);
+    let output = second.log.tail(20);
     let expected = format!(
         "another vip-elector (process {pid}) already runs for trigger key 'service/demo/leader' on \
          this host; stop that daemon first"
     );
-    assert!(said.contains(&expected), "{said}");
+    assert!(output.contains(&expected), "{output}");
     // Another daemon must also be refused while the first is frozen, because the first may resume
     // at any time.
     first.process.signal(Signal::SIGSTOP)?;
@@ -399,8 +399,8 @@ fn elsewhere(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
             },
             1,
         )?;
-        let said = log.tail(20);
-        assert!(said.contains(expected), "{said}");
+        let output = log.tail(20);
+        assert!(output.contains(expected), "{output}");
     }
     assert_eq!(changes(cluster)?, [Change::Appeared]);
     assert_eq!(holder(cluster, host)?, session);

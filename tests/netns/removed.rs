@@ -88,7 +88,7 @@ fn marked(cluster: &mut Cluster, first: &str) -> Outcome {
     cluster.stop_daemon(second)?;
     cluster.start_daemon(first)?;
     until_has(cluster, first, "0")?;
-    until_says(
+    until_reports(
         cluster,
         first,
         "AT RISK",
@@ -98,28 +98,28 @@ fn marked(cluster: &mut Cluster, first: &str) -> Outcome {
     // Once every VIP has a tombstone, no new leader is elected. Resuming or retiring a host must
     // not delete the tombstones.
     store.write(&mark(0), "")?;
-    until_says(cluster, first, "AT RISK", "but this leader still holds it")?;
+    until_reports(cluster, first, "AT RISK", "but this leader still holds it")?;
     store.write(&format!("service/demo/leader/hosts/{server}"), "")?;
     for command in ["resume", "retire"] {
         store.write(&format!("service/demo/leader/drain/{server}"), "")?;
-        let (is_done, said) = run(cluster, first, &[command, server])?;
-        assert!(is_done, "{said}");
+        let (is_done, output) = run(cluster, first, &[command, server])?;
+        assert!(is_done, "{output}");
     }
     cluster.stop_daemon(first)?;
     cluster.start_daemon(second)?;
-    until_says(
+    until_reports(
         cluster,
         second,
         "DOWN",
         "10.77.0.200, 10.77.0.201 were removed from the group, so there is no leader",
     )?;
     until_has(cluster, second, "")?;
-    let (_, said) = run(cluster, second, &["doctor"])?;
+    let (_, output) = run(cluster, second, &["doctor"])?;
     assert!(
-        said.contains(" removed from the group")
-            && !said.contains("stop what adds it")
-            && !said.contains("stop the program that adds"),
-        "{said}"
+        output.contains(" removed from the group")
+            && !output.contains("stop what adds it")
+            && !output.contains("stop the program that adds"),
+        "{output}"
     );
 
     ip(cluster, server, "address delete 10.77.0.201/32 dev eth0")?;
@@ -152,13 +152,13 @@ fn restart(cluster: &mut Cluster, host: &str) -> Outcome {
     let from = log.len();
     cluster.start_daemon(host)?;
     log.wait_for("resumed the previous process's session", from, LIMIT)?;
-    until_says(cluster, host, "AT RISK", "")
+    until_reports(cluster, host, "AT RISK", "")
 }
 
-pub(crate) fn until_says(cluster: &Cluster, host: &str, state: &str, words: &str) -> Outcome {
+pub(crate) fn until_reports(cluster: &Cluster, host: &str, state: &str, words: &str) -> Outcome {
     Ok(until(&format!("{state}: {words}"), LIMIT, || {
         match run(cluster, host, &["status", "--check"]) {
-            Ok((_, said)) if said.starts_with(state) && said.contains(words) => Ok(()),
+            Ok((_, output)) if output.starts_with(state) && output.contains(words) => Ok(()),
             other => Err(format!("{other:?}")),
         }
     })?)

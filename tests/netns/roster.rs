@@ -12,8 +12,8 @@ use vip_lab::time::until;
 
 use crate::{DAEMON, site_daemon};
 
-type Tried<T = ()> = Result<T, Box<dyn Error>>;
-type Test = fn(&mut Cluster, &str) -> Tried;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
+type Test = fn(&mut Cluster, &str) -> TestResult;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -52,19 +52,24 @@ pub(crate) fn run(cluster: &Cluster, host: &str, words: &[&str]) -> Result<Strin
         .args(words)
         .output()
         .map_err(|error| error.to_string())?;
-    let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    let said = Vec::from_iter(said.split_whitespace()).join(" ");
-    output.status.success().then(|| said.clone()).ok_or(said)
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let printed = Vec::from_iter(printed.split_whitespace()).join(" ");
+    output
+        .status
+        .success()
+        .then(|| printed.clone())
+        .ok_or(printed)
 }
 
-fn until_status(cluster: &Cluster, host: &str, is_so: impl Fn(&str) -> bool) -> Tried {
+fn until_status(cluster: &Cluster, host: &str, is_so: impl Fn(&str) -> bool) -> TestResult {
     until("status to show it", LIMIT, || {
-        run(cluster, host, &["status"]).and_then(|said| is_so(&said).then_some(()).ok_or(said))
+        run(cluster, host, &["status"])
+            .and_then(|printed| is_so(&printed).then_some(()).ok_or(printed))
     })?;
     Ok(())
 }
 
-fn until_missed(cluster: &Cluster, host: &str, count: usize) -> Tried {
+fn until_missed(cluster: &Cluster, host: &str, count: usize) -> TestResult {
     let line = format!(
         "vip_elector_missing_hosts{{group=\"{}\"}} {count}",
         cluster.key()
@@ -82,7 +87,7 @@ fn until_missed(cluster: &Cluster, host: &str, count: usize) -> Tried {
     Ok(())
 }
 
-fn missing(cluster: &mut Cluster, leader: &str) -> Tried {
+fn missing(cluster: &mut Cluster, leader: &str) -> TestResult {
     let other = cluster
         .others(leader)
         .next()
@@ -101,15 +106,15 @@ fn missing(cluster: &mut Cluster, leader: &str) -> Tried {
         // Give the leader time to record the host; it checks for new hosts once a second.
         std::thread::sleep(Duration::from_secs(3));
         cluster.inject(fault, &other)?;
-        until_status(cluster, leader, |said| {
-            said.contains(&format!("{other} missing"))
+        until_status(cluster, leader, |printed| {
+            printed.contains(&format!("{other} missing"))
         })?;
         until_missed(cluster, leader, 1)?;
         assert!(run(cluster, leader, &["status", "--json"])?.contains(r#""role": "absent""#));
 
         run(cluster, leader, &["retire", &other])?;
-        until_status(cluster, leader, |said| {
-            !said.contains(&format!("{other} missing")) && !said.contains("unfit")
+        until_status(cluster, leader, |printed| {
+            !printed.contains(&format!("{other} missing")) && !printed.contains("unfit")
         })?;
         until_missed(cluster, leader, 0)?;
         cluster.repair(fault, &other)?;
@@ -119,13 +124,13 @@ fn missing(cluster: &mut Cluster, leader: &str) -> Tried {
 
 /// Makes the leader lose the VIP three times, switching back to it each time. From the second loss
 /// on, its hold-down would outlast the `switchover` command's timeout unless the command ends it.
-fn paused(cluster: &mut Cluster, leader: &str) -> Tried {
+fn paused(cluster: &mut Cluster, leader: &str) -> TestResult {
     for _ in 0..3 {
         until("every host to be a standby", LIMIT, || cluster.ready())?;
         let namespace = cluster.host(leader)?.namespace();
         namespace.ip(&["link", "set", "eth0", "down"])?;
-        until_status(cluster, leader, |said| {
-            !said.contains(&format!("{leader} leads"))
+        until_status(cluster, leader, |printed| {
+            !printed.contains(&format!("{leader} leads"))
         })?;
         namespace.ip(&["link", "set", "eth0", "up"])?;
         run(cluster, leader, &["switchover", leader])?;

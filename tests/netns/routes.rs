@@ -13,7 +13,7 @@ use vip_lab::time::until;
 use crate::DAEMON;
 use crate::alone::{Daemon, LIMIT, Test, ends_with, lead, release_lock, run};
 
-type Tried = Result<(), Box<dyn Error>>;
+type TestResult = Result<(), Box<dyn Error>>;
 
 const FILE: &str = "ip: 10.88.0.5/24
 interface: eth0
@@ -59,7 +59,7 @@ fn start_with(host: &Host, text: &str, more: &[&str]) -> Result<Daemon, Box<dyn 
     Ok(Daemon { process, log })
 }
 
-fn attributes(_: &Cluster, host: &Host) -> Tried {
+fn attributes(_: &Cluster, host: &Host) -> TestResult {
     let ip = |command: &str| host.namespace().ip(&Vec::from_iter(command.split(' ')));
     let until_shown = |count: usize, parts: &[&str]| {
         until(&format!("{count} routes with {parts:?}"), LIMIT, || {
@@ -114,7 +114,7 @@ fn attributes(_: &Cluster, host: &Host) -> Tried {
     Ok(until_shown(3, &others)?)
 }
 
-fn routes(_: &Cluster, host: &Host) -> Tried {
+fn routes(_: &Cluster, host: &Host) -> TestResult {
     let ip = |command: &str| host.namespace().ip(&Vec::from_iter(command.split(' ')));
     let start = |more: &[&str]| start_with(host, FILE, more);
     let until_there = |count: usize| {
@@ -158,7 +158,7 @@ fn routes(_: &Cluster, host: &Host) -> Tried {
     Ok(())
 }
 
-fn hook(_: &Cluster, host: &Host) -> Tried {
+fn hook(_: &Cluster, host: &Host) -> TestResult {
     let file = host.directory().join("hooks");
     let note = |what| {
         format!(

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use libtest_mimic::{Failed, Trial};
-use vip_lab::cluster::{Cluster, Setup, Store, ProxyFault};
+use vip_lab::cluster::{Cluster, ProxyFault, Setup, Store};
 
 use crate::site_daemon;
 use crate::takeover::until_all_stand;

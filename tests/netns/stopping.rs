@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use libtest_mimic::Trial;
-use vip_lab::cluster::{Cluster, SETTLE_LIMIT, Setup, ProxyFault};
+use vip_lab::cluster::{Cluster, ProxyFault, SETTLE_LIMIT, Setup};
 
 use crate::failover::{LIMIT, Outcome, run};
 use crate::site_daemon;
@@ -27,8 +27,8 @@ fn together(cluster: &mut Cluster, _: &str) -> Outcome {
     for (number, host) in pair.into_iter().enumerate() {
         cluster.select_group(number);
         if cluster.settle(SETTLE_LIMIT)? != host {
-            let (is_done, said) = run(cluster, host, &["switchover", host, cluster.key()])?;
-            assert!(is_done, "{said}");
+            let (is_done, output) = run(cluster, host, &["switchover", host, cluster.key()])?;
+            assert!(is_done, "{output}");
         }
     }
     cluster.settle(SETTLE_LIMIT)?;

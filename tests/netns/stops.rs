@@ -14,7 +14,7 @@ use vip_lab::time::until;
 use crate::DAEMON;
 use crate::alone::{Daemon, LIMIT, Test, ends_with, release_lock, run, shown, until_up};
 
-type Tried<T = ()> = Result<T, Box<dyn Error>>;
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
 
 #[derive(Clone, Copy)]
 enum Role {
@@ -44,7 +44,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 /// Starts a daemon, and waits until it has the VIP. Returns the daemon, and the socket that
 /// receives its systemd notifications.
-fn holder(host: &Host, role: Role, options: &str) -> Tried<(Daemon, UnixDatagram)> {
+fn holder(host: &Host, role: Role, options: &str) -> TestResult<(Daemon, UnixDatagram)> {
     let [file, socket] = ["stops.yml", "notify"].map(|name| host.directory().join(name));
     let group = "ip: 10.77.0.200/24\ninterface: eth0\ndcs-type: consul\ndcs-endpoints: [http://127.0.0.1:8500]\n\
                  trigger-key: service/demo/leader\ntrigger-value: web1";
@@ -69,35 +69,37 @@ fn holder(host: &Host, role: Role, options: &str) -> Tried<(Daemon, UnixDatagram
     let log = Log::default();
     let process = Process::start(command, &log, &host.directory().join("daemon.log"))?;
     log.wait_for("address added", 0, LIMIT)?;
-    until_told(&systemd, "READY=1")?;
+    until_notified(&systemd, "READY=1")?;
     Ok((Daemon { process, log }, systemd))
 }
 
-fn until_told(systemd: &UnixDatagram, text: &str) -> Tried {
+fn until_notified(systemd: &UnixDatagram, text: &str) -> TestResult {
     Ok(until(text, LIMIT, || {
-        let mut said = [0; 1024];
-        let length = systemd.recv(&mut said).map_err(|error| error.to_string())?;
-        let said = String::from_utf8_lossy(&said[..length]).into_owned();
-        said.contains(text).then_some(()).ok_or(said)
+        let mut output = [0; 1024];
+        let length = systemd
+            .recv(&mut output)
+            .map_err(|error| error.to_string())?;
+        let output = String::from_utf8_lossy(&output[..length]).into_owned();
+        output.contains(text).then_some(()).ok_or(output)
     })?)
 }
 
-fn slow_hook(host: &Host, role: Role) -> Tried {
+fn slow_hook(host: &Host, role: Role) -> TestResult {
     let hooks = "on-leader: exit 0, on-standby: sleep 55, hook-timeout: 60s";
     let (mut daemon, systemd) = holder(host, role, hooks)?;
     daemon.log.wait_for("hook done", 0, LIMIT)?;
     daemon.process.signal(Signal::SIGTERM)?;
-    until_told(&systemd, "STOPPING=1")?;
-    until_told(&systemd, "EXTEND_TIMEOUT_USEC=125000000")?;
+    until_notified(&systemd, "STOPPING=1")?;
+    until_notified(&systemd, "EXTEND_TIMEOUT_USEC=125000000")?;
     assert_eq!(shown(host)?, [""; 0]);
     daemon.process.signal(Signal::SIGTERM)?;
     ends_with(&mut daemon, 0)?;
-    let said = daemon.log.wait_for("exited before the last hook", 0, LIMIT);
-    assert!(said.is_ok(), "{}", daemon.log.tail(20));
+    let output = daemon.log.wait_for("exited before the last hook", 0, LIMIT);
+    assert!(output.is_ok(), "{}", daemon.log.tail(20));
     Ok(())
 }
 
-fn told_twice(host: &Host, role: Role) -> Tried {
+fn told_twice(host: &Host, role: Role) -> TestResult {
     let (mut daemon, _systemd) = holder(host, role, "")?;
     // Send both signals while the daemon is frozen, so that the second is pending before the
     // shutdown can finish.

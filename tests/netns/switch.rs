@@ -19,7 +19,7 @@ use crate::doctor::doctor;
 use crate::takeover::{until_all_stand, until_voter};
 use crate::{DAEMON, failover, site_daemon};
 
-type Tried<T> = Result<T, Box<dyn Error>>;
+type TestResult<T> = Result<T, Box<dyn Error>>;
 
 const DROP_PROBES: &str =
     "table arp t { chain c { type filter hook input priority 0; arp saddr ip 0.0.0.0 drop; }; }";
@@ -72,7 +72,7 @@ pub(crate) fn trials() -> Vec<Trial> {
     vec![rate, kernel, proxy, with_nft(probes), with_nft(forced)]
 }
 
-fn rate(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+fn rate(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
     until_all_stand(cluster, leader)?;
     for _ in 0..3 {
         let since = Instant::now();
@@ -94,7 +94,7 @@ fn rate(cluster: &mut Cluster, leader: &str) -> Tried<()> {
 }
 
 /// Counts the ARP frames that each host sends in each of the next four seconds.
-fn arp_frames(cluster: &Cluster) -> Tried<Vec<[u32; 4]>> {
+fn arp_frames(cluster: &Cluster) -> TestResult<Vec<[u32; 4]>> {
     let mut ports = Vec::new();
     for host in cluster.hosts() {
         let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
@@ -124,7 +124,7 @@ fn arp_frames(cluster: &Cluster) -> Tried<Vec<[u32; 4]>> {
     Ok(ports.into_iter().map(|(_, sent)| sent).collect())
 }
 
-fn confirmed(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+fn confirmed(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
     until_all_stand(cluster, leader)?;
     let namespace = cluster.host(leader)?.namespace();
     // With this setting, an unconfirmed neighbour entry goes stale after 1 to 3 s, and the kernel
@@ -141,7 +141,7 @@ fn confirmed(cluster: &mut Cluster, leader: &str) -> Tried<()> {
 
 /// Checks that a dead leader is replaced although a machine other than the gateway answers for it
 /// by proxy ARP. There is no third daemon to confirm that the leader is dead.
-fn proxy_arp(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+fn proxy_arp(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
     until_all_stand(cluster, leader)?;
     let others = Vec::from_iter(cluster.others(leader).map(|host| host.name().to_owned()));
     cluster.stop_daemon(&others[1])?;
@@ -160,7 +160,7 @@ fn proxy_arp(cluster: &mut Cluster, leader: &str) -> Tried<()> {
 
 /// Drops ARP probes on all machines. Only one standby is left and Consul is on another network, so
 /// ARP is the standby's only way to tell which machines are up.
-fn no_probes(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+fn no_probes(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
     until_all_stand(cluster, leader)?;
     let others: Vec<_> = cluster
         .others(leader)
@@ -191,16 +191,16 @@ fn no_probes(cluster: &mut Cluster, leader: &str) -> Tried<()> {
     sleep(Duration::from_secs(3));
     cluster.heal_heartbeats()?;
     sleep(Duration::from_secs(3));
-    let said = cluster.host(&others[0])?.log().tail(200);
+    let printed = cluster.host(&others[0])?.log().tail(200);
     if [
         SILENT,
         "no machine on the VIP's network responds",
         "the VIP on the leader does not respond",
     ]
     .iter()
-    .any(|alarm| said.contains(alarm))
+    .any(|alarm| printed.contains(alarm))
     {
-        return Err(said.into());
+        return Err(printed.into());
     }
     let crashed = Instant::now();
     cluster.crash(leader)?;

@@ -152,7 +152,7 @@ fn handed_over(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
     let request = format!("{}/switchover", cluster.key());
     let start = Instant::now();
     let agent = cluster.host(&leader)?.agent();
-    ask_for(cluster, &leader, &to)?;
+    request_switchover(cluster, &leader, &to)?;
     let answer = cluster.wait_for_successor(start, &leader, LIMIT)?;
     let taken = answer.at.duration_since(start);
     assert!(taken < LOCK_DELAY, "{taken:?}");
@@ -164,7 +164,7 @@ fn handed_over(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>
     let leader = cluster.settle(LIMIT)?;
     let log = cluster.host(&leader)?.log();
     let from = log.len();
-    ask_for(cluster, &leader, "nobody")?;
+    request_switchover(cluster, &leader, "nobody")?;
     log.wait_for("nobody is not a standby", from, LIMIT)?;
     until("the request to go", LIMIT, || match agent.key(&request) {
         Ok(None) => Ok(()),
@@ -221,7 +221,7 @@ fn flapping(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
         until_all_stand(cluster, leader)?;
     }
     let start = Instant::now();
-    ask_for(cluster, leader, "")?;
+    request_switchover(cluster, leader, "")?;
     cluster.wait_for_successor(start, leader, LIMIT)?;
     assert_ne!(cluster.settle(LIMIT)?, flapping);
     Ok(())
@@ -268,7 +268,7 @@ fn lost(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
     let raft = cluster.raft_leader()?;
     let start = Instant::now();
     let leader = if leader == raft {
-        ask_for(cluster, leader, "")?;
+        request_switchover(cluster, leader, "")?;
         cluster.wait_for_successor(start, leader, LIMIT)?;
         cluster.settle(LIMIT)?
     } else {
@@ -283,7 +283,7 @@ fn lost(cluster: &mut Cluster, leader: &str) -> Result<(), Box<dyn Error>> {
 }
 
 /// Requests a switchover to a host, or to any host if `to` is empty.
-fn ask_for(cluster: &Cluster, leader: &str, to: &str) -> Result<(), Box<dyn Error>> {
+fn request_switchover(cluster: &Cluster, leader: &str, to: &str) -> Result<(), Box<dyn Error>> {
     let agent = cluster.host(leader)?.agent();
     agent.put(&format!("/v1/kv/{}/switchover", cluster.key()), to)?;
     Ok(())

@@ -55,17 +55,17 @@ fn hidden_check(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn Error>> {
         ("doctor", "exists, but the token may not read it"),
     ] {
         let output = command(host, DAEMON, &[name, "--manage-vip", &token, &check]).output()?;
-        let said = Vec::from_iter(
+        let printed = Vec::from_iter(
             String::from_utf8(output.stdout)?
                 .split_whitespace()
                 .map(str::to_owned),
         )
         .join(" ");
         assert!(
-            said.contains(wanted)
-                && !said.contains("no check")
-                && !said.contains("is missing on its Consul node"),
-            "{said}"
+            printed.contains(wanted)
+                && !printed.contains("no check")
+                && !printed.contains("is missing on its Consul node"),
+            "{printed}"
         );
     }
     Ok(())
@@ -124,15 +124,15 @@ fn rotation_and_revocation(cluster: &Cluster, host: &Host) -> Result<(), Box<dyn
     until_up(host, false)?;
     let gone = revoked.elapsed();
     assert!(gone < Duration::from_secs(5), "it went after {gone:?}");
-    let said = daemon.log.wait_for("*** LOCK LOST ***", mark, LIMIT)?.text;
+    let printed = daemon.log.wait_for("*** LOCK LOST ***", mark, LIMIT)?.text;
     for words in [
         "the leader's lease expired",
         "403: ACL not found",
         "Consul does not know this token",
     ] {
-        assert!(said.contains(words), "{words} is not in {said}");
+        assert!(printed.contains(words), "{words} is not in {printed}");
     }
-    assert!(!said.contains(&second.secret), "{said}");
+    assert!(!printed.contains(&second.secret), "{printed}");
 
     // Install a valid token. The daemon recovers by itself, with the same session.
     third.install(host)?;

@@ -7,11 +7,11 @@ use libtest_mimic::{Failed, Trial};
 use vip_lab::cluster::{Cluster, Host, Setup};
 use vip_lab::time::until;
 
-use crate::answers::{asked, report};
+use crate::answers::{fetch, report};
 use crate::site_daemon;
 use crate::takeover::until_all_stand;
 
-type Tried<T> = Result<T, Box<dyn Error>>;
+type TestResult<T> = Result<T, Box<dyn Error>>;
 
 const LIMIT: Duration = Duration::from_secs(40);
 
@@ -38,7 +38,7 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 /// Adds or deletes (as `verb` says) a routing rule that drops the service's replies to other hosts.
 /// Other traffic is unaffected.
-pub(crate) fn silence_service(host: &Host, verb: &str) -> Tried<()> {
+pub(crate) fn silence_service(host: &Host, verb: &str) -> TestResult<()> {
     let rule = ["rule", verb, "priority", "8548", "ipproto", "tcp"];
     let which = ["sport", "8548", "blackhole"];
     host.namespace().ip(&[&rule[..], &which].concat())?;
@@ -46,7 +46,7 @@ pub(crate) fn silence_service(host: &Host, verb: &str) -> Tried<()> {
 }
 
 /// Waits until the metric `vip_elector_address_answers` equals `answers` on every standby.
-fn until_standbys_say(cluster: &Cluster, leader: &str, answers: bool) -> Tried<()> {
+fn until_standbys_report(cluster: &Cluster, leader: &str, answers: bool) -> TestResult<()> {
     let sample = format!(
         "vip_elector_address_answers{{group=\"{}\"}} {}",
         cluster.key(),
@@ -54,7 +54,7 @@ fn until_standbys_say(cluster: &Cluster, leader: &str, answers: bool) -> Tried<(
     );
     Ok(until("all standbys to agree", LIMIT, || {
         for host in cluster.others(leader) {
-            let metrics = asked(host, "/metrics").map_err(|error| error.to_string())?;
+            let metrics = fetch(host, "/metrics").map_err(|error| error.to_string())?;
             if !metrics.body.contains(&sample) {
                 return Err(format!("{} does not say {sample}", host.name()));
             }
@@ -63,16 +63,16 @@ fn until_standbys_say(cluster: &Cluster, leader: &str, answers: bool) -> Tried<(
     })?)
 }
 
-fn moves_once(cluster: &mut Cluster, leader: &str) -> Tried<()> {
+fn moves_once(cluster: &mut Cluster, leader: &str) -> TestResult<()> {
     until_all_stand(cluster, leader)?;
-    until_standbys_say(cluster, leader, true)?;
+    until_standbys_report(cluster, leader, true)?;
     let since = Instant::now();
     silence_service(cluster.host(leader)?, "add")?;
     let log = cluster.host(leader)?.log();
     log.wait_for("no standby could reach the VIP", 0, LIMIT)?;
     let answer = cluster.wait_for_successor(since, leader, LIMIT)?;
     let next = answer.by.to_string();
-    until_standbys_say(cluster, &next, true)?;
+    until_standbys_report(cluster, &next, true)?;
 
     // Move the fault to the new leader. It must report the problem, but not hand over a second
     // time.
@@ -95,10 +95,10 @@ fn moves_once(cluster: &mut Cluster, leader: &str) -> Tried<()> {
 
     // Restore the service, and then stop the leader from answering ARP for the VIP.
     silence_service(cluster.host(&next)?, "delete")?;
-    until_standbys_say(cluster, &next, true)?;
+    until_standbys_report(cluster, &next, true)?;
     let namespace = cluster.host(&next)?.namespace();
     namespace.sysctl("net/ipv4/conf/eth0/arp_ignore", "8")?;
-    until_standbys_say(cluster, &next, false)?;
+    until_standbys_report(cluster, &next, false)?;
     assert_eq!(cluster.breach(since..Instant::now())?, Duration::ZERO);
     Ok(())
 }

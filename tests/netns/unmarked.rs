@@ -18,7 +18,7 @@ use crate::alone::{Daemon, LIMIT, Test, command, run};
 use crate::network::{Cable, V4, V6};
 use crate::{DAEMON, LOCK_FLAG};
 
-type Tried<T> = Result<T, Box<dyn Error>>;
+type TestResult<T> = Result<T, Box<dyn Error>>;
 
 const KEY: &str = "unmarked";
 const FOREIGN: &str = "was not put there by vip-elector";
@@ -39,10 +39,10 @@ pub(crate) fn trials() -> Vec<Trial> {
         .into()
 }
 
-fn older_record(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn older_record(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     for vip in [V4, V6] {
-        let record = || -> Tried<()> {
+        let record = || -> TestResult<()> {
             Ok(file(host, vip)?.write(&AddressRecord::now("eth9", vip.parse()?)?)?)
         };
         // Columns: the address's lifetime in seconds, its age in milliseconds when the daemon
@@ -74,7 +74,7 @@ fn older_record(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-fn leftover(cluster: &Cluster, host: &Host) -> Tried<()> {
+fn leftover(cluster: &Cluster, host: &Host) -> TestResult<()> {
     let cable = Cable::lay(cluster, host)?;
     for vip in [V4, V6] {
         host.agent()
@@ -104,7 +104,7 @@ fn leftover(cluster: &Cluster, host: &Host) -> Tried<()> {
     Ok(())
 }
 
-fn start(host: &Host, vip: &str) -> Tried<Daemon> {
+fn start(host: &Host, vip: &str) -> TestResult<Daemon> {
     let text = format!("ip: '{vip}'\ninterface: eth9\ntrigger-key: {KEY}\ndcs-type: consul\n");
     std::fs::write(host.directory().join("vip-manager.yml"), text)?;
     let arguments = [
@@ -123,25 +123,25 @@ fn start(host: &Host, vip: &str) -> Tried<Daemon> {
     Ok(Daemon { process, log })
 }
 
-fn end(mut daemon: Daemon, signal: Signal) -> Tried<()> {
+fn end(mut daemon: Daemon, signal: Signal) -> TestResult<()> {
     daemon.process.signal(signal)?;
     let _ = daemon.process.wait(LIMIT)?;
     Ok(())
 }
 
-fn file(host: &Host, vip: &str) -> Tried<AddressFile> {
+fn file(host: &Host, vip: &str) -> TestResult<AddressFile> {
     let directory = RuntimeDirectory::of(host.directory().join("run").to_str());
     Ok(AddressFile::of(&directory, KEY, vip.parse()?))
 }
 
-fn lend(host: &Host, verb: &str, vip: &str, seconds: u32) -> Tried<()> {
+fn lend(host: &Host, verb: &str, vip: &str, seconds: u32) -> TestResult<()> {
     let words =
         format!("address {verb} {vip} dev eth9 valid_lft {seconds} preferred_lft {seconds} nodad");
     host.namespace().ip(&words.split(' ').collect::<Vec<_>>())?;
     Ok(())
 }
 
-fn remove(host: &Host, vip: &str) -> Tried<()> {
+fn remove(host: &Host, vip: &str) -> TestResult<()> {
     host.namespace()
         .ip(&["address", "flush", "dev", "eth9", "to", vip])?;
     Ok(())

@@ -122,18 +122,18 @@ impl Site {
 
 impl Daemon {
     /// Waits until `count` lines of the log contain `text`. The log writes a quote as `\"`.
-    pub(crate) fn says(&self, text: &str, count: usize) {
+    pub(crate) fn wait_for_log(&self, text: &str, count: usize) {
         let what = format!("{text:?}, {count} times");
         let logged = text.replace('"', "\\\"");
         let waited = self.log.wait(&what, GENEROUS, |lines| {
-            let says = lines.iter().filter(|line| line.text.contains(&logged));
-            (says.count() >= count).then_some(())
+            let wait_for_log = lines.iter().filter(|line| line.text.contains(&logged));
+            (wait_for_log.count() >= count).then_some(())
         });
         assert!(waited.is_ok(), "{what} is awaited:\n{}", self.log.tail(50));
     }
 
     /// Returns the log so far.
-    pub(crate) fn said(&self) -> String {
+    pub(crate) fn log_text(&self) -> String {
         self.log.tail(usize::MAX)
     }
 
@@ -150,8 +150,8 @@ impl Daemon {
     pub(crate) fn stop(mut self) -> String {
         self.signal(Signal::SIGTERM);
         let status = self.process.wait(GENEROUS).unwrap();
-        let said = self.said();
-        assert!(status.success(), "{status}:\n{said}");
-        said
+        let log_text = self.log_text();
+        assert!(status.success(), "{status}:\n{log_text}");
+        log_text
     }
 }

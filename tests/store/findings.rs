@@ -12,34 +12,37 @@ pub(crate) fn doctor_reports_slow_store_and_suggests_lock_delay(url: &str) {
     let site = site(&slow.url)
         .more("ip: 192.0.2.10\nnetmask: 32\ninterface: lo\n")
         .flag("--manage-vip");
-    let said = doctor(&site);
-    assert!(said.contains("too slow for a lock-delay of 3s"), "{said}");
-    let fitting = said
+    let printed = doctor(&site);
+    assert!(
+        printed.contains("too slow for a lock-delay of 3s"),
+        "{printed}"
+    );
+    let fitting = printed
         .split(' ')
         .find(|word| word.starts_with("--lock-delay="));
-    let said = doctor(&site.flag(fitting.expect(&said)));
+    let printed = doctor(&site.flag(fitting.expect(&printed)));
     // Other findings say that a failover is "slower", which is not about the store.
     assert!(
-        said.contains("confirms lock ownership within")
-            && !said.replace("slower", "").contains("slow"),
-        "{said}"
+        printed.contains("confirms lock ownership within")
+            && !printed.replace("slower", "").contains("slow"),
+        "{printed}"
     );
 }
 
 /// Connects with `https://` to the store at `url`, which must not use TLS.
 pub(crate) fn doctor_explains_tls_error_only_once(url: &str) {
     let (_, port) = url.rsplit_once(':').unwrap();
-    let said = doctor(&site(&format!(
+    let printed = doctor(&site(&format!(
         "https://127.0.0.1:{port}, https://localhost:{port}"
     )));
     assert_eq!(
-        said.matches("start the URL with http://").count(),
+        printed.matches("start the URL with http://").count(),
         1,
-        "{said}"
+        "{printed}"
     );
     assert!(
-        said.contains("https://localhost") && !said.contains("or correct --"),
-        "{said}"
+        printed.contains("https://localhost") && !printed.contains("or correct --"),
+        "{printed}"
     );
 }
 

@@ -30,7 +30,7 @@ impl Relay {
             url,
             state: Arc::default(),
         };
-        relay.turn_to(server);
+        relay.route_to(server);
         let state = Arc::clone(&relay.state);
         spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
@@ -41,7 +41,7 @@ impl Relay {
     }
 
     /// Routes new connections to `server`. Existing connections keep their server.
-    pub(crate) fn turn_to(&self, server: &str) {
+    pub(crate) fn route_to(&self, server: &str) {
         self.state.lock().unwrap().server = address(server).to_owned();
     }
 

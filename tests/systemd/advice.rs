@@ -76,9 +76,9 @@ fn first_block(
 ) -> Result<String, Box<dyn std::error::Error>> {
     let blocks = crate::recipes::blocks(page, section)?;
     let script = blocks.into_iter().find(|block| block.starts_with("sh\n"));
-    let said = hosts.run("web1", &script.ok_or("no script")?["sh".len()..])?;
+    let output = hosts.run("web1", &script.ok_or("no script")?["sh".len()..])?;
     hosts.run("web1", IS_KEPT)?;
-    Ok(said)
+    Ok(output)
 }
 
 fn firewall(hosts: &mut Hosts) -> Outcome {
@@ -119,12 +119,12 @@ fn closed_key(hosts: &mut Hosts) -> Outcome {
     // Retry, because the unit keeps restarting and `doctor` cannot read the permissions of a
     // process that has just exited.
     let ask = "for _ in 1 2 3 4 5; do vip-elector doctor >said 2>&1 && exit 1; grep -q 'cannot check whether' said || break; done; cat said";
-    let said = hosts.run("web2", ask)?;
-    if said.contains("secrets.conf") {
-        return Err(format!("doctor gives the key another group:\n{said}").into());
+    let output = hosts.run("web2", ask)?;
+    if output.contains("secrets.conf") {
+        return Err(format!("doctor gives the key another group:\n{output}").into());
     }
-    let command = said.split('`').find(|part| part.contains("chgrp"));
-    hosts.run("web2", command.ok_or(&*said)?)?;
+    let command = output.split('`').find(|part| part.contains("chgrp"));
+    hosts.run("web2", command.ok_or(&*output)?)?;
     hosts.shows(
         "web2",
         &format!("stat -c '%G %a' {key}"),
@@ -137,8 +137,8 @@ fn closed_key(hosts: &mut Hosts) -> Outcome {
 fn role(hosts: &mut Hosts) -> Outcome {
     let ask = "vip-elector acl-policy --config=/etc/vip-elector/vip.yml >/root/role
 echo 'etcdctl() { echo changed; }' | cat - /root/role | sh || true";
-    let said = hosts.run("web1", ask)?;
-    if said.lines().any(|line| line == "changed") {
+    let output = hosts.run("web1", ask)?;
+    if output.lines().any(|line| line == "changed") {
         return Err("the commands of acl-policy ask another etcd".into());
     }
     Ok(())
@@ -158,13 +158,13 @@ etcdctl --endpoints=192.168.227.11:8579 --cacert=ca.pem --cert=cert.pem --key=ke
     let logged = "timeout 20 vip-elector --config=/etc/vip-elector/vip.yml";
     for ask in [logged, "vip-elector status", "vip-elector doctor"] {
         hosts.run("web1", put)?;
-        let said = hosts.run("web1", &format!("! {ask}"))?;
-        let command = said
+        let output = hosts.run("web1", &format!("! {ask}"))?;
+        let command = output
             .split(['`', '>', '\n'])
             .find(|part| part.contains(" del "));
         let command = command.and_then(|part| part.split(", ").next());
-        let deleted = hosts.run("web1", command.ok_or(&*said)?)?;
-        assert_eq!(deleted.trim(), "1", "{said}");
+        let deleted = hosts.run("web1", command.ok_or(&*output)?)?;
+        assert_eq!(deleted.trim(), "1", "{output}");
     }
     Ok(())
 }

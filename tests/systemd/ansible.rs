@@ -130,15 +130,15 @@ fn twice(hosts: &mut Hosts) -> Outcome {
         ("join_folder", "has no file HOST.join"),
         ("address_folder", "has no file NAME.yml"),
     ] {
-        let said = play(&format!(
+        let output = play(&format!(
             "mkdir -p group_vars; echo '{name}: typo' >group_vars/vip_elector.yml; ! {PLAY} --limit lb1"
         ))?;
-        assert!(said.contains(&format!("/typo {why}")), "{said}");
+        assert!(output.contains(&format!("/typo {why}")), "{output}");
     }
 
-    let said = [preview, first, second, refused].concat();
-    assert!(!said.contains("PRIVATE KEY"));
-    assert!(!said.contains("DEPRECATION"), "{said}");
+    let output = [preview, first, second, refused].concat();
+    assert!(!output.contains("PRIVATE KEY"));
+    assert!(!output.contains("DEPRECATION"), "{output}");
     let keys = "grep -rlsD skip 'PRIVATE KEY'";
     hosts.shows(
         "client",

@@ -30,7 +30,7 @@ printf '[Service]\nCapabilityBoundingSet=\n' >vip-elector-follow@pg.service.d/no
 printf '[Service]\nSupplementaryGroups=missing\n' >vip-elector@groupless.service.d/group.conf
 systemctl enable patroni ordered late vip-elector vip-elector@{late,groupless} vip-elector-follow@{pg,typo}"#;
 
-const MEND: &str = "sed -i 's/delay: 2,/delay: 2s,/' /etc/vip-manager.yml
+const REPAIR: &str = "sed -i 's/delay: 2,/delay: 2s,/' /etc/vip-manager.yml
 cd /etc/vip-elector
 rm -r /etc/systemd/system/vip-elector-follow@pg.service.d; systemctl daemon-reload
 sed -i /nonsense/d etcd/etcd.env
@@ -77,7 +77,7 @@ fn boots(hosts: &mut Hosts) -> Outcome {
     }
     assert!(hosts.run("lb1", "systemctl start vip-elector").is_err());
 
-    hosts.run("lb1", MEND)?;
+    hosts.run("lb1", REPAIR)?;
     for unit in retried() {
         hosts.shows("lb1", &format!("systemctl is-active {unit}"), "active")?;
     }
@@ -124,21 +124,21 @@ fn hands_over(hosts: &mut Hosts) -> Outcome {
     hosts.shows("lb2", "ip -brief address", "...192.168.227.200/32...")?;
 
     let journal = hosts.machines[0].path("/var/log/journal");
-    let said = format!(
+    let output = format!(
         "journalctl -o cat -D {} --after-cursor='{}'",
         journal.display(),
         cursor.trim()
     );
-    hosts.shows("client", &said, "...handed...lb2...")?;
+    hosts.shows("client", &output, "...handed...lb2...")?;
     hosts.shows(
         "client",
-        &said,
+        &output,
         "...Stopped vip-elector@vip.service...Stopping vip-elector-etcd...",
     )?;
     for unit in DAEMONS {
         hosts.shows(
             "client",
-            &said,
+            &output,
             &format!("...Stopped {unit}.service...Stopped target basic..."),
         )?;
     }

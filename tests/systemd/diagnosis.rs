@@ -112,8 +112,8 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     }
     let (addresses, since) = (watch(hosts)?, Instant::now());
     let network = "ip -brief address; ip route; ip -6 route";
-    let (before, said) = (hosts.run("lb2", network)?, hosts.run("lb2", STATUS)?);
-    let (serve, back) = said.split_once("To undo:").ok_or("no way back")?;
+    let (before, output) = (hosts.run("lb2", network)?, hosts.run("lb2", STATUS)?);
+    let (serve, back) = output.split_once("To undo:").ok_or("no way back")?;
     assert_eq!(
         hosts.run("lb2", &commands(serve))?,
         "it's leader of 192.168.227.200\n"
@@ -141,11 +141,11 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
     hosts.shows("lb2", CHECK, "AT RISK: ...added manually...BEFORE...")?;
     assert_eq!(commands(&hosts.run("lb2", STATUS)?), commands(back));
     hosts.run("lb2", "systemctl stop lvs")?;
-    let said = hosts.run("lb2", "vip-elector doctor || true")?;
-    assert!(!said.contains("stop the program that adds"), "{said}");
+    let output = hosts.run("lb2", "vip-elector doctor || true")?;
+    assert!(!output.contains("stop the program that adds"), "{output}");
     assert!(
-        said.contains("BEFORE") && !BRING_BACK.iter().any(|phrase| said.contains(phrase)),
-        "{said}"
+        output.contains("BEFORE") && !BRING_BACK.iter().any(|phrase| output.contains(phrase)),
+        "{output}"
     );
 
     assert_eq!(hosts.run("lb2", &commands(back))?, "it's standby\n");
@@ -172,11 +172,11 @@ fn last_machine(hosts: &mut Hosts) -> Outcome {
 /// that `doctor` advises.
 fn advice(hosts: &Hosts, cause: &str) -> Result<String, Box<dyn Error>> {
     hosts.shows("lb2", CHECK, &format!("...AT RISK: vip/vip: {cause}..."))?;
-    let said = hosts.run("lb2", "vip-elector doctor 2>/dev/null || true")?;
-    let lines = Vec::from_iter(said.lines());
+    let output = hosts.run("lb2", "vip-elector doctor 2>/dev/null || true")?;
+    let lines = Vec::from_iter(output.lines());
     assert!(
-        lines[0].contains(cause) && !said.contains("etcdctl"),
-        "{said}"
+        lines[0].contains(cause) && !output.contains("etcdctl"),
+        "{output}"
     );
     Ok(lines[1]
         .rsplit("run: ")

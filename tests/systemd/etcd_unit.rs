@@ -45,10 +45,10 @@ fn log_level(hosts: &Hosts) -> Outcome {
     until_ready(hosts)?;
 
     let before = (hosts.run("lb2", ETCD)?, hosts.run("lb2", DAEMON)?);
-    let said = hosts.run("lb2", &format!("rm {drop_in}; {UPGRADE}"))?;
+    let output = hosts.run("lb2", &format!("rm {drop_in}; {UPGRADE}"))?;
     assert_eq!(hosts.run("lb2", ETCD)?, before.0);
     until_ready(hosts)?;
-    assert_ne!(hosts.run("lb2", DAEMON)?, before.1, "{said}");
+    assert_ne!(hosts.run("lb2", DAEMON)?, before.1, "{output}");
     hosts.run("lb2", "systemctl restart vip-elector-etcd")?;
     until_ready(hosts)?;
 
@@ -79,10 +79,10 @@ fn unfit_ca(hosts: &Hosts) -> Outcome {
     let before = hosts.run("lb2", DAEMON)?;
     for (days, is_ca, words) in [(9, false, "lacks CA:TRUE"), (0, true, "expired")] {
         reissue(days, is_ca)?;
-        let said = hosts.run("lb2", UPGRADE)?;
+        let output = hosts.run("lb2", UPGRADE)?;
         assert!(
-            said.contains("is still running the old version") && said.contains(words),
-            "{said}"
+            output.contains("is still running the old version") && output.contains(words),
+            "{output}"
         );
         assert_eq!(hosts.run("lb2", DAEMON)?, before);
     }

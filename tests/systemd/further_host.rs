@@ -26,8 +26,8 @@ fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
     let addresses = watch(hosts)?;
     init(hosts)?;
     for name in NAMES {
-        let said = hosts.run(name, "vip-elector join $(hostname).join")?;
-        assert!(!said.contains("DOWN"), "{said}");
+        let output = hosts.run(name, "vip-elector join $(hostname).join")?;
+        assert!(!output.contains("DOWN"), "{output}");
     }
     hosts.run("lb3", "install -D /bin/false /usr/local/sbin/etcd")?;
     let before = hosts.run("lb3", STATE)?;
@@ -64,10 +64,10 @@ fn comes_and_goes(hosts: &mut Hosts) -> Outcome {
         "vip-elector join lb3.join; sed -i /health-mode/d /etc/vip-elector/vip.yml; vip-elector reload
          vip-elector drain; systemctl stop haproxy; sleep 3",
     ] {
-        let said = hosts.run("lb3", &format!("{first}; vip-elector leave --force"))?;
-        assert!(said.contains("lb3 is retired"), "{said}");
+        let output = hosts.run("lb3", &format!("{first}; vip-elector leave --force"))?;
+        assert!(output.contains("lb3 is retired"), "{output}");
         assert_eq!(hosts.run("lb3", STATE)?, before);
-        assert_eq!(hosts.run("lb3", "nft list tables")?.trim(), "", "{said}");
+        assert_eq!(hosts.run("lb3", "nft list tables")?.trim(), "", "{output}");
         until_ready(hosts)?;
         hosts.shows("lb1", "vip-elector status | grep -c '^ *lb3' || true", "0")?;
     }

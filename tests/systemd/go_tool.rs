@@ -29,7 +29,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             let acl = format!(
                 r#"acl {{ enabled = true, default_policy = "deny", tokens {{ master = "{ROOT}", agent = "{ROOT}" }} }}"#
             );
-            Hosts::boot_with(PAGE, ["web1", "web2"], "packaged", &acl)?.judge(|hosts| {
+            Hosts::boot_with(PAGE, ["web1", "web2"], "packaged", &acl)?.run_checked(|hosts| {
                 hosts.run("web1", &TOKENS.replace("ROOT", ROOT))?;
                 hosts.everywhere(SITE)?;
                 test(hosts)
@@ -173,9 +173,9 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
     hosts.run("web2", "systemctl enable --now vip-elector vip-manager")?;
     until_standby(hosts, "web2")?;
     for unit in ["vip-elector", "vip-manager"] {
-        let said =
+        let output =
             format!("...{unit}.service has Requires=consul.service...use Wants=consul.service...");
-        hosts.shows("web2", DOCTOR, &said)?;
+        hosts.shows("web2", DOCTOR, &output)?;
     }
     // This ACL rule is needed for `--check-id`, which `acl-policy` can only find in the unit's
     // command line.
@@ -201,11 +201,11 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
         VERDICT,
         "AT RISK: ...web2 is failing its health check, or is missing...service write...",
     )?;
-    let said = hosts.run(
+    let output = hosts.run(
         "web1",
         &format!("{STATUS}; {VERDICT}; {DOCTOR}; systemctl show -p StatusText vip-elector"),
     )?;
-    assert!(!said.contains("retire"), "{said}");
+    assert!(!output.contains("retire"), "{output}");
     hosts.shows(
         "web2",
         DOCTOR,
@@ -217,15 +217,15 @@ fn looked_after(hosts: &mut Hosts) -> Outcome {
     hosts
         .machine("web1")?
         .write("/etc/systemd/system/forbidden.service", FORBIDDEN)?;
-    let said = hosts.run(
+    let output = hosts.run(
         "web1",
         "systemctl daemon-reload; systemctl start forbidden || true; cat /root/said",
     )?;
     assert!(
-        said.contains("net/vip/lock")
-            && !said.contains("not exist")
-            && !said.contains("no longer exists"),
-        "{said}"
+        output.contains("net/vip/lock")
+            && !output.contains("not exist")
+            && !output.contains("no longer exists"),
+        "{output}"
     );
     Ok(())
 }

@@ -147,7 +147,10 @@ impl Hosts {
 
     /// Runs `test`, and additionally fails if two running hosts ever answered for the same VIP
     /// (split brain).
-    pub(crate) fn judge(&mut self, test: impl FnOnce(&mut Self) -> Outcome) -> Result<(), Failed> {
+    pub(crate) fn run_checked(
+        &mut self,
+        test: impl FnOnce(&mut Self) -> Outcome,
+    ) -> Result<(), Failed> {
         let outcome = test(self);
         let provoked = self.provoked.read(<[_]>::to_vec);
         let promise = self.promise.check(|address| {
@@ -206,11 +209,11 @@ impl Hosts {
                 LIMIT
             },
             || {
-                let said = self.run(host, command).map_err(|error| error.to_string())?;
-                if matches(&said, output) {
+                let printed = self.run(host, command).map_err(|error| error.to_string())?;
+                if matches(&printed, output) {
                     Ok(())
                 } else {
-                    Err(format!("it printed\n{said}"))
+                    Err(format!("it printed\n{printed}"))
                 }
             },
         )?;
@@ -237,19 +240,19 @@ impl Hosts {
             &format!("exec 2>&1\n{SUDO}{tools}{script}"),
         ]);
         let output = shell.stdin(Stdio::null()).output()?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         if output.status.success() {
-            return Ok(said);
+            return Ok(printed);
         }
-        Err(format!("this failed on {host}:\n{script}\n{said}").into())
+        Err(format!("this failed on {host}:\n{script}\n{printed}").into())
     }
 
     /// Returns the last lines of each host's journal.
     pub(crate) fn journals(&self) -> String {
         let journal = |host: &&str| {
             let lines = "journalctl --no-pager --lines=60 --output=short-precise";
-            let said = self.run(host, lines);
-            said.unwrap_or_else(|error| error.to_string())
+            let printed = self.run(host, lines);
+            printed.unwrap_or_else(|error| error.to_string())
         };
         self.names.iter().map(journal).collect()
     }

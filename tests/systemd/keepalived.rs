@@ -127,8 +127,8 @@ fn master_last(hosts: &Hosts) -> Outcome {
     for host in ["web1", "web2", "arb"] {
         let left = "...keepalived still has the VIP on web1...disable --now keepalived...";
         hosts.shows(host, check, &format!("AT RISK: {left}"))?;
-        let said = hosts.run(host, "vip-elector doctor || true")?;
-        assert!(!said.contains("stop the program that adds"), "{said}");
+        let output = hosts.run(host, "vip-elector doctor || true")?;
+        assert!(!output.contains("stop the program that adds"), "{output}");
     }
     hosts.run("web1", "systemctl disable --now keepalived")?;
     hosts.shows("arb", check, "READY: ...")

@@ -58,8 +58,8 @@ fn closed_copy(hosts: &mut Hosts) -> Outcome {
     ] {
         hosts.run("arb", &format!("{change}; {RESTART}"))?;
         hosts.shows("arb", RUNS, "/usr/local/bin/etcd")?;
-        let said = hosts.run("arb", "vip-elector doctor || true")?;
-        assert!(!said.contains(OPEN), "{said}");
+        let output = hosts.run("arb", "vip-elector doctor || true")?;
+        assert!(!output.contains(OPEN), "{output}");
     }
     Ok(())
 }

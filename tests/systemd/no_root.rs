@@ -67,10 +67,10 @@ fn works(site: &Site) -> Outcome {
     site.systemctl(&["reload", UNIT])?;
     // Ignore the exit status: both commands report a problem because no Patroni is running.
     for (command, wanted) in [("status", "has the VIP"), ("doctor --verbose", "host1")] {
-        let said = sh(&format!("vip-elector {command} 2>&1 || true"))?;
+        let output = sh(&format!("vip-elector {command} 2>&1 || true"))?;
         assert!(
-            said.contains(wanted) && !said.contains("denied") && !said.contains("not read"),
-            "{said}"
+            output.contains(wanted) && !output.contains("denied") && !output.contains("not read"),
+            "{output}"
         );
     }
     site.write(

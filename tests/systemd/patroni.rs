@@ -43,11 +43,11 @@ fn trial(name: &str, test: fn(&Hosts) -> Outcome) -> Trial {
 fn start_patroni(hosts: &Hosts) -> Outcome {
     let patroni = parts::patroni()?;
     for (machine, role) in hosts.machines.iter().zip(["primary", "replica"]) {
-        let (name, folder) = (
+        let (name, directory) = (
             machine.network().name(),
             patroni.ancestors().nth(2).ok_or("no folder")?,
         );
-        copy(folder, &machine.path("/opt/patroni"))?;
+        copy(directory, &machine.path("/opt/patroni"))?;
         hosts.run(name, PATRONI)?;
         hosts.shows(
             name,

@@ -37,7 +37,7 @@ fn second_holder(hosts: &mut Hosts) -> Outcome {
 
 fn excuses() -> Result<(), Failed> {
     let mut hosts = Hosts::bare("setup.md", &["lb1", "lb2"], &[])?;
-    hosts.judge(|hosts| {
+    hosts.run_checked(|hosts| {
         change(hosts, "lb1", "add")?;
         hosts.provoke_overlap("lb2", SECOND, || {
             change(hosts, "lb2", "add")?;
@@ -48,7 +48,7 @@ fn excuses() -> Result<(), Failed> {
     })?;
     // lb1's network namespace kept the VIP while it was off, so powering it on causes a split
     // brain.
-    is_breach(hosts.judge(|hosts| Ok(hosts.machines[0].power_on()?)))
+    is_breach(hosts.run_checked(|hosts| Ok(hosts.machines[0].power_on()?)))
 }
 
 fn change(hosts: &Hosts, host: &str, verb: &str) -> Outcome {

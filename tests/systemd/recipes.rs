@@ -198,7 +198,7 @@ pub(crate) fn trial_of(
     needs: Option<&str>,
     test: impl FnOnce(&Hosts) -> Outcome + Send + 'static,
 ) -> Trial {
-    let run = move || Hosts::boot(page, names)?.judge(|hosts| test(hosts));
+    let run = move || Hosts::boot(page, names)?.run_checked(|hosts| test(hosts));
     let trial = Trial::test(name, run);
     match needs {
         Some(program) => trial
@@ -286,16 +286,16 @@ impl Hosts {
             lines
                 .args(["--output=cat", "_PID=1", "--directory"])
                 .arg(&journal);
-            let said = lines.output().map_err(|error| error.to_string())?;
-            let said = String::from_utf8_lossy(&said.stdout);
-            let said: Vec<_> = said
+            let printed = lines.output().map_err(|error| error.to_string())?;
+            let printed = String::from_utf8_lossy(&printed.stdout);
+            let printed: Vec<_> = printed
                 .lines()
                 .filter(|line| line.starts_with("Stop"))
                 .collect();
-            let said = said.join("\n");
-            match (said.rfind(&first), said.rfind(&second)) {
+            let printed = printed.join("\n");
+            match (printed.rfind(&first), printed.rfind(&second)) {
                 (Some(one), Some(other)) if one < other => Ok(()),
-                _ => Err(said),
+                _ => Err(printed),
             }
         })?;
         Ok(())

@@ -32,7 +32,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         of(
             "removed::reused_group_name_does_not_disturb_running_leader",
             Part::Etcd35,
-            name_beside_leader,
+            name_while_leader_runs,
         ),
         of(
             "removed::reused_group_name_is_treated_as_new_if_last_leader_was_lost",
@@ -203,7 +203,7 @@ fn name_after_loss(hosts: &mut Hosts) -> Outcome {
     until_has(hosts, "lb1", "")
 }
 
-fn name_beside_leader(hosts: &mut Hosts) -> Outcome {
+fn name_while_leader_runs(hosts: &mut Hosts) -> Outcome {
     two_groups(hosts)?;
     hosts.run("lb1", "systemctl stop vip-elector@api")?;
     until_has(hosts, "lb2", "1")?;
@@ -228,10 +228,10 @@ fn name_beside_leader(hosts: &mut Hosts) -> Outcome {
     // This older join file predates the VIP's re-addition, and must not remove the VIP again.
     hosts.run("lb2", "vip-elector join removal.join")?;
     until_has(hosts, "lb1", "12")?;
-    let said = hosts.run("lb1", "vip-elector status --json --daemon=vip/api || true")?;
+    let output = hosts.run("lb1", "vip-elector status --json --daemon=vip/api || true")?;
     assert!(
-        said.contains("no-standby") && !said.contains("removed-address"),
-        "{said}"
+        output.contains("no-standby") && !output.contains("removed-address"),
+        "{output}"
     );
     hosts.run("lb2", JOIN)?;
     hosts.run("arb", JOIN)?;

@@ -105,8 +105,8 @@ fn interrupted(hosts: &mut Hosts) -> Outcome {
     for name in ["lb2", "arb"] {
         hosts.run(name, DAMAGE)?;
     }
-    for said in repair_on(hosts, &NAMES)? {
-        assert!(said.contains("etcd's data was kept, because"), "{said}");
+    for output in repair_on(hosts, &NAMES)? {
+        assert!(output.contains("etcd's data was kept, because"), "{output}");
     }
     hosts.run("lb1", "systemctl is-active vip-elector-etcd")?;
     hosts.everywhere("ls /var/lib/vip-elector-etcd/member/wal; vip-elector leave --force; test ! -e /var/lib/vip-elector-etcd")
@@ -125,9 +125,9 @@ fn at_once(hosts: &mut Hosts) -> Outcome {
     )?;
     hosts.run("lb2", &format!("rm /usr/local/sbin/etcd; {TOOLS}id lb2"))?;
 
-    let said = repair_on(hosts, &["lb1", "lb2", "lb2"])?.concat();
+    let output = repair_on(hosts, &["lb1", "lb2", "lb2"])?.concat();
     for words in ["its data was kept", "another join", "set-aside-1"] {
-        assert_eq!(said.matches(words).count(), 1, "{said}");
+        assert_eq!(output.matches(words).count(), 1, "{output}");
     }
     until_ready(hosts)?;
 
@@ -138,11 +138,11 @@ fn at_once(hosts: &mut Hosts) -> Outcome {
         hosts.run(name, "rm /var/lib/vip-elector-etcd/member/wal/*.wal")?;
     }
     is_refused(hosts, "lb2", "lb2.join", &[REPAIR])?;
-    let said = repair_on(hosts, &both)?.concat();
+    let output = repair_on(hosts, &both)?.concat();
     assert_eq!(
-        said.matches("etcd's data was kept, because").count(),
+        output.matches("etcd's data was kept, because").count(),
         1,
-        "{said}"
+        "{output}"
     );
     for name in both {
         hosts.shows(name, REPAIR, "...READY: ...")?;
@@ -176,11 +176,11 @@ fn repair_on(hosts: &Hosts, names: &[&str]) -> Result<Vec<String>, Box<dyn std::
             &format!("exec >/said-{number} 2>&1; flock 1; {REPAIR} &"),
         )?;
     }
-    let said = |(number, name): (usize, &&str)| {
+    let output = |(number, name): (usize, &&str)| {
         hosts.run(
             name,
             &format!("flock -w 120 /said-{number} cat /said-{number}"),
         )
     };
-    names.iter().enumerate().map(said).collect()
+    names.iter().enumerate().map(output).collect()
 }

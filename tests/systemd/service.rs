@@ -130,7 +130,7 @@ fn reloads(site: &Site) -> Outcome {
     let why = why
         .iter()
         .map(message)
-        .find(|said| said.contains("this change needs a restart"));
+        .find(|output| output.contains("this change needs a restart"));
     assert!(
         why.is_some_and(|why| why.contains("peer-interval from 50ms to 1s")),
         "{why:?}"

@@ -72,7 +72,7 @@ pub(crate) fn trial<const N: usize>(
 }
 
 /// Boots machines with the package installed, and runs `test` on them with the [split-brain
-/// check](Hosts::judge).
+/// check](Hosts::run_checked).
 pub(crate) fn run<const N: usize>(
     (page, names): (&'static str, [&'static str; N]),
     etcd: Part,
@@ -93,7 +93,7 @@ pub(crate) fn run<const N: usize>(
     for name in names {
         install(&hosts, name)?;
     }
-    hosts.judge(test)
+    hosts.run_checked(test)
 }
 
 pub(crate) fn install(hosts: &Hosts, name: &str) -> Outcome {
@@ -257,14 +257,14 @@ fn taken_out(hosts: &Hosts) -> Outcome {
             format!("systemctl show -p MainPID -p UnitFileState {unit}; ls /etc/vip-elector");
         hosts.run(host, &change)?;
         let before = hosts.run(host, &state)?;
-        let said = hosts.run(host, &join)?;
-        assert_eq!(hosts.run(host, &state)?, before, "{change}: {said}");
+        let output = hosts.run(host, &join)?;
+        assert_eq!(hosts.run(host, &state)?, before, "{change}: {output}");
         assert!(
-            said.contains(&format!("does not start the group {name}")),
-            "{said}"
+            output.contains(&format!("does not start the group {name}")),
+            "{output}"
         );
-        hosts.run(host, said.split('`').nth(1).ok_or("no advice")?)?;
-        if said.contains("rerun this command") {
+        hosts.run(host, output.split('`').nth(1).ok_or("no advice")?)?;
+        if output.contains("rerun this command") {
             hosts.run(host, &join)?;
         }
         hosts.run(host, &format!("systemctl is-enabled {unit}; systemctl is-active {unit}; ls /etc/vip-elector/{name}.yml"))?;
@@ -277,8 +277,8 @@ fn taken_out(hosts: &Hosts) -> Outcome {
 pub(crate) fn is_refused(hosts: &Hosts, host: &str, file: &str, words: &[&str]) -> Outcome {
     let state = format!("{STATE} | grep -v member/");
     let before = hosts.run(host, &state)?;
-    let said = hosts.run(host, &format!("! vip-elector join {file}"))?;
-    assert!(words.iter().all(|word| said.contains(word)), "{said}");
+    let output = hosts.run(host, &format!("! vip-elector join {file}"))?;
+    assert!(words.iter().all(|word| output.contains(word)), "{output}");
     assert_eq!(hosts.run(host, &state)?, before);
     Ok(())
 }
@@ -384,13 +384,13 @@ fn refusals(hosts: &mut Hosts) -> Outcome {
 case $1 in is-*|cat|show) ;; *) grep -qxF \"$*\" /calls || { echo \"$*\" >>/calls; kill -9 $PPID; exit; } ;; esac
 exec /usr/bin/systemctl \"$@\"";
     hosts.machines[1].write("/opt/killer", killer)?;
-    let said = hosts.run(
+    let output = hosts.run(
         "lb2",
         "touch /calls; install -D /opt/killer /usr/local/sbin/systemctl
          for _ in $(seq 10); do vip-elector join one.join && break; done
          rm /usr/local/sbin/systemctl; test $(wc -l </calls) -ge 5",
     )?;
-    assert!(said.contains("AT RISK"), "{said}");
+    assert!(output.contains("AT RISK"), "{output}");
     hosts.shows("lb2", "ip -brief address", "...192.168.227.201...")?;
     is_refused(
         hosts,

@@ -82,10 +82,10 @@ fn page(hosts: &mut Hosts) -> Outcome {
     };
     hosts.run("lb2", &rename("api", "web"))?;
     is_ready(hosts)?;
-    let said = hosts.run("lb2", "vip-elector join lb2.join")?;
+    let output = hosts.run("lb2", "vip-elector join lb2.join")?;
     assert!(
-        said.contains("READY") && !said.contains("warning"),
-        "{said}"
+        output.contains("READY") && !output.contains("warning"),
+        "{output}"
     );
     hosts.run("lb2", &rename("web", "api"))?;
 
@@ -170,8 +170,8 @@ fn old_files(hosts: &mut Hosts) -> Outcome {
         status,
         "...VIP 192.168.227.202 (from this host's config file)...192.168.227.202 is new to the group, ... the machine...",
     )?;
-    let said = hosts.run("lb2", VERDICT)?;
-    assert!(!said.contains("the leader last"), "{said}");
+    let output = hosts.run("lb2", VERDICT)?;
+    assert!(!output.contains("the leader last"), "{output}");
     hosts.run("lb2", &edit("s/227.202/227.201/"))?;
 
     // Change the VIP while lb2 is off, first to the IP that the other server has.

@@ -85,7 +85,7 @@ impl Site {
             let checks = "http://127.0.0.1:8500";
             site.run(&["consul", "catalog", "services", "-http-addr", checks])
                 .map_err(|error| error.to_string())
-                .and_then(|said| said.contains("vip-guard").then_some(()).ok_or(said))
+                .and_then(|output| output.contains("vip-guard").then_some(()).ok_or(output))
         })?;
         Ok(site)
     }
@@ -145,8 +145,8 @@ impl Site {
 
     /// Returns a property of a unit.
     pub(crate) fn property(&self, unit: &str, name: &str) -> Result<String, Box<dyn Error>> {
-        let said = self.run(&["systemctl", "show", "--value", "--property", name, unit])?;
-        Ok(said.trim().to_owned())
+        let output = self.run(&["systemctl", "show", "--value", "--property", name, unit])?;
+        Ok(output.trim().to_owned())
     }
 
     /// Waits until the property `name` of `unit` satisfies `wanted`, and returns its value.
@@ -186,8 +186,8 @@ impl Site {
 
     /// Returns the unit's entries in the journal, including those that systemd wrote about it.
     pub(crate) fn journal(&self, unit: &str) -> Result<Vec<Value>, Box<dyn Error>> {
-        let said = self.run(&["journalctl", "--output=json", "--all", "--unit", unit])?;
-        Ok(said
+        let output = self.run(&["journalctl", "--output=json", "--all", "--unit", unit])?;
+        Ok(output
             .lines()
             .map(serde_json::from_str)
             .collect::<Result<_, _>>()?)
@@ -241,13 +241,13 @@ impl Site {
     }
 
     fn whole_journal(&self) -> String {
-        let said = self.run(&[
+        let output = self.run(&[
             "journalctl",
             "--no-pager",
             "--lines=60",
             "--output=short-precise",
         ]);
-        said.unwrap_or_else(|error| error.to_string())
+        output.unwrap_or_else(|error| error.to_string())
     }
 }
 

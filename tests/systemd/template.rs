@@ -75,8 +75,8 @@ fn on_etcd(site: &Site) -> Outcome {
     assert!(site.run(&["vip-elector", "status"])?.contains("leads"));
 
     site.run(&["sed", "-i", "s/first/second/", "/etc/vip-manager.yml"])?;
-    let said = failing(site, "vip-elector reload")?;
-    assert!(said.contains("needs a restart: etcd-user"), "{said}");
+    let output = failing(site, "vip-elector reload")?;
+    assert!(output.contains("needs a restart: etcd-user"), "{output}");
 
     let check = "vip-elector check-config --config=/etc/vip-manager.yml";
     let variable = "CREDENTIALS_DIRECTORY=/etc/vip-elector";
@@ -102,16 +102,20 @@ fn secrets_of_a_group(site: &Site) -> Outcome {
         "user cannot read /etc/vip-elector/etcd-key.pem",
         format!("{unit} is not enabled"),
     );
-    let said = doctor("")?;
-    assert!(said.contains(closed) && said.contains(&disabled), "{said}");
+    let output = doctor("")?;
+    assert!(
+        output.contains(closed) && output.contains(&disabled),
+        "{output}"
+    );
     site.systemctl(&["start", "--no-block", "etcd", unit])?;
     site.wait_for_status(unit, "cannot be read")?;
     until("a problem of the service", Duration::from_secs(30), || {
-        let said = failing(site, "vip-elector doctor").map_err(|error| error.to_string())?;
-        said.lines()
+        let output = failing(site, "vip-elector doctor").map_err(|error| error.to_string())?;
+        output
+            .lines()
             .any(|line| line.starts_with("problem  service") && line.contains("could not start"))
             .then_some(())
-            .ok_or(said)
+            .ok_or(output)
     })?;
 
     site.install(
@@ -122,30 +126,30 @@ fn secrets_of_a_group(site: &Site) -> Outcome {
     site.run(&["sh", "-ec", script])?;
     site.systemctl(&["daemon-reload"])?;
     site.systemctl(&["stop", unit])?;
-    let said = doctor("")?;
-    assert!(!said.contains("user can"), "{said}");
+    let output = doctor("")?;
+    assert!(!output.contains("user can"), "{output}");
     site.systemctl(&["start", unit])?;
     site.wait_for_address(VIP, true)?;
     site.run(&["sed", "-i", "s/first/second/", file])?;
     for command in ["check-config", "reload", "status"] {
         site.run(&["vip-elector", command])?;
     }
-    let said = doctor("")?;
+    let output = doctor("")?;
     assert!(
-        said.contains(&disabled) && !said.contains("user can"),
-        "{said}"
+        output.contains(&disabled) && !output.contains("user can"),
+        "{output}"
     );
     site.systemctl(&["enable", unit])?;
     site.run(&["chmod", "600", "/etc/vip-elector/etcd-key.pem"])?;
-    let said = doctor(&format!("--config={file}"))?;
+    let output = doctor(&format!("--config={file}"))?;
     assert!(
-        said.contains(closed) && said.contains("service is enabled"),
-        "{said}"
+        output.contains(closed) && output.contains("service is enabled"),
+        "{output}"
     );
-    let said = doctor("")?;
+    let output = doctor("")?;
     assert!(
-        said.contains("service's user cannot read") && said.contains("etcd-key.pem"),
-        "{said}"
+        output.contains("service's user cannot read") && output.contains("etcd-key.pem"),
+        "{output}"
     );
     Ok(())
 }
@@ -199,8 +203,8 @@ fn side_by_side(site: &Site) -> Outcome {
     ] {
         site.wait_for_address(address, true)?;
         site.wait_for_status(unit, &format!("{address} on vip0"))?;
-        let said = site.journal(unit)?;
-        let mut warnings = said
+        let output = site.journal(unit)?;
+        let mut warnings = output
             .iter()
             .filter(|entry| entry["PRIORITY"] == "4" && entry["_COMM"] == "vip-elector");
         // In a container, systemd may be unable to apply the unit's `LimitMEMLOCK`. The daemon then
@@ -224,13 +228,13 @@ fn side_by_side(site: &Site) -> Outcome {
         ("pg-main", "service/pg/leader"),
     ] {
         let file = format!("--vip-manager-config=/etc/vip-elector/{file}.yml");
-        let said = site.run(&["vip-elector", "status", "--json", &file])?;
-        let said: Value = serde_json::from_str(&said)?;
-        let daemon = &said["groups"][0]["daemon"];
+        let output = site.run(&["vip-elector", "status", "--json", &file])?;
+        let output: Value = serde_json::from_str(&output)?;
+        let daemon = &output["groups"][0]["daemon"];
         assert_eq!(
             (&daemon["group"], &daemon["role"]),
             (&json!(key), &json!("leader")),
-            "{said}"
+            "{output}"
         );
     }
     // The daemon received the token that only root can read. A daemon that cannot read its token
@@ -248,8 +252,8 @@ fn side_by_side(site: &Site) -> Outcome {
         assert!(all.contains(&format!("{key}  host1 leads")), "{all}");
         assert!(listed.contains(&format!("--daemon={key}")), "{listed}");
     }
-    let said = site.run(&["vip-elector", "status", "--daemon=service/pg/leader"])?;
-    assert!(said.contains("host1 leads for"), "{said}");
+    let output = site.run(&["vip-elector", "status", "--daemon=service/pg/leader"])?;
+    assert!(output.contains("host1 leads for"), "{output}");
 
     // Commands that apply to the whole host must act on every daemon.
     let checked = site.run(&["vip-elector", "check-config"])?;
@@ -267,20 +271,23 @@ fn side_by_side(site: &Site) -> Outcome {
     site.run(&["vip-elector", "reload", "--daemon=service/pg/leader"])?;
 
     site.systemctl(&["stop", WEB])?;
-    let said = site.run(&["vip-elector", "status"])?;
-    assert!(said.contains("\nservice/pg/leader  host1 leads"), "{said}");
+    let output = site.run(&["vip-elector", "status"])?;
+    assert!(
+        output.contains("\nservice/pg/leader  host1 leads"),
+        "{output}"
+    );
     // An enabled service that is not running must be reported, even though another daemon is
     // running.
     for (verb, is_missed) in [("enable", true), ("disable", false)] {
         site.systemctl(&[verb, WEB])?;
         for command in ["status", "status --check", "doctor"] {
-            let said = site.run(&["sh", "-c", &format!("vip-elector {command} || true")])?;
-            let names_it = said.contains(&format!("{WEB} is not running"));
-            assert_eq!(names_it, is_missed, "{command}: {said}");
+            let output = site.run(&["sh", "-c", &format!("vip-elector {command} || true")])?;
+            let names_it = output.contains(&format!("{WEB} is not running"));
+            assert_eq!(names_it, is_missed, "{command}: {output}");
         }
     }
-    let said = site.run(&["vip-elector", "--complete", "groups"])?;
-    assert_eq!(said, "service/pg/leader\n");
+    let output = site.run(&["vip-elector", "--complete", "groups"])?;
+    assert_eq!(output, "service/pg/leader\n");
     assert!(!site.has("10.77.0.201")?);
     assert!(site.has("10.77.0.202")?);
     assert!(site.run(&["test", "-e", "/run/vip-elector@web/"]).is_err());

@@ -90,7 +90,7 @@ fn address_events(site: &Site) -> Result<(Log, Process), Box<dyn Error>> {
 }
 
 fn frozen(site: &Site) -> Outcome {
-    hear_the_pause(site, "WatchdogSec=3s\n")?;
+    observe_pauses(site, "WatchdogSec=3s\n")?;
     site.systemctl(&["start", UNIT])?;
     site.wait_for_status(UNIT, "leader of")?;
     // A healthy daemon keeps notifying the watchdog, so it must outlive the watchdog's timeout.
@@ -110,7 +110,7 @@ fn frozen(site: &Site) -> Outcome {
 }
 
 fn aborted(site: &Site) -> Outcome {
-    hear_the_pause(site, "")?;
+    observe_pauses(site, "")?;
     site.systemctl(&["start", UNIT])?;
     site.wait_for_status(UNIT, "leader of")?;
     // For comparison, first use SIGKILL, after which the restart must be immediate.
@@ -132,7 +132,7 @@ fn aborted(site: &Site) -> Outcome {
 
 /// Wraps `sleep` so that the unit logs each pause before a restart, and adds the lines `more` to
 /// its `[Service]` section.
-fn hear_the_pause(site: &Site, more: &str) -> Outcome {
+fn observe_pauses(site: &Site, more: &str) -> Outcome {
     const SLEEP: &str = "/opt/observer/sleep";
     site.write(
         SLEEP,
@@ -145,17 +145,19 @@ fn hear_the_pause(site: &Site, more: &str) -> Outcome {
 
 fn pauses(site: &Site) -> Result<usize, Box<dyn Error>> {
     let entries = site.journal(UNIT)?;
-    let said = entries.iter().map(message);
-    Ok(said.filter(|said| said.starts_with("pauses for")).count())
+    let output = entries.iter().map(message);
+    Ok(output
+        .filter(|output| output.starts_with("pauses for"))
+        .count())
 }
 
 fn refused(site: &Site) -> Outcome {
     site.write("/etc/vip-manager.yml", "ip: nonsense\n")?;
     assert!(site.systemctl(&["start", UNIT]).is_err(), "its start fails");
     let entries = site.journal(UNIT)?;
-    let mut said = entries.iter().map(message);
+    let mut output = entries.iter().map(message);
     assert!(
-        said.any(|said| said.contains("trigger-key")),
+        output.any(|output| output.contains("trigger-key")),
         "the reason is in the journal"
     );
     site.wait_for_status(UNIT, "trigger-key")?;

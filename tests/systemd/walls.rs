@@ -80,17 +80,17 @@ fn allowed(site: &Site, more: &str) -> Result<Vec<String>, Box<dyn std::error::E
     site.systemctl(&["start", UNIT])?;
     site.wait_for_entry(UNIT, "probe: starts programs", 1)?;
     let entries = site.journal(UNIT)?;
-    let said: Vec<&str> = entries
+    let output: Vec<&str> = entries
         .iter()
         .filter_map(|entry| message(entry).strip_prefix("probe: "))
         .collect();
     assert!(
-        said.len() >= 22,
-        "the probe did not come to its end: {said:?}"
+        output.len() >= 22,
+        "the probe did not come to its end: {output:?}"
     );
-    let mut allowed: Vec<String> = said
+    let mut allowed: Vec<String> = output
         .iter()
-        .filter_map(|said| said.strip_suffix(" yes"))
+        .filter_map(|output| output.strip_suffix(" yes"))
         .map(str::to_owned)
         .collect();
     allowed.sort_unstable();

@@ -62,7 +62,7 @@ struct Spread<'a> {
     loads: BTreeMap<&'a str, usize>,
     /// For each pair of hosts `(from, to)`, the indexes of the groups that can move between them,
     /// cheapest first.
-    ways: BTreeMap<(&'a str, &'a str), BTreeSet<(Cost, usize)>>,
+    edges: BTreeMap<(&'a str, &'a str), BTreeSet<(Cost, usize)>>,
 }
 
 /// How reassigning a group changes the total number of moves in the plan.
@@ -81,12 +81,12 @@ impl<'a> Spread<'a> {
             groups,
             leaders: groups.iter().map(|group| group.leader.as_str()).collect(),
             loads: BTreeMap::new(),
-            ways: BTreeMap::new(),
+            edges: BTreeMap::new(),
         };
         for (number, group) in groups.iter().enumerate() {
             *spread.loads.entry(&group.leader).or_default() += 1;
-            for (way, cost) in ways(group, &group.leader) {
-                spread.ways.entry(way).or_default().insert((cost, number));
+            for (edge, cost) in edges(group, &group.leader) {
+                spread.edges.entry(edge).or_default().insert((cost, number));
             }
         }
         spread
@@ -97,7 +97,7 @@ impl<'a> Spread<'a> {
     /// more.
     fn best_step(&self) -> Option<(usize, &'a str)> {
         let load = |host| self.loads.get(host).copied().unwrap_or_default();
-        let steps = self.ways.iter().filter_map(|((from, to), groups)| {
+        let steps = self.edges.iter().filter_map(|((from, to), groups)| {
             let difference = load(*from).checked_sub(load(*to))?;
             let (cost, number) = groups.first()?;
             (difference >= 2).then_some((difference, Reverse((*cost, *number, *to))))
@@ -113,11 +113,11 @@ impl<'a> Spread<'a> {
             return;
         };
         let from = core::mem::replace(leader, to);
-        for (way, cost) in ways(group, from) {
-            self.ways.entry(way).or_default().remove(&(cost, number));
+        for (edge, cost) in edges(group, from) {
+            self.edges.entry(edge).or_default().remove(&(cost, number));
         }
-        for (way, cost) in ways(group, to) {
-            self.ways.entry(way).or_default().insert((cost, number));
+        for (edge, cost) in edges(group, to) {
+            self.edges.entry(edge).or_default().insert((cost, number));
         }
         *self.loads.entry(from).or_default() -= 1;
         *self.loads.entry(to).or_default() += 1;
@@ -125,7 +125,7 @@ impl<'a> Spread<'a> {
 }
 
 /// Returns each `(from, to)` pair of hosts along which `group` can be reassigned, with its cost.
-fn ways<'a>(
+fn edges<'a>(
     group: &'a Placement,
     from: &'a str,
 ) -> impl Iterator<Item = ((&'a str, &'a str), Cost)> {

@@ -147,22 +147,22 @@ mod tests {
     /// response.
     fn verdicts(events: &str) -> String {
         let mut now = Timestamp::ZERO;
-        let mut judge = CheckTracker::new(now);
+        let mut tracker = CheckTracker::new(now);
         let critical = |output: &str| Seen::Critical {
             output: output.to_owned(),
         };
         let play = |event| {
             now = now + GRACE / 4;
             match event {
-                'p' => judge.saw(now, Seen::Passing),
-                'c' => judge.saw(now, critical("refused")),
-                's' => judge.saw(now, critical("")),
-                'm' => judge.saw(now, Seen::Missing),
-                'l' => judge.leave_to_session(now),
-                'i' => judge.interrupted(now),
+                'p' => tracker.saw(now, Seen::Passing),
+                'c' => tracker.saw(now, critical("refused")),
+                's' => tracker.saw(now, critical("")),
+                'm' => tracker.saw(now, Seen::Missing),
+                'l' => tracker.leave_to_session(now),
+                'i' => tracker.interrupted(now),
                 _ => {}
             }
-            match judge.verdict(now) {
+            match tracker.verdict(now) {
                 Verdict::NeverSeen => 'N',
                 Verdict::Passing => 'P',
                 Verdict::NotRunYet => '?',

@@ -67,7 +67,7 @@ pub const LONGEST_DIRECT_LOCK_DELAY: Duration = Duration::from_secs(2);
 
 /// The minimum number of heartbeat intervals that must fit into the lock-delay of the fast
 /// takeover.
-pub const LEAST_BEATS: u32 = 5;
+pub const MIN_HEARTBEATS: u32 = 5;
 
 /// Consul allows no longer lock-delay: <https://developer.hashicorp.com/consul/api-docs/session>.
 pub const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
@@ -87,7 +87,7 @@ const MIN_HEARTBEAT_TIMEOUT_IF_SHORT: Duration = Duration::from_millis(400);
 ///
 /// A refresh becomes due after three quarters of this interval, and is sent when the next
 /// confirmation arrives, at most a third of a second later. That time plus [`KERNEL_LATENESS`] is
-/// less than the two seconds that [`LeaseParams::least_liveness_ttl`] allows.
+/// less than the two seconds that [`LeaseParams::min_liveness_ttl`] allows.
 const STRICT_REFRESH_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The settings of a group from which its leases are computed.
@@ -297,7 +297,7 @@ impl LeaseParams {
     /// time however the session ends. Of the two seconds that are added to the VIP's lifetime,
     /// [`KERNEL_LATENESS`] covers the kernel being late. The rest covers the time from the last
     /// refresh of the liveness check to the last refresh of the VIP.
-    pub fn least_liveness_ttl(&self) -> Duration {
+    pub fn min_liveness_ttl(&self) -> Duration {
         if !self.keeps(Rule::LivenessOutlastsKernel) || self.is_fenced() {
             return Duration::from_millis(200);
         }
@@ -326,12 +326,12 @@ impl LeaseParams {
     /// of the following lock-delay. This relies on the leader sending a heartbeat before each
     /// refresh of the VIP.
     pub(super) fn heartbeat_timeout(&self, interval: Duration) -> Duration {
-        let least = match self.lock_delay < STRICT_LOCK_DELAY {
+        let min = match self.lock_delay < STRICT_LOCK_DELAY {
             true => MIN_HEARTBEAT_TIMEOUT_IF_SHORT,
             false => MIN_HEARTBEAT_TIMEOUT,
         };
-        let few = (interval * MISSED_HEARTBEATS).max(least);
-        if !self.keeps(Rule::PatienceOutlastsKernel) || self.is_fenced() {
+        let few = (interval * MISSED_HEARTBEATS).max(min);
+        if !self.keeps(Rule::HeartbeatTimeoutOutlastsKernel) || self.is_fenced() {
             // This timeout also wakes an idle standby, which must be on time for a fast takeover.
             // So the timeout must not exceed the short lock-delay.
             return match self.may_be_direct() && self.direct() == *self {
@@ -363,7 +363,7 @@ impl LeaseParams {
             Some(KernelLifetime::Seconds(seconds)) => {
                 let interval = quarter.min(Duration::from_secs(seconds) / 3);
                 match self.is_removed_in_time() {
-                    true => interval.min(self.longest_lending_answer()),
+                    true => interval.min(self.longest_answer_for_lifetime()),
                     false => interval,
                 }
             }
@@ -383,7 +383,7 @@ impl LeaseParams {
     /// the next confirmation.
     pub fn longest_answer(&self) -> Duration {
         match self.is_removed_in_time() {
-            true => self.longest_lending_answer(),
+            true => self.longest_answer_for_lifetime(),
             false => self.time_beyond_confirm(),
         }
     }
@@ -407,7 +407,7 @@ impl LeaseParams {
         self.has_fence && self.is_removed_in_time()
     }
 
-    fn longest_lending_answer(&self) -> Duration {
+    fn longest_answer_for_lifetime(&self) -> Duration {
         self.usable_span()
             .saturating_sub(KERNEL_LATENESS + Duration::from_secs(1))
     }
@@ -464,19 +464,23 @@ impl Lease {
     }
 
     /// Starts a lease from the promises of all voters, whose vouch requests were sent no earlier
-    /// than `asked_at`.
+    /// than `requested_at`.
     ///
-    /// `proven_at` is the time of the leader's last confirmation from the store. The lease is
+    /// `confirmation_at` is the time of the leader's last confirmation from the store. The lease is
     /// capped at the vouching limit after that time, so that it ends before a host that is not a
     /// voter may take the lock.
-    pub(super) fn vouched(params: LeaseParams, asked_at: Timestamp, proven_at: Timestamp) -> Self {
+    pub(super) fn vouched(
+        params: LeaseParams,
+        requested_at: Timestamp,
+        confirmation_at: Timestamp,
+    ) -> Self {
         if !params.keeps(Rule::LeaseWithinUnlistedWait) {
-            return Self::new(params, asked_at);
+            return Self::new(params, requested_at);
         }
         let limit = params.unlisted_wait;
         let margin = Duration::from_millis(50) + limit / 100;
-        let latest = proven_at + limit.saturating_sub(margin + params.usable_span());
-        Self::new(params, asked_at.min(latest))
+        let latest = confirmation_at + limit.saturating_sub(margin + params.usable_span());
+        Self::new(params, requested_at.min(latest))
     }
 
     /// Returns the parameters from which this lease was computed.

@@ -63,10 +63,10 @@ use self::times::RECOVERY;
 pub use self::times::WATCH_DELAY_AFTER_CHANGE;
 use crate::election::call::{Answer, Failure, OpId};
 use crate::election::lease::Lease;
-use crate::election::session_record::PreviousSession;
 use crate::election::peer::{Datagram, Message, VoterAnswer};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
+use crate::election::session_record::PreviousSession;
 use crate::election::status::{Feature, Outcome, StoreOperation};
 use crate::election::target::{DesiredVipState, VipTarget};
 use crate::election::time::Timestamp;
@@ -152,7 +152,11 @@ impl Machine {
                     resigning.remembered(&self.core, now, op, kept);
                 }
             }
-            Event::Received { at, from, received: datagram } => {
+            Event::Received {
+                at,
+                from,
+                received: datagram,
+            } => {
                 // The datagram may have arrived after `now` was read. A promise not to take the
                 // lock must not be dated earlier than the heartbeat that requested it.
                 self.vouch(now.max(at), from, &datagram);
@@ -160,7 +164,10 @@ impl Machine {
                 if let State::Resigning(resigning) = &mut self.state {
                     resigning.handle_datagram(&self.core, now, &datagram);
                 }
-                if self.core.accept_handover_notification(own.as_ref(), &datagram) {
+                if self
+                    .core
+                    .accept_handover_notification(own.as_ref(), &datagram)
+                {
                     self.member.read_again(now);
                 } else {
                     self.core
@@ -171,16 +178,21 @@ impl Machine {
             Event::Neighbours(neighbours) => {
                 self.core.record_neighbours(now, neighbours, self.leads())
             }
-            Event::Probed(Some(rival)) if self.heeds_claims() => self.core.record_conflicting_host(now, rival),
+            Event::Probed(Some(conflicting_host)) if self.heeds_claims() => {
+                self.core.record_conflicting_host(now, conflicting_host)
+            }
             Event::NewAddressesProbed(replies) => {
                 let times = self.core.failover_times();
                 self.core.new_addresses.probed(now, times, &replies);
             }
             Event::Probed(found) => self.core.probed(now, found),
-            Event::HolderAnswer { requested_at: asked_at, found } => {
-                self.core.old_holder.answered(asked_at, found);
-                if let Some(rival) = found {
-                    self.core.record_conflicting_host(now, rival);
+            Event::HolderAnswer {
+                requested_at: sent_at,
+                found,
+            } => {
+                self.core.old_holder.answered(sent_at, found);
+                if let Some(conflicting_host) = found {
+                    self.core.record_conflicting_host(now, conflicting_host);
                 }
             }
             Event::AddressChecked { stays_for, is_seen } => {
@@ -278,7 +290,8 @@ impl Machine {
         // Prefer the last heartbeat, which is newer than the voter list. A host that is not a
         // candidate stores no heartbeat, and falls back on the list.
         let is_quick = self.core.listener.leader_has_short_lease(&self.core.params);
-        let is_quick = is_quick.unwrap_or(voters.lock_delay < self.core.params.lease_params.lock_delay());
+        let is_quick =
+            is_quick.unwrap_or(voters.lock_delay < self.core.params.lease_params.lock_delay());
         let stands_by =
             self.takes_part() && (self.core.listener.listens_to().is_some() || self.sees_leader());
         self.is_voter() && stands_by && is_quick
@@ -286,8 +299,8 @@ impl Machine {
 
     fn deadlines(&self) -> Vec<(Timestamp, DeadlineReason)> {
         let mut deadlines = Vec::new();
-        if let Some(carried) = &self.core.sessionless {
-            deadlines.push((carried.tenure.lease().end(), DeadlineReason::LeaseEnd));
+        if let Some(sessionless) = &self.core.sessionless {
+            deadlines.push((sessionless.tenure.lease().end(), DeadlineReason::LeaseEnd));
             deadlines.extend(self.core.beat_deadline());
         }
         deadlines.extend(self.new_address_deadline());
@@ -342,11 +355,11 @@ impl Machine {
         if core.liveness.completed(op, &result) {
             return core.problems.record(StoreOperation::Living, &result);
         }
-        if let Some(proof) = core.voter_support.completed(now, op, &result) {
+        if let Some(confirmation) = core.voter_support.completed(now, op, &result) {
             core.problems.record(StoreOperation::Locking, &result);
             core.problems.disable_if_refused(Feature::Voters, &result);
-            if let (Some(sent), Some(tenure)) = (proof, self.member.tenure()) {
-                tenure.prove(core.tenure_params(), sent.issued_at, now);
+            if let (Some(sent), Some(tenure)) = (confirmation, self.member.tenure()) {
+                tenure.confirm(core.tenure_params(), sent.issued_at, now);
             }
             return;
         }
@@ -410,10 +423,10 @@ impl Machine {
         for answer in answers {
             // The ID of a vouch request is its send time, so a reply with an ID in the future is
             // forged.
-            let asked_at = Timestamp::from_sequence(answer.vouch_request);
-            if asked_at <= now {
-                let backing = &mut self.core.voter_support;
-                backing.vouched(asked_at, &answer.by, answer.voter);
+            let sent_at = Timestamp::from_sequence(answer.vouch_request);
+            if sent_at <= now {
+                let support = &mut self.core.voter_support;
+                support.vouched(sent_at, &answer.by, answer.voter);
                 is_answered = true;
             }
         }
@@ -438,17 +451,17 @@ impl Machine {
         let longest_wait = self.core.longest_wait();
         self.core.old_holder.forget_old_silence(now, longest_wait);
         self.core.check_sessionless_tenure(now);
-        self.order();
+        self.update_desired_state();
         while let Some(role) = self.next_state(now) {
             self.enter(now, role);
-            self.order();
+            self.update_desired_state();
         }
-        self.order();
+        self.update_desired_state();
         if self.core.sessions.is_lacking() && self.takes_part() {
             self.member.send(&mut self.core, now, None);
         }
         let core = &mut self.core;
-        let asked_at = core.voter_support.requested_at();
+        let sent_at = core.voter_support.requested_at();
         match &mut self.state {
             State::Clearing | State::Stopped(_) => {}
             State::Adopting(adopting) => adopting.send(core, now),
@@ -457,11 +470,14 @@ impl Machine {
             State::InSession(session) => self.member.send(core, now, Some(session)),
             State::Resigning(resigning) => resigning.send(core, now),
         }
-        if let Some(carried) = &core.sessionless {
-            let session = carried.session.clone();
+        if let Some(sessionless) = &core.sessionless {
+            let session = sessionless.session.clone();
             core.beat(now, &session);
         }
-        if core.voter_support.requested_at() != asked_at && core.voter_support.lists_no_other_host(&core.params.lease_params)
+        if core.voter_support.requested_at() != sent_at
+            && core
+                .voter_support
+                .lists_no_other_host(&core.params.lease_params)
         {
             core.extend_by_voters(now, self.member.tenure());
         }
@@ -470,10 +486,10 @@ impl Machine {
             self.core.outbox.push(probe);
         }
         // Update the VIP's desired state again, because a leader may just have shortened its lease.
-        self.order();
+        self.update_desired_state();
     }
 
-    fn order(&mut self) {
+    fn update_desired_state(&mut self) {
         let is_kept = match self.state.live_session() {
             Some(_) => self.member.standby().is_some_and(Standby::keeps_address),
             None => matches!(self.state, State::Adopting(_)),
@@ -487,9 +503,13 @@ impl Machine {
 
     /// Returns this host's lease if it leads, even if its session has ended.
     fn lease(&self) -> Option<Lease> {
-        let carried = self.core.sessionless.as_ref().map(|carried| &carried.tenure);
+        let sessionless = self
+            .core
+            .sessionless
+            .as_ref()
+            .map(|sessionless| &sessionless.tenure);
         let leading = self.state.live_session().and(self.member.leading());
-        let tenure = carried.or(leading.map(|leading| &leading.tenure))?;
+        let tenure = sessionless.or(leading.map(|leading| &leading.tenure))?;
         Some(tenure.lease())
     }
 
@@ -533,7 +553,10 @@ impl Machine {
             standby.review_leader(core, now, &datagram.leader, VOUCH_GRACE);
             if core.vouching.is_for(&datagram.leader) {
                 core.vouching.promise(now);
-                core.outbox.push(Action::Vouch { to, vouch_request: question });
+                core.outbox.push(Action::Vouch {
+                    to,
+                    vouch_request: question,
+                });
             }
         }
     }

@@ -17,7 +17,7 @@ use core::time::Duration;
 pub use self::reclaim::Reclaim;
 pub use self::spread::Balancer;
 use super::call::FailureKind;
-use super::status::{StepDownReason, Phase, Status};
+use super::status::{Phase, Status, StepDownReason};
 
 /// The interval between two switchover requests for one group, and between two balancing plans.
 const MOVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ impl Standing {
     pub fn of(group: &str, own: &str, status: &Status) -> Self {
         let leads = matches!(status.phase, Phase::Leading(_));
         let holder = status.holder.as_ref().map(|holder| &holder.value);
-        let trouble = status.problem.as_ref();
+        let problem = status.problem.as_ref();
         Self {
             group: group.to_owned(),
             own: own.to_owned(),
@@ -74,7 +74,7 @@ impl Standing {
             is_in_doubt: status.mismatch.is_some()
                 // Without the store, the leader may be gone. A switchover request that outlived it
                 // would make this host a prepared first leader, which skips a safety wait.
-                || trouble.is_some_and(|trouble| trouble.kind == FailureKind::Unavailable)
+                || problem.is_some_and(|problem| problem.kind == FailureKind::Unavailable)
                 || matches!(status.step_down_reason, Some(StepDownReason::Unanswered(_))),
             ..Self::default()
         }

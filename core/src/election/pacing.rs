@@ -76,7 +76,7 @@ pub struct Pacing {
     pub voter_time_factor: u32,
     /// The minimum time for which a voter must have failed to reply before it is passed over as the
     /// successor in a handover.
-    pub least_voter_silence: Duration,
+    pub min_voter_silence: Duration,
 
     /// Whether a leader processes every reply of its voters, which the short lease of the fast
     /// takeover requires.
@@ -122,7 +122,7 @@ impl Pacing {
         own_beat_interval: None,
         vouches: true,
         voter_time_factor: 1,
-        least_voter_silence: Duration::ZERO,
+        min_voter_silence: Duration::ZERO,
         allows_short_lease: true,
         loop_interval: Duration::from_secs(1),
         datagram_status_delay: Duration::from_millis(250),
@@ -157,7 +157,7 @@ impl Pacing {
         deletes_member_entry: false,
         own_beat_interval: Some(Duration::from_millis(800)),
         voter_time_factor: 4,
-        least_voter_silence: Duration::from_secs(1),
+        min_voter_silence: Duration::from_secs(1),
         allows_short_lease: false,
         loop_interval: Duration::from_secs(5),
         vouched_status_delay: Duration::from_millis(250),

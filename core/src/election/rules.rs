@@ -21,13 +21,13 @@ pub enum Rule {
     LeaseCountsFromRequest,
     /// A leader releases the lock only after the kernel has reported that the VIP is gone. If
     /// broken, the leader releases without that report.
-    ReleaseAfterAddressOff,
+    ReleaseAfterVipRemoved,
     /// If the lock becomes free without a release, a standby waits until the last leader's lease
     /// has certainly expired. If broken, the standby does not wait.
-    UncleanEndingWaitedOut,
+    AbandonedLockWaitedOut,
     /// The wait for an abandoned lock counts from the first consistent read that shows that exact
     /// state. If broken, the wait is not restarted when the lock is abandoned again.
-    EachEndingWaitedOut,
+    EachAbandonmentWaitedOut,
     /// An acquire fails if the key has changed since the read that showed the lock as free. If
     /// broken, the acquire does not check the key's index.
     AcquireChecksIndex,
@@ -56,11 +56,11 @@ pub enum Rule {
     /// The heartbeat timeout, after which a standby ends the leader's session, is long enough that
     /// the kernel has removed the VIP by the end of the following lock-delay. If broken, a few
     /// missed heartbeats suffice.
-    PatienceOutlastsKernel,
+    HeartbeatTimeoutOutlastsKernel,
     /// A standby that hears neither the leader nor any other machine does not end the leader's
     /// session. If broken, the standby considers the leader dead, which deposes a healthy leader
     /// but causes no split brain.
-    CutOffDeposesNobody,
+    CutOffHostNeverDeposes,
     /// After detecting that the store was restored from a snapshot, a host waits for a lock-delay,
     /// even if it had completed a wait before the restore. If broken, the host acts on the restored
     /// state at once.
@@ -73,7 +73,7 @@ pub enum Rule {
     EveryVoterVouches,
     /// A leader needs the promises of the voters on every voter list that may be active. If broken,
     /// it considers only the last list that the store has confirmed.
-    EveryListCounts,
+    EveryListApplies,
     /// A host that is not on the voter list waits for the whole vouching limit before it takes the
     /// lock. If broken, the host waits only as long as a voter.
     UnlistedWaitsLonger,
@@ -87,20 +87,20 @@ pub enum Rule {
     GuardIsRestored,
     /// A confirmation that arrives out of order, and shows an older state of the lock, is ignored.
     /// If broken, the leader forgets the voter lists that it has sent since that state.
-    OvertakenProofIsIgnored,
+    StaleConfirmationIsIgnored,
     /// A voter list with the short lock-delay only ever replaces another list, so that a restarted
     /// process which finds no list may safely take a long lease. If broken, the first list may have
     /// the short lock-delay.
     ShortListFollowsList,
     /// A read neither starts nor extends a lease if it shows a voter list that permits a fast
     /// takeover, or a list that another process wrote. If broken, such a read grants a lease too.
-    DirectLeaseNeedsWrite,
+    FastTakeoverLeaseNeedsWrite,
     /// The voters' promises extend only a lease that has not expired. If broken, they revive an
     /// expired lease.
     VouchNeedsLiveLease,
     /// A voter takes a lock that is still held only if the voter list permits a fast takeover. If
     /// broken, the voter does so under any list.
-    TakeoverNeedsDirectList,
+    TakeoverNeedsFastList,
     /// A fast takeover happens no earlier than one lock-delay after the voter first saw the lock's
     /// current index. If broken, the voter waits only from its last promise.
     TakeoverWaitsForIndex,
@@ -121,19 +121,19 @@ pub enum Rule {
     MemberNeedsNoSession,
     /// A leader that knows that it is unhealthy gives up the VIP. If broken, it does so only while
     /// the store confirms its lock.
-    IllLeaderLetsGo,
+    UnhealthyLeaderStepsDown,
     /// A leader whose health has long been unknown steps down for a healthy host. If broken, the
     /// leader is treated as healthy.
-    StaleLeaderGivesWay,
+    StaleLeaderStepsDown,
     /// A host probes the VIP before it leads, except after a handover. If broken, the host relies
     /// on the store alone.
-    NetworkIsAsked,
+    VipIsProbed,
     /// Once another host has answered for the VIP, probes must go unanswered for a lock-delay
     /// before this host leads. If broken, one unanswered probe suffices.
     SilenceFollowsAnswer,
     /// A leader that reaches no machine on the VIP's network reports that, and is replaced. If
     /// broken, the leader does not check its connectivity.
-    CutOffLeaderGivesWay,
+    CutOffLeaderStepsDown,
     /// A leader whose check fails under `health-mode: prefer` hands over to a host whose check
     /// passes. If broken, it keeps leading.
     FailingLeaderHandsOver,
@@ -157,7 +157,7 @@ pub enum Rule {
     OnlyNamedHostPrepares,
     /// A first leader that skipped its wait steps down if another machine claims the VIP. If
     /// broken, it keeps leading.
-    PreparedLeaderGivesWay,
+    PreparedLeaderStepsDown,
     /// A first leader that steps down for a conflict marks the lock vacant. If broken, it releases
     /// the lock.
     TenureIsRetracted,
@@ -166,18 +166,18 @@ pub enum Rule {
     PredecessorIsEnded,
     /// A leader acts on the warning that the store is about to lose its quorum. If broken, it
     /// deletes the warning like a switchover request for an unknown host.
-    WarningIsHeeded,
+    WarningIsHandled,
     /// A leader without voters that is warned of an imminent loss of quorum writes a leader-only
     /// voter list. If broken, it leaves the lock unguarded.
     WarnedLeaderListsItself,
     /// A leader writes a leader-only voter list only after being warned of an imminent loss of
     /// quorum. If broken, any leader without voters does.
-    LoneListNeedsWarning,
+    LeaderOnlyListNeedsWarning,
     /// A leader-only voter list never permits a fast takeover. If broken, it does.
-    LoneListIsNotDirect,
+    LeaderOnlyListIsNotFast,
     /// A leader-only voter list applies once the store has confirmed it. If broken, it applies from
     /// when it is sent.
-    LoneListIsConfirmed,
+    LeaderOnlyListIsConfirmed,
     /// The leader deletes the warning of an imminent loss of quorum only after the store has
     /// confirmed its voter list. If broken, it deletes the warning at once.
     WarningWaitsForList,
@@ -192,13 +192,13 @@ pub enum Rule {
     ReadAnswersEarlierCalls,
     /// A group never gets back a shared session from which it has detached. If broken, it does if
     /// other groups still use the session.
-    LeftSessionIsNotReturned,
+    DetachedSessionIsNotReused,
     /// A group that gives up a session does not destroy the session while other groups use it. If
     /// broken, it does.
     OneGroupEndsNoOther,
     /// A group has detached from a shared session only once the store has shown that the session
     /// does not hold the group's lock. If broken, detaching completes without that check.
-    LeavingIsProven,
+    DetachIsConfirmed,
     /// Alongside vip-manager, a leader refuses a planned move if vip-manager has not removed the
     /// VIP in time. If broken, the leader releases the lock anyway.
     RemainingVipRefusesMove,

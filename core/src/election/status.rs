@@ -16,9 +16,9 @@ use crate::election::health::Health;
 use crate::election::lease::Lease;
 use crate::election::lock::NotALock;
 use crate::election::session::SessionId;
+use crate::election::store_nouns::{Sentence, StoreNouns};
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
-use crate::election::store_nouns::{Sentence, StoreNouns};
 
 /// The election status of one group. The driver compares the status before and after each step, and
 /// logs the difference. The default value describes a state machine that has not started.
@@ -167,7 +167,7 @@ pub enum LongLeaseReason {
     /// The leader has not yet written a voter list that permits the fast takeover.
     NotYet,
     /// A voter answers only some of the heartbeats.
-    SeldomVoter,
+    SparseVoter,
 }
 
 /// Why no host vouches for a leader.

@@ -110,7 +110,7 @@ pub enum VoterKind {
     RunsStoreLeader,
     /// The voter replies to only some heartbeats, because its process has many groups or is about
     /// to stop.
-    Seldom,
+    Sparse,
     /// The voter replies to every heartbeat.
     Prompt,
 }

@@ -11,14 +11,14 @@ mod wait;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-pub use self::interface::{Action, Requester, Event, Position};
+pub use self::interface::{Action, Event, Position, Requester};
 use self::peers::{Own, Peers};
 use self::requests::Requests;
 use self::wait::{Read, Wait};
 use super::heartbeat::PeerId;
+use super::params::{Abilities, FollowerParams, LOCK_DELAY, SHORT_LOCK_DELAY, Source};
 use super::patroni::{Answer, Seen};
 use super::rules::Rule;
-use super::params::{Abilities, LOCK_DELAY, SHORT_LOCK_DELAY, Source, FollowerParams};
 use crate::election::lease::Lease;
 use crate::election::target::{DesiredVipState, VipTarget};
 use crate::election::time::Timestamp;
@@ -164,7 +164,7 @@ impl Machine {
             self.peers.start(now);
         }
         let has_ended = self.lease().is_some_and(|lease| !lease.is_live(now));
-        if has_ended && self.params.keeps(Rule::OnlyLiveLeaseIsProlonged) {
+        if has_ended && self.params.keeps(Rule::OnlyLiveLeaseIsExtended) {
             self.has_run_out = matches!(self.state, State::Holding(_));
             self.state = State::Standby;
         }
@@ -233,7 +233,8 @@ impl Machine {
                 // Slow reads lower the read rate, but a lease holder measures only successful
                 // consistent reads. It thus keeps polling an unavailable store at the usual rate,
                 // and gets a confirmation soon after the store has elected a raft leader.
-                let is_measure = self.lease().is_none() || seen.is_some() && !self.is_stale_read(sent);
+                let is_measure =
+                    self.lease().is_none() || seen.is_some() && !self.is_stale_read(sent);
                 let took = is_measure.then(|| now.since(sent));
                 let read = self.requests.read_ended(sent, took);
                 let is_newest = self.seen.as_ref().is_none_or(|(last, _)| *last <= sent);
@@ -251,19 +252,19 @@ impl Machine {
                 }
                 self.requests.patroni.is_open = false;
                 self.own_patroni = (sent, answer);
-                self.hear_own_patroni(now, sent, answer);
+                self.record_own_patroni(now, sent, answer);
                 self.extend_by_promises(now);
             }
             Event::Member { id, sent, answer } => {
                 if let Some(peer) = self.peers.all.get_mut(&id) {
-                    peer.hear_patroni(&self.params, now, sent, answer);
+                    peer.record_patroni(&self.params, now, sent, answer);
                 }
                 // Another member's Patroni reports that it leads, so end a lease that rests only on
                 // 503s or promises. That member's follower may not know this host, and then waits
                 // only one lock-delay after its own Patroni's 200.
                 if answer.is_some_and(|answer| answer.confirms_leader())
                     && self.relies_on_promises()
-                    && self.params.keeps(Rule::RivalEndsWord)
+                    && self.params.keeps(Rule::OtherLeaderEndsPromises)
                 {
                     self.state = State::Standby;
                 }
@@ -281,7 +282,7 @@ impl Machine {
             }
             Event::Roster(roster) => self.peers.list(now, &roster),
             Event::Received(id, beat) => {
-                let reply = self.peers.hear(now, id, &beat);
+                let reply = self.peers.receive(now, id, &beat);
                 self.actions
                     .extend(reply.map(|reply| Action::Send(id, reply)));
             }
@@ -299,7 +300,7 @@ impl Machine {
                 self.requests.hurry();
             }
             Event::HandoverRequested(requester) => self.handle_handover_request(requester),
-            Event::HandedOver(question) => self.handle_handover(now, question),
+            Event::HandedOver(request_id) => self.handle_handover(now, request_id),
             Event::Vip {
                 version,
                 held,
@@ -380,7 +381,7 @@ impl Machine {
             }
             (Seen::Unlocked { is_primary }, State::Holding(tenure)) => {
                 tenure.is_up = *is_primary;
-                if !self.params.keeps(Rule::UnlockedProlongsNothing) {
+                if !self.params.keeps(Rule::UnlockedExtendsNothing) {
                     self.extend_lease(now, sent);
                 }
             }
@@ -396,7 +397,9 @@ impl Machine {
     fn wait_with(&mut self, now: Timestamp, read: Read, index: Option<u64>) {
         let sent = read.sent;
         if !self.params.is_managed
-            || self.inherits && index.is_some() && !self.params.keeps(Rule::InheritanceAfterProof)
+            || self.inherits
+                && index.is_some()
+                && !self.params.keeps(Rule::InheritanceAfterConfirmation)
         {
             return self.hold(now, sent);
         }
@@ -454,14 +457,14 @@ impl Machine {
         })
     }
 
-    fn hear_own_patroni(&mut self, now: Timestamp, sent: Timestamp, answer: Option<Answer>) {
+    fn record_own_patroni(&mut self, now: Timestamp, sent: Timestamp, answer: Option<Answer>) {
         let is_vacant = self.seen() == Some(&Seen::Vacant);
         // If a paused Patroni does not respond, keep the previous role: Patroni may have been
         // stopped while its PostgreSQL keeps running.
         let is_primary = |was| answer.map_or(self.is_paused && was, |answer| answer.is_primary);
         match &mut self.state {
             State::Waiting(wait) if wait.has_key() || is_primary(true) => {
-                wait.hear_own_patroni(now, sent, answer)
+                wait.record_own_patroni(now, sent, answer)
             }
             State::Waiting(_) => (self.state, self.abilities.was_holder) = (State::Standby, false),
             State::Holding(tenure) if is_vacant => tenure.is_up = is_primary(tenure.is_up),
@@ -501,13 +504,15 @@ impl Machine {
         }
     }
 
-    fn handle_handover(&mut self, now: Timestamp, question: u128) {
+    fn handle_handover(&mut self, now: Timestamp, request_id: u128) {
         if let State::Waiting(wait) = &self.state
-            && let Some(proven) = wait.confirmed.filter(|_| wait.has_key())
-            && (wait.request_id == question || !self.params.keeps(Rule::AnswerRepeatsQuestion))
+            && let Some(confirmed) = wait.confirmed.filter(|_| wait.has_key())
+            && (wait.request_id == request_id || !self.params.keeps(Rule::ReplyEchoesRequest))
         {
-            let is_earlier = self.params.keeps(Rule::HandoverCountsFromEarlierProof);
-            self.hold(now, if is_earlier { proven } else { now });
+            let is_earlier = self
+                .params
+                .keeps(Rule::HandoverCountsFromEarlierConfirmation);
+            self.hold(now, if is_earlier { confirmed } else { now });
         }
     }
 
@@ -580,12 +585,12 @@ impl Machine {
     }
 
     fn hand_over(&mut self) {
-        let is_off = self.is_off || !self.params.keeps(Rule::HandoverAfterAddressOff);
+        let is_off = self.is_off || !self.params.keeps(Rule::HandoverAfterVipRemoved);
         if matches!(self.state, State::Leaving(_))
             && is_off
             && let Some(requester) = self.requester.take()
         {
-            if self.params.keeps(Rule::HandoverToOneQuestion) {
+            if self.params.keeps(Rule::HandoverToOneRequest) {
                 self.state = State::Standby;
             }
             self.abilities.was_holder = false;
@@ -619,16 +624,19 @@ impl Machine {
     }
 
     fn own(&self, now: Timestamp) -> Own {
-        let (asked_at, answer) = self.own_patroni;
-        let (said_at, leads) = match &self.seen {
-            Some((sent, seen)) if *sent + self.params.often() >= asked_at => {
+        let (requested_at, answer) = self.own_patroni;
+        let (reported_at, leads) = match &self.seen {
+            Some((sent, seen)) if *sent + self.params.active_read_interval() >= requested_at => {
                 (*sent, matches!(seen, Seen::Own { .. }))
             }
-            Some(_) | None => (asked_at, answer.is_some_and(|answer| answer.confirms_leader())),
+            Some(_) | None => (
+                requested_at,
+                answer.is_some_and(|answer| answer.confirms_leader()),
+            ),
         };
-        let is_off = self.is_off || !self.params.keeps(Rule::IdleAfterAddressOff);
+        let is_off = self.is_off || !self.params.keeps(Rule::IdleAfterVipRemoved);
         Own {
-            leads: leads && now < said_at + self.params.lock_delay && self.stops_at.is_none(),
+            leads: leads && now < reported_at + self.params.lock_delay && self.stops_at.is_none(),
             has_lease: self.lease().is_some(),
             is_idle: matches!(self.state, State::Standby) && !self.inherits && is_off,
             has_fence: self.has_fence && self.abilities.may_be_short && self.stops_at.is_none(),
@@ -643,7 +651,7 @@ impl Machine {
     }
 
     fn probes_network(&self) -> bool {
-        self.abilities.probes_network && self.params.keeps(Rule::NetworkIsAsked)
+        self.abilities.probes_network && self.params.keeps(Rule::VipIsProbed)
     }
 
     const fn is_up(&self) -> bool {

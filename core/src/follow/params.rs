@@ -11,7 +11,7 @@ pub const LOCK_DELAY: Duration = Duration::from_secs(4);
 
 /// The shortest configurable lock-delay. With it, the VIP's lifetime still ends within the lease,
 /// so a follower needs no fence.
-pub const LEAST_LOCK_DELAY: Duration = Duration::from_secs(3);
+pub const MIN_LOCK_DELAY: Duration = Duration::from_secs(3);
 
 /// The lock-delay of a short lease, which needs the fence. Another follower may shorten its wait to
 /// this value only if the holder has announced short leases to it.
@@ -101,13 +101,13 @@ impl FollowerParams {
     }
 
     /// Returns the read interval of a host that has a lease or is waiting for one.
-    pub(super) fn often(&self) -> Duration {
+    pub(super) fn active_read_interval(&self) -> Duration {
         self.at_most(250)
     }
 
     /// Returns the read interval of a standby. `is_alert` is true if a change of leader is
     /// expected, as when the holder has just given up the VIP.
-    pub(super) fn seldom(&self, is_alert: bool) -> Duration {
+    pub(super) fn standby_read_interval(&self, is_alert: bool) -> Duration {
         self.at_most(match (self.source, is_alert) {
             (Source::Key, _) => 2000,
             (Source::Patroni, false) => 500,

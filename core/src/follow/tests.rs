@@ -24,7 +24,7 @@ struct Bench {
     actions: Vec<Action>,
 }
 
-fn says(status: u16, is_primary: bool) -> Option<Answer> {
+fn patroni_answer(status: u16, is_primary: bool) -> Option<Answer> {
     Some(Answer {
         status,
         is_primary,
@@ -32,14 +32,17 @@ fn says(status: u16, is_primary: bool) -> Option<Answer> {
     })
 }
 
-fn asker(question: u128) -> Requester {
+fn requester(question: u128) -> Requester {
     let address = "192.0.2.2:8547".parse().unwrap();
-    Requester { address, request_id: question }
+    Requester {
+        address,
+        request_id: question,
+    }
 }
 
 impl Bench {
     fn new(source: Source) -> Self {
-        let terms = FollowerParams {
+        let params = FollowerParams {
             source,
             lock_delay: LOCK_DELAY,
             interval: Duration::MAX,
@@ -48,7 +51,7 @@ impl Bench {
         };
         Self {
             is_bypassed: false,
-            machine: Machine::new(terms, Abilities::default(), 0),
+            machine: Machine::new(params, Abilities::default(), 0),
             now: Timestamp::from_boot(Duration::from_secs(100)),
             actions: Vec::new(),
         }
@@ -56,7 +59,7 @@ impl Bench {
 
     fn holder(source: Source) -> Self {
         let mut bench = Self::new(source);
-        bench.run(4500, Some(OWN), says(200, true));
+        bench.run(4500, Some(OWN), patroni_answer(200, true));
         assert!(bench.holds());
         bench
     }
@@ -90,7 +93,10 @@ impl Bench {
     }
 
     fn holds(&self) -> bool {
-        matches!(self.machine.desired_vip_state().target, VipTarget::HeldUntil(_))
+        matches!(
+            self.machine.desired_vip_state().target,
+            VipTarget::HeldUntil(_)
+        )
     }
 
     fn given(&self) -> Vec<u128> {
@@ -108,13 +114,13 @@ impl Bench {
 #[test]
 fn new_leader_waits_for_lock_delay_unless_lease_is_handed_over() {
     let mut bench = Bench::new(Source::Key);
-    bench.run(4000, Some(OWN), says(200, true));
+    bench.run(4000, Some(OWN), patroni_answer(200, true));
     assert!(!bench.holds());
-    bench.run(250, Some(OWN), says(200, true));
+    bench.run(250, Some(OWN), patroni_answer(200, true));
     assert!(bench.holds());
 
     let mut bench = Bench::new(Source::Key);
-    bench.run(250, Some(OWN), says(503, false));
+    bench.run(250, Some(OWN), patroni_answer(503, false));
     assert!(bench.actions.contains(&Action::RequestHandover(1)));
     bench.step(Event::HandedOver(2));
     assert!(!bench.holds());
@@ -126,19 +132,19 @@ fn new_leader_waits_for_lock_delay_unless_lease_is_handed_over() {
 /// request. A lease that counted from the late reply could outlast a third host's wait.
 #[test]
 fn handed_over_lease_is_counted_from_last_store_read_before_the_request() {
-    for broken in [None, Some(Rule::HandoverCountsFromEarlierProof)] {
+    for broken in [None, Some(Rule::HandoverCountsFromEarlierConfirmation)] {
         let mut bench = Bench::new(Source::Key);
-        let terms = FollowerParams {
+        let params = FollowerParams {
             broken,
             ..*bench.machine.params()
         };
-        bench.machine = Machine::new(terms, Abilities::default(), 0);
-        bench.run(250, Some(OWN), says(503, false));
-        let asked_by = bench.now;
+        bench.machine = Machine::new(params, Abilities::default(), 0);
+        bench.run(250, Some(OWN), patroni_answer(503, false));
+        let requested_by = bench.now;
         bench.now = bench.now + Duration::from_millis(500);
         bench.step(Event::HandedOver(1));
         let counts_from = bench.machine.lease().unwrap().confirmed_at();
-        assert_eq!(counts_from <= asked_by, broken.is_none());
+        assert_eq!(counts_from <= requested_by, broken.is_none());
     }
 }
 
@@ -147,8 +153,8 @@ fn handed_over_lease_is_counted_from_last_store_read_before_the_request() {
 #[test]
 fn host_does_not_take_vip_if_local_patroni_responds_503_at_end_of_wait() {
     let mut bench = Bench::new(Source::Key);
-    bench.run(4000, Some(OWN), says(200, true));
-    bench.run(250, Some(OWN), says(503, false));
+    bench.run(4000, Some(OWN), patroni_answer(200, true));
+    bench.run(250, Some(OWN), patroni_answer(503, false));
     assert!(!bench.holds());
 }
 
@@ -157,9 +163,9 @@ fn host_does_not_take_vip_if_local_patroni_responds_503_at_end_of_wait() {
 fn wait_restarts_when_local_patroni_responds_again() {
     let mut bench = Bench::new(Source::Key);
     bench.run(3000, Some(OWN), None);
-    bench.run(4000, Some(OWN), says(200, true));
+    bench.run(4000, Some(OWN), patroni_answer(200, true));
     assert!(!bench.holds());
-    bench.run(250, Some(OWN), says(200, true));
+    bench.run(250, Some(OWN), patroni_answer(200, true));
     assert!(bench.holds());
 }
 
@@ -186,11 +192,11 @@ fn leader_key_suffices_if_patroni_api_is_unreachable() {
 #[test]
 fn vip_follows_primary_role_while_leader_key_is_missing() {
     let mut bench = Bench::holder(Source::Key);
-    bench.run(20_000, Some(Seen::Vacant), says(503, true));
+    bench.run(20_000, Some(Seen::Vacant), patroni_answer(503, true));
     assert!(bench.holds());
-    bench.run(20_000, Some(Seen::Vacant), says(503, false));
+    bench.run(20_000, Some(Seen::Vacant), patroni_answer(503, false));
     assert!(!bench.holds());
-    bench.run(250, Some(Seen::Own { index: 8 }), says(200, true));
+    bench.run(250, Some(Seen::Own { index: 8 }), patroni_answer(200, true));
     assert!(bench.holds());
 }
 
@@ -209,12 +215,12 @@ fn stopped_patroni_loses_vip_when_key_expires_unless_paused() {
 #[test]
 fn old_leader_hands_lease_to_one_requester_only_after_being_replaced() {
     let mut bench = Bench::holder(Source::Key);
-    bench.step(Event::HandoverRequested(asker(1)));
-    bench.run(250, Some(OWN), says(200, true));
-    bench.run(250, Some(Seen::Other(None)), says(503, false));
+    bench.step(Event::HandoverRequested(requester(1)));
+    bench.run(250, Some(OWN), patroni_answer(200, true));
+    bench.run(250, Some(Seen::Other(None)), patroni_answer(503, false));
     assert_eq!(bench.given(), []);
-    for question in [2, 3, 2] {
-        bench.step(Event::HandoverRequested(asker(question)));
+    for request_id in [2, 3, 2] {
+        bench.step(Event::HandoverRequested(requester(request_id)));
     }
     assert_eq!(bench.given(), [2, 2]);
 }
@@ -223,9 +229,9 @@ fn old_leader_hands_lease_to_one_requester_only_after_being_replaced() {
 fn lease_is_not_handed_over_while_another_program_has_added_the_vip() {
     let mut bench = Bench::holder(Source::Key);
     bench.is_bypassed = true;
-    bench.run(250, Some(Seen::Other(None)), says(503, false));
-    for question in [2, 2] {
-        bench.step(Event::HandoverRequested(asker(question)));
+    bench.run(250, Some(Seen::Other(None)), patroni_answer(503, false));
+    for request_id in [2, 2] {
+        bench.step(Event::HandoverRequested(requester(request_id)));
     }
     assert!(!bench.holds());
     assert_eq!(bench.given(), []);
@@ -235,14 +241,14 @@ fn lease_is_not_handed_over_while_another_program_has_added_the_vip() {
 fn vip_holder_hands_over_on_request_when_its_patroni_is_unreachable() {
     for (source, gives) in [(Source::Patroni, true), (Source::Key, false)] {
         let mut bench = Bench::holder(source);
-        bench.step(Event::HandoverRequested(asker(1)));
+        bench.step(Event::HandoverRequested(requester(1)));
         bench.run(500, None, None);
         assert!(bench.holds());
         // A later confirmation shows that the handover request was outdated.
         bench.run(250, Some(OWN), None);
         bench.run(1000, None, None);
         assert!(bench.holds());
-        bench.step(Event::HandoverRequested(asker(2)));
+        bench.step(Event::HandoverRequested(requester(2)));
         assert_eq!(bench.holds(), !gives);
         assert_eq!(bench.given(), Vec::from_iter(gives.then_some(2)));
     }
@@ -267,13 +273,13 @@ fn host_stopped_during_patroni_leader_change_stays_to_hand_over_its_lease() {
     );
 
     let mut bench = Bench::holder(Source::Key);
-    bench.run(250, Some(Seen::Vacant), says(503, true));
+    bench.run(250, Some(Seen::Vacant), patroni_answer(503, true));
     bench.step(Event::Stop);
     assert_eq!(
         (bench.holds(), bench.machine.position(bench.now)),
         (false, Position::Standby)
     );
-    bench.step(Event::HandoverRequested(asker(1)));
+    bench.step(Event::HandoverRequested(requester(1)));
     assert_eq!(
         (bench.given(), bench.machine.position(bench.now)),
         (vec![1], Position::Stopped)

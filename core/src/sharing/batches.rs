@@ -42,12 +42,12 @@ impl Sharing {
     /// Returns the next request to send, if any. Queue all calls of the same instant before calling
     /// this, so that they are combined.
     pub fn next_batch(&mut self) -> Option<Batch> {
-        let under_way = |kind: fn(&InFlight) -> bool| {
+        let in_flight = |kind: fn(&InFlight) -> bool| {
             self.in_flight.values().filter(|calls| kind(calls)).count()
         };
-        let reads = under_way(|kind| matches!(kind, InFlight::Read(_)));
-        let overdue = under_way(|kind| matches!(kind, InFlight::Read(reading) if reading.overdue));
-        let changes = under_way(|kind| matches!(kind, InFlight::Change(_)));
+        let reads = in_flight(|kind| matches!(kind, InFlight::Read(_)));
+        let overdue = in_flight(|kind| matches!(kind, InFlight::Read(reading) if reading.overdue));
+        let changes = in_flight(|kind| matches!(kind, InFlight::Change(_)));
         if reads - overdue.min(OVERDUE) < READS
             && let Some(batch) = self.next_reads()
         {
@@ -81,7 +81,7 @@ impl Sharing {
             })) => {
                 let results: BTreeMap<LocalGroupId, _> = groups.into_iter().zip(results).collect();
                 for ticket in tickets {
-                    let group = self.calls.get(ticket).map(|asked| asked.group);
+                    let group = self.calls.get(ticket).map(|pending| pending.group);
                     if let Some(result) = group.and_then(|group| results.get(&group)) {
                         self.completed(now, ticket, result.clone());
                     }
@@ -136,12 +136,12 @@ impl Sharing {
         while groups.len() < OPERATIONS
             && let Some(ticket) = self.reads.pop_front()
         {
-            let Some(asked) = self.calls.get(ticket) else {
+            let Some(pending) = self.calls.get(ticket) else {
                 continue;
             };
-            timeout = timeout.max(asked.timeout);
-            if !groups.contains(&asked.group) {
-                groups.push(asked.group);
+            timeout = timeout.max(pending.timeout);
+            if !groups.contains(&pending.group) {
+                groups.push(pending.group);
             }
             tickets.push(ticket);
         }
@@ -161,21 +161,22 @@ impl Sharing {
         let (mut tickets, mut changes, mut timeout) = (Vec::new(), Vec::new(), Duration::ZERO);
         let mut operations = 0;
         while let Some(ticket) = self.changes.front() {
-            let asked = self.calls.get(*ticket);
-            let Some((asked, Call::Change(change))) = asked.map(|asked| (asked, &asked.call))
+            let pending = self.calls.get(*ticket);
+            let Some((pending, Call::Change(change))) =
+                pending.map(|pending| (pending, &pending.call))
             else {
                 self.changes.pop_front();
                 continue;
             };
-            operations += most_operations(change);
+            operations += max_operations(change);
             // Two changes of one group must not share a transaction, because the store would refuse
             // both.
-            let twice = changes.iter().any(|(group, _)| *group == asked.group);
+            let twice = changes.iter().any(|(group, _)| *group == pending.group);
             if operations > OPERATIONS || twice {
                 break;
             }
-            timeout = timeout.max(asked.timeout);
-            changes.push((asked.group, change.clone()));
+            timeout = timeout.max(pending.timeout);
+            changes.push((pending.group, change.clone()));
             tickets.extend(self.changes.pop_front());
         }
         let what = BatchKind::Change(changes);
@@ -190,7 +191,7 @@ impl Sharing {
 }
 
 /// Returns the maximum number of transaction operations that a change needs.
-pub(super) fn most_operations(change: &Change) -> usize {
+pub(super) fn max_operations(change: &Change) -> usize {
     match change {
         Change::RegisterCandidate(_) | Change::RegisterDemoted(_) | Change::RegisterMember => 1,
         Change::MarkAbandoned { voters, .. } | Change::Acquire { voters, .. } => {

@@ -128,17 +128,17 @@ impl Sharing {
         &mut self,
         group: LocalGroupId,
         session: SessionId,
-        asked: Option<Ticket>,
+        waiting_ticket: Option<Ticket>,
         timeout: Duration,
     ) {
         if let Some(detach) = self.detaches.in_flight(group, &session) {
-            detach.waiting_call = asked.or(detach.waiting_call);
+            detach.waiting_call = waiting_ticket.or(detach.waiting_call);
             return;
         }
-        if !self.keeps(Rule::LeavingIsProven) {
+        if !self.keeps(Rule::DetachIsConfirmed) {
             self.detached(group, &session);
-            if let Some(asked) = asked {
-                self.answer(asked, Ok(Answer::Done));
+            if let Some(waiting_ticket) = waiting_ticket {
+                self.answer(waiting_ticket, Ok(Answer::Done));
             }
             return;
         }
@@ -147,7 +147,7 @@ impl Sharing {
         let detach = Detach {
             group,
             session,
-            waiting_call: asked,
+            waiting_call: waiting_ticket,
             timeout,
             tries: 0,
             registered: true,
@@ -211,16 +211,20 @@ impl Sharing {
             Ok(_) => {
                 let Detach { group, session, .. } = detach;
                 self.detached(group, &session);
-                let asked = detach.waiting_call.filter(|asked| self.calls.has(*asked));
-                let Some(asked) = asked else { return };
+                let waiting_ticket = detach
+                    .waiting_call
+                    .filter(|waiting_ticket| self.calls.has(*waiting_ticket));
+                let Some(waiting_ticket) = waiting_ticket else {
+                    return;
+                };
                 if self.sessions.may_destroy(group, &session) {
                     // All other groups have left the session meanwhile, so this group destroys it.
                     let class = self.classes.get(&group).copied();
                     let call = Call::DestroySession(session);
                     self.shared_calls
-                        .enqueue(asked, group, class, call, detach.timeout);
+                        .enqueue(waiting_ticket, group, class, call, detach.timeout);
                 } else {
-                    self.answer(asked, Ok(Answer::Done));
+                    self.answer(waiting_ticket, Ok(Answer::Done));
                 }
             }
             Err(failure) if failure.kind == FailureKind::Denied && detach.registered => {
@@ -233,8 +237,8 @@ impl Sharing {
                     self.step(detach, Call::Read);
                     return;
                 }
-                if let Some(asked) = detach.waiting_call.take() {
-                    self.answer(asked, Err(failure));
+                if let Some(waiting_ticket) = detach.waiting_call.take() {
+                    self.answer(waiting_ticket, Err(failure));
                 }
                 detach.tries = 0;
                 detach.registered = true;

@@ -44,8 +44,8 @@ impl PendingCalls {
     }
 
     pub(super) fn remove(&mut self, ticket: Ticket) {
-        if let Some(asked) = self.all.remove(&ticket) {
-            self.of_groups.remove(&(asked.group, ticket));
+        if let Some(pending) = self.all.remove(&ticket) {
+            self.of_groups.remove(&(pending.group, ticket));
         }
     }
 
@@ -60,7 +60,7 @@ impl PendingCalls {
     /// Returns how many of a group's pending calls are changes.
     pub(super) fn changes_of(&self, group: LocalGroupId) -> usize {
         let own = self.of(group).filter_map(|ticket| self.get(ticket));
-        own.filter(|asked| matches!(asked.call, Call::Change(_)))
+        own.filter(|pending| matches!(pending.call, Call::Change(_)))
             .count()
     }
 

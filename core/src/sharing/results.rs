@@ -31,11 +31,11 @@ impl Sharing {
             self.calls.remove(ticket);
             return self.continue_detach(now, detach, result);
         }
-        let Some(asked) = self.calls.get(ticket) else {
+        let Some(pending) = self.calls.get(ticket) else {
             return;
         };
-        let (group, timeout) = (asked.group, asked.timeout);
-        match (&asked.call, &result) {
+        let (group, timeout) = (pending.group, pending.timeout);
+        match (&pending.call, &result) {
             (Call::Change(Change::UnregisterCandidate(session)), Ok(_))
                 if self.sessions.knows_all_calls(group, session)
                     && self.calls.changes_of(group) == 1 =>
@@ -87,8 +87,8 @@ impl Sharing {
         result: &Result<Answer, Failure>,
     ) {
         let (class, sent_at) = (shared.class, shared.sent_at);
-        let asked = shared.tickets.iter();
-        let mut groups = asked
+        let pending = shared.tickets.iter();
+        let mut groups = pending
             .filter_map(|ticket| Some(self.calls.get(*ticket)?.group))
             .peekable();
         let service = class.and_then(|class| self.services.get_mut(&class));

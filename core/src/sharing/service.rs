@@ -15,10 +15,10 @@ use crate::election::time::Timestamp;
 /// TTL has 70 ms to spare.
 const FRESH: u32 = 8;
 
-/// Replaces `FRESH` if the refresh interval is at least `SELDOM`. With such an interval, the kernel
+/// Replaces `FRESH` if the refresh interval is at least `SLOW_REFRESH_INTERVAL`. With such an interval, the kernel
 /// ends the VIP in time whenever the session ends, so a refresh can be reused for longer.
-const FRESH_IF_SELDOM: u32 = 2;
-const SELDOM: Duration = Duration::from_millis(800);
+const FRESH_IF_SLOW: u32 = 2;
+const SLOW_REFRESH_INTERVAL: Duration = Duration::from_millis(800);
 
 #[derive(Debug, Default)]
 pub(super) struct Service {
@@ -69,8 +69,8 @@ impl Service {
     }
 
     pub(super) fn was_passed_recently(&self, now: Timestamp, timeout: Duration) -> bool {
-        let part = if timeout >= SELDOM {
-            FRESH_IF_SELDOM
+        let part = if timeout >= SLOW_REFRESH_INTERVAL {
+            FRESH_IF_SLOW
         } else {
             FRESH
         };

@@ -30,7 +30,7 @@ const ENDED: usize = 64;
 
 /// The size limit of a session's set of barred trigger keys. A session that reaches it is given to
 /// no more groups, which bounds the memory use.
-const MOST_BARRED: usize = 10_000;
+const MAX_BARRED: usize = 10_000;
 
 /// A session is *filled* once `1 / FILLED_BY_ONE_IN` of the groups in its class have used it.
 /// Groups that have left it are included; otherwise groups passing through small sessions would
@@ -129,17 +129,19 @@ impl SessionPool {
         let (spent, key) = (&self.spent, self.keys.get(&group)?);
         let of_class = self.sessions.values().filter(|one| one.class == class);
         let groups: usize = of_class.map(|one| one.users.len()).sum();
-        let has_room = |one: &SharedSession| one.joined * FILLED_BY_ONE_IN < groups;
+        let has_capacity = |one: &SharedSession| one.joined * FILLED_BY_ONE_IN < groups;
         let (id, shared) = self
             .sessions
             .iter_mut()
             .filter(|(_, shared)| shared.class == class && shared.liveness == Some(liveness))
             .filter(|(id, shared)| {
-                let is_barred = shared.barred.contains(key) || shared.barred.len() >= MOST_BARRED;
+                let is_barred = shared.barred.contains(key) || shared.barred.len() >= MAX_BARRED;
                 let fresh = || !is_barred && !spent.contains(&(group, (*id).clone()));
                 !shared.gone && (returns || fresh())
             })
-            .max_by_key(|(_, one)| (has_room(one).then_some(Reverse(one.number)), one.number))?;
+            .max_by_key(|(_, one)| {
+                (has_capacity(one).then_some(Reverse(one.number)), one.number)
+            })?;
         shared.add_users([group]);
         Some(id.clone())
     }
@@ -233,8 +235,8 @@ impl SessionPool {
         // The next request should go to the session with the oldest renewal, which needs one soon
         // anyway. So the other sessions reuse a result three times as long, which exceeds the
         // groups' renewal interval.
-        let place = |one: &SharedSession| (one.renewed_at, one.number);
-        let is_next = class.clone().all(|one| place(one) >= place(shared));
+        let sort_key = |one: &SharedSession| (one.renewed_at, one.number);
+        let is_next = class.clone().all(|one| sort_key(one) >= sort_key(shared));
         let fresh = FRESH.min(timeout / 2) * if is_next { 1 } else { 3 };
         let store_answers = class.any(|one| within(one, fresh));
         (store_answers && within(shared, FRESH_AMONG_OTHERS)).then_some(Ok(Answer::Done))

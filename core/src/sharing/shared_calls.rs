@@ -70,7 +70,7 @@ impl SharedCall {
     /// Returns whether this call must wait until `other` has completed. The Consul agent must
     /// receive the calls about one service in order.
     fn waits_for(&self, other: &Self) -> bool {
-        let tells = |one: &Self| {
+        let updates_service = |one: &Self| {
             matches!(
                 one.call,
                 Call::RegisterLivenessCheck { .. }
@@ -78,7 +78,7 @@ impl SharedCall {
                     | Call::DeregisterLivenessCheck
             )
         };
-        self.class == other.class && tells(self) && tells(other)
+        self.class == other.class && updates_service(self) && updates_service(other)
     }
 }
 

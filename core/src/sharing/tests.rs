@@ -48,7 +48,7 @@ impl Bench {
         let mut bench = Self::of(groups);
         let tickets: Vec<Ticket> = groups
             .iter()
-            .map(|group| bench.ask(*group, create()))
+            .map(|group| bench.submit(*group, create()))
             .collect();
         let batch = bench.only();
         bench.done(&batch, vec![created(session)]);
@@ -78,7 +78,7 @@ impl Bench {
         self.now = self.now + time;
     }
 
-    pub(super) fn ask(&mut self, group: LocalGroupId, call: Call) -> Ticket {
+    pub(super) fn submit(&mut self, group: LocalGroupId, call: Call) -> Ticket {
         self.sharing.enqueue(self.now, group, call, 2 * SECOND)
     }
 
@@ -123,7 +123,7 @@ impl Bench {
     /// result.
     #[track_caller]
     pub(super) fn at_once(&mut self, group: LocalGroupId, call: Call) -> Outcome {
-        let ticket = self.ask(group, call);
+        let ticket = self.submit(group, call);
         let answer = self.answer(ticket);
         let Some(answer) = answer else {
             panic!("not answered: {:?}", self.sent())
@@ -136,7 +136,7 @@ impl Bench {
     /// `result`.
     #[track_caller]
     pub(super) fn by_request(&mut self, group: LocalGroupId, call: Call, result: Outcome) {
-        let ticket = self.ask(group, call.clone());
+        let ticket = self.submit(group, call.clone());
         let batch = self.only();
         match &batch.kind {
             BatchKind::One(_, sent) => assert_eq!(*sent, call),
@@ -154,7 +154,7 @@ impl Bench {
     /// that shows `seen`, and then a transaction.
     #[track_caller]
     pub(super) fn leaves(&mut self, group: LocalGroupId, session: &str, seen: LockState) {
-        let ticket = self.ask(group, destroy(session));
+        let ticket = self.submit(group, destroy(session));
         self.detaches(group, session, seen);
         assert_eq!(self.answer(ticket), Some(Ok(Answer::Done)));
     }

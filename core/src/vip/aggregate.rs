@@ -44,19 +44,19 @@ pub(crate) fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
 /// Returns the desired state for one VIP, given the last reports of the group's other VIPs. This is
 /// the election's desired state, except that the VIP is not held while another VIP is blocked.
 pub(crate) fn desired_state_for<'a>(
-    order: &DesiredVipState,
+    desired: &DesiredVipState,
     mut others: impl Iterator<Item = &'a Option<VipReport>>,
 ) -> DesiredVipState {
     let blocked = |report: &'a Option<VipReport>| {
         let report = report.as_ref();
         report.is_some_and(|report| report.blocker.is_some())
     };
-    let target = match order.target {
+    let target = match desired.target {
         VipTarget::HeldUntil(_) if others.any(blocked) => VipTarget::Absent,
-        VipTarget::HeldUntil(_) | VipTarget::Kept | VipTarget::Absent => order.target,
+        VipTarget::HeldUntil(_) | VipTarget::Kept | VipTarget::Absent => desired.target,
     };
     DesiredVipState {
-        version: order.version,
+        version: desired.version,
         target,
     }
 }
@@ -73,7 +73,7 @@ mod tests {
     /// Parses the test notation for a report: its version, then `+` if the VIP is held, `*` if
     /// there is a foreign copy, and `!` if the interface is down. Text without a version gives
     /// `None`.
-    fn said(text: &str) -> Option<VipReport> {
+    fn parse_report(text: &str) -> Option<VipReport> {
         let version = text.trim_end_matches(['+', '*', '!']).parse().ok()?;
         Some(VipReport {
             version,
@@ -104,8 +104,8 @@ mod tests {
             ("1! 1*", "1*!"),
             ("1+! 1+", "1+!"),
         ] {
-            let each: Vec<_> = each.split_whitespace().map(said).collect();
-            assert_eq!(report(&each), said(together), "{each:?}");
+            let each: Vec<_> = each.split_whitespace().map(parse_report).collect();
+            assert_eq!(report(&each), parse_report(together), "{each:?}");
         }
     }
 
@@ -113,16 +113,16 @@ mod tests {
     fn group_reports_the_problem_of_its_first_unusable_vip() {
         let foreign = VipReport {
             blocker: Some(Blocker::Foreign),
-            ..said("1").unwrap()
+            ..parse_report("1").unwrap()
         };
-        let both = [Some(foreign), said("1!")];
+        let both = [Some(foreign), parse_report("1!")];
         assert_eq!(report(&both).unwrap().blocker, Some(Blocker::Foreign));
     }
 
     #[test]
     fn all_vips_of_a_group_are_removed_when_one_cannot_be_held() {
-        let terms = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
-        let held = VipTarget::HeldUntil(Lease::new(terms, Timestamp::ZERO));
+        let lease_params = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
+        let held = VipTarget::HeldUntil(Lease::new(lease_params, Timestamp::ZERO));
         for (target, others, expected) in [
             (held, "", held),
             (held, "? 1 1+", held),
@@ -132,11 +132,11 @@ mod tests {
             // A VIP left by an earlier process is not removed for a blocker; the kernel expires it.
             (VipTarget::Kept, "1!", VipTarget::Kept),
         ] {
-            let others: Vec<_> = others.split_whitespace().map(said).collect();
-            let order = DesiredVipState { version: 7, target };
-            let order = desired_state_for(&order, others.iter());
-            assert_eq!(order.version, 7);
-            assert_eq!(order.target, expected, "{others:?}");
+            let others: Vec<_> = others.split_whitespace().map(parse_report).collect();
+            let desired = DesiredVipState { version: 7, target };
+            let desired = desired_state_for(&desired, others.iter());
+            assert_eq!(desired.version, 7);
+            assert_eq!(desired.target, expected, "{others:?}");
         }
     }
 }

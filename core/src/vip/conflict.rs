@@ -68,12 +68,14 @@ impl AddressDefence {
 
     /// Records a frame in which another machine claims the VIP, and returns how to react.
     /// `is_answer` is true if the frame is only a reply to this host's probe.
-    pub fn hear(&mut self, now: Timestamp, is_answer: bool) -> Verdict {
+    pub fn record_claim(&mut self, now: Timestamp, is_answer: bool) -> Verdict {
         self.last_seen = Some(now);
         self.missed = (is_answer || self.missed.is_some()).then_some(0);
         // Only this host sees a reply to its probe, so the neighbours' caches need no correction.
         self.owes_defence |= !is_answer;
-        if now.since(self.since) < GRACE || is_answer && !try_rate_limit(&mut self.reply_logged_at, now) {
+        if now.since(self.since) < GRACE
+            || is_answer && !try_rate_limit(&mut self.reply_logged_at, now)
+        {
             Verdict::Ignore
         } else if !is_answer && self.defend(now) {
             Verdict::Defend
@@ -87,16 +89,16 @@ impl AddressDefence {
         self.last_seen.is_some()
     }
 
-    /// Records that the probe sent at `asked_at` has had time to be answered. Returns whether to
+    /// Records that the probe sent at `requested_at` has had time to be answered. Returns whether to
     /// announce the VIP now.
-    pub fn follow_up(&mut self, now: Timestamp, asked_at: Timestamp) -> bool {
+    pub fn follow_up(&mut self, now: Timestamp, requested_at: Timestamp) -> bool {
         let Some(last_seen) = self.last_seen else {
             return false;
         };
-        if last_seen < asked_at {
+        if last_seen < requested_at {
             self.missed = self.missed.map(|missed| missed.saturating_add(1));
         }
-        let announces = (self.owes_defence || last_seen < asked_at) && self.defend(now);
+        let announces = (self.owes_defence || last_seen < requested_at) && self.defend(now);
         if announces && now.since(last_seen) >= AFTERMATH {
             (self.last_seen, self.missed) = (None, None);
         }
@@ -152,7 +154,7 @@ mod tests {
             (60_000, Verdict::Defend),
         ] {
             let now = start + Duration::from_millis(at);
-            assert_eq!(guard.hear(now, false), expected, "{at} ms");
+            assert_eq!(guard.record_claim(now, false), expected, "{at} ms");
         }
     }
 
@@ -160,10 +162,10 @@ mod tests {
     fn conflicting_probe_reply_is_logged_without_using_up_defence_rate_limit() {
         let start = Timestamp::from_boot(Duration::from_secs(100));
         let mut guard = AddressDefence::new(start);
-        assert_eq!(guard.hear(start, true), Verdict::Ignore);
+        assert_eq!(guard.record_claim(start, true), Verdict::Ignore);
         let later = start + Duration::from_secs(5);
-        assert_eq!(guard.hear(later, true), Verdict::Report);
-        assert_eq!(guard.hear(later, false), Verdict::Defend);
+        assert_eq!(guard.record_claim(later, true), Verdict::Report);
+        assert_eq!(guard.record_claim(later, false), Verdict::Defend);
     }
 
     /// Simulates a claim, followed by a probe every 600 ms for ten minutes. Returns the time in ms
@@ -171,10 +173,10 @@ mod tests {
     fn gone_at(answers: impl Fn(u64) -> bool) -> Option<u64> {
         let at = |ms| Timestamp::from_boot(Duration::from_millis(ms));
         let mut guard = AddressDefence::new(at(0));
-        guard.hear(at(3000), false);
-        (6..1000).map(|turn| turn * 600).find(|ms| {
+        guard.record_claim(at(3000), false);
+        (6..1000).map(|step| step * 600).find(|ms| {
             if answers(*ms) {
-                guard.hear(at(ms + 1), true);
+                guard.record_claim(at(ms + 1), true);
             }
             guard.follow_up(at(ms + 600), at(*ms));
             guard.has_conflict_ended(at(ms + 600))
@@ -196,7 +198,8 @@ mod tests {
         let mut guard = AddressDefence::new(Timestamp::ZERO);
         let announces = |second: &u64| {
             let now = Timestamp::from_boot(Duration::from_secs(*second));
-            let verdict = (*second < gone).then(|| guard.hear(now, !claims.contains(second)));
+            let verdict =
+                (*second < gone).then(|| guard.record_claim(now, !claims.contains(second)));
             verdict == Some(Verdict::Defend) || guard.follow_up(now, now)
         };
         (5..1000).filter(announces).collect()

@@ -31,16 +31,16 @@ pub enum Reply {
 }
 
 /// Returns the machines that have one of the probed VIPs. Machines that are not known hosts of the
-/// group are included only if `counts_strangers` is true.
+/// group are included only if `counts_unknown_hosts` is true.
 pub fn holders(
     replies: &[(IpAddr, Reply)],
-    counts_strangers: bool,
+    counts_unknown_hosts: bool,
 ) -> impl Iterator<Item = Occupant> {
     replies
         .iter()
         .filter_map(move |&(address, reply)| match reply {
             Reply::Host(mac) => Some(Occupant { address, mac }),
-            Reply::UnknownHost(mac) => counts_strangers.then_some(Occupant { address, mac }),
+            Reply::UnknownHost(mac) => counts_unknown_hosts.then_some(Occupant { address, mac }),
             Reply::Silence | Reply::Claim => None,
         })
 }
@@ -67,10 +67,10 @@ impl Duplicates {
     pub(crate) fn before_lock(
         &mut self,
         replies: &[(IpAddr, Reply)],
-        counts_strangers: bool,
+        counts_unknown_hosts: bool,
     ) -> Option<Occupant> {
         let all_answer = replies.iter().all(|(_, reply)| *reply != Reply::Silence);
-        let found = holders(replies, counts_strangers && all_answer).next();
+        let found = holders(replies, counts_unknown_hosts && all_answer).next();
         if self.has_probed() {
             // This host already leads. A probe that finishes so late must not unblock withheld
             // VIPs.
@@ -104,8 +104,8 @@ impl Duplicates {
         self.taken
             .retain(|address, (_, silences)| *silences <= REPEATS && withheld.contains(address));
         withheld.retain(|address| {
-            let was_asked = replies.iter().any(|(asked, _)| asked == address);
-            self.taken.contains_key(address) || !was_asked && !self.taken.is_empty()
+            let was_probed = replies.iter().any(|(probed, _)| probed == address);
+            self.taken.contains_key(address) || !was_probed && !self.taken.is_empty()
         });
     }
 
@@ -183,17 +183,17 @@ mod tests {
 
     /// Records the leader's probes, given as space-separated `replies` strings. Returns one
     /// character for each of three VIPs: `+` if it may be added, and `.` if it is withheld.
-    fn lead(duplicates: &mut Duplicates, questions: &str) -> String {
+    fn lead(duplicates: &mut Duplicates, requests: &str) -> String {
         let all = [0, 1, 2].map(address);
-        for question in questions.split(' ') {
-            duplicates.while_leading(&replies(question), &all);
+        for probe in requests.split(' ') {
+            duplicates.while_leading(&replies(probe), &all);
         }
         String::from_iter(all.map(|address| duplicates.withholds(address).map_or('+', |_| '.')))
     }
 
     #[test]
     fn takeover_waits_if_group_host_or_every_vip_answers_the_probe() {
-        for (question, of_old_and_new_process) in [
+        for (probe, of_old_and_new_process) in [
             ("---", [false, false]),
             ("ccc", [false, false]),
             ("-s-", [false, false]),
@@ -202,15 +202,15 @@ mod tests {
             ("sc", [false, true]),
             ("ssssssss?", [false, true]),
         ] {
-            let found = |is_new| Duplicates::default().before_lock(&replies(question), is_new);
+            let found = |is_new| Duplicates::default().before_lock(&replies(probe), is_new);
             let waits = [false, true].map(|is_new| found(is_new).is_some());
-            assert_eq!(waits, of_old_and_new_process, "{question}");
+            assert_eq!(waits, of_old_and_new_process, "{probe}");
         }
     }
 
     #[test]
     fn leader_adds_only_vips_probed_as_unused_once_a_duplicate_address_is_found() {
-        for (before_lock, questions, added) in [
+        for (before_lock, requests, added) in [
             ("", "--?", "+++"),
             ("", "cs-", "+.+"),
             ("", "-h?", "+.."),
@@ -225,8 +225,8 @@ mod tests {
         ] {
             let mut duplicates = Duplicates::default();
             duplicates.before_lock(&replies(before_lock), false);
-            let found = lead(&mut duplicates, questions);
-            assert_eq!(found, added, "{before_lock}, {questions}");
+            let found = lead(&mut duplicates, requests);
+            assert_eq!(found, added, "{before_lock}, {requests}");
         }
     }
 

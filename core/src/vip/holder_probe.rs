@@ -19,10 +19,10 @@ use super::duplicates::{Reply, are_all_held, holders};
 use crate::election::status::Occupant;
 
 /// The maximum number of a group's VIPs that are probed at once.
-pub const MOST_ADDRESSES: usize = 8;
+pub const MAX_ADDRESSES: usize = 8;
 
 /// The maximum number of machines whose replies to one probe are recorded.
-pub const MOST_MACHINES: usize = 256;
+pub const MAX_MACHINES: usize = 256;
 
 /// The last round in which a machine that answers pings can be confirmed by ARP or NDP. Retries are
 /// needed because a frame may be lost, or the VIP may be moving between two hosts.
@@ -74,10 +74,10 @@ struct VipReplies {
 }
 
 impl HolderProbe {
-    /// Begins a holder probe of the first [`MOST_ADDRESSES`] VIPs. Other methods refer to a VIP by
+    /// Begins a holder probe of the first [`MAX_ADDRESSES`] VIPs. Other methods refer to a VIP by
     /// its index in `addresses`.
     pub fn new(addresses: impl Iterator<Item = IpAddr>, last: Option<Occupant>) -> Self {
-        let all = addresses.take(MOST_ADDRESSES).map(|address| VipReplies {
+        let all = addresses.take(MAX_ADDRESSES).map(|address| VipReplies {
             address,
             is_sent: false,
             by_ping: Vec::new(),
@@ -95,10 +95,7 @@ impl HolderProbe {
 
     /// Returns the next round's requests for each VIP, or `None` when the probe is finished.
     /// `may_recheck` returns whether the rate limit allows checking an already known machine again.
-    pub fn next_round(
-        &mut self,
-        may_recheck: impl FnOnce() -> bool,
-    ) -> Option<Vec<RoundRequests>> {
+    pub fn next_round(&mut self, may_recheck: impl FnOnce() -> bool) -> Option<Vec<RoundRequests>> {
         self.rounds += 1;
         self.is_held_back |= self.rounds == 2 && self.has_last_replied() && !may_recheck();
         if self.is_over || self.is_held_back {
@@ -109,11 +106,11 @@ impl HolderProbe {
             self.is_over = true;
             doubtful = self.silent_if_only_unknown_hosts()?;
         }
-        let question = |vip_replies: &VipReplies| RoundRequests {
+        let requests_for = |vip_replies: &VipReplies| RoundRequests {
             requests_claim: doubtful.contains(&vip_replies.address),
             pings_hosts: !vip_replies.by_ping.is_empty(),
         };
-        Some(self.all.iter().map(question).collect())
+        Some(self.all.iter().map(requests_for).collect())
     }
 
     /// Records that the ping for the VIP at this index was sent successfully.
@@ -123,14 +120,14 @@ impl HolderProbe {
 
     /// Records that the machine with this MAC address has replied to a request for the VIP at index
     /// `number`.
-    pub fn hear(&mut self, number: usize, way: ReplyKind, mac: Mac) {
+    pub fn record_reply(&mut self, number: usize, kind: ReplyKind, mac: Mac) {
         let vip_replies = &mut self.all[number];
-        let machines = match way {
+        let machines = match kind {
             ReplyKind::Ping => &mut vip_replies.by_ping,
             ReplyKind::Claim => &mut vip_replies.by_claim,
             ReplyKind::AsHost => &mut vip_replies.as_host,
         };
-        if machines.len() < MOST_MACHINES && !machines.contains(&mac) {
+        if machines.len() < MAX_MACHINES && !machines.contains(&mac) {
             machines.push(mac);
         }
     }
@@ -140,7 +137,11 @@ impl HolderProbe {
         if let Some(last) = self.last.filter(|_| self.is_held_back) {
             return vec![(last.address, Reply::Host(last.mac))];
         }
-        let is_known = |mac: &Mac| self.all.iter().any(|vip_replies| vip_replies.as_host.contains(mac));
+        let is_known = |mac: &Mac| {
+            self.all
+                .iter()
+                .any(|vip_replies| vip_replies.as_host.contains(mac))
+        };
         let reply = |vip_replies: &VipReplies| {
             let machines = vip_replies.by_ping.iter().chain(&vip_replies.by_claim);
             let holders = machines.filter(|mac| self.is_holder(mac));
@@ -151,8 +152,10 @@ impl HolderProbe {
                 None => Reply::Claim,
             }
         };
-        let asked = self.all.iter().filter(|vip_replies| vip_replies.is_sent);
-        asked.map(|vip_replies| (vip_replies.address, reply(vip_replies))).collect()
+        let probed = self.all.iter().filter(|vip_replies| vip_replies.is_sent);
+        probed
+            .map(|vip_replies| (vip_replies.address, reply(vip_replies)))
+            .collect()
     }
 
     fn has_last_replied(&self) -> bool {
@@ -167,7 +170,9 @@ impl HolderProbe {
     /// its other VIPs, either kind of reply is then enough.
     fn is_holder(&self, mac: &Mac) -> bool {
         let mut all = self.all.iter();
-        all.any(|vip_replies| vip_replies.by_ping.contains(mac) && vip_replies.by_claim.contains(mac))
+        all.any(|vip_replies| {
+            vip_replies.by_ping.contains(mac) && vip_replies.by_claim.contains(mac)
+        })
     }
 
     /// Returns one VIP for each machine that has answered only pings so far, and so still needs an
@@ -176,7 +181,11 @@ impl HolderProbe {
         let machines = self.all.iter().flat_map(|vip_replies| &vip_replies.by_ping);
         machines
             .filter(|mac| !self.is_holder(mac))
-            .filter_map(|mac| self.all.iter().find(|vip_replies| vip_replies.by_ping.contains(mac)))
+            .filter_map(|mac| {
+                self.all
+                    .iter()
+                    .find(|vip_replies| vip_replies.by_ping.contains(mac))
+            })
             .map(|vip_replies| vip_replies.address)
             .collect()
     }
@@ -186,10 +195,11 @@ impl HolderProbe {
     /// have them too and drop their pings.
     fn silent_if_only_unknown_hosts(&self) -> Option<BTreeSet<IpAddr>> {
         let found = self.replies();
-        let has_only_strangers =
+        let has_only_unknown_hosts =
             holders(&found, true).next().is_some() && holders(&found, false).next().is_none();
         let silent = found.iter().filter(|(_, reply)| *reply == Reply::Silence);
-        (has_only_strangers && !are_all_held(&found)).then(|| silent.map(|entry| entry.0).collect())
+        (has_only_unknown_hosts && !are_all_held(&found))
+            .then(|| silent.map(|entry| entry.0).collect())
     }
 }
 
@@ -202,38 +212,43 @@ mod tests {
     /// Runs a holder probe against one simulated machine, and returns the results and the number of
     /// rounds. `machine` has one word per VIP, whose letters are the requests that it answers: `p`
     /// ping, `c` ARP or NDP, and `h` ping of a known host's address.
-    fn survey(machine: &str, was_found: bool, may_recheck: bool) -> (Vec<Reply>, usize) {
-        let ways = Vec::from_iter(machine.split(' '));
+    fn run_probe(machine: &str, was_found: bool, may_recheck: bool) -> (Vec<Reply>, usize) {
+        let kinds = Vec::from_iter(machine.split(' '));
         let address = |number: usize| IpAddr::from([10, 0, 0, number as u8]);
         let last = was_found.then_some(Occupant {
             address: address(0),
             mac: MACHINE,
         });
-        let (mut survey, mut rounds) = (HolderProbe::new((0..ways.len()).map(address), last), 0);
-        while let Some(questions) = survey.next_round(|| may_recheck) {
+        let (mut run_probe, mut rounds) =
+            (HolderProbe::new((0..kinds.len()).map(address), last), 0);
+        while let Some(requests) = run_probe.next_round(|| may_recheck) {
             rounds += 1;
-            for (number, question) in questions.into_iter().enumerate() {
-                survey.record_sent(number);
-                for (letter, way, is_sent) in [
+            for (number, requests_for) in requests.into_iter().enumerate() {
+                run_probe.record_sent(number);
+                for (letter, kind, is_sent) in [
                     ('p', ReplyKind::Ping, true),
-                    ('c', ReplyKind::Claim, question.requests_claim),
-                    ('h', ReplyKind::AsHost, question.pings_hosts),
+                    ('c', ReplyKind::Claim, requests_for.requests_claim),
+                    ('h', ReplyKind::AsHost, requests_for.pings_hosts),
                 ] {
-                    if is_sent && ways[number].contains(letter) {
-                        survey.hear(number, way, MACHINE);
+                    if is_sent && kinds[number].contains(letter) {
+                        run_probe.record_reply(number, kind, MACHINE);
                     }
                 }
             }
         }
         (
-            survey.replies().into_iter().map(|reply| reply.1).collect(),
+            run_probe
+                .replies()
+                .into_iter()
+                .map(|reply| reply.1)
+                .collect(),
             rounds,
         )
     }
 
     #[test]
     fn machine_answering_for_vip_is_classified_by_its_ping_and_arp_replies() {
-        let (silence, host, stranger) = (
+        let (silence, host, unknown_host) = (
             Reply::Silence,
             Reply::Host(MACHINE),
             Reply::UnknownHost(MACHINE),
@@ -244,26 +259,29 @@ mod tests {
             ("a server behind a balancer", "ph", vec![silence], 3),
             ("an old holder", "pch", vec![host], 2),
             ("one with two addresses", "pch p", vec![host, host], 2),
-            ("a stranger", "pc", vec![stranger], 2),
-            ("a printer", "pc -", vec![stranger, silence], 3),
+            ("a stranger", "pc", vec![unknown_host], 2),
+            ("a printer", "pc -", vec![unknown_host, silence], 3),
             (
                 "one that drops some pings",
                 "pc c",
-                vec![stranger, stranger],
+                vec![unknown_host, unknown_host],
                 3,
             ),
         ] {
-            assert_eq!(survey(machine, false, true), (replies, rounds), "{what}");
+            assert_eq!(run_probe(machine, false, true), (replies, rounds), "{what}");
         }
     }
 
     #[test]
     fn previous_vip_owner_is_assumed_to_be_group_host_until_rechecked() {
-        assert_eq!(survey("pc", true, false), (vec![Reply::Host(MACHINE)], 1));
         assert_eq!(
-            survey("pc", true, true),
+            run_probe("pc", true, false),
+            (vec![Reply::Host(MACHINE)], 1)
+        );
+        assert_eq!(
+            run_probe("pc", true, true),
             (vec![Reply::UnknownHost(MACHINE)], 2)
         );
-        assert_eq!(survey("-", true, false), (vec![Reply::Silence], 1));
+        assert_eq!(run_probe("-", true, false), (vec![Reply::Silence], 1));
     }
 }

@@ -8,8 +8,8 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 
+use super::holder_probe::MAX_ADDRESSES;
 use super::reachability::{AnswerCount, Outcome};
-use super::holder_probe::MOST_ADDRESSES;
 use crate::election::peer::{Neighbours, Reachability};
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
@@ -22,7 +22,7 @@ pub enum Answerer {
     #[default]
     NoMachine,
     /// A machine that is not known as a host of the group, such as a gateway with proxy ARP.
-    Anybody,
+    UnknownHost,
     /// A host of the group, or the service that listens on the VIP.
     Host,
 }
@@ -89,11 +89,11 @@ struct Record {
 }
 
 impl LeaderWatch {
-    /// Creates a watch for the first [`MOST_ADDRESSES`] VIPs. Probing begins once `follow` names a
+    /// Creates a watch for the first [`MAX_ADDRESSES`] VIPs. Probing begins once `follow` names a
     /// leader.
     pub fn new(addresses: impl Iterator<Item = IpAddr>) -> Self {
         Self {
-            addresses: addresses.take(MOST_ADDRESSES).collect(),
+            addresses: addresses.take(MAX_ADDRESSES).collect(),
             ..Self::default()
         }
     }
@@ -122,7 +122,7 @@ impl LeaderWatch {
     }
 
     /// Records the newest report of the leader.
-    pub fn hear_report(&mut self, report: LeaderReport) {
+    pub fn record_report(&mut self, report: LeaderReport) {
         // Accept any reply again, because the leader may now answer from a MAC address that it does
         // not report, for example after a downgrade.
         if report.macs != self.reported.macs {
@@ -153,30 +153,30 @@ impl LeaderWatch {
 
     /// Returns whether [`record`](Self::record) needs to know, for this probe, if other machines
     /// answer on the network of the first VIP that the leader serves.
-    pub fn needs_neighbours(&self, asked: &ProbeRecord) -> bool {
-        self.leader() == Some(&asked.leader)
-            && (self.may_be_cut_off(asked) || self.is_surprise(asked))
+    pub fn needs_neighbours(&self, probed: &ProbeRecord) -> bool {
+        self.leader() == Some(&probed.leader)
+            && (self.may_be_cut_off(probed) || self.is_surprise(probed))
     }
 
     /// Records the result of a probe. Returns whether the election must be notified of the
     /// [`finding`](Self::finding).
-    pub fn record(&mut self, asked: &ProbeRecord, neighbours: Option<Neighbours>) -> bool {
+    pub fn record(&mut self, probed: &ProbeRecord, neighbours: Option<Neighbours>) -> bool {
         // Ignore the probe if the leader has changed since it was sent.
-        if self.leader() != Some(&asked.leader) {
+        if self.leader() != Some(&probed.leader) {
             return false;
         }
         let (found, has_others) = (
-            self.found(asked),
+            self.found(probed),
             matches!(neighbours, Some(Neighbours::Others(_))),
         );
-        let (may_be_cut_off, is_surprise) = (self.may_be_cut_off(asked), self.is_surprise(asked));
+        let (may_be_cut_off, is_surprise) = (self.may_be_cut_off(probed), self.is_surprise(probed));
         let is_alone = may_be_cut_off && !has_others;
         let answer = if is_alone {
             Err(Outcome::Unknown)
         } else {
-            self.answer(asked)
+            self.answer(probed)
         };
-        let record = &mut self.records[asked.number];
+        let record = &mut self.records[probed.number];
         // The leader's port is suspected only from the probe after the one that marks the VIP as
         // unreachable. This host's own port may have come back just after that first probe.
         let stays_silent = matches!(record.count.verdict(), Some(Reachability::SilentSince(_)))
@@ -186,24 +186,24 @@ impl LeaderWatch {
             };
         record
             .count
-            .count(asked.at, answer.err().unwrap_or(Outcome::Answered));
+            .count(probed.at, answer.err().unwrap_or(Outcome::Answered));
         record.last = answer
             .ok()
-            .map(|by| (by, asked.recent_until))
+            .map(|by| (by, probed.recent_until))
             .or(record.last);
         record.best = record.best.max(
             found
                 .ok()
-                .filter(|_| asked.service.is_none())
+                .filter(|_| probed.service.is_none())
                 .unwrap_or_default(),
         );
         record.is_alone = is_alone;
         let still_answers = record.count.verdict() == Some(Reachability::Answers);
-        let was_troubled = self.is_isolated || self.is_missed;
+        let had_problem = self.is_isolated || self.is_missed;
         let is_first = self
             .served()
             .next()
-            .is_none_or(|first| first == asked.number);
+            .is_none_or(|first| first == probed.number);
         if is_first {
             self.is_missed = is_surprise && still_answers && has_others || stays_silent;
             self.has_answered |= found.is_ok();
@@ -214,16 +214,16 @@ impl LeaderWatch {
         }
         let counts = Vec::from_iter(self.served().map(|number| self.records[number].count));
         let verdict = AnswerCount::verdict_of(&counts).filter(|_| !counts.is_empty());
-        let before = self.finding.replace((asked.leader.clone(), verdict));
+        let before = self.finding.replace((probed.leader.clone(), verdict));
         // Isolation is reported in every round, because the election accepts the report only while
         // it receives the leader's heartbeats.
-        before != self.finding || is_first && (was_troubled || self.is_isolated || self.is_missed)
+        before != self.finding || is_first && (had_problem || self.is_isolated || self.is_missed)
     }
 
     /// Returns whether this probe contradicts the current verdict, so that the next probe should be
     /// sent soon.
-    pub fn needs_another_probe(&self, asked: &ProbeRecord) -> bool {
-        self.leader() == Some(&asked.leader) && self.records[asked.number].count.is_changing()
+    pub fn needs_another_probe(&self, probed: &ProbeRecord) -> bool {
+        self.leader() == Some(&probed.leader) && self.records[probed.number].count.is_changing()
     }
 
     /// Returns the last leader whose VIPs were probed, and whether they are reachable. The
@@ -258,38 +258,39 @@ impl LeaderWatch {
 
     /// Returns which kind of machine replied to the probe by ARP or NDP, or the probe's outcome if
     /// none did.
-    fn found(&self, asked: &ProbeRecord) -> Result<Answerer, Outcome> {
-        let is_served = self.served().any(|number| number == asked.number);
-        match asked.machines.as_deref().filter(|_| is_served) {
+    fn found(&self, probed: &ProbeRecord) -> Result<Answerer, Outcome> {
+        let is_served = self.served().any(|number| number == probed.number);
+        match probed.machines.as_deref().filter(|_| is_served) {
             None => Err(Outcome::Unknown),
             Some([]) => Err(Outcome::Missed),
             Some(all) if all.iter().any(|mac| self.reported.macs.contains(mac)) => {
                 Ok(Answerer::Host)
             }
-            Some(_) => Ok(Answerer::Anybody),
+            Some(_) => Ok(Answerer::UnknownHost),
         }
     }
 
-    fn answer(&self, asked: &ProbeRecord) -> Result<Answerer, Outcome> {
-        match (self.found(asked)?, asked.service) {
-            (by, None) if by >= self.records[asked.number].best => Ok(by),
+    fn answer(&self, probed: &ProbeRecord) -> Result<Answerer, Outcome> {
+        match (self.found(probed)?, probed.service) {
+            (by, None) if by >= self.records[probed.number].best => Ok(by),
             (_, None) => Err(Outcome::Missed),
             (_, Some(Outcome::Answered)) => Ok(Answerer::Host),
             (_, Some(outcome)) => Err(outcome),
         }
     }
 
-    fn may_be_cut_off(&self, asked: &ProbeRecord) -> bool {
-        let record = &self.records[asked.number];
-        self.found(asked) == Err(Outcome::Missed) && (record.is_alone || record.count.is_in_doubt())
+    fn may_be_cut_off(&self, probed: &ProbeRecord) -> bool {
+        let record = &self.records[probed.number];
+        self.found(probed) == Err(Outcome::Missed)
+            && (record.is_alone || record.count.is_in_doubt())
     }
 
     /// Returns whether this is a missed probe of the first VIP that the leader serves, while that
     /// VIP is still considered reachable.
-    fn is_surprise(&self, asked: &ProbeRecord) -> bool {
-        self.served().next() == Some(asked.number)
-            && self.answer(asked) == Err(Outcome::Missed)
-            && self.records[asked.number].count.verdict() == Some(Reachability::Answers)
+    fn is_surprise(&self, probed: &ProbeRecord) -> bool {
+        self.served().next() == Some(probed.number)
+            && self.answer(probed) == Err(Outcome::Missed)
+            && self.records[probed.number].count.verdict() == Some(Reachability::Answers)
     }
 
     /// Returns whether the lack of replies from neighbours shows that this host's own port is dead.
@@ -320,7 +321,7 @@ mod tests {
     fn watch(reaches_neighbour: Option<bool>) -> LeaderWatch {
         let mut watch = LeaderWatch::new([IpAddr::from([10, 0, 0, 9])].into_iter());
         watch.follow(Some(&SessionId::new("leader")));
-        watch.hear_report(LeaderReport {
+        watch.record_report(LeaderReport {
             macs: vec![LEADER],
             left_out: Vec::new(),
             reaches_neighbour,
@@ -335,7 +336,7 @@ mod tests {
     fn play(watch: &mut LeaderWatch, answers: &str, neighbours: Neighbours) -> String {
         let conclude = |(second, answer)| {
             let machines = [('l', LEADER), ('p', [2; 6])].into_iter();
-            let asked = ProbeRecord {
+            let probed = ProbeRecord {
                 leader: SessionId::new("leader"),
                 number: 0,
                 at: at(second),
@@ -348,8 +349,8 @@ mod tests {
                 ),
                 service: None,
             };
-            let neighbours = watch.needs_neighbours(&asked).then_some(neighbours);
-            watch.record(&asked, neighbours);
+            let neighbours = watch.needs_neighbours(&probed).then_some(neighbours);
+            watch.record(&probed, neighbours);
             match watch.finding().unwrap().1 {
                 _ if watch.is_isolated() => 'i',
                 Some(Reachability::SilentSince(_)) if watch.is_missed() => 'd',
@@ -380,7 +381,7 @@ mod tests {
     fn proxy_arp_reply_counts_as_reachable_only_until_leader_itself_has_replied() {
         let (watch, others) = (&mut watch(None), Neighbours::Others(at(0)));
         assert_eq!(play(watch, "pplplp", others), "aaamam");
-        watch.hear_report(LeaderReport::default());
+        watch.record_report(LeaderReport::default());
         assert_eq!(play(watch, "p", others), "a", "it has other MACs now");
     }
 

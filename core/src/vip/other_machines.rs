@@ -11,7 +11,7 @@ use core::net::IpAddr;
 
 use super::aggregate;
 use super::duplicates::{Duplicates, Reply, holders};
-use super::holder_probe::MOST_ADDRESSES;
+use super::holder_probe::MAX_ADDRESSES;
 use crate::election::candidate::GroupRead;
 use crate::election::machine::new_addresses::NewAddresses;
 use crate::election::status::Occupant;
@@ -55,8 +55,8 @@ pub struct HolderProbeParams {
 impl OtherMachines {
     /// Returns the initial state for a group with these VIPs. A group with a single VIP never
     /// withholds it for a duplicate.
-    pub fn new(addresses: Vec<IpAddr>, asks_before_adding: bool) -> Self {
-        let may_withhold = asks_before_adding && addresses.len() > 1;
+    pub fn new(addresses: Vec<IpAddr>, probes_before_adding: bool) -> Self {
+        let may_withhold = probes_before_adding && addresses.len() > 1;
         Self {
             addresses,
             may_withhold,
@@ -78,23 +78,23 @@ impl OtherMachines {
         // was already up.
         let lacks_tombstones = removed.is_none() && self.addresses.len() > 1;
         let removed = removed.unwrap_or_default();
-        let is_news = self.lacks_tombstones != lacks_tombstones || self.removed != removed;
-        if is_news {
+        let is_new = self.lacks_tombstones != lacks_tombstones || self.removed != removed;
+        if is_new {
             (self.lacks_tombstones, self.removed) = (lacks_tombstones, removed.to_vec());
         }
-        is_news
+        is_new
     }
 
     /// Records the election's `new_addresses`. Returns whether the new VIPs, those still being
     /// checked, or the machine that uses one have changed.
     pub fn record_new(&mut self, new: &NewAddresses) -> bool {
         let old = &self.new_addresses;
-        let is_news =
+        let is_new =
             (&old.all, &old.awaited, old.occupant) != (&new.all, &new.awaited, new.occupant);
         if old != new {
             self.new_addresses = new.clone();
         }
-        is_news
+        is_new
     }
 
     /// Returns the VIPs that are new to the group.
@@ -137,7 +137,7 @@ impl OtherMachines {
 
     /// Records the duplicates that the leader reports, and the other hosts' own IP addresses. The
     /// addresses are accumulated, because a host's report disappears when the host fails.
-    pub fn hear_reports(
+    pub fn record_leader_reports(
         &mut self,
         of_leader: Option<&[(IpAddr, [u8; 6])]>,
         hosts: impl Iterator<Item = IpAddr>,
@@ -176,16 +176,16 @@ impl OtherMachines {
     /// host from taking the lock.
     pub fn old_holder(
         &mut self,
-        question: &HolderProbeParams,
+        params: &HolderProbeParams,
         replies: &[(IpAddr, Reply)],
     ) -> Option<Occupant> {
         let is_wanted = |(address, _): &(IpAddr, Reply)| self.is_wanted(*address);
         let replies = &Vec::from_iter(replies.iter().copied().filter(is_wanted));
-        match question.spares_others {
+        match params.spares_others {
             true => self
                 .duplicates
-                .before_lock(replies, question.includes_unknown_hosts),
-            false => holders(replies, question.includes_unknown_hosts).next(),
+                .before_lock(replies, params.includes_unknown_hosts),
+            false => holders(replies, params.includes_unknown_hosts).next(),
         }
     }
 
@@ -206,7 +206,7 @@ impl OtherMachines {
             let is_open = |address: &IpAddr| !self.is_free(*address);
             Vec::from_iter(addresses.iter().copied().filter(is_open))
         };
-        let batches = self.addresses.chunks(MOST_ADDRESSES).map(open_among);
+        let batches = self.addresses.chunks(MAX_ADDRESSES).map(open_among);
         let next = batches
             .zip(1..)
             .skip(self.passed)
@@ -242,11 +242,11 @@ impl OtherMachines {
     pub fn desired_state_for(
         &self,
         number: usize,
-        order: &DesiredVipState,
+        desired: &DesiredVipState,
         reports: &[Option<VipReport>],
     ) -> DesiredVipState {
         let others = reports[..number].iter().chain(&reports[number + 1..]);
-        let mut own = aggregate::desired_state_for(order, others);
+        let mut own = aggregate::desired_state_for(desired, others);
         if leads(&own) && self.stays_off(number, reports) {
             // Use `Kept` instead of `Absent`, because the first read of the kernel may still find
             // the VIP of an adopted session in place.
@@ -256,9 +256,13 @@ impl OtherMachines {
     }
 
     /// Returns the combined report for the whole group, or `None` if it is not available yet.
-    pub fn report(&self, order: &DesiredVipState, reports: &[Option<VipReport>]) -> Option<VipReport> {
+    pub fn report(
+        &self,
+        desired: &DesiredVipState,
+        reports: &[Option<VipReport>],
+    ) -> Option<VipReport> {
         let mut report = aggregate::report(reports)?;
-        if self.addresses.len() > 1 && leads(order) {
+        if self.addresses.len() > 1 && leads(desired) {
             // The desired state has not been applied until the tenure's first probe has finished.
             (!self.may_withhold || self.duplicates.has_probed()).then_some(())?;
             // A withheld VIP needs no fence, and must not disable the fast takeover for the other
@@ -292,8 +296,8 @@ impl OtherMachines {
 }
 
 /// Returns whether the desired state is that of a leader, which is to hold the VIP.
-pub const fn leads(order: &DesiredVipState) -> bool {
-    matches!(order.target, VipTarget::HeldUntil(_))
+pub const fn leads(desired: &DesiredVipState) -> bool {
+    matches!(desired.target, VipTarget::HeldUntil(_))
 }
 
 fn is_up(report: &Option<VipReport>) -> bool {
@@ -313,34 +317,35 @@ mod tests {
     }
 
     /// Returns the indexes of the VIPs that a leader may add.
-    fn ordered(others: &OtherMachines, count: usize) -> Vec<usize> {
-        let terms = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
-        let order = DesiredVipState {
+    fn desired_vips(others: &OtherMachines, count: usize) -> Vec<usize> {
+        let lease_params = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
+        let desired = DesiredVipState {
             version: 1,
-            target: VipTarget::HeldUntil(Lease::new(terms, Timestamp::ZERO)),
+            target: VipTarget::HeldUntil(Lease::new(lease_params, Timestamp::ZERO)),
         };
-        let is_ordered =
-            |number: &usize| leads(&others.desired_state_for(*number, &order, &vec![None; count]));
-        (0..count).filter(is_ordered).collect()
+        let is_desired = |number: &usize| {
+            leads(&others.desired_state_for(*number, &desired, &vec![None; count]))
+        };
+        (0..count).filter(is_desired).collect()
     }
 
     #[test]
     fn leader_adds_single_vip_without_probe() {
         let mut others = OtherMachines::new(vec![address(0)], true);
         assert!(others.next_probe().is_none());
-        assert_eq!(ordered(&others, 1), [0]);
+        assert_eq!(desired_vips(&others, 1), [0]);
     }
 
     #[test]
     fn vip_is_not_added_if_it_has_a_tombstone_or_tombstones_are_not_yet_read() {
         let mut others = OtherMachines::new(vec![address(0), address(1)], false);
         others.record_removed(None);
-        assert_eq!(ordered(&others, 2), [0; 0]);
+        assert_eq!(desired_vips(&others, 2), [0; 0]);
         others.record_removed(Some(&[address(0)]));
-        assert_eq!(ordered(&others, 2), [1]);
-        let question = others.holder_probe_params(None, None);
+        assert_eq!(desired_vips(&others, 2), [1]);
+        let params = others.holder_probe_params(None, None);
         let replies = [(address(0), Reply::Host([2; 6]))];
-        assert_eq!(others.old_holder(&question, &replies), None);
+        assert_eq!(others.old_holder(&params, &replies), None);
     }
 
     #[test]
@@ -352,31 +357,31 @@ mod tests {
             ..NewAddresses::default()
         };
         others.record_new(&new);
-        assert_eq!(ordered(&others, 2), [0]);
-        let question = others.holder_probe_params(None, None);
+        assert_eq!(desired_vips(&others, 2), [0]);
+        let params = others.holder_probe_params(None, None);
         let replies = [(address(1), Reply::UnknownHost([2; 6]))];
-        assert_eq!(others.old_holder(&question, &replies), None);
+        assert_eq!(others.old_holder(&params, &replies), None);
         new.awaited.clear();
         others.record_new(&new);
-        assert_eq!(ordered(&others, 2), [0, 1]);
+        assert_eq!(desired_vips(&others, 2), [0, 1]);
     }
 
     #[test]
     fn vips_are_probed_in_batches_then_only_duplicate_is_reprobed() {
         let mut others = OtherMachines::new((0..10).map(address).collect(), true);
         for _tenure in 0..2 {
-            assert_eq!(ordered(&others, 10), [0; 0]);
+            assert_eq!(desired_vips(&others, 10), [0; 0]);
             for (count, is_repetition, added) in [(8, false, 7), (2, false, 9), (1, true, 9)] {
                 let (addresses, repeats) = others.next_probe().unwrap();
                 assert_eq!((addresses.len(), repeats), (count, is_repetition));
-                let reply = |asked: &IpAddr| match *asked == address(0) {
-                    true => (*asked, Reply::UnknownHost([2; 6])),
-                    false => (*asked, Reply::Silence),
+                let reply = |probed: &IpAddr| match *probed == address(0) {
+                    true => (*probed, Reply::UnknownHost([2; 6])),
+                    false => (*probed, Reply::Silence),
                 };
                 let replies = Vec::from_iter(addresses.iter().map(reply));
-                let told = others.record(&replies, &[const { None }; 10]);
-                assert_eq!(told.len(), usize::from(count == 8));
-                assert_eq!(ordered(&others, 10), Vec::from_iter(1..=added));
+                let reported_now = others.record(&replies, &[const { None }; 10]);
+                assert_eq!(reported_now.len(), usize::from(count == 8));
+                assert_eq!(desired_vips(&others, 10), Vec::from_iter(1..=added));
             }
             others.end_tenure();
         }

@@ -41,26 +41,26 @@ mod tests {
     use super::*;
 
     /// Requests `count` actions at `start`, and returns the time in ms at which each is allowed.
-    fn sent_at(pace: &mut RateLimit, start: u64, count: usize) -> Vec<u64> {
+    fn sent_at(limit: &mut RateLimit, start: u64, count: usize) -> Vec<u64> {
         let mut now = Timestamp::from_boot(Duration::from_millis(start));
         let mut sent = Vec::new();
         for _ in 0..count {
-            now = pace.next(now);
+            now = limit.next(now);
             sent.push(now.since_boot().as_millis().try_into().unwrap());
-            pace.sent(now);
+            limit.sent(now);
         }
         sent
     }
 
     #[test]
     fn rate_limit_allows_burst_then_spaces_out_actions() {
-        let mut pace = RateLimit::new(32, Duration::from_millis(1));
-        let sent = sent_at(&mut pace, 1000, 1000);
+        let mut limit = RateLimit::new(32, Duration::from_millis(1));
+        let sent = sent_at(&mut limit, 1000, 1000);
         assert!(sent[..32].iter().all(|at| *at == 1000), "{sent:?}");
         assert_eq!(sent[32..36], [1001, 1002, 1003, 1004]);
         assert_eq!(sent[999], 1000 + 968);
         // After 10 ms without an action, 10 are allowed at once.
-        let later = sent_at(&mut pace, 1978, 12);
+        let later = sent_at(&mut limit, 1978, 12);
         assert!(later[..10].iter().all(|at| *at == 1978), "{later:?}");
         assert_eq!(later[10..], [1979, 1980]);
     }

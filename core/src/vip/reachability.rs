@@ -11,7 +11,7 @@ const MISSES: u32 = 5;
 
 /// How many of the required misses may be seconds in which no probe was sent. An outage is thus
 /// detected as quickly with a probe every three seconds as with one every second.
-const UNASKED: u32 = 2;
+const MAX_UNPROBED_SECONDS: u32 = 2;
 
 /// How many probes in a row must be answered before an unreachable VIP is considered reachable
 /// again. A single reply may really be an unrelated announcement of the VIP.
@@ -41,13 +41,13 @@ pub(crate) struct AnswerCount {
 }
 
 impl AnswerCount {
-    /// Records the outcome of a probe that was sent at `asked_at`.
-    pub(crate) fn count(&mut self, asked_at: Timestamp, outcome: Outcome) {
+    /// Records the outcome of a probe that was sent at `probed_at`.
+    pub(crate) fn count(&mut self, probed_at: Timestamp, outcome: Outcome) {
         match outcome {
             Outcome::Answered => {
                 (self.misses, self.missed_since) = (0, None);
                 self.answers = self.answers.saturating_add(1);
-                self.answered_at = Some(asked_at);
+                self.answered_at = Some(probed_at);
                 if self.answers >= ANSWERS || self.verdict.is_none() {
                     self.verdict = Some(Reachability::Answers);
                 }
@@ -57,14 +57,14 @@ impl AnswerCount {
                 let pause = self
                     .answered_at
                     .take()
-                    .map_or(Duration::ZERO, |at| asked_at.since(at));
+                    .map_or(Duration::ZERO, |at| probed_at.since(at));
                 // Count the seconds without a probe as misses, but allow for a probe that is
                 // slightly late.
-                let unasked = pause.saturating_sub(Duration::from_millis(250)).as_secs();
+                let unprobed = pause.saturating_sub(Duration::from_millis(250)).as_secs();
                 self.misses = self
                     .misses
-                    .saturating_add(1 + unasked.min(UNASKED.into()) as u32);
-                let since = *self.missed_since.get_or_insert(asked_at);
+                    .saturating_add(1 + unprobed.min(MAX_UNPROBED_SECONDS.into()) as u32);
+                let since = *self.missed_since.get_or_insert(probed_at);
                 if self.misses >= MISSES {
                     self.verdict = Some(Reachability::SilentSince(since));
                 }

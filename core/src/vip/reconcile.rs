@@ -148,7 +148,7 @@ pub struct Reconciler {
     refused: Option<(String, Timestamp)>,
     restore: RestoreWait,
     restore_rate: RateLimit,
-    lent_again: RateLimit,
+    restore_lifetime_rate: RateLimit,
 }
 
 /// The lifetime that the VIP was given by the last add or refresh.
@@ -190,7 +190,7 @@ impl Reconciler {
             refused: None,
             restore: RestoreWait::default(),
             restore_rate: RESTORE_RATE,
-            lent_again: RESTORE_LIFETIME_RATE,
+            restore_lifetime_rate: RESTORE_LIFETIME_RATE,
         }
     }
 
@@ -201,27 +201,33 @@ impl Reconciler {
     }
 
     /// Returns what to do now.
-    pub fn next(&mut self, now: Timestamp, order: &DesiredVipState) -> Next {
+    pub fn next(&mut self, now: Timestamp, desired: &DesiredVipState) -> Next {
         let Some(seen) = self.seen.clone() else {
             return Next::Read;
         };
         let lasts = self.cannot_have_expired(now);
         let is_first_add = self.refused.is_none() && self.given_lifetime.is_none();
-        match (self.fresh, self.plan(now, order, &seen)) {
+        match (self.fresh, self.plan(now, desired, &seen)) {
             (true, Some(step)) => Next::Do(step),
             (true, None) => Next::Idle {
-                report: self.report(now, order, &seen),
-                wake_at: self.wake_at(now, order, &seen),
+                report: self.report(now, desired, &seen),
+                wake_at: self.wake_at(now, desired, &seen),
             },
-            (false, Some(step @ (Step::Add { .. } | Step::Probe))) if is_first_add => Next::Do(step),
+            (false, Some(step @ (Step::Add { .. } | Step::Probe))) if is_first_add => {
+                Next::Do(step)
+            }
             (false, Some(step @ Step::Remove { .. })) if lasts => Next::Do(step),
             (false, _) => Next::Read,
         }
     }
 
     /// Returns the report to send while the VIP is not up because its [`Step::Add`] has to wait.
-    pub fn report_while_waiting(&self, now: Timestamp, order: &DesiredVipState) -> Option<VipReport> {
-        Some(self.report(now, order, self.seen.as_ref()?))
+    pub fn report_while_waiting(
+        &self,
+        now: Timestamp,
+        desired: &DesiredVipState,
+    ) -> Option<VipReport> {
+        Some(self.report(now, desired, self.seen.as_ref()?))
     }
 
     /// Returns whether this daemon's VIP has certainly not expired yet, so that no other program's
@@ -235,8 +241,8 @@ impl Reconciler {
 
     /// Records the kernel state read at `now`, together with the state of the host's own address.
     pub fn record_observed(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
-        let is_lent = self.given_lifetime.is_some();
-        if self.restore.record(now, own, is_lent, seen.is_held()) {
+        let has_lifetime = self.given_lifetime.is_some();
+        if self.restore.record(now, own, has_lifetime, seen.is_held()) {
             // Delay the re-add: NetworkManager removes the VIP first, and the host's own address
             // some milliseconds later.
             self.not_before = now + RETRY_PAUSE;
@@ -251,9 +257,9 @@ impl Reconciler {
     }
 
     /// Returns the next step, if there is one.
-    fn plan(&mut self, now: Timestamp, order: &DesiredVipState, seen: &Observed) -> Option<Step> {
+    fn plan(&mut self, now: Timestamp, desired: &DesiredVipState, seen: &Observed) -> Option<Step> {
         let ours = seen.vips.iter().find(|vip| vip.ours);
-        if order.target == VipTarget::Kept {
+        if desired.target == VipTarget::Kept {
             // Remove the VIP only if another program has lengthened its lifetime. The kernel would
             // then not remove it in time, and perhaps nothing else would.
             return ours
@@ -263,7 +269,7 @@ impl Reconciler {
         if core::mem::take(&mut self.is_duplicate) {
             self.refused = Some((DUPLICATE.to_owned(), now + REFUSED_PAUSE));
         }
-        let held = match &order.target {
+        let held = match &desired.target {
             VipTarget::HeldUntil(lease) if lease.is_live(now) => Some(lease),
             VipTarget::HeldUntil(_) | VipTarget::Kept | VipTarget::Absent => None,
         };
@@ -292,7 +298,10 @@ impl Reconciler {
             });
         };
         let prefix = vip.prefix;
-        if vip.state == VipState::Changed && self.may_act(now) && self.lent_again.next(now) <= now {
+        if vip.state == VipState::Changed
+            && self.may_act(now)
+            && self.restore_lifetime_rate.next(now) <= now
+        {
             let refresh = |lifetime| Step::Refresh { prefix, lifetime };
             // Another program has lengthened the lifetime, so the kernel would not remove the VIP
             // in time. Limit the lifetime again, or remove the VIP if too little of the lease is
@@ -303,7 +312,7 @@ impl Reconciler {
         if self.refresh_at(lease) <= now
             && self.may_act(now)
             && let Some(lifetime) = lease.kernel_lifetime(now)
-            && self.prolongs(now, lease, lifetime)
+            && self.needs_refresh(now, lease, lifetime)
         {
             return Some(Step::Refresh { prefix, lifetime });
         }
@@ -333,7 +342,7 @@ impl Reconciler {
     pub fn done(
         &mut self,
         now: Timestamp,
-        order: &DesiredVipState,
+        desired: &DesiredVipState,
         step: Step,
         result: Result<(), String>,
     ) {
@@ -348,7 +357,7 @@ impl Reconciler {
                 }
             }
             (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }, Ok(())) => {
-                if let VipTarget::HeldUntil(lease) = &order.target {
+                if let VipTarget::HeldUntil(lease) = &desired.target {
                     self.restore.lock_delay = lease.params().direct().lock_delay();
                     let ends = ends(now, lifetime);
                     self.given_lifetime = Some(GivenLifetime {
@@ -391,7 +400,7 @@ impl Reconciler {
         };
         match step {
             Step::Add { .. } if self.given_lifetime.is_some() => self.restore_rate.sent(now),
-            Step::Refresh { .. } if was(VipState::Changed) => self.lent_again.sent(now),
+            Step::Refresh { .. } if was(VipState::Changed) => self.restore_lifetime_rate.sent(now),
             Step::Add { .. }
             | Step::Remove { .. }
             | Step::Refresh { .. }
@@ -400,11 +409,11 @@ impl Reconciler {
         }
     }
 
-    fn report(&self, now: Timestamp, order: &DesiredVipState, seen: &Observed) -> VipReport {
+    fn report(&self, now: Timestamp, desired: &DesiredVipState, seen: &Observed) -> VipReport {
         VipReport {
-            version: order.version,
+            version: desired.version,
             held: seen.is_held(),
-            is_fenced: match (&order.target, &self.given_lifetime) {
+            is_fenced: match (&desired.target, &self.given_lifetime) {
                 (VipTarget::HeldUntil(lease), Some(given)) => {
                     given.is_fenced && given.fits(lease) && !seen.lacks_fence
                 }
@@ -415,7 +424,12 @@ impl Reconciler {
         }
     }
 
-    fn wake_at(&self, now: Timestamp, order: &DesiredVipState, seen: &Observed) -> Option<Timestamp> {
+    fn wake_at(
+        &self,
+        now: Timestamp,
+        desired: &DesiredVipState,
+        seen: &Observed,
+    ) -> Option<Timestamp> {
         let mut at: Vec<Timestamp> = Vec::new();
         at.extend(self.refused.as_ref().map(|(_, until)| *until));
         at.extend(seen.lacks_ipv6.then(|| now + POLL_INTERVAL));
@@ -423,10 +437,12 @@ impl Reconciler {
         if self.not_before > now {
             at.push(self.not_before);
         }
-        if let VipTarget::HeldUntil(lease) = &order.target {
+        if let VipTarget::HeldUntil(lease) = &desired.target {
             at.push(lease.end());
             at.extend(self.fence_at(lease, seen));
-            at.extend([&self.restore_rate, &self.lent_again].map(|pace| pace.next(now)));
+            at.extend(
+                [&self.restore_rate, &self.restore_lifetime_rate].map(|limit| limit.next(now)),
+            );
             at.extend(self.announce.as_ref().and_then(Schedule::next));
             if seen.is_held() && lease.kernel_lifetime(self.refresh_at(lease)).is_some() {
                 at.push(self.refresh_at(lease));
@@ -475,7 +491,7 @@ impl Reconciler {
     /// Returns whether a refresh with this lifetime is needed, because it would keep the VIP for
     /// longer or the current lifetime no longer suits the lease. Even after a new confirmation it
     /// may gain nothing, because lifetimes are rounded down to whole seconds.
-    fn prolongs(&mut self, now: Timestamp, lease: &Lease, lifetime: KernelLifetime) -> bool {
+    fn needs_refresh(&mut self, now: Timestamp, lease: &Lease, lifetime: KernelLifetime) -> bool {
         let Some(given_lifetime) = &mut self.given_lifetime else {
             return true;
         };
@@ -494,9 +510,9 @@ impl Reconciler {
     }
 
     fn announce_if_due(&mut self, now: Timestamp, seen: &Observed) -> Option<Step> {
-        let way = seen.link.and_then(|link| Some((link.mac?, link.moves)));
-        if self.announced_path != way {
-            self.announced_path = way;
+        let path = seen.link.and_then(|link| Some((link.mac?, link.moves)));
+        if self.announced_path != path {
+            self.announced_path = path;
             self.announce = Some(Schedule::start(self.announcing, now));
         }
         self.announce
@@ -518,7 +534,8 @@ impl Reconciler {
     }
 
     fn has_probed(&self, now: Timestamp) -> bool {
-        self.probed_at.is_some_and(|at| now.since(at) < PROBE_VALIDITY)
+        self.probed_at
+            .is_some_and(|at| now.since(at) < PROBE_VALIDITY)
     }
 
     /// Returns whether the VIP could be added again immediately if it were removed now.

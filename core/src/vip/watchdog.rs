@@ -23,8 +23,8 @@ const NOT_ADDED: &str = "the kernel did not add the VIP within one lock-delay, b
 
 /// Returns when the fence must mute the VIPs under this desired state. `None` means that the
 /// deadline set by the previous process stays.
-pub fn mute_at(order: &DesiredVipState) -> Option<Timestamp> {
-    match &order.target {
+pub fn mute_at(desired: &DesiredVipState) -> Option<Timestamp> {
+    match &desired.target {
         VipTarget::HeldUntil(lease) => Some(lease.end()),
         VipTarget::Absent => Some(Timestamp::ZERO),
         VipTarget::Kept => None,
@@ -49,22 +49,23 @@ impl Watchdog {
     pub fn check(
         &mut self,
         now: Timestamp,
-        order: &DesiredVipState,
+        desired: &DesiredVipState,
         last: Option<&VipReport>,
         is_adding: bool,
     ) -> Option<VipReport> {
-        if order.target == VipTarget::Absent {
-            self.removed_by = Some(order.version);
+        if desired.target == VipTarget::Absent {
+            self.removed_by = Some(desired.version);
         }
         let is_up = |last: &VipReport| last.held && Some(last.version) > self.removed_by;
-        let is_settled = last.is_some_and(|last| is_up(last) || last.version >= order.version);
-        let (VipTarget::HeldUntil(lease), true) = (&order.target, is_adding || !is_settled) else {
+        let is_settled = last.is_some_and(|last| is_up(last) || last.version >= desired.version);
+        let (VipTarget::HeldUntil(lease), true) = (&desired.target, is_adding || !is_settled)
+        else {
             self.deadline = None;
             return None;
         };
         let deadline = *self.deadline.get_or_insert(now + lease.params().span());
         (deadline <= now).then(|| VipReport {
-            version: order.version,
+            version: desired.version,
             held: true,
             is_fenced: false,
             is_bypassed: false,
@@ -82,7 +83,7 @@ mod tests {
 
     #[test]
     fn watchdog_reports_failure_if_leader_cannot_add_vip_within_lock_delay() {
-        let terms = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
+        let lease_params = LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10));
         for (version, held, is_adding, unable_at) in [
             (1, false, false, Some(3)),
             (2, true, true, Some(3)),
@@ -109,9 +110,9 @@ mod tests {
             );
             let found = (0..10).find(|second| {
                 let now = Timestamp::from_boot(Duration::from_secs(*second));
-                let target = VipTarget::HeldUntil(Lease::new(terms, now));
-                let order = DesiredVipState { version: 2, target };
-                let report = watchdog.check(now, &order, Some(&last), is_adding);
+                let target = VipTarget::HeldUntil(Lease::new(lease_params, now));
+                let desired = DesiredVipState { version: 2, target };
+                let report = watchdog.check(now, &desired, Some(&last), is_adding);
                 report.is_some_and(|report| report.held && report.blocker.is_some())
             });
             assert_eq!(found, unable_at, "{last:?}");

@@ -128,7 +128,7 @@ impl Agent {
 
     /// Makes the agent respond to every request with these raw bytes, and then close the
     /// connection.
-    pub(crate) fn say(&self, bytes: &[u8]) {
+    pub(crate) fn set_responses(&self, bytes: &[u8]) {
         self.set(Answers {
             last: bytes.to_vec(),
             next: VecDeque::new(),

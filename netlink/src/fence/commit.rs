@@ -62,7 +62,7 @@ pub(super) struct Refusal {
 impl Refusal {
     /// Returns the kind of the message that was refused (`NFT_MSG_*`).
     pub(super) fn of(&self, messages: &[Message]) -> Option<i32> {
-        let refused = self.message.and_then(|place| messages.get(place));
+        let refused = self.message.and_then(|index| messages.get(index));
         refused.map(|message| message.kind)
     }
 }
@@ -91,7 +91,7 @@ impl Commits {
     }
 
     /// Commits the messages as one atomic transaction.
-    pub(super) fn carry_out(&self, messages: &[Message]) -> Result<(), Refusal> {
+    pub(super) fn execute(&self, messages: &[Message]) -> Result<(), Refusal> {
         self.send(messages, message::batch)
     }
 
@@ -115,20 +115,20 @@ impl Commits {
         let mut refused: Option<(u32, i32)> = None;
         self.read(|answer| {
             // A response to an earlier request wraps around to an index far beyond this batch.
-            let place = answer.number.wrapping_sub(first);
+            let index = answer.number.wrapping_sub(first);
             match answer.error() {
-                Some(0) if place == count => done = true,
-                Some(errno) if errno != 0 && place <= count => {
+                Some(0) if index == count => done = true,
+                Some(errno) if errno != 0 && index <= count => {
                     refused =
-                        Some(refused.map_or((place, errno), |first| first.min((place, errno))));
+                        Some(refused.map_or((index, errno), |first| first.min((index, errno))));
                 }
                 _ => {}
             }
             true
         })?;
         match refused {
-            Some((place, errno)) => Err(Refusal {
-                message: (place as usize).checked_sub(1),
+            Some((index, errno)) => Err(Refusal {
+                message: (index as usize).checked_sub(1),
                 source: io::Error::from_raw_os_error(errno),
             }),
             None if done => Ok(()),

@@ -83,15 +83,15 @@ impl Attribute {
 /// Returns whether the kernel's attributes in `shown` match `attributes`. Attributes of other types
 /// are ignored, but extra attributes of an expected type are a mismatch.
 pub(super) fn are_shown(attributes: &[Attribute], shown: &[u8]) -> bool {
-    let is_first = |place: usize, kind| {
+    let is_first = |index: usize, kind| {
         !attributes
             .iter()
-            .take(place)
+            .take(index)
             .any(|earlier| earlier.kind == kind)
     };
     let mut kinds = (0..)
         .zip(attributes)
-        .filter(|&(place, attribute)| is_first(place, attribute.kind))
+        .filter(|&(index, attribute)| is_first(index, attribute.kind))
         .map(|(_, attribute)| attribute.kind);
     kinds.all(|kind| {
         let mut found = values(shown, kind);
@@ -174,10 +174,10 @@ pub(super) fn batch(messages: &[Message], number: u32) -> Vec<u8> {
 pub(super) fn open_batch(messages: &[Message], number: u32) -> Vec<u8> {
     let mut bytes = Vec::new();
     mark(libc::NFNL_MSG_BATCH_BEGIN, number, &mut bytes);
-    for (place, message) in (1..).zip(messages) {
-        let is_last = place as usize == messages.len();
+    for (index, message) in (1..).zip(messages) {
+        let is_last = index as usize == messages.len();
         let flags = if is_last { NLM_F_ACK } else { 0 };
-        message.encode(number.wrapping_add(place), flags, &mut bytes);
+        message.encode(number.wrapping_add(index), flags, &mut bytes);
     }
     bytes
 }
@@ -209,8 +209,8 @@ fn encode(
 }
 
 fn write_at(into: &mut [u8], start: usize, bytes: &[u8]) {
-    let place = into.iter_mut().skip(start);
-    place.zip(bytes).for_each(|(place, byte)| *place = *byte);
+    let index = into.iter_mut().skip(start);
+    index.zip(bytes).for_each(|(index, byte)| *index = *byte);
 }
 
 fn align(bytes: &mut Vec<u8>) {

@@ -77,7 +77,10 @@ impl Renewals {
         purpose: Purpose,
         left: impl Fn() -> Duration,
     ) -> io::Result<bool> {
-        let _turn = self.renewal_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self
+            .renewal_lock
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let mut has_given = false;
         for _ in 0..TRIES {
             let Some(step @ (_, length)) = steps::within(left()) else {

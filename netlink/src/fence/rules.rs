@@ -159,7 +159,9 @@ impl Table {
             messages.push(self.message(libc::NFT_MSG_NEWSET, NLM_F_CREATE, about));
         }
         messages.extend(self.chains().iter().flat_map(Chain::make));
-        let earlier = self.earlier_chains().filter(|chain| is_there(&chain.get_request()));
+        let earlier = self
+            .earlier_chains()
+            .filter(|chain| is_there(&chain.get_request()));
         messages.extend(earlier.flat_map(|chain| chain.delete()));
         messages
     }
@@ -174,9 +176,14 @@ impl Table {
     pub(super) fn chains(self) -> Vec<Chain> {
         use libc::{NF_INET_FORWARD, NF_INET_LOCAL_IN, NF_INET_POST_ROUTING, NF_INET_PRE_ROUTING};
         let (source, destination) = self.addresses();
-        let is_mute = |direction, place| {
-            let looks = [field(place), is_in(HELD), field(place), is_not_in(LIVE)];
-            [&is_local(direction, false)[..], &looks].concat()
+        let is_mute = |direction, location| {
+            let checks = [
+                field(location),
+                is_in(HELD),
+                field(location),
+                is_not_in(LIVE),
+            ];
+            [&is_local(direction, false)[..], &checks].concat()
         };
         let comes_for = is_mute(libc::NFT_META_IIF, destination);
         let comes_from = is_mute(libc::NFT_META_IIF, source);

@@ -200,7 +200,7 @@ impl Ruleset {
         let makes_table = first == Some(libc::NFT_MSG_NEWTABLE);
         let mut tries = 1;
         loop {
-            let Err(refusal) = self.commits.carry_out(messages) else {
+            let Err(refusal) = self.commits.execute(messages) else {
                 return Ok(());
             };
             let is_missing = refusal.source.raw_os_error() == Some(libc::ENOENT);

@@ -26,7 +26,8 @@ pub(super) fn passes(commits: &Commits, renewals: &Renewals) -> io::Result<bool>
     let address = stand_in(commits, Ipv4Addr::UNSPECIFIED.into());
     let becomes = |is_right: &dyn Fn(Option<Duration>) -> bool| {
         for _ in 0..MAX_POLLS {
-            let shown = Elements::of(address).map(|elements| commits.get(&elements.get_requests()[1]));
+            let shown =
+                Elements::of(address).map(|elements| commits.get(&elements.get_requests()[1]));
             let shown = shown.collect::<io::Result<Vec<_>>>()?;
             if shown.iter().all(|element| {
                 is_right(

@@ -18,7 +18,7 @@ fn link(index: u32, name: &str, other: &[&str]) -> TableChange {
             is_port: false,
             notify_peers_count: 0,
         },
-        asks_to_announce: false,
+        requests_announcement: false,
     }
 }
 
@@ -39,13 +39,13 @@ fn entry(index: u32, text: &str, valid: u64) -> (AddressKey, Address) {
 }
 
 fn put(tables: &mut Tables, index: u32, text: &str, valid: u64) -> Option<Touched> {
-    let (place, address) = entry(index, text, valid);
-    tables.apply(TableChange::Address(place, address))
+    let (key, address) = entry(index, text, valid);
+    tables.apply(TableChange::Address(key, address))
 }
 
-fn gone(place: AddressKey) -> TableChange {
+fn gone(key: AddressKey) -> TableChange {
     TableChange::AddressGone {
-        place,
+        key,
         is_duplicate: false,
     }
 }
@@ -88,25 +88,25 @@ fn addresses_are_found_by_interface_by_address_and_by_network() {
 fn same_address_with_different_peer_is_separate_entry() {
     let mut tables = Tables::default();
     put(&mut tables, 3, "192.0.2.9/32", 9);
-    let (place, address) = entry(3, "192.0.2.9/32", 9);
+    let (key, address) = entry(3, "192.0.2.9/32", 9);
     let other = AddressKey {
         peer: "198.51.100.1".parse().unwrap(),
-        ..place
+        ..key
     };
     assert!(tables.apply(TableChange::Address(other, address)).is_some());
-    assert_eq!(tables.at(3, place.address).count(), 2);
-    tables.apply(gone(place));
-    assert!(!tables.has(&place) && tables.has(&other));
-    assert_eq!(tables.at(3, place.address).count(), 1);
+    assert_eq!(tables.at(3, key.address).count(), 2);
+    tables.apply(gone(key));
+    assert!(!tables.has(&key) && tables.has(&other));
+    assert_eq!(tables.at(3, key.address).count(), 1);
 }
 
 #[test]
 fn lifetime_refresh_is_not_reported_as_change() {
     let mut tables = Tables::default();
-    let (place, mut address) = entry(3, "192.0.2.9/32", 3);
+    let (key, mut address) = entry(3, "192.0.2.9/32", 3);
     assert_eq!(
         put(&mut tables, 3, "192.0.2.9/32", 9),
-        Some(Touched::Address(place))
+        Some(Touched::Address(key))
     );
     assert_eq!(put(&mut tables, 3, "192.0.2.9/32", 3), None);
     for changed in [
@@ -123,13 +123,13 @@ fn lifetime_refresh_is_not_reported_as_change() {
             ..address.clone()
         },
     ] {
-        let word = TableChange::Address(place, changed);
-        assert_eq!(tables.apply(word), Some(Touched::Address(place)));
+        let change = TableChange::Address(key, changed);
+        assert_eq!(tables.apply(change), Some(Touched::Address(key)));
         address.valid = Some(Duration::from_secs(1));
-        tables.apply(TableChange::Address(place, address.clone()));
+        tables.apply(TableChange::Address(key, address.clone()));
     }
-    assert!(tables.apply(gone(place)).is_some());
-    assert_eq!(tables.apply(gone(place)), None);
+    assert!(tables.apply(gone(key)).is_some());
+    assert_eq!(tables.apply(gone(key)), None);
 }
 
 #[test]
@@ -171,19 +171,19 @@ fn deleting_interface_removes_its_addresses() {
 #[test]
 fn notify_peers_events_are_counted() {
     let mut tables = Tables::default();
-    let asking = |asks| {
+    let link_change = |requests| {
         let TableChange::Link { link, .. } = link(3, "bond0", &[]) else {
             panic!("not a link")
         };
         TableChange::Link {
             link,
-            asks_to_announce: asks,
+            requests_announcement: requests,
         }
     };
-    tables.apply(asking(false));
-    assert!(tables.apply(asking(true)).is_some());
-    assert_eq!(tables.apply(asking(false)), None);
-    assert!(tables.apply(asking(true)).is_some());
+    tables.apply(link_change(false));
+    assert!(tables.apply(link_change(true)).is_some());
+    assert_eq!(tables.apply(link_change(false)), None);
+    assert!(tables.apply(link_change(true)).is_some());
     assert_eq!(tables.link("bond0").unwrap().notify_peers_count, 2);
 }
 
@@ -191,7 +191,7 @@ fn notify_peers_events_are_counted() {
 #[test]
 fn address_stays_ours_after_external_modification() {
     let mut tables = Tables::default();
-    let (place, address) = entry(3, "192.0.2.9/32", 3);
+    let (key, address) = entry(3, "192.0.2.9/32", 3);
     let by = |protocol, created| Address {
         protocol,
         created,
@@ -199,31 +199,31 @@ fn address_stays_ours_after_external_modification() {
         ..address.clone()
     };
     let ours = |tables: &Tables| {
-        let mut at = tables.at(3, place.address);
+        let mut at = tables.at(3, key.address);
         at.next().is_some_and(Address::is_ours)
     };
-    let changed = || TableChange::Address(place, by(None, address.created));
+    let changed = || TableChange::Address(key, by(None, address.created));
     tables.apply(changed());
     assert!(!ours(&tables), "somebody else's from the start");
-    tables.apply(TableChange::Address(place, address.clone()));
-    assert_eq!(tables.apply(changed()), Some(Touched::Address(place)));
+    tables.apply(TableChange::Address(key, address.clone()));
+    assert_eq!(tables.apply(changed()), Some(Touched::Address(key)));
     assert!(ours(&tables));
 
     // Simulate a new dump after lost notifications. The address is still ours if its creation time
     // is unchanged.
     for (created, expected) in [(address.created, true), (Some(101), false)] {
         let mut listed = tables.emptied();
-        listed.apply(TableChange::Address(place, by(None, created)));
+        listed.apply(TableChange::Address(key, by(None, created)));
         assert_eq!(ours(&listed), expected, "{created:?}");
     }
 
     // The address is removed, and then added by another program.
-    tables.apply(gone(place));
+    tables.apply(gone(key));
     tables.apply(changed());
     assert!(!ours(&tables));
 
     // On a kernel without protocol IDs, calling `claim` is enough to own the address.
-    tables.claim(place);
+    tables.claim(key);
     assert!(ours(&tables));
     tables.apply(changed());
     assert!(ours(&tables));
@@ -241,8 +241,8 @@ fn table_tracks_whether_vip_was_added_before_hosts_own_addresses() {
     assert!(!first(&tables), "no network of others");
     put(&mut tables, 3, "198.51.100.1/24", 9);
     assert!(first(&tables));
-    let (place, _) = entry(3, "192.0.2.9/32", 3);
-    tables.apply(gone(place));
+    let (key, _) = entry(3, "192.0.2.9/32", 3);
+    tables.apply(gone(key));
     assert!(!first(&tables));
     put(&mut tables, 3, "192.0.2.9/32", 3);
     assert!(!first(&tables));

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use vip_netlink::{Error, Lifetime, Netlink, PROTOCOL_ID, Removed, Vip};
 
 use crate::monitor::Monitor;
-use crate::world::{Anything, FOREVER, Outcome, PATIENCE, World, host, link, seconds, vip};
+use crate::world::{Anything, FOREVER, Outcome, WAIT_TIMEOUT, World, host, link, seconds, vip};
 
 pub(crate) async fn has_its_lifetime(world: World) -> Outcome {
     let netlink = Netlink::open()?;
@@ -430,7 +430,7 @@ pub(crate) async fn known_when_changed(world: World) -> Outcome {
         let mut changes = netlink.changes("eth0", address);
         let change = ["address", "change", &vip.to_string(), "dev", "eth0"];
         world.host.ip(&change)?;
-        timeout(PATIENCE, changes.next()).await??;
+        timeout(WAIT_TIMEOUT, changes.next()).await??;
         let changed = seen(&netlink).await?;
         assert!(
             changed.is_ours() && changed.outlasts_leases(),
@@ -460,7 +460,7 @@ pub(crate) async fn known_when_changed(world: World) -> Outcome {
             .host
             .ip(&["address", "add", &vip.to_string(), "dev", "eth0", "nodad"])?;
         while seen(&netlink).await.is_err() {
-            timeout(PATIENCE, changes.next()).await??;
+            timeout(WAIT_TIMEOUT, changes.next()).await??;
         }
         assert!(!seen(&netlink).await?.is_ours());
     }

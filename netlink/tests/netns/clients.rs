@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use vip_netlink::{Connection, Connections, Error, Netlink, Resets};
 
-use crate::world::{Outcome, PATIENCE, World, host, link, seconds};
+use crate::world::{Outcome, WAIT_TIMEOUT, World, host, link, seconds};
 
 const ADDRESSES: [&str; 2] = ["192.0.2.9", "2001:db8::9"];
 
@@ -91,7 +91,7 @@ pub(crate) async fn given_up(world: World) -> Outcome {
             let silence = client.read(&mut [0]).map_err(|error| error.kind());
             assert_eq!(silence, Err(ErrorKind::WouldBlock));
         }
-        client.set_read_timeout(Some(PATIENCE))?;
+        client.set_read_timeout(Some(WAIT_TIMEOUT))?;
         for one in [&client, &healthy] {
             resets.send(None, at, one.local_addr()?)?;
         }

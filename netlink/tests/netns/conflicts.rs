@@ -10,7 +10,7 @@ use vip_netlink::{
     Announcer, Claim, Interest, Ipv6Options, Lifetime, Link, Listener, Mac, Netlink, NodeKind,
 };
 
-use crate::world::{Anything, Outcome, PATIENCE, World, host, link};
+use crate::world::{Anything, Outcome, WAIT_TIMEOUT, World, host, link};
 
 const VIPS: [(&str, Interest); 2] = [
     ("192.0.2.9", Interest::Arp),
@@ -67,9 +67,9 @@ pub(crate) async fn heard(world: World) -> Outcome {
             };
             (eth0.index, claim)
         };
-        let first = timeout(PATIENCE, all.next()).await??;
+        let first = timeout(WAIT_TIMEOUT, all.next()).await??;
         assert_eq!(first, claim(other.parse()?));
-        let next = timeout(PATIENCE, claim_to(&all, address)).await??;
+        let next = timeout(WAIT_TIMEOUT, claim_to(&all, address)).await??;
         assert_eq!(next, claim(address));
     }
     Ok(())
@@ -102,7 +102,7 @@ pub(crate) async fn answered(world: World) -> Outcome {
         };
         announcer.solicit(&eth0, own.parse()?, vip.address())?;
         let claim = claim_to(&listener, vip.address());
-        let (_, claim) = timeout(PATIENCE, claim).await??;
+        let (_, claim) = timeout(WAIT_TIMEOUT, claim).await??;
         assert_eq!(Some(claim.mac), peer_link(&world)?.mac);
     }
     Ok(())
@@ -176,7 +176,7 @@ async fn first_answer(
     listener: &Listener,
     address: IpAddr,
 ) -> Result<(u32, Claim), Anything> {
-    for _ in 0..PATIENCE.as_secs() {
+    for _ in 0..WAIT_TIMEOUT.as_secs() {
         ask()?;
         if let Ok(claim) = timeout(Duration::from_secs(1), claim_to(listener, address)).await {
             return Ok(claim?);
@@ -193,17 +193,17 @@ async fn until_seen(entry: &impl Fn() -> Result<String, netns::Error>, mac: Mac)
         }
         Ok(())
     };
-    timeout(PATIENCE, seen).await?
+    timeout(WAIT_TIMEOUT, seen).await?
 }
 
 pub(crate) async fn detected(world: World) -> Outcome {
     let netlink = Netlink::open()?;
     let eth0 = link(&netlink, "eth0").await?;
-    let manner = Ipv6Options {
+    let ipv6_options = Ipv6Options {
         detects: true,
         is_source: true,
     };
-    let vip = host("2001:db8::9")?.with_ipv6_options(manner);
+    let vip = host("2001:db8::9")?.with_ipv6_options(ipv6_options);
     let mut changes = netlink.changes("eth0", vip.address());
     netlink.add(&eth0, vip, Lifetime::MAX)?;
     let tentative = || {
@@ -216,7 +216,7 @@ pub(crate) async fn detected(world: World) -> Outcome {
     // A refresh neither skips nor restarts duplicate address detection.
     netlink.refresh(&eth0, vip, Lifetime::MAX)?;
     while tentative().await? == Some(true) {
-        timeout(PATIENCE, changes.next()).await??;
+        timeout(WAIT_TIMEOUT, changes.next()).await??;
     }
     assert_eq!(tentative().await?, Some(false));
     let seen = world.there(vip)?;
@@ -236,7 +236,7 @@ pub(crate) async fn detected(world: World) -> Outcome {
         .ip(&["address", "add", &vip.to_string(), "dev", "eth0", "nodad"])?;
     netlink.add(&eth0, vip, Lifetime::MAX)?;
     while tentative().await?.is_some() {
-        timeout(PATIENCE, changes.next()).await??;
+        timeout(WAIT_TIMEOUT, changes.next()).await??;
     }
     assert_eq!(
         netlink
@@ -252,7 +252,7 @@ pub(crate) async fn detected(world: World) -> Outcome {
         })
     };
     while !marked().await? {
-        timeout(PATIENCE, changes.next()).await??;
+        timeout(WAIT_TIMEOUT, changes.next()).await??;
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use traffic::{Frames, Lease, Traffic, assert_ends, millis};
 use vip_netlink::{Announcer, Error, Fence, Lifetime, Link, Netlink, NodeKind, Vip};
 
-use crate::world::{Anything, Outcome, PATIENCE, World, host, link};
+use crate::world::{Anything, Outcome, WAIT_TIMEOUT, World, host, link};
 
 const ADDRESSES: [&str; 2] = ["192.0.2.9", "2001:db8::9"];
 
@@ -236,7 +236,7 @@ pub(crate) async fn put_back(world: World) -> Outcome {
         assert!(fence.is_intact()?);
         assert!(timeout(millis(20), fence.broken()).await.is_err());
         nftables(&damage)?;
-        timeout(PATIENCE, fence.broken()).await?;
+        timeout(WAIT_TIMEOUT, fence.broken()).await?;
         assert!(!fence.is_intact()?);
 
         let lease = Lease::of(400);

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use tokio::time::timeout;
 use vip_netlink::{Lifetime, Link, Mac, Netlink, ipv6_disabled, ipv6_forwarding};
 
-use crate::world::{MAC, Outcome, PATIENCE, World, host, link, until};
+use crate::world::{MAC, Outcome, WAIT_TIMEOUT, World, host, link, until};
 
 pub(crate) async fn removal_wakes(world: World) -> Outcome {
     let netlink = Netlink::open()?;
@@ -16,7 +16,7 @@ pub(crate) async fn removal_wakes(world: World) -> Outcome {
         world
             .host
             .ip(&["address", "delete", &vip.to_string(), "dev", "eth0"])?;
-        timeout(PATIENCE, changes.next()).await??;
+        timeout(WAIT_TIMEOUT, changes.next()).await??;
         assert!(
             !netlink
                 .addresses(&eth0)
@@ -34,7 +34,7 @@ pub(crate) async fn carrier_wakes(world: World) -> Outcome {
     let mut changes = netlink.changes("eth0", "192.0.2.9".parse()?);
     world.peer.ip(&["link", "set", "eth0", "down"])?;
     loop {
-        timeout(PATIENCE, changes.next()).await??;
+        timeout(WAIT_TIMEOUT, changes.next()).await??;
         if !link(&netlink, "eth0").await?.carrier {
             return Ok(());
         }
@@ -45,7 +45,7 @@ pub(crate) async fn waiting_ends(_world: World) -> Outcome {
     let netlink = Netlink::open()?;
     let mut changes = netlink.changes("eth0", "192.0.2.9".parse()?);
     drop(netlink);
-    let ended = timeout(PATIENCE, changes.next()).await?;
+    let ended = timeout(WAIT_TIMEOUT, changes.next()).await?;
     assert!(ended.is_err_and(|error| matches!(error, vip_netlink::Error::Disconnected(_))));
     Ok(())
 }

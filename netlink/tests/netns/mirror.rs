@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use tokio::time::timeout;
 use vip_netlink::{Address, Lifetime, Netlink, Tables, Vip};
 
-use crate::world::{Outcome, PATIENCE, World, host, link};
+use crate::world::{Outcome, WAIT_TIMEOUT, World, host, link};
 
 pub(crate) async fn overrun(world: World) -> Outcome {
     let netlink = Netlink::open()?;
@@ -22,14 +22,17 @@ pub(crate) async fn overrun(world: World) -> Outcome {
 
     let there = |tables: &Tables| tables.at(eth0.index, vip.address()).count() == 1;
     assert!(netlink.read_fresh(there).await?);
-    timeout(PATIENCE, changes.next()).await??;
+    timeout(WAIT_TIMEOUT, changes.next()).await??;
 
     // Notifications still arrive afterwards, and no further dump is needed.
     world
         .host
         .ip(&["address", "delete", &vip.to_string(), "dev", "eth0"])?;
-    assert_eq!(netlink.read_fresh(there).now_or_never().transpose()?, Some(false));
-    timeout(PATIENCE, changes.next()).await??;
+    assert_eq!(
+        netlink.read_fresh(there).now_or_never().transpose()?,
+        Some(false)
+    );
+    timeout(WAIT_TIMEOUT, changes.next()).await??;
     Ok(())
 }
 
@@ -98,7 +101,7 @@ pub(crate) async fn same_as_listed(world: World) -> Outcome {
                 break;
             }
             // The kernel's notification for a `nodad` address arrives slightly late.
-            let later = timeout(PATIENCE, changes.next()).await;
+            let later = timeout(WAIT_TIMEOUT, changes.next()).await;
             later.map_err(|_| format!("{seen:?}, and the kernel has {listed:?}"))??;
         }
     }
@@ -166,7 +169,7 @@ pub(crate) async fn made_again(world: World) -> Outcome {
     netlink.add(&old, vip, Lifetime::MAX)?;
     let mut changes = netlink.changes("eth1", vip.address());
     world.host.ip(&["link", "set", "eth1", "name", "eth3"])?;
-    timeout(PATIENCE, changes.next()).await??;
+    timeout(WAIT_TIMEOUT, changes.next()).await??;
     assert_eq!(netlink.link("eth1").await?, None);
     let carriers = |tables: &Tables| -> Vec<String> {
         let carriers = tables.carriers_of(vip.address());
@@ -176,7 +179,7 @@ pub(crate) async fn made_again(world: World) -> Outcome {
     world.host.ip(&["link", "delete", "eth3"])?;
     assert_eq!(netlink.read_fresh(carriers).await?, [""; 0]);
     world.host.ip(&cable)?;
-    timeout(PATIENCE, changes.next()).await??;
+    timeout(WAIT_TIMEOUT, changes.next()).await??;
     let new = link(&netlink, "eth1").await?;
     assert_ne!(new.index, old.index);
     Ok(())

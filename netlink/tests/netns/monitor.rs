@@ -77,10 +77,10 @@ impl Monitor {
         Ok(mark)
     }
 
-    fn until(&self, mark: &str, patience: Duration) -> Result<Vec<String>, RecvTimeoutError> {
+    fn until(&self, mark: &str, timeout: Duration) -> Result<Vec<String>, RecvTimeoutError> {
         let mut told = Vec::new();
         loop {
-            let line = self.lines.recv_timeout(patience)?;
+            let line = self.lines.recv_timeout(timeout)?;
             if line.contains(mark) {
                 return Ok(told);
             }

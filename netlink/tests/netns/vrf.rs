@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use vip_netlink::{Connections, Fence, Netlink, Resets};
 
-use crate::world::{Outcome, PATIENCE, World, host, link, seconds};
+use crate::world::{Outcome, WAIT_TIMEOUT, World, host, link, seconds};
 
 /// How long to wait before concluding that no packet will arrive.
 const SILENCE: Duration = Duration::from_millis(300);
@@ -30,9 +30,9 @@ pub(crate) async fn muted_and_reset(world: World) -> Outcome {
                 .peer
                 .enter(|| TcpStream::connect_timeout(&service, limit))
         };
-        fence.hold(&eth0, vip.address(), || PATIENCE)?;
+        fence.hold(&eth0, vip.address(), || WAIT_TIMEOUT)?;
         netlink.add(&eth0, vip, seconds(60)?)?;
-        let mut client = connect(PATIENCE)??;
+        let mut client = connect(WAIT_TIMEOUT)??;
         client.set_read_timeout(Some(SILENCE))?;
 
         // A muted VIP accepts no connections, and sends no RST when one is killed.
@@ -47,10 +47,10 @@ pub(crate) async fn muted_and_reset(world: World) -> Outcome {
         let silence = client.read(&mut [0]).map_err(|error| error.kind());
         assert_eq!(silence, Err(ErrorKind::WouldBlock), "{address}");
 
-        fence.hold(&eth0, vip.address(), || PATIENCE)?;
+        fence.hold(&eth0, vip.address(), || WAIT_TIMEOUT)?;
         let resets = Resets::open(vip.address())?;
         resets.send(Some(eth0.index), service, client.local_addr()?)?;
-        client.set_read_timeout(Some(PATIENCE))?;
+        client.set_read_timeout(Some(WAIT_TIMEOUT))?;
         let end = client.read(&mut [0]).map_err(|error| error.kind());
         assert_eq!(end, Err(ErrorKind::ConnectionReset), "{address}");
     }

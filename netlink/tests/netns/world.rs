@@ -17,7 +17,7 @@ pub(crate) type Outcome = Result<(), Anything>;
 
 pub(crate) const MAC: [u8; 6] = [0x02, 0x00, 0x5e, 0x10, 0x00, 0x07];
 /// Timeout for any step on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The value that iproute2 shows for an infinite lifetime.
 pub(crate) const FOREVER: u64 = 0xffff_ffff;
 
@@ -140,7 +140,7 @@ pub(crate) async fn link(netlink: &Netlink, name: &str) -> Result<Link, Anything
 pub(crate) async fn until(netlink: &Netlink, seen: impl Fn(&Tables) -> bool) -> Outcome {
     let mut changes = netlink.changes("eth0", "192.0.2.9".parse()?);
     while !netlink.read_fresh(&seen).await? {
-        timeout(PATIENCE, changes.next()).await??;
+        timeout(WAIT_TIMEOUT, changes.next()).await??;
     }
     Ok(())
 }

@@ -40,12 +40,14 @@ fn list(leader: u8, sequence: u64, clients: impl Iterator<Item = u16>) -> Vec<Pa
     letters.iter().map(|letter| read(letter).unwrap()).collect()
 }
 
-fn hear(address: &mut Address, parts: impl IntoIterator<Item = Part>) {
-    hear_at(address, at(0), parts);
+fn receive(address: &mut Address, parts: impl IntoIterator<Item = Part>) {
+    receive_at(address, at(0), parts);
 }
 
-fn hear_at(address: &mut Address, now: Timestamp, parts: impl IntoIterator<Item = Part>) {
-    parts.into_iter().for_each(|part| address.received(now, part));
+fn receive_at(address: &mut Address, now: Timestamp, parts: impl IntoIterator<Item = Part>) {
+    parts
+        .into_iter()
+        .for_each(|part| address.received(now, part));
 }
 
 /// Returns the client ports that are due for a reset at `now`: those reset for the first time, and
@@ -62,13 +64,13 @@ fn resets(address: &mut Address, now: Timestamp) -> (Vec<u16>, Vec<u16>) {
 #[test]
 fn new_leader_sends_tcp_resets_to_old_clients_at_once_and_repeats_with_backoff() {
     let mut address = away();
-    hear(&mut address, list(1, 1, 1..4));
+    receive(&mut address, list(1, 1, 1..4));
     assert_eq!(address.reset_at(), None, "it is another host's");
     assert_eq!(address.announced(at(0)), 3);
     assert_eq!(resets(&mut address, at(0)), (vec![1, 2, 3], vec![]));
     assert_eq!(address.announced(at(100)), 0);
     // The previous leader's final list arrives late, and includes two new connections.
-    hear(&mut address, list(1, 2, 2..6));
+    receive(&mut address, list(1, 2, 2..6));
     assert_eq!(resets(&mut address, at(100)), (vec![5, 4], vec![]));
     assert_eq!(address.reset_at(), Some(at(600)));
     assert_eq!(resets(&mut address, at(600)), (vec![], vec![1, 2, 3]));
@@ -88,7 +90,7 @@ fn new_leader_sends_tcp_resets_to_old_clients_at_once_and_repeats_with_backoff()
 #[test]
 fn first_tcp_reset_is_delayed_for_ipv6_vip() {
     let mut address = Address::new(at(0), true);
-    hear(&mut address, list(1, 1, 1..2));
+    receive(&mut address, list(1, 1, 1..2));
     address.announced(at(0));
     assert_eq!(address.reset_at(), Some(at(3)));
     assert_eq!(resets(&mut address, at(2)), (vec![], vec![]));
@@ -98,7 +100,7 @@ fn first_tcp_reset_is_delayed_for_ipv6_vip() {
 #[test]
 fn losing_the_vip_cancels_pending_tcp_resets() {
     let mut address = away();
-    hear(&mut address, list(1, 1, 1..4));
+    receive(&mut address, list(1, 1, 1..4));
     address.announced(at(0));
     assert!(address.next_reset(at(0)).is_some());
     address.left(at(1));
@@ -110,7 +112,7 @@ fn previous_connection_list_is_kept_until_newest_is_complete() {
     // With 300 clients, a list is split into two datagrams.
     let parts = |sequence, clients: std::ops::Range<u16>| list(1, sequence, clients);
     assert_eq!(parts(1, 0..300).len(), 2);
-    for (heard, expected) in [
+    for (received, expected) in [
         (vec![parts(1, 0..2), parts(2, 1..3)], vec![1, 2]),
         // The older list arrives last, because it was delayed or replayed.
         (vec![parts(2, 1..3), parts(1, 0..2)], vec![1, 2]),
@@ -134,7 +136,7 @@ fn previous_connection_list_is_kept_until_newest_is_complete() {
         ),
     ] {
         let mut address = away();
-        hear(&mut address, heard.into_iter().flatten());
+        receive(&mut address, received.into_iter().flatten());
         assert!(address.parts() <= 3, "{address:?}");
         address.announced(at(0));
         let (mut first, _) = resets(&mut address, at(0));
@@ -186,21 +188,21 @@ fn sockets_left_by_previous_daemon_process_are_closed() {
 #[test]
 fn connection_lists_of_earlier_leaders_are_discarded_once_new_leader_has_sent_two() {
     let mut address = away();
-    hear_at(&mut address, at(0), list(1, 1, 1..2));
-    hear_at(&mut address, at(1000), list(2, 1, 2..3));
+    receive_at(&mut address, at(0), list(1, 1, 1..2));
+    receive_at(&mut address, at(1000), list(2, 1, 2..3));
     // A delayed list from the first leader arrives after the second leader's.
-    hear_at(&mut address, at(1001), list(1, 2, 1..2));
-    hear_at(&mut address, at(2000), list(2, 2, 3..4));
+    receive_at(&mut address, at(1001), list(1, 2, 1..2));
+    receive_at(&mut address, at(2000), list(2, 2, 3..4));
     assert_eq!(address.parts(), 2);
-    hear_at(&mut address, at(3000), list(2, 3, 3..4));
+    receive_at(&mut address, at(3000), list(2, 3, 3..4));
     assert_eq!(address.parts(), 1);
     // This host's own final list is likewise dropped once another leader has sent two lists.
     address.announced(at(4000));
     address.left(at(5000));
     address.has_listed_last(at(5010), connections(7..8));
     address.ended();
-    hear_at(&mut address, at(6000), list(1, 3, 8..9));
-    hear_at(&mut address, at(7000), list(1, 4, 8..9));
+    receive_at(&mut address, at(6000), list(1, 3, 8..9));
+    receive_at(&mut address, at(7000), list(1, 4, 8..9));
     address.announced(at(8000));
     assert_eq!(resets(&mut address, at(8000)), (vec![8], vec![]));
 }
@@ -210,7 +212,7 @@ fn connection_lists_of_three_latest_leaders_are_kept() {
     let mut address = away();
     for holder in 1..=9 {
         let parts = list(holder, 1, [holder.into()].into_iter());
-        hear_at(&mut address, at(holder.into()), parts);
+        receive_at(&mut address, at(holder.into()), parts);
     }
     address.announced(at(10));
     assert_eq!(resets(&mut address, at(10)), (vec![9, 8, 7], vec![]));
@@ -219,10 +221,10 @@ fn connection_lists_of_three_latest_leaders_are_kept() {
 #[test]
 fn clients_of_latest_leader_are_reset_first() {
     let mut address = away();
-    hear_at(&mut address, at(0), list(1, 1, 1..2));
-    hear_at(&mut address, at(1000), list(2, 1, 2..3));
+    receive_at(&mut address, at(0), list(1, 1, 1..2));
+    receive_at(&mut address, at(1000), list(2, 1, 2..3));
     address.announced(at(2000));
-    hear_at(&mut address, at(2001), list(2, 2, 2..4));
+    receive_at(&mut address, at(2001), list(2, 2, 2..4));
     assert_eq!(resets(&mut address, at(2002)), (vec![3, 2, 1], vec![]));
 }
 

@@ -77,7 +77,11 @@ fn login(reader: &mut Reader<'_>) -> Option<SecretString> {
         None => {
             let missing = "a password (--etcd-password-file, ETCDCTL_PASSWORD, or the service's credential via \
                            CREDENTIALS_DIRECTORY=/etc/vip-elector)".to_owned();
-            findings.problem_at(ETCD_USER.name, &user.origin, Fault::MissingCounterpart { missing });
+            findings.problem_at(
+                ETCD_USER.name,
+                &user.origin,
+                Fault::MissingCounterpart { missing },
+            );
             return None;
         }
     };

@@ -158,7 +158,8 @@ fn identity(reader: &mut Reader<'_>) -> Option<Identity> {
             *file = reader.credential(credential);
         }
     }
-    let names = identity_sources.map(|(option, variable, _)| format!("{} ({variable})", option.flag));
+    let names =
+        identity_sources.map(|(option, variable, _)| format!("{} ({variable})", option.flag));
     pair(reader, files, names)
 }
 
@@ -174,9 +175,11 @@ pub(super) fn pair(
     reader.lines.add(key_option, key.as_ref());
     let findings = &mut reader.findings;
     match (&certificate, &key, names) {
-        (Some(file), None, [_, missing]) => {
-            findings.problem(certificate_option, file, Fault::MissingCounterpart { missing })
-        }
+        (Some(file), None, [_, missing]) => findings.problem(
+            certificate_option,
+            file,
+            Fault::MissingCounterpart { missing },
+        ),
         (None, Some(file), [missing, _]) => {
             findings.problem(key_option, file, Fault::MissingCounterpart { missing })
         }

@@ -65,7 +65,7 @@ fn is_date(text: &str) -> bool {
         part.parse::<u32>().ok()
     };
     let (year, month, day_of_month) = (next(4..=4), next(1..=2), next(1..=2));
-    let most = match (month, year) {
+    let max_day = match (month, year) {
         (Some(4 | 6 | 9 | 11), _) => 30,
         (Some(2), Some(year)) => {
             let leaps = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
@@ -74,7 +74,7 @@ fn is_date(text: &str) -> bool {
         (Some(1..=12), _) => 31,
         (_, _) => 0,
     };
-    let exists = year.is_some() && day_of_month.is_some_and(|day| (1..=most).contains(&day));
+    let exists = year.is_some() && day_of_month.is_some_and(|day| (1..=max_day).contains(&day));
     let is_day = exists && parts.next().is_none();
     let time = &text[day.len()..];
     is_day && (time.is_empty() || time.matches(':').count() >= 2)

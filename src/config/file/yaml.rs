@@ -59,7 +59,7 @@ pub(super) fn parse(text: &str) -> Result<Content, Fault> {
                 error
             };
             if matches!(cause, Error::Budget { .. }) {
-                return Fault::TooManyValues { most: MAX_EVENTS };
+                return Fault::TooManyValues { max: MAX_EVENTS };
             }
             let mut reason = error.render_with_formatter(&UserMessageFormatter);
             if let Some(hint) = error

@@ -21,8 +21,8 @@ pub enum WarningKind {
     OlderNameIgnored { other: Origin },
     #[error("is unknown and ignored; correct the name or remove it")]
     UnknownKey,
-    #[error("is unknown and ignored; did you mean {meant}?")]
-    MisspeltKey { meant: String },
+    #[error("is unknown and ignored; did you mean {suggestion}?")]
+    MisspeltKey { suggestion: String },
     #[error(
         "contains `/`, so the other hosts do not see this host as a standby; use a name without \
          `/`"
@@ -32,9 +32,9 @@ pub enum WarningKind {
     NotTheTriggerValue { other: String },
     #[error(
         "is too short for vip-manager's interval of {interval}, so two hosts may hold the VIP \
-         after a failover; use {least} or more"
+         after a failover; use {min} or more"
     )]
-    LockDelayBelowInterval { interval: Go, least: Go },
+    LockDelayBelowInterval { interval: Go, min: Go },
     #[error(
         "lets a killed or frozen daemon keep the VIP while another host takes over; use auto \
          unless the VIP's refresh events disturb another program"
@@ -74,27 +74,27 @@ pub enum WarningKind {
     )]
     SeveralChecks { other: Origin },
     #[error(
-        "values use {folders} different key prefixes, and each prefix needs a separate watch; \
+        "values use {prefixes} different key prefixes, and each prefix needs a separate watch; \
          use a common prefix, as in service/vips/web and service/vips/db"
     )]
-    ManyKeyPrefixes { folders: usize },
+    ManyKeyPrefixes { prefixes: usize },
     #[error(
-        "is set for {groups} groups; with more than {most}, leaders lose their VIPs while \
+        "is set for {groups} groups; with more than {max}, leaders lose their VIPs while \
          {store} is unreachable, and the default lock-delay is {lock_delay}"
     )]
     ManyGroups {
         groups: usize,
-        most: usize,
+        max: usize,
         store: &'static str,
         lock_delay: Go,
     },
     #[error(
-        "is set to {addresses} IPv6 VIPs; Linux is slow to refresh more than {most}, so the \
+        "is set to {addresses} IPv6 VIPs; Linux is slow to refresh more than {max}, so the \
          default lock-delay is {lock_delay} (tested with up to 2000 on one host)"
     )]
     ManyIpv6Addresses {
         addresses: usize,
-        most: usize,
+        max: usize,
         lock_delay: Go,
     },
     #[error(
@@ -142,10 +142,10 @@ pub enum WarningKind {
     #[error("can match several hosts; the first in alphabetical order gets the VIP")]
     SeveralMatch,
     #[error(
-        "is raised to the minimum of {least}; remove it, and use liveness-ttl to set how soon \
+        "is raised to the minimum of {min}; remove it, and use liveness-ttl to set how soon \
          etcd detects a dead daemon"
     )]
-    TtlRaised { least: Go },
+    TtlRaised { min: Go },
     #[error(
         "has a word starting with `!`, which YAML treats as a tag and drops; remove it, or \
          quote the whole value, as in `health-command: '! test -e FILE'`"

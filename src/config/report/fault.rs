@@ -20,10 +20,10 @@ pub enum Fault {
     )]
     NoFile,
     #[error(
-        "has {groups} groups, but the limit is {most}; combine VIPs that move together into one \
+        "has {groups} groups, but the limit is {max}; combine VIPs that move together into one \
          group (`addresses:`), or move groups to other hosts"
     )]
-    TooManyGroups { groups: usize, most: usize },
+    TooManyGroups { groups: usize, max: usize },
     #[error("cannot be read{}", vip_base::file::advice(.0))]
     Unreadable(#[source] io::Error),
     #[error("cannot be read; it must be a directory that this user may list")]
@@ -45,8 +45,8 @@ pub enum Fault {
     NotYaml { reason: String },
     #[error("has a `!` that YAML drops, which would invert the meaning; use `{spelling}`")]
     Negation { spelling: String },
-    #[error("contains more than {most} values; check for a recursive YAML alias")]
-    TooManyValues { most: usize },
+    #[error("contains more than {max} values; check for a recursive YAML alias")]
+    TooManyValues { max: usize },
     #[error("is empty; set at least dcs-type, dcs-endpoints and trigger-key")]
     EmptyFile,
     #[error("is {found}, not a mapping; write it like `{example}`")]
@@ -86,8 +86,8 @@ pub enum Fault {
     UnknownKey,
     #[error("is not a known option; the options are {known}")]
     UnknownOption { known: String },
-    #[error("is unknown; did you mean {meant}?")]
-    Misspelt { meant: String },
+    #[error("is unknown; did you mean {suggestion}?")]
+    Misspelt { suggestion: String },
     #[error("conflicts with {other}, which is the same setting; keep only {keep}")]
     SpellingsDiffer { other: Origin, keep: &'static str },
     #[error("differs from {other}, but applies to the whole daemon; use the same value in both")]
@@ -142,8 +142,8 @@ pub enum Fault {
     AddressWithPrefix { address: String, prefix: String },
     #[error("is not a unicast address; set it to the VIP")]
     NoHostAddress,
-    #[error("is not a prefix length; use a number from 1 to {most}")]
-    Netmask { most: u8 },
+    #[error("is not a prefix length; use a number from 1 to {max}")]
+    Netmask { max: u8 },
     #[error("is a dotted mask; use the prefix length: `netmask: {prefix}`")]
     DottedNetmask { prefix: u32 },
     #[error("does not exist on this host; check the name with `ip link`")]
@@ -160,10 +160,10 @@ pub enum Fault {
     #[error("is the broadcast address of {network}; use a host address")]
     BroadcastAddress { network: String },
     #[error(
-        "is not a valid label on {interface}; use at most {most} characters that start with \
+        "is not a valid label on {interface}; use at most {max} characters that start with \
          {interface}, like {interface}:vip"
     )]
-    Label { most: usize, interface: String },
+    Label { max: usize, interface: String },
     #[error("is set for an IPv6 VIP, but Linux supports labels only for IPv4; remove it")]
     LabelOfIpv6,
     #[error(
@@ -176,10 +176,10 @@ pub enum Fault {
     #[error("is empty; give this host a name, or set --hostname")]
     NoHostName,
     #[error(
-        "is not a valid host name; use at most {most} bytes on one line, and the same name for \
+        "is not a valid host name; use at most {max} bytes on one line, and the same name for \
          vip-manager"
     )]
-    TriggerValue { most: usize },
+    TriggerValue { max: usize },
 
     // Session.
     #[error(transparent)]
@@ -233,19 +233,19 @@ pub enum Fault {
          request with --health-command"
     )]
     HealthCredentials,
-    #[error("is out of range; use {least} to {most}")]
-    TimeRange { least: Go, most: Go },
-    #[error("is invalid; use a whole number from {least} to {most}")]
-    NumberRange { least: String, most: String },
+    #[error("is out of range; use {min} to {max}")]
+    TimeRange { min: Go, max: Go },
+    #[error("is invalid; use a whole number from {min} to {max}")]
+    NumberRange { min: String, max: String },
     #[error("is too short; use 1s or more, or 0s to disable the liveness check (default: 3s)")]
     LivenessTtl,
     #[error("is out of range; use 1s to 24h, or 0s to disable it (default: 1m)")]
     AnnounceRefresh,
     #[error(
         "is too short for this lock-delay: the kernel would remove the VIP too late if the \
-         daemon and the service were killed together; use {least} or more"
+         daemon and the service were killed together; use {min} or more"
     )]
-    LivenessBelowKernel { least: Go },
+    LivenessBelowKernel { min: Go },
     #[error(
         "is not a valid listen address; use a local address and port, like 0.0.0.0:8547 or \
          [::]:8547"
@@ -370,10 +370,10 @@ pub enum Fault {
     #[error("applies only to `vip-elector follow`; remove it")]
     FollowerOnly,
     #[error(
-        "is shorter than {least} bytes; generate a secret with `head -c 32 /dev/urandom | \
+        "is shorter than {min} bytes; generate a secret with `head -c 32 /dev/urandom | \
          base64`, and copy it to all hosts"
     )]
-    ShortSecret { least: usize },
+    ShortSecret { min: usize },
 
     // Syntax that belongs to another program, such as keepalived or ip(8).
     #[error("is a keepalived directive; {instead}")]
@@ -401,9 +401,9 @@ impl Fault {
         if let Some(instead) = instead_of(key) {
             return Self::Keepalived { instead };
         }
-        let meant = Self::misspelt(key, known.iter().copied());
+        let suggestion = Self::misspelt(key, known.iter().copied());
         let known = known.join(", ");
-        meant.unwrap_or(Self::UnknownOption { known })
+        suggestion.unwrap_or(Self::UnknownOption { known })
     }
 
     /// Turns a `NotOneOf` error into a "did you mean" error if `value` resembles one of the allowed
@@ -416,8 +416,8 @@ impl Fault {
     }
 
     fn misspelt(typed: &str, known: impl Iterator<Item = &'static str>) -> Option<Self> {
-        let meant = similar(typed, known)?.to_owned();
-        Some(Self::Misspelt { meant })
+        let suggestion = similar(typed, known)?.to_owned();
+        Some(Self::Misspelt { suggestion })
     }
 }
 

@@ -104,11 +104,11 @@ impl Takeover {
         if self.group.vips.iter().any(|vip| has_address(vip.address)) {
             return Ok(());
         }
-        let request_timeout = self.source.borrow().settings().terms.timeout();
-        let has_looked = |cluster: &Arc<Cluster>| {
+        let request_timeout = self.source.borrow().settings().params.timeout();
+        let has_read = |cluster: &Arc<Cluster>| {
             cluster.is_settled || cluster.listed_at.is_some() || cluster.own.is_some()
         };
-        let _ = timeout(request_timeout, self.cluster.clone().wait_for(has_looked)).await;
+        let _ = timeout(request_timeout, self.cluster.clone().wait_for(has_read)).await;
         if !self.cluster.borrow().is_elsewhere() {
             return Ok(());
         }

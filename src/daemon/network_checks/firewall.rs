@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use vip_netlink::is_covered;
 
 use crate::config::ProbeTarget;
-use crate::daemon::port_probe::{ANSWER_TIMEOUT, probe_port};
+use crate::daemon::port_probe::{REPLY_TIMEOUT, probe_port};
 use crate::interfaces::tcp_socket;
 use crate::status::verdict::network::NetworkReport;
 
@@ -26,7 +26,7 @@ const AT_ONCE: usize = 8;
 /// has dropped out of the group.
 const SUSPECTED_FOR: Duration = Duration::from_secs(16);
 
-type Knocks = BTreeMap<SocketAddr, Result<(), ErrorKind>>;
+type PortProbeResults = BTreeMap<SocketAddr, Result<(), ErrorKind>>;
 type Others = BTreeMap<String, NetworkReport>;
 
 /// Tracks whether this host's service port appears to be blocked by its firewall. The finding
@@ -86,15 +86,15 @@ pub(super) fn services(own: &NetworkReport, others: &Others) -> impl Iterator<It
     alike.flat_map(|other| other.service().into_iter().chain(own.service()))
 }
 
-pub(super) async fn probe_ports(services: BTreeSet<SocketAddr>) -> Knocks {
+pub(super) async fn probe_ports(services: BTreeSet<SocketAddr>) -> PortProbeResults {
     let one = |service| async move { (service, probe_port(service, || socket_for(service)).await) };
     let knocks = stream::iter(services).map(one).buffer_unordered(AT_ONCE);
     // Drop the probes that do not finish in time, so that they do not delay the other network
     // checks.
-    knocks.take_until(sleep(2 * ANSWER_TIMEOUT)).collect().await
+    knocks.take_until(sleep(2 * REPLY_TIMEOUT)).collect().await
 }
 
-pub(super) fn record(own: &mut NetworkReport, others: &Others, knocks: &Knocks) {
+pub(super) fn record(own: &mut NetworkReport, others: &Others, knocks: &PortProbeResults) {
     let result = |host: &NetworkReport| knocks.get(&host.service()?).copied();
     own.listens = result(own).is_some_and(|result| result != Err(ErrorKind::ConnectionRefused));
     for (name, other) in others {
@@ -133,14 +133,14 @@ mod tests {
             ..NetworkReport::default()
         };
         let mut suspicion = Suspicion::default();
-        let mut look = |to_us: Option<bool>, to_other| {
+        let mut observe = |to_us: Option<bool>, to_other| {
             let others =
                 Others::from_iter(to_us.map(|passes| ("b".to_owned(), report("a", passes))));
             suspicion.update("a", &report("b", to_other), &others, SUSPECTED_FOR / 8)
         };
-        assert!(!look(Some(false), false) && !look(Some(true), false));
-        assert!(look(Some(false), true) && !look(Some(true), true));
-        assert!(look(Some(false), true) && (0..100).all(|_| look(None, false)));
-        assert!((0..8).any(|_| !look(Some(false), false)));
+        assert!(!observe(Some(false), false) && !observe(Some(true), false));
+        assert!(observe(Some(false), true) && !observe(Some(true), true));
+        assert!(observe(Some(false), true) && (0..100).all(|_| observe(None, false)));
+        assert!((0..8).any(|_| !observe(Some(false), false)));
     }
 }

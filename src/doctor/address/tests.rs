@@ -59,7 +59,7 @@ fn bad(facts: &VipFacts) -> Vec<Bad> {
 }
 
 /// Returns an assignment of the VIP to `interface`, which already had another IP address.
-fn carried(interface: &str, ours: bool) -> Vec<VipCopy> {
+fn assigned(interface: &str, ours: bool) -> Vec<VipCopy> {
     vec![VipCopy {
         interface: interface.to_owned(),
         prefix: 24,
@@ -72,11 +72,11 @@ fn carried(interface: &str, ours: bool) -> Vec<VipCopy> {
 #[test]
 fn correct_vip_setups_produce_no_warnings() {
     let leading = VipFacts {
-        vip_copies: carried("eth0", true),
+        vip_copies: assigned("eth0", true),
         leadership: led_by(Some("web1")),
         ..good()
     };
-    let nobody = VipFacts {
+    let no_leader = VipFacts {
         leadership: led_by(None),
         daemon: Ok(None),
         claimed_by: None,
@@ -110,7 +110,16 @@ fn correct_vip_setups_produce_no_warnings() {
         leadership: Leadership::default(),
         ..leading.clone()
     };
-    for facts in [good(), leading, held, nobody, version_6, two, wider, routed] {
+    for facts in [
+        good(),
+        leading,
+        held,
+        no_leader,
+        version_6,
+        two,
+        wider,
+        routed,
+    ] {
         assert_eq!(bad(&facts), [], "{facts:?}");
     }
 }
@@ -185,7 +194,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
         ),
         (
             VipFacts {
-                vip_copies: carried("eth0", false),
+                vip_copies: assigned("eth0", false),
                 ..good()
             },
             problem,
@@ -194,7 +203,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
         ),
         (
             VipFacts {
-                vip_copies: carried("eth0", true),
+                vip_copies: assigned("eth0", true),
                 ..good()
             },
             warning,
@@ -203,7 +212,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
         ),
         (
             VipFacts {
-                vip_copies: carried("eth0", true),
+                vip_copies: assigned("eth0", true),
                 daemon: Ok(None),
                 claimed_by: None,
                 ..good()
@@ -214,7 +223,7 @@ fn each_vip_fault_is_reported_with_expected_severity() {
         ),
         (
             VipFacts {
-                vip_copies: carried("eth0", true),
+                vip_copies: assigned("eth0", true),
                 daemon: Ok(None),
                 ..good()
             },
@@ -271,9 +280,9 @@ fn each_vip_fault_is_reported_with_expected_severity() {
             "IPv6 is disabled",
         ),
     ];
-    for (facts, level, about, words) in rows {
+    for (facts, level, about, fragments) in rows {
         let found = bad(&facts);
-        assert_alone(&found, level, about, words);
+        assert_alone(&found, level, about, fragments);
     }
 }
 
@@ -332,10 +341,10 @@ fn remedies(facts: &VipFacts) -> Vec<String> {
 
 #[test]
 fn remedy_never_advises_removing_hosts_own_ip() {
-    let [stray] = <[VipCopy; 1]>::try_from(carried("eth0", false)).unwrap();
-    let with = |carried: VipCopy, file: Option<&str>| VipFacts {
+    let [stray] = <[VipCopy; 1]>::try_from(assigned("eth0", false)).unwrap();
+    let with = |assigned: VipCopy, file: Option<&str>| VipFacts {
         leadership: led_by(None),
-        vip_copies: vec![carried],
+        vip_copies: vec![assigned],
         mentioned_in: file.map(|file| (file.to_owned(), 3)).into_iter().collect(),
         ..good()
     };
@@ -349,9 +358,9 @@ fn remedy_never_advises_removing_hosts_own_ip() {
     };
     let static_one = Some("/etc/netplan/a.yaml");
     for interface in ["eth0", "eth1"] {
-        let on = |carried: &VipCopy| VipCopy {
+        let on = |assigned: &VipCopy| VipCopy {
             interface: interface.to_owned(),
-            ..carried.clone()
+            ..assigned.clone()
         };
         for (facts, why) in [
             (with(on(&by_dhcp), None), "as with DHCP"),
@@ -395,7 +404,7 @@ fn remedy_for_ip_conflict_first_suggests_choosing_another_vip() {
 #[test]
 fn duplicate_vip_on_another_interface_is_only_warning() {
     let leading = VipFacts {
-        vip_copies: [carried("lo", false), carried("eth0", true)].concat(),
+        vip_copies: [assigned("lo", false), assigned("eth0", true)].concat(),
         leadership: led_by(Some("web1")),
         ..good()
     };
@@ -411,7 +420,7 @@ fn duplicate_vip_on_another_interface_is_only_warning() {
 fn unreadable_vip_facts_are_reported_as_unknown() {
     let unknown_owner = VipCopy {
         ours: None,
-        ..carried("eth0", true).remove(0)
+        ..assigned("eth0", true).remove(0)
     };
     let rows = [
         (
@@ -424,7 +433,7 @@ fn unreadable_vip_facts_are_reported_as_unknown() {
         ),
         (
             VipFacts {
-                vip_copies: carried("eth0", true),
+                vip_copies: assigned("eth0", true),
                 daemon: Err("Permission denied".to_owned()),
                 ..good()
             },
@@ -448,7 +457,7 @@ fn unreadable_vip_facts_are_reported_as_unknown() {
             "cannot check whether eth0 responds to ARP",
         ),
     ];
-    for (facts, about, words) in rows {
-        assert_alone(&bad(&facts), Level::Unknown, about, words);
+    for (facts, about, fragments) in rows {
+        assert_alone(&bad(&facts), Level::Unknown, about, fragments);
     }
 }

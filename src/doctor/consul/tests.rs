@@ -240,9 +240,9 @@ fn each_consul_fault_is_reported_with_expected_severity() {
             "starts as critical",
         ),
     ];
-    for (facts, level, about, words) in rows {
+    for (facts, level, about, fragments) in rows {
         let found = bad(&facts);
-        assert_alone(&found, level, about, words);
+        assert_alone(&found, level, about, fragments);
     }
 }
 
@@ -297,8 +297,8 @@ fn missing_check_is_problem_if_acls_are_disabled() {
         lacks_daemons_token: true,
         ..good()
     };
-    let words = "no check with the id 'web'";
-    assert_alone(&bad(&facts), Level::Problem, "check", words);
+    let fragments = "no check with the id 'web'";
+    assert_alone(&bad(&facts), Level::Problem, "check", fragments);
 }
 
 #[test]

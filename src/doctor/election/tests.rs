@@ -156,8 +156,8 @@ fn lock_and_host_name_faults_have_expected_severity() {
         let shown = found.first().map(|(level, about, _)| (*level, *about));
         let wanted = expected.map(|(level, about, _)| (level, about));
         assert_eq!(shown, wanted, "{found:?}");
-        if let (Some((_, _, words)), Some((_, _, what))) = (expected, found.first()) {
-            assert!(what.contains(words), "{words}: {what}");
+        if let (Some((_, _, fragments)), Some((_, _, what))) = (expected, found.first()) {
+            assert!(what.contains(fragments), "{fragments}: {what}");
         }
         assert!(found.len() <= 1, "{found:?}");
     }
@@ -291,7 +291,10 @@ fn unanswered_leader_heartbeats_are_detected_on_leader_and_standby() {
         let mut led = facts(Some((flags, name, Some(node))), &both).with_daemon(daemon);
         assert_eq!(are_heartbeats_unanswered(&led.read), is_unheard);
         led.entries().candidates.truncate(1);
-        assert!(!are_heartbeats_unanswered(&led.read), "there is nobody to hear it");
+        assert!(
+            !are_heartbeats_unanswered(&led.read),
+            "there is nobody to hear it"
+        );
     }
 }
 
@@ -390,7 +393,8 @@ fn remedy_names_setting_that_stops_host_from_extending_leaders_lease() {
         let mut case = facts(None, &[("web1", Some("n1")), ("web2", Some("n2"))]);
         change(&mut case.entries().candidates[1]);
         let (_, message) = only(&case);
-        ["--manage-vip", "--vouch=off", "--peer-listen", "upgrade"].map(|word| message.contains(word))
+        ["--manage-vip", "--vouch=off", "--peer-listen", "upgrade"]
+            .map(|word| message.contains(word))
     };
     let companion = advice(|host| (host.machine, host.addresses) = (None, None));
     assert_eq!(companion, [true, false, false, false]);

@@ -91,7 +91,8 @@ pub(in crate::doctor) fn run(
         let view = one.read.view.as_ref().filter(|_| !may_be_manual);
         let verdict = view.map(|view| &view.verdict);
         let verdict = verdict.or_else(|| retried.as_ref()?.get(one.group.name()));
-        let mut verdict = machine::without_explained(verdict.unwrap_or(&unknown_verdict), &problems);
+        let mut verdict =
+            machine::without_explained(verdict.unwrap_or(&unknown_verdict), &problems);
         examination.omit_known_mistakes(one.read.daemon.as_ref(), &mut verdict);
         group::evaluate(one, &verdict, &facts.election, config.store, &mut findings);
     }

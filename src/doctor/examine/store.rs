@@ -8,11 +8,11 @@ use vip_core::election::lease::LeaseParams;
 use vip_store::any::Any;
 
 use crate::config::{Config, Group};
-use crate::daemon::{fast_takeover_lease_params, terms, unfenced_lease_params};
+use crate::daemon::{fast_takeover_lease_params, lease_params, unfenced_lease_params};
 use crate::doctor::consul::{self, Requirements};
 use crate::doctor::host::Takeover;
 use crate::doctor::report::Findings;
-use crate::doctor::{agent, etcd, gather, pauses, etcd_version, speed};
+use crate::doctor::{agent, etcd, etcd_version, gather, pauses, speed};
 use crate::private_etcd;
 use crate::status::GroupReport;
 
@@ -23,9 +23,12 @@ pub(super) fn evaluate(
     findings: &mut Findings,
 ) {
     let groups = || config.groups.iter();
-    let terms = || groups().map(|group| expected_terms(config, group, &facts.host.takeover));
-    let strictest = terms().min_by_key(speed::max_response_time);
-    let longest_answer = strictest.map_or(Duration::MAX, |terms| speed::max_response_time(&terms));
+    let lease_params =
+        || groups().map(|group| expected_lease_params(config, group, &facts.host.takeover));
+    let strictest = lease_params().min_by_key(speed::max_response_time);
+    let longest_answer = strictest.map_or(Duration::MAX, |lease_params| {
+        speed::max_response_time(&lease_params)
+    });
     match &facts.store {
         Any::Consul(facts) => {
             let wanted = Requirements {
@@ -52,26 +55,34 @@ pub(super) fn evaluate(
             }
         }
     }
-    if let Some((took, terms)) = facts.confirmation_latency.zip(strictest) {
-        speed::evaluate(config.store, took, terms, findings);
+    if let Some((took, lease_params)) = facts.confirmation_latency.zip(strictest) {
+        speed::evaluate(config.store, took, lease_params, findings);
     }
     // A process pause affects all groups at once, so only the shortest lock-delay needs checking.
-    let direct = terms().map(|terms| terms.direct());
-    if let Some((daemon, terms)) = daemon.zip(direct.min_by_key(LeaseParams::lock_delay))
-        && terms.is_managed()
+    let direct = lease_params().map(|lease_params| lease_params.direct());
+    if let Some((daemon, lease_params)) = daemon.zip(direct.min_by_key(LeaseParams::lock_delay))
+        && lease_params.is_managed()
         && !config.address_options.is_witness
     {
-        pauses::evaluate(daemon, terms, findings);
+        pauses::evaluate(daemon, lease_params, findings);
     }
 }
 
 /// Returns the lease parameters that a daemon on this host has for a group.
-fn expected_terms(config: &Config, group: &Group, takeover: &Option<Takeover>) -> LeaseParams {
+fn expected_lease_params(
+    config: &Config,
+    group: &Group,
+    takeover: &Option<Takeover>,
+) -> LeaseParams {
     match takeover {
         // If the current user may not test the nftables fence, assume that it works, as it does on
         // most kernels.
-        Some(Takeover::Fast | Takeover::Forbidden) if config.vouches() => fast_takeover_lease_params(group),
-        Some(Takeover::KernelLacks { .. } | Takeover::Refused(_)) => unfenced_lease_params(config, group),
-        Some(_) | None => terms(config, group),
+        Some(Takeover::Fast | Takeover::Forbidden) if config.vouches() => {
+            fast_takeover_lease_params(group)
+        }
+        Some(Takeover::KernelLacks { .. } | Takeover::Refused(_)) => {
+            unfenced_lease_params(config, group)
+        }
+        Some(_) | None => lease_params(config, group),
     }
 }

@@ -16,11 +16,11 @@ use vip_netlink::{Address, Link, Netlink, Tables, ipv6_disabled, is_covered};
 use crate::config::{Config, Group, Vip};
 use crate::daemon::claimed_by;
 use crate::doctor::DaemonProcess;
-use crate::doctor::address::{VipFacts, Leadership, OwnAddress, VipCopy};
+use crate::doctor::address::{Leadership, OwnAddress, VipCopy, VipFacts};
 use crate::runtime::RuntimeDirectory;
 use crate::runtime::address::AddressFile;
-use crate::vip::probing::{Prober, ProbeMode, datagram};
-use crate::vip::kernel::marks_addresses;
+use crate::vip::kernel::supports_protocol_id;
+use crate::vip::probing::{ProbeMode, ProbeSender, datagram};
 use crate::vip::route::{goes_by_gateway, needs_route};
 use crate::vip::unmarked::Evidence;
 
@@ -44,7 +44,7 @@ const MAX_FILE_SIZE: u64 = 256 * 1024;
 pub(super) struct Network {
     pub(super) netlink: Arc<Netlink>,
     /// Sends ARP and NDP probes; `None` without `CAP_NET_RAW`.
-    prober: Option<Prober>,
+    prober: Option<ProbeSender>,
     vips: BTreeSet<IpAddr>,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Network {
 pub(super) fn open(config: &Config) -> Result<Network, String> {
     let netlink = Arc::new(Netlink::open().map_err(|error| Chain(&error).to_string())?);
     Ok(Network {
-        prober: Prober::open(Arc::clone(&netlink)).ok(),
+        prober: ProbeSender::open(Arc::clone(&netlink)).ok(),
         vips: config
             .groups
             .iter()
@@ -129,7 +129,7 @@ fn from_kernel(
             // On kernels without protocol IDs, a VIP with a short lifetime may be ours even though
             // no readable record shows that.
             ours: match is_ours(shown) {
-                false if !marks_addresses() && !shown.outlasts_leases() => None,
+                false if !supports_protocol_id() && !shown.outlasts_leases() => None,
                 known => Some(known),
             },
             leased: shown.valid.is_some(),
@@ -189,13 +189,13 @@ fn from_kernel(
 
 /// Returns whether this host has an IP address of the same family that is older than `own`.
 ///
-/// Only the interface `place` is searched, unless it is loopback, in which case all interfaces are.
+/// Only the interface `vip_link` is searched, unless it is loopback, in which case all interfaces are.
 /// Loopback and link-local addresses, and those added by vip-elector, are ignored.
-fn has_older(tables: &Tables, place: &Link, own: &Address) -> bool {
+fn has_older(tables: &Tables, vip_link: &Link, own: &Address) -> bool {
     let is_loopback = |link: &Link| !link.has_neighbours();
     let links = tables
         .links()
-        .filter(|link| link.index == place.index || is_loopback(place) && !is_loopback(link));
+        .filter(|link| link.index == vip_link.index || is_loopback(vip_link) && !is_loopback(link));
     let mut others = links.flat_map(|link| tables.addresses(link.index));
     others.any(|other| {
         let by_kernel = match other.address {
@@ -213,7 +213,7 @@ fn has_older(tables: &Tables, place: &Link, own: &Address) -> bool {
 /// Reads the files in which daemons record that they added the VIP. Returns nothing if the kernel
 /// can tag IP addresses with a protocol ID instead.
 fn records(group: &Group, vip: &Vip) -> Vec<Evidence> {
-    if marks_addresses() {
+    if supports_protocol_id() {
         return Vec::new();
     }
     let variable = RuntimeDirectory::variable();

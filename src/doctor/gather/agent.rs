@@ -34,8 +34,8 @@ pub(super) fn gather() -> Option<AgentFacts> {
 /// Returns whether `file` has an extension that Consul reads. Also returns true for a directory
 /// that could not be listed or a missing file, so that these are reported as unreadable.
 fn is_configuration(file: &Path) -> bool {
-    let ending = file.extension().and_then(|ending| ending.to_str());
-    matches!(ending, Some("hcl" | "json")) || file.is_dir() || !file.exists()
+    let suffix = file.extension().and_then(|suffix| suffix.to_str());
+    matches!(suffix, Some("hcl" | "json")) || file.is_dir() || !file.exists()
 }
 
 /// Resolves `path` as the process `pid` would, through its root or working directory in `/proc`.

@@ -16,7 +16,7 @@ use super::agent;
 use super::timeout::{self, TIMEOUT};
 use crate::config::Config;
 use crate::doctor::acl;
-use crate::doctor::consul::{Endpoint, ConsulFacts, RuleCheck, has_leader};
+use crate::doctor::consul::{ConsulFacts, Endpoint, RuleCheck, has_leader};
 use crate::health::read_maintenance;
 
 /// The name of a Consul node that does not exist. A token that may create sessions on this node may
@@ -33,13 +33,13 @@ pub(super) async fn gather(
     let clients = client.clients_per_endpoint();
     let each = clients.iter().zip(&config.access.endpoints);
     let endpoints = join_all(each.map(|(one, address)| async move {
-        let asked_at = Instant::now();
+        let sent_at = Instant::now();
         let answer = one.raft_leader(TIMEOUT).await;
         Endpoint {
             label: one.label().unwrap_or_default().to_owned(),
             local: is_local(address, own),
             answer,
-            took: asked_at.elapsed(),
+            took: sent_at.elapsed(),
         }
     }))
     .await;

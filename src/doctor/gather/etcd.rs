@@ -28,10 +28,12 @@ pub(super) async fn gather(config: &Config, client: &Client) -> EtcdFacts {
     // Measure the latency again, because the first requests also had to connect and log in.
     facts.endpoints = client.statuses(TIMEOUT).await;
     facts.members = client.voting_members(TIMEOUT).await.ok();
-    let tries = acl::etcd::required_permissions(config).into_iter().map(|need| async move {
-        let key = format!("{}{}", need.key, if need.is_prefix { "doctor" } else { "" });
-        (need, client.try_to_write(&key, TIMEOUT).await)
-    });
+    let tries = acl::etcd::required_permissions(config)
+        .into_iter()
+        .map(|need| async move {
+            let key = format!("{}{}", need.key, if need.is_prefix { "doctor" } else { "" });
+            (need, client.try_to_write(&key, TIMEOUT).await)
+        });
     facts.rights = stream::iter(tries).buffered(AT_ONCE).collect().await;
     for key in config.groups.iter().map(|group| &group.trigger_key) {
         if client.is_held_by_another_program(key, TIMEOUT).await == Ok(true) {

@@ -8,20 +8,24 @@ use vip_netlink::Tables;
 use super::address;
 use crate::config::Config;
 use crate::doctor::address::Leadership;
-use crate::doctor::follow::{FollowerVipFacts, FollowerFacts};
+use crate::doctor::follow::{FollowerFacts, FollowerVipFacts};
 use crate::doctor::host;
 use crate::follow::Source;
 use crate::operate::ask_daemon;
 use crate::runtime::RuntimeDirectory;
 use crate::vip::takeover;
 
-pub(in crate::doctor) async fn gather(config: &Config, host: host::HostFacts, source: &Source) -> FollowerFacts {
+pub(in crate::doctor) async fn gather(
+    config: &Config,
+    host: host::HostFacts,
+    source: &Source,
+) -> FollowerFacts {
     let network = address::open(config);
     let directories = RuntimeDirectory::all(RuntimeDirectory::variable().as_deref());
     let cluster = source.cluster().await;
-    let asked_at = Instant::now();
+    let sent_at = Instant::now();
     let seen = source.read(&cluster).await;
-    let took = asked_at.elapsed();
+    let took = sent_at.elapsed();
     let (mut daemon, mut addresses) = (None, Vec::new());
     for (group, (_, process)) in config.groups.iter().zip(&host.daemons) {
         daemon = ask_daemon(&directories, group.name());

@@ -22,10 +22,10 @@ use crate::process::privileges::{self, FileRights};
 use crate::runtime::RuntimeDirectory;
 use crate::status::takeover;
 use crate::system::disk::Disk;
-use crate::vip::kernel::marks_addresses;
+use crate::vip::kernel::supports_protocol_id;
 
 /// Programs that could move the same VIP.
-const RIVALS: [&str; 5] = ["vip-manager", "keepalived", "ucarp", "pacemakerd", "vrrpd"];
+const COMPETITORS: [&str; 5] = ["vip-manager", "keepalived", "ucarp", "pacemakerd", "vrrpd"];
 
 /// Collects the facts about this host.
 pub(in crate::doctor) fn gather(config: &Config) -> HostFacts {
@@ -46,7 +46,7 @@ pub(in crate::doctor) fn gather(config: &Config) -> HostFacts {
     let reads_files = |other: &&&SeenProcess| other.reads(files().chain(&config.directory));
     let second_daemons = others.iter().filter(reads_files);
     let shown = processes.iter().map(|process| &process.shown);
-    let rivals = shown.filter(|process| RIVALS.contains(&process.name.as_str()));
+    let competitors = shown.filter(|process| COMPETITORS.contains(&process.name.as_str()));
     let listen = config.peers.map(|peers| peers.listen);
     let sockets = listen.and_then(|listen| sockets::at("udp", listen));
     let is_bound = sockets.as_ref().map(|sockets| !sockets.is_empty());
@@ -74,14 +74,14 @@ pub(in crate::doctor) fn gather(config: &Config) -> HostFacts {
             || running.iter().any(is_own),
         missing_capabilities: privileges::missing(config.manage_vip)
             .map_err(|error| Chain(&error).to_string()),
-        lacks_protocol_ids: unlimited && !marks_addresses(),
+        lacks_protocol_ids: unlimited && !supports_protocol_id(),
         runtime_directory: (directory.path().display().to_string(), writable),
         runtime_full: Disk::of(directory.path()).is_some_and(|disk| disk.free_bytes == 0),
         daemons,
         second_daemons: second_daemons.map(|other| other.shown.clone()).collect(),
         // Where processes are hidden (`hidepid=`, proc(5)), process 1 is hidden too.
         sees_processes: Path::new("/proc/1").exists(),
-        rivals: rivals.cloned().collect(),
+        competitors: competitors.cloned().collect(),
         heartbeats: listen.map(|listen| (listen, is_bound)),
         daemon_has_port: sockets.as_ref().and_then(has_port),
         other_daemon_on_port: other_daemon_on_port.map(|process| process.pid),
@@ -339,8 +339,8 @@ mod tests {
         let of = |locked: &[_]| holder(lock.path(), locked).unwrap();
         assert_eq!(of(&[(elsewhere, u32::MAX), (here, 7)]), Some(7));
         assert_eq!(of(&[(elsewhere, u32::MAX)]), None);
-        let has_it_open = std::process::id();
-        assert_eq!(of(&[(elsewhere, has_it_open)]), Some(has_it_open));
+        let opener_pid = std::process::id();
+        assert_eq!(of(&[(elsewhere, opener_pid)]), Some(opener_pid));
     }
 
     #[test]

@@ -22,11 +22,15 @@ pub(in crate::doctor) const TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns the non-loopback socket addresses at which the store accepts writes without credentials.
 /// Unreachable endpoints are reported separately.
 pub(in crate::doctor) async fn gather(config: &Config) -> Vec<String> {
-    if matches!(&config.follow, Some(follow) if follow.terms.source == Source::Patroni) {
+    if matches!(&config.follow, Some(follow) if follow.params.source == Source::Patroni) {
         return Vec::new();
     }
     let addresses = join_all(config.access.endpoints.iter().map(external_addresses)).await;
-    let try_address = async |(address, url)| accepts_anonymous_writes(config, url).await.then_some(address);
+    let try_address = async |(address, url)| {
+        accepts_anonymous_writes(config, url)
+            .await
+            .then_some(address)
+    };
     let open = join_all(addresses.into_iter().flatten().flatten().map(try_address)).await;
     let open = BTreeSet::from_iter(open.iter().flatten().map(SocketAddr::to_string));
     Vec::from_iter(open)

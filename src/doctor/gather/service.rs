@@ -11,7 +11,7 @@ use nix::unistd::{Group, Uid, User, getgrouplist};
 use crate::cli::FOLLOWER_FILES;
 use crate::config::Config;
 use crate::doctor::host;
-use crate::doctor::service::{ServiceFacts, Obstacle, StoreDependency};
+use crate::doctor::service::{Obstacle, ServiceFacts, StoreDependency};
 use crate::process::privileges::FileRights;
 use crate::system::unit::{DAEMONS, Unit, has_systemd, show};
 
@@ -129,7 +129,11 @@ impl Unit {
 
     fn hides(&self, file: &Path) -> bool {
         let file = fs::canonicalize(file).unwrap_or_else(|_| PathBuf::from(file));
-        let is_in = |directories: &[&str]| directories.iter().any(|directory| file.starts_with(directory));
+        let is_in = |directories: &[&str]| {
+            directories
+                .iter()
+                .any(|directory| file.starts_with(directory))
+        };
         self.get("ProtectHome") == "yes" && is_in(&["/home", "/root", "/run/user"])
             || self.get("PrivateTmp") == "yes" && is_in(&["/tmp", "/var/tmp"])
     }

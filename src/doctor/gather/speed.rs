@@ -36,15 +36,15 @@ async fn time_confirmation(
     key: &str,
     timeout: Duration,
 ) -> Result<Duration, Failure> {
-    let asked_at = Instant::now();
+    let sent_at = Instant::now();
     let confirmation = match store {
         Any::Consul(client) => client
             .read_lock(key, Freshness::Confirmed, timeout)
             .await
             .map(drop),
-        Any::Etcd(client) => client.try_to_prove(key, timeout).await,
+        Any::Etcd(client) => client.try_to_confirm(key, timeout).await,
     };
-    match (confirmation, asked_at.elapsed()) {
+    match (confirmation, sent_at.elapsed()) {
         (Err(failure), took) if took < timeout => Err(failure),
         (_, took) => Ok(took),
     }

@@ -11,7 +11,11 @@ pub(in crate::doctor) const NO_LEADER_TIMEOUT: Duration = Duration::from_millis(
 
 /// Returns the timeout for store requests, depending on whether the store has a Raft leader.
 pub(super) const fn of_requests(has_leader: bool) -> Duration {
-    if has_leader { TIMEOUT } else { NO_LEADER_TIMEOUT }
+    if has_leader {
+        TIMEOUT
+    } else {
+        NO_LEADER_TIMEOUT
+    }
 }
 
 /// Returns whether a request that `took` this long has run into its `timeout`. The store clients

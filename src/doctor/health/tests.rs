@@ -65,17 +65,22 @@ fn failed_health_check_is_problem_unless_daemon_reports_healthy() {
 
 #[test]
 fn health_command_failing_as_other_user_is_reported_as_unknown() {
-    let by_nobody = |what| HealthFacts {
+    let as_nobody_user = |what| HealthFacts {
         is_daemons_user: false,
         ..facts(what, Err("failed"), None)
     };
     assert_alone(
-        &bad(&by_nobody(command())),
+        &bad(&as_nobody_user(command())),
         Level::Unknown,
         "health",
         "failed",
     );
-    assert_alone(&bad(&by_nobody(url())), Level::Problem, "health", "failed");
+    assert_alone(
+        &bad(&as_nobody_user(url())),
+        Level::Problem,
+        "health",
+        "failed",
+    );
 }
 
 #[test]
@@ -121,16 +126,20 @@ fn remedy_omits_systemctl_start_if_unit_is_starting() {
 
 #[test]
 fn health_check_on_wrapper_unit_gets_advice_to_use_real_service() {
-    let judged = |shown: &str| {
+    let evaluated = |shown: &str| {
         let mut findings = Findings::default();
         evaluate_unit("postgresql.service", &Unit(shown.to_owned()), &mut findings);
         let found = findings.done().pop()?;
         Some((found.level, found.remedy?))
     };
-    let (level, remedy) = judged("SubState=exited\nConsistsOf=postgresql@15-main.service").unwrap();
+    let (level, remedy) =
+        evaluated("SubState=exited\nConsistsOf=postgresql@15-main.service").unwrap();
     assert_eq!(level, Level::Warning);
     assert!(remedy.contains("to postgresql@15-main.service"), "{remedy}");
-    assert_eq!(judged("LoadState=not-found").unwrap().0, Level::Problem);
-    assert_eq!(judged("SubState=running\nConsistsOf=other.service"), None);
-    assert_eq!(judged("SubState=dead"), None);
+    assert_eq!(evaluated("LoadState=not-found").unwrap().0, Level::Problem);
+    assert_eq!(
+        evaluated("SubState=running\nConsistsOf=other.service"),
+        None
+    );
+    assert_eq!(evaluated("SubState=dead"), None);
 }

@@ -14,7 +14,7 @@ fn good() -> HostFacts {
         daemons: running(Ok(Some(7))),
         second_daemons: Vec::new(),
         sees_processes: true,
-        rivals: Vec::new(),
+        competitors: Vec::new(),
         heartbeats: Some(("0.0.0.0:8547".parse().unwrap(), Some(true))),
         daemon_has_port: Some(true),
         other_daemon_on_port: None,
@@ -28,7 +28,7 @@ fn running(daemon: DaemonProcess) -> Vec<(String, DaemonProcess)> {
     vec![("k".to_owned(), daemon)]
 }
 
-fn rival(name: &str) -> Vec<Process> {
+fn competitor(name: &str) -> Vec<Process> {
     vec![Process {
         name: name.to_owned(),
         pid: 9,
@@ -50,7 +50,7 @@ fn correct_host_setups_produce_no_warnings() {
     let companion = HostFacts {
         manage_vip: false,
         missing_capabilities: Ok(vec!["CAP_NET_ADMIN".to_owned()]),
-        rivals: rival("vip-manager"),
+        competitors: competitor("vip-manager"),
         heartbeats: None,
         ..good()
     };
@@ -90,7 +90,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
         ),
         (
             HostFacts {
-                rivals: rival("vip-manager"),
+                competitors: competitor("vip-manager"),
                 ..good()
             },
             problem,
@@ -99,7 +99,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
         ),
         (
             HostFacts {
-                rivals: rival("keepalived"),
+                competitors: competitor("keepalived"),
                 ..good()
             },
             warning,
@@ -117,7 +117,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
         ),
         (
             HostFacts {
-                second_daemons: rival("vip-elector"),
+                second_daemons: competitor("vip-elector"),
                 ..good()
             },
             problem,
@@ -227,9 +227,9 @@ fn each_host_fault_is_reported_with_expected_severity() {
             "suspended for 60 s",
         ),
     ];
-    for (facts, level, about, words) in rows {
+    for (facts, level, about, fragments) in rows {
         let found = bad(&facts);
-        assert_alone(&found, level, about, words);
+        assert_alone(&found, level, about, fragments);
     }
 }
 
@@ -237,7 +237,7 @@ fn each_host_fault_is_reported_with_expected_severity() {
 fn facts_hidden_from_current_user_are_reported_as_unknown() {
     let hidden = || running(Err("Permission denied".to_owned()));
     let elsewhere = |name| {
-        let mut processes = rival(name);
+        let mut processes = competitor(name);
         processes[0].is_here = false;
         processes
     };
@@ -273,7 +273,7 @@ fn facts_hidden_from_current_user_are_reported_as_unknown() {
         (
             HostFacts {
                 daemons: hidden(),
-                second_daemons: rival("vip-elector"),
+                second_daemons: competitor("vip-elector"),
                 ..other_user()
             },
             vec!["daemon", "heartbeats"],
@@ -287,7 +287,7 @@ fn facts_hidden_from_current_user_are_reported_as_unknown() {
         ),
         (
             HostFacts {
-                rivals: elsewhere("vip-manager"),
+                competitors: elsewhere("vip-manager"),
                 ..good()
             },
             vec!["rivals"],

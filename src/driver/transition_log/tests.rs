@@ -61,14 +61,14 @@ fn outage_log_code_depends_on_failed_operation() {
 
 #[test]
 fn lost_lock_log_code_depends_on_step_down_reason() {
-    for (ending, code) in [
+    for (reason, code) in [
         (Some(StepDownReason::Stopping), code::LEADER_STOPPING),
         (Some(StepDownReason::SessionGone), code::LEADER_SESSION_LOST),
         (Some(StepDownReason::Drained), code::LOCK_LOST),
         (Some(StepDownReason::KeyDeleted), code::LOCK_LOST),
         (None, code::LOCK_LOST),
     ] {
-        let logged = codes(|| log_lock_lost("k", 0, &Status::default(), ending.as_ref()));
-        assert_eq!(logged, [code], "{ending:?}");
+        let logged = codes(|| log_lock_lost("k", 0, &Status::default(), reason.as_ref()));
+        assert_eq!(logged, [code], "{reason:?}");
     }
 }

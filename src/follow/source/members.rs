@@ -21,7 +21,7 @@ use crate::follow::cluster::{Cluster, Member};
 
 /// The minimum interval between member lookups, and the usual intervals for the store and for
 /// `/cluster`. The last is longer because each request makes Patroni query the store.
-const LEAST_PAUSE: Duration = Duration::from_millis(500);
+const MIN_PAUSE: Duration = Duration::from_millis(500);
 const STORE_PAUSE: Duration = Duration::from_secs(5);
 const CLUSTER_PAUSE: Duration = Duration::from_secs(30);
 
@@ -56,18 +56,22 @@ impl Source {
     ) {
         loop {
             let pause = self.read_cluster(cluster, CLUSTER_TIMEOUT).await;
-            sleep(LEAST_PAUSE).await;
+            sleep(MIN_PAUSE).await;
             if !self.follow.is_for_replicas && cluster.borrow().has_us() {
                 let _ = timeout(pause, refresh.notified()).await;
             } else {
-                sleep(LEAST_PAUSE).await;
+                sleep(MIN_PAUSE).await;
             }
         }
     }
 
     /// Reads the cluster's state, and returns the delay until the next read. Partial results are
     /// published early, because `/cluster` may be slow.
-    async fn read_cluster(&self, published: &watch::Sender<Arc<Cluster>>, request_timeout: Duration) -> Duration {
+    async fn read_cluster(
+        &self,
+        published: &watch::Sender<Arc<Cluster>>,
+        request_timeout: Duration,
+    ) -> Duration {
         let mut cluster = Cluster::clone(&published.borrow());
         let is_listed = match (&self.store, self.prefix()) {
             (Some(store), Some(prefix)) => self.list_in_store(store, prefix, &mut cluster).await,
@@ -86,7 +90,7 @@ impl Source {
         let Some(api) = cluster.own_api.clone().filter(|_| !is_listed) else {
             return STORE_PAUSE;
         };
-        let asked_at = clock::now();
+        let sent_at = clock::now();
         let listed = match cluster.own.clone() {
             Some(Err(why)) => Err(why),
             Some(Ok(_)) | None => self
@@ -103,7 +107,7 @@ impl Source {
                 .times(&api, self.timeout())
                 .await
                 .unwrap_or(cluster.times);
-            self.record(listed.members, asked_at, &mut cluster).await;
+            self.record(listed.members, sent_at, &mut cluster).await;
         }
         if self.store.is_none() {
             cluster.name = own_name(&cluster, &api).or(cluster.name);
@@ -123,7 +127,7 @@ impl Source {
             ["members/", "failsafe", "config"].map(|suffix| format!("{prefix}/{suffix}"));
         // Always allow the longer timeout, since no lease depends on this request and a late
         // response is still useful.
-        let (asked_at, timeout) = (clock::now(), self.follow.terms.read_timeout(true));
+        let (sent_at, timeout) = (clock::now(), self.follow.params.read_timeout(true));
         let (keys, failsafe, config) = join3(
             store.read_below(&members, timeout),
             store.read_key(&failsafe, timeout),
@@ -161,11 +165,11 @@ impl Source {
             );
         }
         cluster.unlisted = None;
-        self.record(all, asked_at, cluster).await;
+        self.record(all, sent_at, cluster).await;
         true
     }
 
-    async fn record(&self, members: Members, asked_at: Timestamp, cluster: &mut Cluster) {
+    async fn record(&self, members: Members, sent_at: Timestamp, cluster: &mut Cluster) {
         if members.len() > MAX_MEMBERS {
             cluster.unlisted = Some(format!("Patroni has more than {MAX_MEMBERS} members").into());
             // Clear the list, so that an incomplete one is not mistaken for the full membership.
@@ -191,7 +195,7 @@ impl Source {
                     )
                 });
         cluster.replace_members(join_all(members).await.into_iter().collect());
-        (cluster.listed_at, cluster.is_settled) = (Some(asked_at), true);
+        (cluster.listed_at, cluster.is_settled) = (Some(sent_at), true);
     }
 
     pub(crate) fn own_api(&self, cluster: &Cluster) -> Option<Url> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 use vip_core::election::call::FailureKind;
 use vip_core::election::lease::{Lease, LeaseParams};
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{StepDownReason, Holder, Occupant, StoreProblem};
+use vip_core::election::status::{Holder, Occupant, StepDownReason, StoreProblem};
 use vip_core::election::target::Blocker;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::announce::Announcing;
@@ -40,15 +40,15 @@ fn standby(leader: Option<&str>) -> Status {
     }
 }
 
-fn trouble(doing: StoreOperation) -> Status {
-    let trouble = StoreProblem {
+fn store_problem(doing: StoreOperation) -> Status {
+    let store_problem = StoreProblem {
         operation: doing,
         kind: FailureKind::Unavailable,
         message: "no answer".to_owned(),
         causes: Vec::new(),
     };
     Status {
-        problem: Some(trouble),
+        problem: Some(store_problem),
         ..standby(None)
     }
 }
@@ -129,15 +129,15 @@ fn status_maps_to_expected_hook_state() {
         ),
         (
             None,
-            trouble(StoreOperation::Reading),
+            store_problem(StoreOperation::Reading),
             "fault term=- leader=-: no answer",
         ),
         (
             None,
-            trouble(StoreOperation::Joining),
+            store_problem(StoreOperation::Joining),
             "fault term=- leader=-: no answer",
         ),
-        (None, trouble(StoreOperation::Living), "nothing"),
+        (None, store_problem(StoreOperation::Living), "nothing"),
         (
             None,
             blocked,
@@ -242,7 +242,7 @@ fn snapshot() -> Snapshot {
         group: "key".to_owned(),
         value: OWN.to_owned(),
         priority: 0,
-        terms: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),
+        lease_params: LeaseParams::companion(Duration::from_secs(1), Duration::from_secs(10)),
         vips: Vec::new(),
         address_counters: std::sync::Arc::default(),
         hooks: std::sync::Arc::default(),
@@ -261,7 +261,7 @@ fn no_hook_runs_after_foreign_vip_is_found_until_next_leader_is_known() {
         }),
         ..standby(None)
     };
-    let faulty = || trouble(StoreOperation::Reading);
+    let faulty = || store_problem(StoreOperation::Reading);
     for (end, role) in [
         (leading(), HookKind::Leader),
         (standby(Some("web2")), HookKind::Standby),

@@ -33,7 +33,11 @@ pub(super) fn drained(
 }
 
 pub(super) fn not_applied(host: &str, is_only_group: bool, groups: &[&str]) -> String {
-    let (seconds, store, named) = (HANDOVER_TIMEOUT.as_secs(), wording::store(), listed(groups, MAX_LISTED_GROUPS));
+    let (seconds, store, named) = (
+        HANDOVER_TIMEOUT.as_secs(),
+        wording::store(),
+        listed(groups, MAX_LISTED_GROUPS),
+    );
     match is_only_group {
         true => format!(
             "{host} did not react to the drain within {seconds} s; check that it runs this version of vip-elector, and that its {} may read the keys under {named}",
@@ -49,12 +53,12 @@ pub(super) fn not_applied(host: &str, is_only_group: bool, groups: &[&str]) -> S
 
 /// Returns the message that `host` remains drained although the command failed.
 pub(super) fn remains_drained(host: &str, only: Option<&GroupView>) -> String {
-    let place = match only {
+    let scope = match only {
         Some(view) => format!("{} ({}/drain/{host})", wording::store().title, view.group),
         None => wording::store().title.to_owned(),
     };
     format!(
-        "{host} stays drained in {place}; to undo: vip-elector resume {}",
+        "{host} stays drained in {scope}; to undo: vip-elector resume {}",
         shell_word(host)
     )
 }
@@ -84,7 +88,10 @@ pub(super) fn successors(all: &[Succession]) -> impl Iterator<Item = String> {
             .push(&one.group);
     }
     outcomes.into_iter().map(|(outcome, groups)| {
-        let (count, named) = (text::groups(groups.len()), listed(&groups, MAX_LISTED_GROUPS));
+        let (count, named) = (
+            text::groups(groups.len()),
+            listed(&groups, MAX_LISTED_GROUPS),
+        );
         format!("  {outcome} {count}: {named}")
     })
 }

@@ -77,8 +77,12 @@ impl<S: Admin> Operator<'_, S> {
         else {
             return Ok(Ok(Vec::new()));
         };
-        let entries =
-            wait::read(async || self.store().read_entries(&view.group, REQUEST_TIMEOUT).await).await?;
+        let entries = wait::read(async || {
+            self.store()
+                .read_entries(&view.group, REQUEST_TIMEOUT)
+                .await
+        })
+        .await?;
         let all = views.iter().flat_map(|view| &view.hosts);
         let mut others = BTreeSet::from_iter(all.map(|other| other.host.as_str()));
         others.remove(host);

@@ -12,7 +12,7 @@ use vip_base::error_chain::Chain;
 use vip_netlink::{Error, Link, Netlink, Tables, is_covered};
 
 use super::plan::{Refusal, VirtualIp};
-use crate::vip::probing::{Prober, ProbeMode, datagram, source};
+use crate::vip::probing::{ProbeMode, ProbeSender, datagram, source};
 
 /// Probes all `vips` concurrently. Returns a refusal for each one that is in use or cannot be
 /// probed.
@@ -21,11 +21,11 @@ pub(super) async fn refusals(vips: &[&VirtualIp]) -> BTreeMap<IpAddr, Refusal> {
     let netlink = &Netlink::open().map(Arc::new).map_err(failed);
     let asker = &netlink
         .clone()
-        .and_then(|netlink| Prober::open(netlink).map_err(failed));
+        .and_then(|netlink| ProbeSender::open(netlink).map_err(failed));
     let is_vip = |other: &IpAddr| vips.iter().any(|vip| vip.address == *other);
     // Returns a description of the machine that has the VIP, `None` if none has it, or an error if
     // the probe is impossible.
-    let place = async |vip: &VirtualIp| -> Result<Option<String>, String> {
+    let locate = async |vip: &VirtualIp| -> Result<Option<String>, String> {
         let here = |tables: &Tables| (tables.count(vip.address) > 0, link(tables, vip));
         let (is_here, link) = netlink.as_ref()?.read_fresh(here).await.map_err(failed)?;
         if is_here {
@@ -50,8 +50,8 @@ pub(super) async fn refusals(vips: &[&VirtualIp]) -> BTreeMap<IpAddr, Refusal> {
         Ok(occupant.map(|mac| format!("on the machine with the MAC {mac}")))
     };
     let refusals = vips.iter().map(async |vip| {
-        let refusal = match place(vip).await {
-            Ok(place) => Refusal::VipInUse(vip.address, place?),
+        let refusal = match locate(vip).await {
+            Ok(locate) => Refusal::VipInUse(vip.address, locate?),
             Err(why) => Refusal::CannotProbe(vip.address, why),
         };
         Some((vip.address, refusal))

@@ -93,8 +93,8 @@ mod tests {
     #[test]
     fn results_differing_only_in_vip_are_merged() {
         let answers = |last| {
-            let place = "on this host".to_owned();
-            Outcome::Refused(Refusal::VipInUse([192, 0, 2, last].into(), place))
+            let location = "on this host".to_owned();
+            Outcome::Refused(Refusal::VipInUse([192, 0, 2, last].into(), location))
         };
         let shown = show(vec![("a", answers(1)), ("b", answers(2))]);
         assert!(shown.contains("192.0.2.1 is still in use"), "{shown}");

@@ -236,8 +236,8 @@ fn processes(hosts: &[Host], leader: Option<&str>) -> Vec<(String, SocketAddr)> 
     let named = hosts
         .iter()
         .find(|host| Some(host.value.as_str()) == leader);
-    let asked = named.map_or(hosts, std::slice::from_ref).iter();
-    asked
+    let selected = named.map_or(hosts, std::slice::from_ref).iter();
+    selected
         .filter_map(|host| Some((one_line(&host.value), host.address?)))
         .filter(|(_, address)| !address.ip().is_unspecified())
         .collect()

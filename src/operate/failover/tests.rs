@@ -110,13 +110,11 @@ fn failover_probes_every_host_that_may_have_been_leader() {
             is_here
         });
         let wait = wait.unwrap().unwrap();
-        let asked: Vec<_> = wait.daemons.iter().map(|(host, _)| host).collect();
-        assert_eq!(asked, expected, "{value} {addresses:?}");
+        let queried: Vec<_> = wait.daemons.iter().map(|(host, _)| host).collect();
+        assert_eq!(queried, expected, "{value} {addresses:?}");
         assert_eq!(
-            wait.claim()
-                .to_string()
-                .contains("can only probe the VIP"),
-            asked.is_empty()
+            wait.claim().to_string().contains("can only probe the VIP"),
+            queried.is_empty()
         );
     }
 }

@@ -30,9 +30,13 @@ pub(crate) fn advice(groups: &[GroupView]) -> Option<String> {
 /// has a leader that accepts switchover requests.
 fn placement(view: &GroupView) -> Option<Placement> {
     let leader = view.host(view.leader.as_ref()?)?;
-    let least = leader.priority?;
+    let min_priority = leader.priority?;
     let able = view.candidates().filter(|host| {
-        host.fit && !host.drained && host.priority.is_some_and(|priority| priority >= least)
+        host.fit
+            && !host.drained
+            && host
+                .priority
+                .is_some_and(|priority| priority >= min_priority)
     });
     Some(Placement {
         group: view.group.clone(),

@@ -8,7 +8,7 @@ use vip_core::election::candidate::{GroupRead, differ, is_demoted};
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::Voters;
-use vip_store::admin::{CheckState, Attribution};
+use vip_store::admin::{Attribution, CheckState};
 use vip_store::servers::StoreHealth;
 use vip_store::text::shell_word;
 
@@ -16,11 +16,11 @@ use super::data::{GroupData, HostData, host_data};
 use super::last_move;
 use super::remarks::{session_faults, why_not_leader};
 use super::view::{GroupView, HostRole, HostView, Lock};
-use crate::operate::text::{timestamp, named, one_line, sentence, since_when, with};
-use crate::status::leader::{Viewer, HostEvidence, current_leader};
+use crate::operate::text::{named, one_line, sentence, since_when, timestamp, with};
+use crate::status::leader::{HostEvidence, Viewer, current_leader};
 use crate::status::reported::{Reported, Statement};
 use crate::status::since::Since;
-use crate::status::verdict::{Election, VerdictFacts, HostReport, State, Verdict, evaluate};
+use crate::status::verdict::{Election, HostReport, State, Verdict, VerdictFacts, evaluate};
 use crate::status::{GroupReport, Role as Own, mistakes};
 use crate::wording;
 
@@ -49,7 +49,9 @@ pub fn build_view(
     let leader = leader(&data, &parts);
     let own = data.daemon.as_ref().map_or(own, |daemon| &daemon.value);
     let mut hosts = host_views(&data, &parts, leader.as_deref(), own, check_id);
-    let list = leader.as_ref().and_then(|_| active_voter_list(state, &data));
+    let list = leader
+        .as_ref()
+        .and_then(|_| active_voter_list(state, &data));
     let voters = list.map_or_else(Vec::new, |list| voters(list, leader.as_deref()));
     let of_store = VerdictFacts {
         servers,
@@ -226,7 +228,7 @@ fn flag_different_vips(hosts: &mut [HostView], holder: &SessionId, below: &Group
 /// A drained host has no candidate entry, and its session, which several groups share, is named
 /// after only one of them.
 pub(crate) fn show_host_drains(groups: &mut [GroupView], drains: &BTreeMap<String, Attribution>) {
-    for (value, note) in drains {
+    for (value, attribution) in drains {
         let Some(known) = groups.iter().find_map(|group| group.host(value)).cloned() else {
             continue;
         };
@@ -235,7 +237,7 @@ pub(crate) fn show_host_drains(groups: &mut [GroupView], drains: &BTreeMap<Strin
             since: None,
             priority: None,
             fit: false,
-            health: drained(Some(note)),
+            health: drained(Some(attribution)),
             states: vec![Reported::Drained],
             drained: true,
             ..known
@@ -338,8 +340,8 @@ fn health(
 ) -> (bool, Statement) {
     let plain = |fit, text: &str| (fit, text.to_owned().into());
     if part.drained {
-        let note = data.notes.get(value);
-        let text = drained(note.or(data.host_drains.get(value)));
+        let attribution = data.attributions.get(value);
+        let text = drained(attribution.or(data.host_drains.get(value)));
         let states = vec![Reported::Drained];
         return (false, Statement { text, states });
     }
@@ -433,10 +435,13 @@ fn why_unfit(
     why.to_owned().into()
 }
 
-pub(crate) fn drained(note: Option<&Attribution>) -> String {
+pub(crate) fn drained(attribution: Option<&Attribution>) -> String {
     let mut text = Reported::Drained.phrase().to_owned();
-    if let Some(Attribution { by, since }) = note {
-        for (word, what) in [(" by ", one_line(by)), (Since::Action.separator(), timestamp(since))] {
+    if let Some(Attribution { by, since }) = attribution {
+        for (word, what) in [
+            (" by ", one_line(by)),
+            (Since::Action.separator(), timestamp(since)),
+        ] {
             if !what.is_empty() {
                 text += word;
                 text += &what;

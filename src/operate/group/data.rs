@@ -6,7 +6,7 @@ use std::sync::Arc;
 use vip_core::election::candidate::{Candidate, GroupRead};
 use vip_core::election::lock::LockState;
 use vip_core::election::session::SessionId;
-use vip_store::admin::{Check, Instance, Attribution, Session};
+use vip_store::admin::{Attribution, Check, Instance, Session};
 use vip_store::history::Move;
 use vip_store::reason::NotLeadingReason;
 use vip_store::session_name::value_of;
@@ -27,7 +27,7 @@ pub struct GroupData {
     /// The most recent leader change in the group's history.
     pub last_move: Option<Move>,
     /// Who drained each host in this group and when, by host name.
-    pub notes: BTreeMap<String, Attribution>,
+    pub attributions: BTreeMap<String, Attribution>,
     /// Who drained each host in all of its groups and when, by host name.
     pub host_drains: Arc<BTreeMap<String, Attribution>>,
     /// All sessions, or why they cannot be read.
@@ -145,15 +145,18 @@ pub(crate) fn host_data(group: &str, data: &GroupData) -> BTreeMap<String, HostD
     if !data.entries.known.is_empty() {
         host_data.retain(|_, part| part.is_known || !part.is_off());
     }
-    for (value, part) in host_data.iter_mut().filter(|(_, part)| part.alive.is_none()) {
+    for (value, part) in host_data
+        .iter_mut()
+        .filter(|(_, part)| part.alive.is_none())
+    {
         // The host's Consul service may be named after another group of the same process. Prefer a
         // live service, because that of a dead process remains for a while.
         let shared = data.known_services().filter(|service| {
-            let is_its = part
+            let is_same_node = part
                 .node
                 .as_ref()
                 .map_or(part.is_known, |node| *node == service.node);
-            service.host() == Some(value) && is_its
+            service.host() == Some(value) && is_same_node
         });
         let shared = shared.max_by_key(|service| service.alive);
         if let Some(service) = shared {

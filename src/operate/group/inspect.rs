@@ -8,13 +8,13 @@ use futures_util::StreamExt;
 use futures_util::stream;
 use vip_core::election::call::Failure;
 use vip_store::admin::{
-    Admin, Check, Freshness, GroupEntries, GroupState, Instance, Attribution, Session, TriggerKey,
+    Admin, Attribution, Check, Freshness, GroupEntries, GroupState, Instance, Session, TriggerKey,
 };
 use vip_store::servers::StoreHealth;
 use vip_store::session_name::value_of;
 
+use super::build_view::{build_view, show_host_drains};
 use super::data::GroupData;
-use super::build_view::{show_host_drains, build_view};
 use super::view::GroupView;
 use crate::config::Group;
 use crate::daemon::checks;
@@ -150,7 +150,9 @@ impl<S: Admin> Inspector<S> {
         let locks = seen
             .iter_mut()
             .map(|(group, seen)| (group.name(), &mut seen.lock));
-        self.client.mark_foreign(locks.collect(), REQUEST_TIMEOUT).await?;
+        self.client
+            .mark_foreign(locks.collect(), REQUEST_TIMEOUT)
+            .await?;
         self.add_checks(&mut seen).await;
         Ok((
             seen.into_iter().map(|(_, seen)| seen).collect(),
@@ -167,7 +169,10 @@ impl<S: Admin> Inspector<S> {
         let name = group.name();
         let key = self.key(name, REQUEST_TIMEOUT).await?;
         let entries = self.client.read_entries(name, REQUEST_TIMEOUT).await?;
-        let lock = self.matching_key(name, key, &entries, REQUEST_TIMEOUT).await?.lock;
+        let lock = self
+            .matching_key(name, key, &entries, REQUEST_TIMEOUT)
+            .await?
+            .lock;
         let common = self.common(REQUEST_TIMEOUT).await;
         let daemon = local::report(&self.directories, name);
         let mut seen = [(
@@ -226,18 +231,21 @@ impl<S: Admin> Inspector<S> {
                 view: None,
             }
         });
-        let mut all: Vec<_> = stream::iter(reads).buffered(MAX_CONCURRENT_GROUPS).collect().await;
+        let mut all: Vec<_> = stream::iter(reads)
+            .buffered(MAX_CONCURRENT_GROUPS)
+            .collect()
+            .await;
         let common = self.common(timeout).await;
         let readable = groups.iter().zip(&mut all).filter_map(|(group, read)| {
             let (lock, entries) = (read.key.clone().ok()?.lock, read.entries.clone().ok()?);
             let seen = combine(GroupState { lock, entries }, &common, read.daemon.clone());
             Some(((&**group, seen), &mut read.view))
         });
-        let (mut seen, places): (Vec<_>, Vec<_>) = readable.unzip();
+        let (mut seen, locations): (Vec<_>, Vec<_>) = readable.unzip();
         if !seen.is_empty() {
             let (servers, ()) = tokio::join!(self.servers(), self.add_checks(&mut seen));
-            for ((group, seen), place) in seen.into_iter().zip(places) {
-                *place = Some(view(group, seen, Some(&servers)));
+            for ((group, seen), location) in seen.into_iter().zip(locations) {
+                *location = Some(view(group, seen, Some(&servers)));
             }
         }
         (all, common.sessions.unwrap_or_default())
@@ -287,7 +295,10 @@ impl<S: Admin> Inspector<S> {
             let checks = checks.map(|check| (check.id.clone(), check));
             Some((node, checks.collect::<BTreeMap<String, Check>>()))
         });
-        let read: Vec<_> = stream::iter(read).buffered(MAX_CONCURRENT_NODES).collect().await;
+        let read: Vec<_> = stream::iter(read)
+            .buffered(MAX_CONCURRENT_NODES)
+            .collect()
+            .await;
         for (group, seen) in seen {
             if let Some(id) = &group.session.check_id {
                 let nodes = read.iter().flatten();
@@ -334,7 +345,7 @@ fn combine(state: GroupState, common: &Common, daemon: Option<GroupReport>) -> G
         entries: entries.read,
         since: entries.since,
         led_since: entries.led_since,
-        notes: entries.attributions,
+        attributions: entries.attributions,
         last_move: entries.last_move,
         host_drains: Arc::clone(&common.host_drains),
         sessions: common.sessions.clone(),

@@ -3,7 +3,7 @@
 
 use super::remarks::why_not_leader;
 use super::view::{GroupView, HostRole, HostView};
-use crate::operate::text::{timestamp, sentence};
+use crate::operate::text::{sentence, timestamp};
 use crate::status::leader::{Viewer, current_leader};
 use crate::status::verdict::{VerdictFacts, evaluate};
 use crate::status::{GroupReport, Role as Own};

@@ -133,7 +133,10 @@ impl Succession {
             let passed = self.timer.update(self.began.elapsed(), &now.lock);
             self.first_handover = now.lock.holder().cloned().zip(passed);
         }
-        let (is_held, lacks_sign) = (now.lock.holder().is_some(), self.activity_records.are_missing(now));
+        let (is_held, lacks_sign) = (
+            now.lock.holder().is_some(),
+            self.activity_records.are_missing(now),
+        );
         // If a host writes neither a voter list nor history entries, the only evidence that it is
         // alive is that it keeps the lock throughout the wait.
         let first = self.first_handover.as_ref().map(|(session, _)| session);
@@ -244,7 +247,10 @@ mod tests {
         };
         one.update(&now);
         assert_eq!(one.successor, Successor::Unconfirmed("web2".to_owned()));
-        assert!(is_leader_or_candidate("web2", &now), "a drain still waits for it");
+        assert!(
+            is_leader_or_candidate("web2", &now),
+            "a drain still waits for it"
+        );
     }
 
     #[test]

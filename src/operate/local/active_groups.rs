@@ -89,7 +89,10 @@ fn remark(config: &Config, groups: &[Arc<Group>]) -> Option<String> {
     let others = groups.iter().skip(config.groups.len());
     let others: Vec<&str> = others.map(|group| group.name()).collect();
     (!others.is_empty()).then(|| {
-        let (count, names) = (text::groups(others.len()), listed(&others, MAX_LISTED_GROUPS));
+        let (count, names) = (
+            text::groups(others.len()),
+            listed(&others, MAX_LISTED_GROUPS),
+        );
         format!(
             "the daemon keeps running {count} without a config file until you reload it: {names}"
         )

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use vip_base::file;
 
 use super::DAEMON_TIMEOUT;
-use super::control::Control;
 use super::active_groups;
+use super::control::Control;
 use super::settings::Settings;
 use crate::cli::Cli;
 use crate::config::options::MANAGE_VIP;
@@ -138,13 +138,13 @@ impl DaemonFiles {
 /// Returns the path in `known` that refers to the same file as `named`, which need not exist any
 /// more.
 fn same<'a>(named: &Path, mut known: impl Iterator<Item = &'a Path>) -> Option<PathBuf> {
-    let place = |path: &Path| {
+    let locate = |path: &Path| {
         fs::canonicalize(path)
             .or_else(|_| std::path::absolute(path))
             .ok()
     };
-    let named = Some(place(named)?);
+    let named = Some(locate(named)?);
     known
-        .find(|path| place(path) == named)
+        .find(|path| locate(path) == named)
         .map(Path::to_path_buf)
 }

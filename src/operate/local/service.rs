@@ -63,8 +63,9 @@ pub(crate) fn installed_files() -> Vec<PathBuf> {
 /// unless `config` uses the private etcd.
 pub(crate) fn start_machine_check(config: &Config) -> Option<Diagnosis> {
     let file = config.groups.first().map(|group| &group.file);
-    let file =
-        file.filter(|file| config.directory.is_none() && file.parent() == Some(Path::new(CONFIG_DIRECTORY)));
+    let file = file.filter(|file| {
+        config.directory.is_none() && file.parent() == Some(Path::new(CONFIG_DIRECTORY))
+    });
     let unit = file.and_then(|file| unit_of(file));
     let members = config
         .access
@@ -214,7 +215,8 @@ fn failed_start(unit_state: &Unit) -> Option<String> {
     // `StatusText` is the daemon's last status message. It explains the failure only if the daemon
     // exited with an error code.
     let status_text = Some(unit_state.get("StatusText"));
-    let status_text = status_text.filter(|text| !text.is_empty() && unit_state.get("Result") == "exit-code")?;
+    let status_text =
+        status_text.filter(|text| !text.is_empty() && unit_state.get("Result") == "exit-code")?;
     Some(format!(
         "{} could not start: {}",
         loaded(unit_state)?,
@@ -250,7 +252,9 @@ fn why(unit_state: &Unit) -> Option<String> {
 /// omitted, because they may contain secrets.
 fn check(unit_state: &Unit) -> Option<String> {
     // Skip `$VARIABLE` arguments, which only systemd can expand.
-    let words = unit_state.command_line()?.filter(|word| !word.starts_with('$'));
+    let words = unit_state
+        .command_line()?
+        .filter(|word| !word.starts_with('$'));
     let flags = cli::parse(words.map(Into::into)).ok()?.flags;
     let word = |path: &PathBuf| shell_word(&path.to_string_lossy());
     let files = flags.vip_manager_config.iter();

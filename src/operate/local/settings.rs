@@ -264,7 +264,10 @@ impl Settings {
     /// # Errors
     ///
     /// Fails if the kernel refuses to change this process's credentials.
-    pub(crate) fn with_permissions<T>(&self, read: impl FnOnce() -> T) -> Result<T, privileges::Error> {
+    pub(crate) fn with_permissions<T>(
+        &self,
+        read: impl FnOnce() -> T,
+    ) -> Result<T, privileges::Error> {
         match &self.daemon {
             Some((_, startup)) => startup.rights.during(read),
             None => Ok(read()),

@@ -110,8 +110,8 @@ impl Layout {
 /// Splits `text` around its first RFC 3339 timestamp, into the text before, the timestamp, and the
 /// text after.
 fn split_at_time(text: &str) -> Option<(&str, &str, &str)> {
-    let times = text.match_indices('T').filter_map(|(place, _)| {
-        let start = place.checked_sub("2026-11-22".len())?;
+    let times = text.match_indices('T').filter_map(|(index, _)| {
+        let start = index.checked_sub("2026-11-22".len())?;
         let end = start + text.get(start..)?.find('Z')? + 1;
         let moment = text.get(start..end)?;
         calendar::parse(moment)?;

@@ -2,7 +2,7 @@
 //! on one line.
 
 use super::layout::Layout;
-use super::table::{aligned, colour, refused_reloads, read_errors};
+use super::table::{aligned, colour, read_errors, refused_reloads};
 use crate::cli::style::Colour;
 use crate::operate::group::view::GroupView;
 use crate::status::verdict::State;
@@ -14,7 +14,9 @@ pub(crate) fn list(groups: &[GroupView], layout: Layout) -> String {
     }
     let headings = ["GROUP", "VIP", "LEADER", layout.age_heading(), "VERDICT"];
     let rows: Vec<_> = groups.iter().map(|group| row(group, layout)).collect();
-    aligned(headings, &rows, layout) + &refused_reloads(groups, layout) + &read_errors(groups, layout)
+    aligned(headings, &rows, layout)
+        + &refused_reloads(groups, layout)
+        + &read_errors(groups, layout)
 }
 
 fn row(group: &GroupView, layout: Layout) -> ([String; 5], Option<Colour>) {

@@ -39,22 +39,22 @@ impl Display for Quoted {
 /// to. Of similar messages, the first is kept.
 pub(crate) struct Reasons<'a, R> {
     /// Maps each deduplication key to its index in `groups`.
-    places: BTreeMap<R, usize>,
+    indices: BTreeMap<R, usize>,
     groups: Vec<(R, Vec<&'a str>)>,
 }
 
 impl<'a, R: Reason> Reasons<'a, R> {
     pub(crate) const fn new() -> Self {
         Self {
-            places: BTreeMap::new(),
+            indices: BTreeMap::new(),
             groups: Vec::new(),
         }
     }
 
     pub(crate) fn add(&mut self, group: &'a str, reason: R) {
         let next = self.groups.len();
-        let place = *self.places.entry(reason.kind()).or_insert(next);
-        match self.groups.get_mut(place) {
+        let index = *self.indices.entry(reason.kind()).or_insert(next);
+        match self.groups.get_mut(index) {
             Some((_, groups)) => groups.push(group),
             None => self.groups.push((reason, vec![group])),
         }
@@ -73,7 +73,9 @@ impl<'a, R: Reason> Reasons<'a, R> {
     pub(crate) fn show(&self) -> String {
         let shown = self.groups.iter().take(MAX_REASONS);
         let mut text: String = shown
-            .map(|(reason, groups)| format!("  {reason}\n    {}\n", listed(groups, MAX_LISTED_GROUPS)))
+            .map(|(reason, groups)| {
+                format!("  {reason}\n    {}\n", listed(groups, MAX_LISTED_GROUPS))
+            })
             .collect();
         let more = self.groups.iter().skip(MAX_REASONS);
         let more: usize = more.map(|(_, groups)| groups.len()).sum();

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use super::check_output::{ShownOutputs, before_output, shorten_output};
 use super::forecast::forecasts;
 use super::layout::Layout;
-use super::table::{self, colour, refused_reloads, read_errors};
+use super::table::{self, colour, read_errors, refused_reloads};
 use crate::cli::style::Colour;
 use crate::operate::group::remarks::why_not_leader;
-use crate::operate::group::view::{GroupView, HostRole, Lock, GroupsReport};
+use crate::operate::group::view::{GroupView, GroupsReport, HostRole, Lock};
 use crate::operate::text::{one_line, sentence};
 use crate::status::since::Since;
 use crate::status::verdict::{Kind, Reason};
@@ -22,9 +22,9 @@ use crate::wording;
 const TRANSITIONS: usize = 5;
 
 /// Formats the `status` report for groups in election mode.
-pub fn show(survey: &GroupsReport, layout: impl Into<Layout>) -> String {
+pub fn show(groups_report: &GroupsReport, layout: impl Into<Layout>) -> String {
     let mut report = Report::new(layout.into());
-    report.add_groups(&survey.groups, false);
+    report.add_groups(&groups_report.groups, false);
     report.finish()
 }
 

@@ -7,11 +7,11 @@ use vip_store::admin::Attribution;
 use super::check_output::shorten_output;
 use super::layout::Layout;
 use super::reasons::{Quoted, Reasons};
-use super::table::{aligned, colour, refused_reloads, read_errors};
+use super::table::{aligned, colour, read_errors, refused_reloads};
 use crate::cli::style::Colour;
 use crate::operate::group::balance;
-use crate::operate::group::remarks::NOT_IN_GROUP;
 use crate::operate::group::build_view::drained;
+use crate::operate::group::remarks::NOT_IN_GROUP;
 use crate::operate::group::view::{GroupView, HostRole, HostView, Lock};
 use crate::operate::text::groups as group_count;
 use crate::status::verdict::State;
@@ -55,11 +55,11 @@ pub(crate) fn summarize(
         headline(groups, layout),
         aligned(HEADINGS, &rows, layout)
     );
-    for (host, note) in drains
+    for (host, attribution) in drains
         .iter()
         .filter(|(host, _)| !hosts.contains_key(host.as_str()))
     {
-        let drained = drained(Some(note));
+        let drained = drained(Some(attribution));
         text += &format!("  {host} is absent, and {drained}\n");
     }
     let problems = problems(groups, &hosts);
@@ -146,9 +146,15 @@ fn row(
 ) -> ([String; 5], Option<Colour>) {
     let here = if host.here { " (this host)" } else { "" };
     let not_ready = groups.saturating_sub(host.leads + host.ready + host.witness_groups);
-    let note = match host.why_not.filter(|_| host.is_unavailable()).or(host.failing) {
+    let attribution = match host
+        .why_not
+        .filter(|_| host.is_unavailable())
+        .or(host.failing)
+    {
         Some(why) => layout.with_ages(&shorten_output(why, layout)),
-        None if host.witness_groups > 0 => format!("witness in {}", group_count(host.witness_groups)),
+        None if host.witness_groups > 0 => {
+            format!("witness in {}", group_count(host.witness_groups))
+        }
         None => String::new(),
     };
     let colour = match (host.is_unavailable(), host.drained) {
@@ -159,7 +165,13 @@ fn row(
     let counts = [host.leads, host.ready, not_ready].map(|count| count.to_string());
     let [leads, ready, not_ready] = counts;
     (
-        [format!("{name}{here}"), leads, ready, not_ready, note],
+        [
+            format!("{name}{here}"),
+            leads,
+            ready,
+            not_ready,
+            attribution,
+        ],
         colour,
     )
 }

@@ -70,7 +70,11 @@ pub(crate) fn read_errors(groups: &[GroupView], layout: Layout) -> String {
         let label = layout.style.paint(Colour::Yellow, "incomplete report:");
         format!("\n  {label} {why}\n")
     };
-    reasons.into_iter().take(MAX_READ_ERRORS).map(line).collect()
+    reasons
+        .into_iter()
+        .take(MAX_READ_ERRORS)
+        .map(line)
+        .collect()
 }
 
 pub(crate) const fn colour(state: State) -> Colour {

@@ -9,12 +9,12 @@ use crate::config::Group;
 use crate::daemon::checks;
 use crate::follow::{Cluster, NOT_IN_V3, Source};
 use crate::operate::group::view::{GroupView, HostRole, HostView, Lock};
-use crate::operate::group::{local_only, last_move};
+use crate::operate::group::{last_move, local_only};
 use crate::operate::local;
 use crate::operate::text::sentence;
 use crate::peers::own::has_address;
 use crate::runtime::RuntimeDirectory;
-use crate::status::verdict::{VerdictFacts, Patroni, evaluate};
+use crate::status::verdict::{Patroni, VerdictFacts, evaluate};
 use crate::status::{GroupReport, Role};
 
 /// Queries Patroni, the store and the local daemon, and returns the group's view.

@@ -34,7 +34,7 @@ const UNDO_INSTRUCTIONS: &str = "
 pub(super) async fn amend(view: &mut GroupView, config: &Config, problems: &[EtcdProblem]) {
     let is_store_unreachable = view.lock == Lock::Unknown;
     let mut problems = problems.to_vec();
-    problems.retain(|trouble| view.verdict.agrees_with(trouble, view.daemon.is_some()));
+    problems.retain(|problem| view.verdict.agrees_with(problem, view.daemon.is_some()));
     let manual_vips = manual_vips(view).await;
     let mut amended = 0;
     if !manual_vips.is_empty() {
@@ -71,7 +71,10 @@ pub(super) async fn amend(view: &mut GroupView, config: &Config, problems: &[Etc
 
 /// Returns instructions for assigning the group's VIPs manually on this host, or for undoing that.
 /// Returns `None` if this host must not serve them. `config` must include the VIPs and routes.
-pub(super) async fn manual_vip_instructions(view: &mut GroupView, config: &Config) -> Option<String> {
+pub(super) async fn manual_vip_instructions(
+    view: &mut GroupView,
+    config: &Config,
+) -> Option<String> {
     let group = config
         .groups
         .iter()

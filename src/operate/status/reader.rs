@@ -12,13 +12,13 @@ use super::{follower, machine};
 use crate::config::{Config, Problems};
 use crate::daemon::store::{AccessError, AdminClient};
 use crate::follow::Source as Patroni;
-use crate::operate::group::local_only;
 use crate::operate::group::find::keep_named;
 use crate::operate::group::inspect::{HostDrains, Inspector};
+use crate::operate::group::local_only;
 use crate::operate::group::view::{GroupView, HostRole, Lock};
 use crate::operate::local::active_groups::ActiveGroups;
 use crate::operate::{
-    Error, TRIGGER_KEY_HINT, Settings, active_groups, local, start_machine_check, runtime,
+    Error, Settings, TRIGGER_KEY_HINT, active_groups, local, runtime, start_machine_check,
 };
 use crate::status::verdict::servers::is_refused;
 use crate::status::verdict::{State, Verdict};
@@ -202,18 +202,18 @@ impl<'a> StatusReader<'a> {
         }
         // For a follower, or with an unreadable config file, `status HOST` selects no group when the
         // leader is unknown. That must still exit with 1.
-        let is_judged_whole = is_follower || unreadable_configuration.is_some();
+        let has_single_verdict = is_follower || unreadable_configuration.is_some();
         let is_served = if is_follower { follows } else { leads };
-        let has_hidden_failure = is_judged_whole && !groups.iter().all(is_served);
+        let has_hidden_failure = has_single_verdict && !groups.iter().all(is_served);
         let found = keep_named(&mut groups, self.names).map_err(|why| {
             groups.clear();
             self.no_such_group(why, failure.as_ref())
         });
         let mut commands = String::new();
         if let Some((config, machine)) = machine {
-            let troubles = machine.finish();
+            let etcd_problems = machine.finish();
             for view in &mut groups {
-                machine::amend(view, config, &troubles).await;
+                machine::amend(view, config, &etcd_problems).await;
                 if purpose == Purpose::Text {
                     commands.extend(machine::manual_vip_instructions(view, config).await);
                 }
@@ -222,19 +222,19 @@ impl<'a> StatusReader<'a> {
             // report it as an error too.
             failure = None;
         }
-        let is_well = groups.iter().all(is_served) && !(groups.is_empty() && has_hidden_failure);
+        let is_healthy = groups.iter().all(is_served) && !(groups.is_empty() && has_hidden_failure);
         Reading {
             groups,
             drains,
             wording,
             is_follower,
             is_of_host: matches!(found, Ok(true)),
-            is_ok: is_well,
+            is_ok: is_healthy,
             unreadable_configuration,
             commands,
             error: found
                 .err()
-                .or(failure.filter(|_| !is_well).map(Error::from)),
+                .or(failure.filter(|_| !is_healthy).map(Error::from)),
         }
     }
 

@@ -89,7 +89,9 @@ impl Store {
             (Daemons::GainOneGroup, _) if group == "vip/2" => (Some("web1"), &["web1", "web2"]),
             (Daemons::HaveFollowed, 0) | (Daemons::AreWitness, _) => (Some("web2"), &["web2"]),
             (Daemons::HaveFollowed, _) => (Some("web2"), &["web1", "web2"]),
-            (Daemons::IgnoreRequests | Daemons::Refuse, _) | (_, 0) => (Some("web1"), &["web1", "web2"]),
+            (Daemons::IgnoreRequests | Daemons::Refuse, _) | (_, 0) => {
+                (Some("web1"), &["web1", "web2"])
+            }
             (Daemons::Follow | Daemons::GainOneGroup, _) | (Daemons::LoseSuccessor, 1..10) => {
                 (Some("web2"), &["web2"])
             }
@@ -158,7 +160,10 @@ impl Admin for Store {
         self.answer(groups.iter().map(|group| self.state(group)).collect())
     }
 
-    async fn read_host_drains(&self, _: Duration) -> Result<BTreeMap<String, Attribution>, Failure> {
+    async fn read_host_drains(
+        &self,
+        _: Duration,
+    ) -> Result<BTreeMap<String, Attribution>, Failure> {
         self.answer(BTreeMap::new())
     }
 
@@ -197,14 +202,14 @@ impl Admin for Store {
 
     async fn request_switchovers(
         &self,
-        orders: &[(&str, Option<&str>)],
+        planned_moves: &[(&str, Option<&str>)],
         _: &str,
         _: Duration,
     ) -> Vec<Result<u64, Failure>> {
         self.requests
             .borrow_mut()
-            .extend(orders.iter().map(|order| order.0.to_owned()));
-        orders
+            .extend(planned_moves.iter().map(|request| request.0.to_owned()));
+        planned_moves
             .iter()
             .map(|_| self.write(false).map(|()| 7))
             .collect()
@@ -226,7 +231,13 @@ impl Admin for Store {
         self.write(true)
     }
 
-    async fn drain_each(&self, _: &[&str], _: &str, _: &Attribution, _: Duration) -> Result<(), Failure> {
+    async fn drain_each(
+        &self,
+        _: &[&str],
+        _: &str,
+        _: &Attribution,
+        _: Duration,
+    ) -> Result<(), Failure> {
         self.write(true)
     }
 
@@ -363,7 +374,7 @@ async fn play(
     daemons: Daemons,
     outage: Outage,
 ) -> (bool, u64, usize) {
-    let place = CommandContext {
+    let command_context = CommandContext {
         consent: Consent::Assumed,
         who: "ada@desk",
         has_daemon: false,
@@ -386,11 +397,11 @@ async fn play(
             directories: Vec::new(),
         },
         groups: &config.groups,
-        context: &place,
+        context: &command_context,
     };
     let began = Instant::now();
     PRINTED.set(Some(String::new()));
-    let is_well = matches!(operator.execute(command).await, Ok(true));
+    let succeeded = matches!(operator.execute(command).await, Ok(true));
     let printed = PRINTED.take().unwrap();
     let names_web2 = [
         "web2 leads now, after",
@@ -405,7 +416,7 @@ async fn play(
         "a failed drain claims success: {printed}"
     );
     assert_eq!(
-        names_web2.iter().any(|words| printed.contains(words)),
+        names_web2.iter().any(|fragment| printed.contains(fragment)),
         has_moved,
         "{printed}"
     );
@@ -414,7 +425,7 @@ async fn play(
         store.requests.borrow().is_empty(),
         "a request is left for the next leader"
     );
-    (is_well, began.elapsed().as_secs(), store.reads.get())
+    (succeeded, began.elapsed().as_secs(), store.reads.get())
 }
 
 #[tokio::test(start_paused = true)]
@@ -444,9 +455,9 @@ async fn command_result_does_not_depend_on_number_of_groups_or_one_failed_read()
             // long wait are all equivalent.
             let each = (0..reads).filter(|read| *read < 25 || *read + 12 >= reads);
             for failing in each.map(Outage::Read).chain([Outage::Never]) {
-                let (is_well, took, _) = play(&config, &command, daemons, failing).await;
+                let (succeeded, took, _) = play(&config, &command, daemons, failing).await;
                 let case = (&command, daemons, config.groups.len(), failing);
-                assert_eq!(is_well, succeeds, "{case:?}");
+                assert_eq!(succeeded, succeeds, "{case:?}");
                 assert!(seconds.contains(&took), "{case:?}: {took} s");
             }
         }
@@ -457,8 +468,8 @@ async fn command_result_does_not_depend_on_number_of_groups_or_one_failed_read()
 /// with three.
 async fn assert_ends(command: OperatorCommand, daemons: Daemons, outage: Outage, succeeds: bool) {
     for config in [config(1), config(3)] {
-        let (is_well, _, _) = play(&config, &command, daemons, outage).await;
-        assert_eq!(is_well, succeeds, "{} groups", config.groups.len());
+        let (succeeded, _, _) = play(&config, &command, daemons, outage).await;
+        assert_eq!(succeeded, succeeds, "{} groups", config.groups.len());
     }
 }
 
@@ -484,8 +495,8 @@ async fn drain_succeeds_if_store_fails_after_new_leader_was_seen() {
 #[tokio::test(start_paused = true)]
 async fn drain_fails_if_host_acquires_and_keeps_another_group_during_the_drain() {
     let command = OperatorCommand::Drain(Some("web1".to_owned()));
-    let (is_well, _, _) = play(&config(3), &command, Daemons::GainOneGroup, Outage::Never).await;
-    assert!(!is_well);
+    let (succeeded, _, _) = play(&config(3), &command, Daemons::GainOneGroup, Outage::Never).await;
+    assert!(!succeeded);
 }
 
 #[tokio::test(start_paused = true)]

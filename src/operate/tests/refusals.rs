@@ -22,7 +22,7 @@ fn impossible_switchover_or_drain_is_refused_with_reason() {
             ..usual()
         },
     );
-    let nobody = seen(
+    let no_leader = seen(
         "desk",
         GroupData {
             lock: lock(None, "", LOCK_FLAG),
@@ -41,7 +41,7 @@ fn impossible_switchover_or_drain_is_refused_with_reason() {
     line("switchover", switchover(&view, None));
     line("switchover, nobody fit", switchover(&none_fit, None));
     line("switchover, foreign", switchover(&foreign, Some("web2")));
-    line("switchover, nobody", switchover(&nobody, Some("web2")));
+    line("switchover, nobody", switchover(&no_leader, Some("web2")));
     line(
         "drain web4",
         refuse::drain(std::slice::from_ref(&view), "web4"),

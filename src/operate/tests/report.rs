@@ -65,8 +65,11 @@ fn last_move_shows_check_output_after_host_has_recovered() {
 #[test]
 fn status_details_are_shown_only_with_verbose() {
     let groups = vec![seen("web2", after_failed_check())];
-    let survey = GroupsReport { groups };
-    let (plain, verbose) = (show(&survey, PLAIN), show(&survey, Style::Plain));
+    let groups_report = GroupsReport { groups };
+    let (plain, verbose) = (
+        show(&groups_report, PLAIN),
+        show(&groups_report, Style::Plain),
+    );
     for detail in [
         "recent role changes on this host",
         "not checked:",
@@ -140,7 +143,10 @@ fn concurrent_status_readers_each_use_consul_or_etcd_terms_of_their_own_store() 
 #[test]
 fn host_without_reported_reason_gets_no_guessed_cause() {
     let mut group = usual();
-    group.entries.candidates.retain(|entry| entry.value != "web2");
+    group
+        .entries
+        .candidates
+        .retain(|entry| entry.value != "web2");
     let known = ["web1", "web2"].map(|host| vip_core::election::candidate::KnownHost {
         value: host.to_owned(),
         index: 1,

@@ -46,14 +46,14 @@ fn status_predicts_takeover_time_after_leader_death() {
         group.daemon = Some(daemon);
         lines("web1", &group)
     };
-    let quick = here(leader(true, 850, None));
+    let fast = here(leader(true, 850, None));
     let alone = here(GroupReport {
         silent_hosts: vec!["web2".to_owned()],
         ..leader(false, 3000, Some("nobody vouches for it"))
     });
     let why = "the kernel has no sets of nf_tables (Linux 4.18)";
     let old_kernel = here(leader(true, 3000, Some(why)));
-    let beside_raft_leader = here(GroupReport {
+    let on_raft_leader = here(GroupReport {
         beside_raft_leader: true,
         ..leader(true, 850, None)
     });
@@ -75,14 +75,7 @@ fn status_predicts_takeover_time_after_leader_death() {
         last.contains("at risk: there is no standby") && !last.contains("takes over"),
         "{last}"
     );
-    let all = [
-        elsewhere,
-        quick,
-        alone,
-        old_kernel,
-        standby,
-        beside_raft_leader,
-    ];
+    let all = [elsewhere, fast, alone, old_kernel, standby, on_raft_leader];
     insta::assert_snapshot!("takeover", all.join("\n"));
 }
 

@@ -10,7 +10,7 @@ use vip_core::election::time::Timestamp;
 
 /// Whether the socket may reply to heartbeats on a group's behalf, and whether it has done so.
 #[derive(Debug, Default)]
-pub(super) struct Proxy {
+pub(super) struct Delegation {
     is_delegated: bool,
     is_used: bool,
     /// The request ID of the last heartbeat that the socket replied to for the group.
@@ -19,7 +19,7 @@ pub(super) struct Proxy {
     answered_at: Option<Timestamp>,
 }
 
-impl Proxy {
+impl Delegation {
     pub(super) const fn delegate(&mut self) {
         self.is_delegated = true;
     }

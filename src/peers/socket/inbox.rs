@@ -15,9 +15,9 @@ use vip_core::election::time::Timestamp;
 use super::audiences::Audiences;
 use super::inboxes::{InboxState, LatestHeartbeat};
 use super::listeners::Listeners;
-use super::{LONGEST_SPARSE_BEAT, PeerSocket, SentQuery, REMEMBERED, Repeat};
+use super::{LONGEST_SPARSE_BEAT, PeerSocket, REMEMBERED, Repeat, SentQuery};
 use crate::peers::wire::Key;
-use crate::peers::{Received, PeerUpdate};
+use crate::peers::{PeerUpdate, Received};
 
 /// For how many intervals the socket keeps repeating the heartbeat of a group that normally sends
 /// one every interval.
@@ -76,24 +76,30 @@ impl Inbox {
     fn take_heartbeat(&mut self, leader: &SessionId, at_once: bool) -> Option<Received> {
         let beats = lock(&self.heartbeats);
         let Received {
-            at: came_at, datagram: said, ..
+            at: came_at,
+            datagram: incoming,
+            ..
         } = &beats.get(leader)?.received;
-        let Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question } = said.message else {
+        let Message::Heartbeat {
+            heartbeat_timeout: patience,
+            vouch_request: request,
+        } = incoming.message
+        else {
             return None;
         };
         let at_once = at_once || self.inside.is_prompt;
         if let Some((of, sequence, at)) = &self.last
             && of == leader
-            && (*sequence >= said.sequence || !at_once && came_at.since(*at) < patience / 4)
+            && (*sequence >= incoming.sequence || !at_once && came_at.since(*at) < patience / 4)
         {
             return None;
         }
-        self.last = Some((leader.clone(), said.sequence, *came_at));
+        self.last = Some((leader.clone(), incoming.sequence, *came_at));
         let mut received = beats.get(leader)?.received.clone();
         drop(beats);
         // The socket has already replied to this heartbeat, so clear its request ID. A second
         // promise not to take the lock would delay a takeover.
-        if lock(&self.inside.proxy).has_answered(question) {
+        if lock(&self.inside.delegation).has_answered(request) {
             received.datagram.message = Message::Heartbeat {
                 heartbeat_timeout: patience,
                 vouch_request: 0,
@@ -104,13 +110,19 @@ impl Inbox {
 
     /// Asks a peer whether it still hears a leader. If another group has just sent the same query,
     /// its reply is shared instead.
-    fn send_query(&self, now: Timestamp, interval: Duration, contact: &Contact, question: &Datagram) {
-        let leader = question.leader.clone();
-        *lock(&self.inside.last_query) = Some((leader.clone(), question.sequence));
+    fn send_query(
+        &self,
+        now: Timestamp,
+        interval: Duration,
+        contact: &Contact,
+        request: &Datagram,
+    ) {
+        let leader = request.leader.clone();
+        *lock(&self.inside.last_query) = Some((leader.clone(), request.sequence));
         let route = (contact.address, contact.secret, leader);
-        let mut questions = lock(&self.socket.queries);
-        questions.retain(|one| now.since(one.at) < REMEMBERED);
-        let known = questions
+        let mut queries = lock(&self.socket.queries);
+        queries.retain(|one| now.since(one.at) < REMEMBERED);
+        let known = queries
             .iter()
             .rev()
             .find(|one| one.route == route && now.since(one.at) < interval);
@@ -123,24 +135,24 @@ impl Inbox {
                 }
             }
             None => {
-                if questions.len() >= MAX_QUERIES {
-                    questions.pop_front();
+                if queries.len() >= MAX_QUERIES {
+                    queries.pop_front();
                 }
-                questions.push_back(SentQuery {
+                queries.push_back(SentQuery {
                     route,
-                    sequence: question.sequence,
+                    sequence: request.sequence,
                     at: now,
                     answer: None,
                 });
-                self.socket.send_datagram(contact, question);
+                self.socket.send_datagram(contact, request);
             }
         }
     }
 
     /// Replies to a peer's `Question`, unless another group has already done so.
-    fn answer(&self, contact: &Contact, question: u64, answer: &Datagram) {
+    fn answer(&self, contact: &Contact, request: u64, answer: &Datagram) {
         let route = (contact.address, contact.secret, answer.leader.clone());
-        let one = (route, question);
+        let one = (route, request);
         let mut answered = lock(&self.socket.answered);
         if answered.contains(&one) {
             return;
@@ -161,7 +173,8 @@ impl Inbox {
     pub fn send(&mut self, contact: &Contact, datagram: &Datagram) {
         let now = clock::now();
         if let Message::Heartbeat { .. } = datagram.message {
-            self.listeners.record_heartbeat(now, &datagram.from, contact);
+            self.listeners
+                .record_heartbeat(now, &datagram.from, contact);
             if !std::mem::replace(&mut self.has_led, true) {
                 lock(&self.socket.led).insert(self.inside.group);
             }
@@ -172,8 +185,13 @@ impl Inbox {
         match datagram.message {
             Message::Heartbeat { .. } => {}
             Message::LeaderQuery => return self.send_query(now, interval, contact, datagram),
-            Message::LeaderHeard { vouch_request: question, .. } => return self.answer(contact, question, datagram),
-            Message::HandedOver { .. } | Message::SteppingDown { .. } | Message::ProbeReport { .. } => {
+            Message::LeaderHeard {
+                vouch_request: request,
+                ..
+            } => return self.answer(contact, request, datagram),
+            Message::HandedOver { .. }
+            | Message::SteppingDown { .. }
+            | Message::ProbeReport { .. } => {
                 return self.socket.send_datagram(contact, datagram);
             }
         }
@@ -187,9 +205,20 @@ impl Inbox {
         let mut repeats = lock(&self.socket.repeats);
         // A group whose lease has expired sends heartbeats that request no reply. They must not
         // replace those of the session's other groups, which need replies.
-        let asks =
-            |said: &Datagram| matches!(said.message, Message::Heartbeat { vouch_request: 1.., .. });
-        if !asks(datagram) && repeats.get(&route).is_some_and(|repeat| asks(&repeat.datagram)) {
+        let should_query = |incoming: &Datagram| {
+            matches!(
+                incoming.message,
+                Message::Heartbeat {
+                    vouch_request: 1..,
+                    ..
+                }
+            )
+        };
+        if !should_query(datagram)
+            && repeats
+                .get(&route)
+                .is_some_and(|repeat| should_query(&repeat.datagram))
+        {
             return;
         }
         let first = !repeats.contains_key(&route);
@@ -247,13 +276,20 @@ impl Inbox {
     /// Returns whether [`next_update`](Self::next_update) will report when this leader's heartbeats stop. It will
     /// not if the group is woken for every heartbeat.
     pub fn reports_silence_of(&self, leader: &SessionId) -> bool {
-        let sleeps = !self.inside.is_prompt || lock(&self.inside.proxy).is_delegated();
+        let sleeps = !self.inside.is_prompt || lock(&self.inside.delegation).is_delegated();
         let beats = lock(&self.heartbeats);
         // A leader whose heartbeats request no reply may need replacing although they still arrive,
         // so the group must monitor it itself.
         let counts = |beat: &LatestHeartbeat| {
             let message = beat.received.datagram.message;
-            !self.inside.is_prompt || !matches!(message, Message::Heartbeat { vouch_request: 0, .. })
+            !self.inside.is_prompt
+                || !matches!(
+                    message,
+                    Message::Heartbeat {
+                        vouch_request: 0,
+                        ..
+                    }
+                )
         };
         sleeps
             && beats

@@ -14,7 +14,7 @@ use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 
 use super::audiences::Audiences;
-use super::delegation::Proxy;
+use super::delegation::Delegation;
 use crate::peers::Received;
 use crate::peers::wire::Key;
 
@@ -30,7 +30,7 @@ const HEARTBEAT_RETENTION: Duration = Duration::from_secs(60);
 
 /// In a process with many groups, an incoming `LeaderQuery` goes to one group in this many. All have
 /// the same heartbeat data, but some may not know the sender, so the selection rotates.
-const ASKED: u64 = 16;
+const QUERY_STRIDE: u64 = 16;
 
 /// The inboxes that belong to one secret.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ pub(super) struct InboxState {
     pub(super) wakeup: Notify,
     /// The newest heartbeat reply from each voter, keyed by the voter's secret.
     pub(super) vouches: Mutex<BTreeMap<Secret, VoterAnswer>>,
-    pub(super) proxy: Mutex<Proxy>,
+    pub(super) delegation: Mutex<Delegation>,
     /// Set when the leader's heartbeats are overdue, and cleared once the group has been notified.
     pub(super) misses_leader: AtomicBool,
     /// The leader and sequence number of the last `LeaderQuery` that this group sent.
@@ -94,15 +94,26 @@ impl SharedInboxes {
     /// Stores a shared heartbeat, and wakes the groups that must process it. Returns the groups on
     /// whose behalf the socket must reply, each with its `is_prompt` flag.
     pub(super) fn put_heartbeat(&mut self, received: Received) -> Vec<(GroupId, bool)> {
-        let (leader, message, at) = (received.datagram.leader.clone(), received.datagram.message, received.at);
+        let (leader, message, at) = (
+            received.datagram.leader.clone(),
+            received.datagram.message,
+            received.at,
+        );
         let is_for_all = self.beat(received).filter(|all| *all || self.has_prompt);
-        let (Some(is_for_all), Message::Heartbeat { vouch_request: question, .. }) = (is_for_all, message) else {
+        let (
+            Some(is_for_all),
+            Message::Heartbeat {
+                vouch_request: question,
+                ..
+            },
+        ) = (is_for_all, message)
+        else {
             return Vec::new();
         };
         let mut asleep = Vec::new();
         let listening = self.listening_to(&leader);
         for inside in listening.filter(|inside| is_for_all || inside.is_prompt) {
-            if !lock(&inside.proxy).answer(question, at) {
+            if !lock(&inside.delegation).answer(question, at) {
                 inside.wakeup.notify_one();
             } else if question != 0 {
                 asleep.push((inside.group, inside.is_prompt));
@@ -122,24 +133,37 @@ impl SharedInboxes {
             Message::Heartbeat { .. } => 0,
             // No group here follows that leader, so it is this process's own session, and the
             // sender is a standby that cannot reach its VIP.
-            Message::LeaderQuery if self.listening_to(&received.datagram.leader).next().is_none() => {
+            Message::LeaderQuery
+                if self
+                    .listening_to(&received.datagram.leader)
+                    .next()
+                    .is_none() =>
+            {
                 self.open().filter(|inside| inside.is_prompt).map(put).sum()
             }
             Message::LeaderQuery => {
-                let turn = received.datagram.sequence;
-                let is_asked = |inside: &Arc<InboxState>| {
-                    let has_turn = inside.group.0.wrapping_add(turn).is_multiple_of(ASKED);
-                    inside.is_prompt || has_turn
+                let rotation = received.datagram.sequence;
+                let is_queried = |inside: &Arc<InboxState>| {
+                    let is_selected = inside
+                        .group
+                        .0
+                        .wrapping_add(rotation)
+                        .is_multiple_of(QUERY_STRIDE);
+                    inside.is_prompt || is_selected
                 };
                 self.listening_to(&received.datagram.leader)
-                    .filter(is_asked)
+                    .filter(is_queried)
                     .map(put)
                     .sum()
             }
             Message::HandedOver { group }
             | Message::SteppingDown { group }
-            | Message::ProbeReport { group, .. } => self.of(group).map(put).next().unwrap_or_default(),
-            Message::LeaderHeard { ago, .. } => self.open().map(|inside| inside.answer(received, ago)).sum(),
+            | Message::ProbeReport { group, .. } => {
+                self.of(group).map(put).next().unwrap_or_default()
+            }
+            Message::LeaderHeard { ago, .. } => {
+                self.open().map(|inside| inside.answer(received, ago)).sum()
+            }
         }
     }
 
@@ -169,8 +193,8 @@ impl SharedInboxes {
         }
         self.has_prompt |= inside.is_prompt;
         self.added += 1;
-        let place = (inside.group, self.added);
-        self.inboxes.insert(place, Arc::downgrade(inside));
+        let slot = (inside.group, self.added);
+        self.inboxes.insert(slot, Arc::downgrade(inside));
         self.added
     }
 
@@ -183,7 +207,11 @@ impl SharedInboxes {
             .iter_mut()
             .filter(|(_, beat)| !beat.is_missed)
         {
-            let Message::Heartbeat { heartbeat_timeout: patience, .. } = beat.received.datagram.message else {
+            let Message::Heartbeat {
+                heartbeat_timeout: patience,
+                ..
+            } = beat.received.datagram.message
+            else {
                 continue;
             };
             let at = doubted_at(beat.received.at, patience, interval);
@@ -203,19 +231,23 @@ impl SharedInboxes {
     /// Stores a leader's newest heartbeat. Returns whether all of its groups should be woken, or
     /// `None` for a duplicate or older heartbeat.
     fn beat(&mut self, received: Received) -> Option<bool> {
-        let (now, said) = (received.at, &received.datagram);
-        let Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question } = said.message else {
+        let (now, incoming) = (received.at, &received.datagram);
+        let Message::Heartbeat {
+            heartbeat_timeout: patience,
+            vouch_request: question,
+        } = incoming.message
+        else {
             return None;
         };
         let mut beats = lock(&self.heartbeats);
-        let Some(beat) = beats.get_mut(&said.leader) else {
+        let Some(beat) = beats.get_mut(&incoming.leader) else {
             beats.retain(|_, beat| now.since(beat.received.at) <= HEARTBEAT_RETENTION);
             if beats.len() >= self.inboxes.len() + SPARE_LEADERS {
                 let audiences = lock(&self.audiences);
                 beats.retain(|leader, _| audiences.has(leader));
             }
             beats.insert(
-                said.leader.clone(),
+                incoming.leader.clone(),
                 LatestHeartbeat {
                     received,
                     woken_at: now,
@@ -224,7 +256,7 @@ impl SharedInboxes {
             );
             return Some(true);
         };
-        if said.sequence <= beat.received.datagram.sequence {
+        if incoming.sequence <= beat.received.datagram.sequence {
             return None;
         }
         beat.received = received;
@@ -248,7 +280,7 @@ impl InboxState {
             queue: Mutex::default(),
             wakeup: Notify::new(),
             vouches: Mutex::default(),
-            proxy: Mutex::default(),
+            delegation: Mutex::default(),
             misses_leader: AtomicBool::new(false),
             last_query: Mutex::default(),
         }
@@ -271,11 +303,16 @@ impl InboxState {
     /// leader. Returns how many older datagrams were dropped to make room.
     pub(super) fn answer(&self, received: &Received, ago: Duration) -> u64 {
         let last_query = lock(&self.last_query).clone();
-        let Some((_, question)) = last_query.filter(|(leader, _)| *leader == received.datagram.leader) else {
+        let Some((_, question)) =
+            last_query.filter(|(leader, _)| *leader == received.datagram.leader)
+        else {
             return 0;
         };
         let mut own = received.clone();
-        own.datagram.message = Message::LeaderHeard { vouch_request: question, ago };
+        own.datagram.message = Message::LeaderHeard {
+            vouch_request: question,
+            ago,
+        };
         self.put(own)
     }
 }

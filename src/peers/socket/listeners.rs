@@ -16,7 +16,7 @@ use crate::peers::wire::list::UnsignedPart;
 
 /// How long a host stays listed after the last heartbeat sent to it. This exceeds every heartbeat
 /// interval.
-const LATELY: Duration = Duration::from_secs(45);
+const RETENTION: Duration = Duration::from_secs(45);
 
 /// The hosts that receive the heartbeats of a group's leader on this host.
 #[derive(Clone, Debug)]
@@ -70,7 +70,7 @@ impl Listeners {
     /// heartbeats.
     pub(crate) fn now(&self, now: Timestamp) -> Option<(SessionId, Vec<Contact>)> {
         let mut inside = lock(&self.inside);
-        inside.hosts.retain(|_, at| now.since(*at) < LATELY);
+        inside.hosts.retain(|_, at| now.since(*at) < RETENTION);
         let hosts = inside.hosts.keys().map(|(address, secret)| Contact {
             address: *address,
             secret: *secret,

@@ -32,8 +32,16 @@ impl Repeat {
     /// lease, and infers that from the timeout.
     pub(super) fn update(&mut self, now: Timestamp, mut datagram: Datagram) {
         let message = (self.datagram.message, &mut datagram.message);
-        if let (Message::Heartbeat { heartbeat_timeout: last, .. }, Message::Heartbeat { heartbeat_timeout: patience, .. }) =
-            message
+        if let (
+            Message::Heartbeat {
+                heartbeat_timeout: last,
+                ..
+            },
+            Message::Heartbeat {
+                heartbeat_timeout: patience,
+                ..
+            },
+        ) = message
             && last < *patience
             && now < self.timeout_kept_until
         {
@@ -55,7 +63,10 @@ impl PeerSocket {
             if repeat.sent_at + repeat.interval <= now {
                 repeat.sent_at = now;
                 repeat.datagram.sequence = now.sequence();
-                if let Message::Heartbeat { vouch_request: question, .. } = &mut repeat.datagram.message
+                if let Message::Heartbeat {
+                    vouch_request: question,
+                    ..
+                } = &mut repeat.datagram.message
                     && *question != 0
                 {
                     *question = now.sequence();

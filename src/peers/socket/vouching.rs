@@ -70,8 +70,17 @@ impl Vouching {
 
     /// For a heartbeat that requests a reply, returns a copy with its request ID masked, and starts
     /// accepting replies from the receiver. Returns `None` for other datagrams.
-    pub(super) fn prepare_request(&self, to: Secret, key: &Key, datagram: &Datagram) -> Option<Datagram> {
-        let Message::Heartbeat { heartbeat_timeout: patience, vouch_request: request_id } = datagram.message else {
+    pub(super) fn prepare_request(
+        &self,
+        to: Secret,
+        key: &Key,
+        datagram: &Datagram,
+    ) -> Option<Datagram> {
+        let Message::Heartbeat {
+            heartbeat_timeout: patience,
+            vouch_request: request_id,
+        } = datagram.message
+        else {
             return None;
         };
         if request_id == 0 {
@@ -89,7 +98,10 @@ impl Vouching {
         }
         let request_id = request_id ^ self.mask;
         Some(Datagram {
-            message: Message::Heartbeat { heartbeat_timeout: patience, vouch_request: request_id },
+            message: Message::Heartbeat {
+                heartbeat_timeout: patience,
+                vouch_request: request_id,
+            },
             ..datagram.clone()
         })
     }
@@ -101,7 +113,13 @@ impl Vouching {
         let (key, by, _) = requested.get(&sealed.by())?;
         let vouch_reply = sealed.open(key)?;
         let request_id = vouch_reply.request_id ^ self.mask;
-        Some((*by, Vouch { request_id, ..vouch_reply }))
+        Some((
+            *by,
+            Vouch {
+                request_id,
+                ..vouch_reply
+            },
+        ))
     }
 }
 
@@ -113,7 +131,11 @@ pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, vouch_reply: &Vouch) 
         vouch_request: vouch_reply.request_id,
         voter: vouch_reply.voter,
     };
-    for inside in vouch_reply.groups.iter().flat_map(|group| inboxes.of(*group)) {
+    for inside in vouch_reply
+        .groups
+        .iter()
+        .flat_map(|group| inboxes.of(*group))
+    {
         let mut vouches = lock(&inside.vouches);
         let newest = vouches.entry(by).or_insert(answer);
         if newest.vouch_request < answer.vouch_request {
@@ -130,8 +152,8 @@ pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, vouch_reply: &Vouch) 
 impl PeerSocket {
     /// Records whether the store's raft leader runs on this host.
     pub fn set_hosts_raft_leader(&self, is_there: bool) {
-        let beside = &self.vouching.hosts_raft_leader;
-        beside.store(is_there, Ordering::Relaxed);
+        let on_raft_leader = &self.vouching.hosts_raft_leader;
+        on_raft_leader.store(is_there, Ordering::Relaxed);
     }
 
     /// Returns the shared flag that shows whether the store's raft leader runs on this host.
@@ -155,11 +177,18 @@ impl PeerSocket {
         }
     }
 
-    fn vouch(&self, key: &Key, to: SocketAddr, request_id: u64, groups: &[GroupId], is_prompt: bool) {
+    fn vouch(
+        &self,
+        key: &Key,
+        to: SocketAddr,
+        request_id: u64,
+        groups: &[GroupId],
+        is_prompt: bool,
+    ) {
         let hosts_raft_leader = self.vouching.hosts_raft_leader.load(Ordering::Relaxed);
         let voter = match (hosts_raft_leader, is_prompt) {
             (true, _) => VoterKind::RunsStoreLeader,
-            (false, false) => VoterKind::Seldom,
+            (false, false) => VoterKind::Sparse,
             (false, true) => VoterKind::Prompt,
         };
         for groups in groups.chunks(MAX_GROUPS) {
@@ -178,20 +207,20 @@ impl Inbox {
     /// woken for heartbeats until it calls [`take_proxy_back`](Self::take_proxy_back). This has no
     /// effect on a group that does not share its secret.
     pub fn delegate_vouching(&self) {
-        lock(&self.inside.proxy).delegate();
+        lock(&self.inside.delegation).delegate();
     }
 
     /// Stops the socket from replying to heartbeats on the group's behalf. Returns whether it has
     /// replied to any.
     #[must_use]
     pub fn take_proxy_back(&self) -> bool {
-        lock(&self.inside.proxy).take_back()
+        lock(&self.inside.delegation).take_back()
     }
 
     /// Returns the arrival time of the last heartbeat that the socket replied to on the group's
     /// behalf.
     pub(crate) fn vouched_at(&self) -> Option<Timestamp> {
-        lock(&self.inside.proxy).answered_at()
+        lock(&self.inside.delegation).answered_at()
     }
 
     /// Makes every later [`vouch`](Self::vouch) warn the leader that this host may not reply to
@@ -209,12 +238,12 @@ impl Inbox {
                 .socket
                 .vouch(&self.key, to, request_id, &[group], is_prompt);
         }
-        if lock(&self.inside.proxy).has_answered(request_id) {
+        if lock(&self.inside.delegation).has_answered(request_id) {
             return;
         }
-        let place = (to, request_id, is_prompt);
+        let slot = (to, request_id, is_prompt);
         let mut gathering = lock(&self.socket.vouching.gathering);
-        let groups = gathering.entry(place).or_default();
+        let groups = gathering.entry(slot).or_default();
         groups.push(group);
         if groups.len() > 1 {
             return;
@@ -222,7 +251,7 @@ impl Inbox {
         let (socket, key) = (self.socket.clone(), self.key.clone());
         tokio::spawn(async move {
             tokio::time::sleep(GATHER).await;
-            let groups = lock(&socket.vouching.gathering).remove(&place);
+            let groups = lock(&socket.vouching.gathering).remove(&slot);
             let groups = groups.unwrap_or_default();
             socket.vouch(&key, to, request_id, &groups, is_prompt);
         });

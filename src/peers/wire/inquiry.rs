@@ -18,8 +18,8 @@ use super::{MAGIC, VERSION, put, take};
 /// The length of a question and of an answer, in bytes.
 pub(crate) const LENGTH: usize = 22;
 
-const QUESTION: u8 = 9;
-const ANSWER: u8 = 10;
+const REQUEST: u8 = 9;
+const RESPONSE: u8 = 10;
 
 /// A request that asks whether the receiving process has led a group. Only a process that has will
 /// reply.
@@ -35,20 +35,20 @@ impl Inquiry {
     /// Parses a request. Returns `None` for anything else, including a reply.
     pub fn parse(mut bytes: &[u8]) -> Option<Self> {
         let rest = &mut bytes;
-        let is_question = take(rest)? == MAGIC && take(rest)? == [VERSION, QUESTION];
+        let is_request = take(rest)? == MAGIC && take(rest)? == [VERSION, REQUEST];
         let group = GroupId(u64::from_be_bytes(take(rest)?));
         let nonce = u64::from_be_bytes(take(rest)?);
-        (is_question && rest.is_empty()).then_some(Self { group, nonce })
+        (is_request && rest.is_empty()).then_some(Self { group, nonce })
     }
 
     /// Encodes the request.
     pub fn encode_request(self) -> [u8; LENGTH] {
-        self.write(QUESTION)
+        self.write(REQUEST)
     }
 
     /// Encodes the reply to this request.
     pub fn answer(self) -> [u8; LENGTH] {
-        self.write(ANSWER)
+        self.write(RESPONSE)
     }
 
     fn write(self, kind: u8) -> [u8; LENGTH] {

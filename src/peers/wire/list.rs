@@ -92,13 +92,13 @@ pub fn write(head: &Head, connections: &[Connection]) -> Option<Vec<UnsignedPart
     let mut letters = Vec::new();
     begin(&mut letters);
     let client = PORT + width(head.address);
-    let room = LONGEST - SIGNATURE;
+    let capacity = LONGEST - SIGNATURE;
     for run in connections.chunk_by(|one, next| one.port == next.port) {
         let mut rest = run;
         while !rest.is_empty() {
             let free = |letters: &Vec<Vec<u8>>| {
                 let used = letters.last().map_or(0, Vec::len);
-                room.saturating_sub(used + RUN) / client
+                capacity.saturating_sub(used + RUN) / client
             };
             if free(&letters) == 0 {
                 begin(&mut letters);
@@ -119,8 +119,8 @@ pub fn write(head: &Head, connections: &[Connection]) -> Option<Vec<UnsignedPart
     }
     let of = u16::try_from(letters.len()).ok()?;
     for (bytes, number) in letters.iter_mut().zip(0_u16..) {
-        let place = bytes.get_mut(HEAD - 2 * PORT..HEAD)?;
-        let (first, second) = place.split_at_mut(PORT);
+        let slot = bytes.get_mut(HEAD - 2 * PORT..HEAD)?;
+        let (first, second) = slot.split_at_mut(PORT);
         first.copy_from_slice(&number.to_be_bytes());
         second.copy_from_slice(&of.to_be_bytes());
     }

@@ -58,14 +58,14 @@ fn datagram_layout_matches_documentation() {
 /// others.
 #[test]
 fn asked_message_is_encoded_as_kind_7() {
-    let asked = Datagram {
+    let probe_report = Datagram {
         message: Message::ProbeReport {
             group: GroupId(9),
             silence: Duration::from_millis(5_000),
         },
         ..heartbeat()
     };
-    let bytes = Key::new(&OURS).sign(&asked).unwrap();
+    let bytes = Key::new(&OURS).sign(&probe_report).unwrap();
     assert_eq!(bytes[..6], *b"vipe\x01\x07");
     assert_eq!(bytes[62..70], 9_u64.to_be_bytes());
     assert_eq!(bytes[70..74], 5_000_u32.to_be_bytes());
@@ -92,10 +92,10 @@ fn hex(bytes: &[u8]) -> String {
 
 #[test]
 fn datagram_with_any_flipped_bit_is_rejected() {
-    for place in 0..8 * LENGTH {
+    for bit in 0..8 * LENGTH {
         let mut bytes = sealed();
-        bytes[place / 8] ^= 1 << (place % 8);
-        assert_eq!(read(&bytes, &OURS), None, "bit {place}");
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        assert_eq!(read(&bytes, &OURS), None, "bit {bit}");
     }
 }
 
@@ -104,9 +104,9 @@ fn datagram_with_any_flipped_bit_is_rejected() {
 fn bad_header_is_rejected_before_signature_check() {
     let bytes = sealed();
     assert!(Unverified::parse(&bytes).is_some());
-    let changed = |place: usize, value: u8| {
+    let changed = |bit: usize, value: u8| {
         let mut bytes = bytes;
-        bytes[place] = value;
+        bytes[bit] = value;
         signed(bytes)
     };
     for (what, changed) in [
@@ -202,12 +202,13 @@ fn any_session() -> impl Strategy<Value = SessionId> {
 fn any_message() -> impl Strategy<Value = Message> {
     let time = || any::<u32>().prop_map(|ms| Duration::from_millis(ms.into()));
     prop_oneof![
-        time().prop_map(|patience| Message::Heartbeat {
+        time().prop_map(|heartbeat_timeout| Message::Heartbeat {
             heartbeat_timeout,
             vouch_request: 0
         }),
         Just(Message::LeaderQuery),
-        (any::<u64>(), time()).prop_map(|(question, ago)| Message::LeaderHeard { vouch_request, ago }),
+        (any::<u64>(), time())
+            .prop_map(|(vouch_request, ago)| Message::LeaderHeard { vouch_request, ago }),
         any::<u64>().prop_map(|group| Message::HandedOver {
             group: GroupId(group)
         }),

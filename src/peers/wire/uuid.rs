@@ -13,8 +13,8 @@ const TEXT: usize = 2 * LENGTH + HYPHENS.len();
 pub(super) fn parse(text: &str) -> Option<[u8; LENGTH]> {
     let mut bytes = [0; LENGTH];
     let mut digits = text.bytes();
-    for (place, byte) in bytes.iter_mut().enumerate() {
-        if HYPHENS.contains(&place) && digits.next()? != b'-' {
+    for (index, byte) in bytes.iter_mut().enumerate() {
+        if HYPHENS.contains(&index) && digits.next()? != b'-' {
             return None;
         }
         *byte = digit(digits.next()?)? << 4 | digit(digits.next()?)?;
@@ -25,8 +25,8 @@ pub(super) fn parse(text: &str) -> Option<[u8; LENGTH]> {
 /// Formats the bytes as a lowercase, hyphenated UUID.
 pub(crate) fn format(bytes: [u8; LENGTH]) -> String {
     let mut text = String::with_capacity(TEXT);
-    for (place, byte) in bytes.into_iter().enumerate() {
-        if HYPHENS.contains(&place) {
+    for (index, byte) in bytes.into_iter().enumerate() {
+        if HYPHENS.contains(&index) {
             text.push('-');
         }
         for half in [byte >> 4, byte & 0xf] {

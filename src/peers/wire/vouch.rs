@@ -44,7 +44,7 @@ impl Vouch {
         bytes.extend([VERSION, KIND]);
         bytes.extend(key.id.0);
         bytes.push(match self.voter {
-            VoterKind::Seldom => 0,
+            VoterKind::Sparse => 0,
             VoterKind::RunsStoreLeader => 1,
             VoterKind::Prompt => 2,
         });
@@ -83,7 +83,7 @@ impl<'a> Unverified<'a> {
             [1] => VoterKind::RunsStoreLeader,
             [2] => VoterKind::Prompt,
             // This is 0, or a kind that a later version has added.
-            [_] => VoterKind::Seldom,
+            [_] => VoterKind::Sparse,
         };
         let request_id = u64::from_be_bytes(take(&mut rest)?);
         let mut groups = Vec::with_capacity(rest.len() / GROUP);
@@ -108,7 +108,7 @@ mod tests {
     fn lease_promise_datagram_is_rejected_if_modified_or_signed_with_other_secret() {
         let (ours, theirs) = (Key::new(&Secret([1; 32])), Key::new(&Secret([2; 32])));
         let kinds = [
-            VoterKind::Seldom,
+            VoterKind::Sparse,
             VoterKind::RunsStoreLeader,
             VoterKind::Prompt,
         ];
@@ -124,12 +124,12 @@ mod tests {
             assert_eq!(sealed.by(), ours.id());
             assert_eq!(sealed.open(&ours), Some(vouch_reply));
             assert_eq!(sealed.open(&theirs), None);
-            for place in 0..bytes.len() {
+            for index in 0..bytes.len() {
                 let mut changed = bytes.clone();
-                changed[place] ^= 1;
+                changed[index] ^= 1;
                 let opened = Unverified::parse(&changed).and_then(|sealed| sealed.open(&ours));
                 // The signature covers every byte, including the secret's ID.
-                assert!(opened.is_none(), "byte {place}");
+                assert!(opened.is_none(), "byte {index}");
             }
             assert!(Unverified::parse(&bytes[..bytes.len() - 1]).is_none());
         }

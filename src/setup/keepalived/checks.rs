@@ -234,7 +234,11 @@ impl<'a> Scripts<'a> {
         let default = block
             .last("weight")
             .map(|own| Weight::default().overridden_by(own, 0));
-        Some((block, inner, default.unwrap_or_default().overridden_by(line, 1)))
+        Some((
+            block,
+            inner,
+            default.unwrap_or_default().overridden_by(line, 1),
+        ))
     }
 
     /// Returns whether keepalived applies the check's weight; `None` if the weight makes keepalived

@@ -33,13 +33,11 @@ pub(super) fn command(block: &Directive, line: &Directive) -> Option<String> {
         ),
     };
     let count = |name| block.last(name)?.number(1, 0..=65535);
-    let (least, most) = (count("quorum"), count("quorum_max"));
-    let too_many = most
-        .map(|most| format!(" || NR > {most}"))
-        .unwrap_or_default();
-    let least = least.unwrap_or_else(|| i64::from(most != Some(0)));
+    let (min, max) = (count("quorum"), count("quorum_max"));
+    let too_many = max.map(|max| format!(" || NR > {max}")).unwrap_or_default();
+    let min = min.unwrap_or_else(|| i64::from(max != Some(0)));
     Some(format!(
-        "{list} | awk 'END {{ print NR, \"running\"; exit (NR < {least}{too_many}) }}'"
+        "{list} | awk 'END {{ print NR, \"running\"; exit (NR < {min}{too_many}) }}'"
     ))
 }
 

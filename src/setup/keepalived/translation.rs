@@ -289,7 +289,9 @@ impl<'a> Translation<'a> {
             None => self.global("vrrp_strict").is_some(),
         };
         if let Some(delay) = delay.take_if(|_| is_master || is_strict || !preempts) {
-            delay.skip_with_note("keepalived ignores it with `state MASTER`, `vrrp_strict` or `nopreempt`");
+            delay.skip_with_note(
+                "keepalived ignores it with `state MASTER`, `vrrp_strict` or `nopreempt`",
+            );
         }
         // Map preemption to `reclaim-after`, where the returning host decides, as in keepalived.
         // With vip-elector's `preempt`, the current leader would decide.
@@ -329,7 +331,9 @@ impl<'a> Translation<'a> {
             options: vec![(key.to_owned(), value.into())],
             ..Group::default()
         });
-        objections.iter().for_each(|why| line.skip_with_warning(why));
+        objections
+            .iter()
+            .for_each(|why| line.skip_with_warning(why));
         objections.is_empty()
     }
 }

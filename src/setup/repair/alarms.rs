@@ -8,7 +8,7 @@ use serde_json::json;
 use super::write_test::QuorumCheck;
 use crate::setup::etcd::{Etcd, cause};
 use crate::setup::files::{ETCD, SETTINGS};
-use crate::setup::membership::{PeerResponse, Member};
+use crate::setup::membership::{Member, PeerResponse};
 use crate::setup::retry::retry;
 use crate::setup::site::JoinFile;
 use crate::setup::{member, print_line, with_rerun_advice};

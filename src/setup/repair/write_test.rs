@@ -60,9 +60,9 @@ impl<'a> QuorumCheck<'a> {
     /// Checks that the other members alone form a majority with the test value at the same
     /// revision. Returns the site reduced to those machines.
     pub(super) fn without_this_machine(&self) -> anyhow::Result<JoinFile> {
-        let mut proven = self.join.clone();
-        proven.site.machines = self.majority(|machine| !self.is_own(machine))?;
-        Ok(proven)
+        let mut confirmed = self.join.clone();
+        confirmed.site.machines = self.majority(|machine| !self.is_own(machine))?;
+        Ok(confirmed)
     }
 
     fn is_own(&self, machine: &Machine) -> bool {
@@ -110,20 +110,23 @@ mod tests {
                 .then(|| sign.to_string())
                 .ok_or_else(String::new)
         };
-        let proof = QuorumCheck {
+        let check = QuorumCheck {
             join: &serde_json::from_value(join).unwrap(),
             revisions: shown.chars().map(revision).collect(),
         };
         (
-            proof.with_this_machine().is_ok(),
-            proof.without_this_machine().is_ok(),
+            check.with_this_machine().is_ok(),
+            check.without_this_machine().is_ok(),
         )
     }
 
     #[test]
     fn etcd_member_can_be_removed_only_if_majority_of_other_members_agree() {
         assert_eq!(["777", "7777-"].map(evaluate), [(true, true); 2]);
-        assert_eq!(["7", "77-", "767", "777-"].map(evaluate), [(true, false); 4]);
+        assert_eq!(
+            ["7", "77-", "767", "777-"].map(evaluate),
+            [(true, false); 4]
+        );
         assert_eq!(["-77", "677", "--777"].map(evaluate), [(false, true); 3]);
         assert_eq!(
             ["-", "-7", "-7-", "-67", "--77"].map(evaluate),

@@ -8,8 +8,8 @@ use super::counters;
 use super::page::Page;
 use super::{BLOCKERS, blocker_name};
 use crate::status::Role;
-use crate::status::registry::View;
 use crate::status::readiness::is_ready;
+use crate::status::registry::View;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
 

@@ -52,11 +52,15 @@ impl Snapshot {
         self.set_held(state.held);
         (self.replaced, self.loop_ran_at) = (state.replaced, now);
         (self.about.value, self.chosen) = (state.name, state.chosen);
-        let ready = state.members.values().filter(|part| **part == HostState::Ready);
+        let ready = state
+            .members
+            .values()
+            .filter(|part| **part == HostState::Ready);
         self.candidates = (!state.members.is_empty()).then(|| ready.count());
         let leader = self.leader().map(str::to_owned);
         self.moves.follow(at, leader.as_deref());
-        self.observed_hosts.follow(at, leader.as_deref(), &state.members);
+        self.observed_hosts
+            .follow(at, leader.as_deref(), &state.members);
         has_changed
     }
 }

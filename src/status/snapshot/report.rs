@@ -82,7 +82,7 @@ impl Snapshot {
                 && self
                     .about
                     .obstacles
-                    .beside_store_leader
+                    .hosts_raft_leader
                     .load(Ordering::Relaxed),
             leader: self.leader().map(str::to_owned),
             hosts: self.hosts(),

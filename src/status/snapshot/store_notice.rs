@@ -39,7 +39,9 @@ impl Snapshot {
 
     /// Records `datagram` if it is a leader's notification that it cannot reach the store.
     pub(super) fn record_store_notice(&mut self, now: Timestamp, datagram: &Datagram) {
-        if datagram.from == datagram.leader && matches!(datagram.message, Message::ProbeReport { .. }) {
+        if datagram.from == datagram.leader
+            && matches!(datagram.message, Message::ProbeReport { .. })
+        {
             self.last_store_notice = Some((datagram.leader.clone(), now));
         }
     }

@@ -10,7 +10,7 @@ use vip_core::election::candidate::GroupRead;
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::Event;
 use vip_core::election::session::SessionId;
-use vip_core::election::status::{StepDownReason, Phase, Status};
+use vip_core::election::status::{Phase, Status, StepDownReason};
 use vip_core::election::target::Blocker;
 use vip_core::election::time::Timestamp;
 
@@ -112,7 +112,8 @@ impl Snapshot {
         if role != self.role {
             let (cause, reason) = change::why(&before, &self.status);
             if self.role == Role::Leader {
-                let has_expired = self.status.step_down_reason == Some(StepDownReason::LeaseExpired);
+                let has_expired =
+                    self.status.step_down_reason == Some(StepDownReason::LeaseExpired);
                 self.expired_leases = self.expired_leases.wrapping_add(has_expired.into());
                 step_down_reason = Some(reason.clone());
             }
@@ -193,7 +194,8 @@ impl Snapshot {
         let why = ended.or_else(|| self.obstacle());
         let leader = self.leader().map(str::to_owned);
         let entries = self.entries.as_deref().filter(|_| has_read);
-        self.observed_hosts.update(at, entries, leader.as_deref(), (own, why));
+        self.observed_hosts
+            .update(at, entries, leader.as_deref(), (own, why));
         true
     }
 }

@@ -28,7 +28,9 @@ use crate::status::verdict::network::NetworkReport;
 use crate::status::verdict::servers::is_refused;
 use crate::status::verdict::store::keep_running;
 use crate::status::verdict::stray_vip;
-use crate::status::verdict::{self, Election, VerdictFacts, HostReport, Kind, Patroni, Reason, State};
+use crate::status::verdict::{
+    self, Election, HostReport, Kind, Patroni, Reason, State, VerdictFacts,
+};
 use crate::status::{GroupReport, Role};
 use crate::wording;
 
@@ -62,7 +64,7 @@ impl Snapshot {
                 }),
         );
         let election = self.lock.as_ref().zip(self.entries.as_deref());
-        let ttl = self.about.terms.ttl();
+        let ttl = self.about.lease_params.ttl();
         let patroni = checks.patroni.as_ref().map(|checked| self.patroni(checked));
         let is_chosen = matches!(self.chosen, Some(Seen::Own { .. }));
         let problem = self.status.problem.as_ref().filter(|problem| {
@@ -80,7 +82,11 @@ impl Snapshot {
                 patroni
                     .as_ref()
                     .and_then(|patroni| patroni.replica(self.chosen.as_ref()))
-                    .or(current_leader(Viewer::Daemon, self.lock.as_ref(), Some(&report)))
+                    .or(current_leader(
+                        Viewer::Daemon,
+                        self.lock.as_ref(),
+                        Some(&report),
+                    ))
             },
             store_error: problem
                 .map(|problem| &problem.message)
@@ -161,7 +167,7 @@ impl Snapshot {
     /// neither extends its lease nor is about to take over. `status` is the status that is about to
     /// be published.
     pub(crate) fn waits_for_lost_leader(&self, status: &Status) -> bool {
-        let terms = &self.about.terms;
+        let terms = &self.about.lease_params;
         let is_guarded = matches!(self.lock, Some(LockState::Abandoned { list: Some(_), .. }));
         match status.lock_delay {
             Some(LockDelay::Unlisted(until)) => {
@@ -248,7 +254,9 @@ impl Snapshot {
         let mut report = self.plain_report(now);
         let machine = checks.machine.map(|id| id.to_string());
         let same_name_entry = machine.as_deref().and_then(|own| self.same_name_entry(own));
-        report.twin = report.twin.or_else(|| Some(same_name_entry?.contact?.address));
+        report.twin = report
+            .twin
+            .or_else(|| Some(same_name_entry?.contact?.address));
         let (host, leads) = (&report.value, self.role == Role::Leader);
         let mut reasons = self.of_host(now, checks);
         let unlisted = checks.unlisted.iter().map(|server| {

@@ -86,7 +86,7 @@ impl Snapshot {
         states.extend((self.status.health == Health::Drained).then_some(Reported::Drained));
         states.extend(
             reason
-                .filter(|_| self.is_beside_keepalived)
+                .filter(|_| self.runs_with_keepalived)
                 .map(|_| Reported::Keepalived),
         );
         states.extend(has_no_replies.then_some(Reported::NoHostReplies));
@@ -94,7 +94,7 @@ impl Snapshot {
     }
 
     fn with_keepalived(&self, why: String) -> String {
-        match self.is_beside_keepalived {
+        match self.runs_with_keepalived {
             true => format!("{why}; {}", Reported::Keepalived.phrase()),
             false => why,
         }

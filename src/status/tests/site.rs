@@ -153,7 +153,7 @@ impl Daemon {
             group: "k".to_owned(),
             value: host.to_owned(),
             priority: 0,
-            terms: LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10)),
+            lease_params: LeaseParams::managed(Duration::from_secs(3), Duration::from_secs(10)),
             vips: vec![Vip {
                 address: VIP,
                 prefix: 24,
@@ -186,7 +186,7 @@ impl Daemon {
         let leads = has_leader && name == "a";
         let status = Status {
             phase: match leads {
-                true => Phase::Leading(Lease::new(self.snapshot.about.terms, NOW)),
+                true => Phase::Leading(Lease::new(self.snapshot.about.lease_params, NOW)),
                 false => Phase::Standby,
             },
             holder: (has_leader && !leads).then(|| Holder {

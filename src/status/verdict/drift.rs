@@ -12,11 +12,11 @@ use super::kind::Kind;
 use super::value::Reason;
 use super::value::State::{AtRisk, Ready};
 use crate::config::duration::Go;
-use crate::config::{Config, Group, Origin, Problems, DirectoryWarning, WarningKind};
+use crate::config::{Config, DirectoryWarning, Group, Origin, Problems, WarningKind};
 
 const CHECK_ID: &str = "check-id";
 
-const TO_EACH: &str = "if the hosts share one file, copy it to all of them";
+const COPY_FILE_ADVICE: &str = "if the hosts share one file, copy it to all of them";
 
 /// The settings that each host publishes so that they can be compared across the group. Commands
 /// and URLs are excluded, because they may contain secrets.
@@ -71,7 +71,7 @@ pub(crate) fn compare(leader: &str, hosts: &BTreeMap<&str, &Settings>) -> Vec<Re
                     "{host} lacks {lacking}, which {leader} has, so {host} may become the \
                     leader while its service is down"
                 ),
-                format!("unless this is intended, add the check on {host} and reload; {TO_EACH}"),
+                format!("unless this is intended, add the check on {host} and reload; {COPY_FILE_ADVICE}"),
             )
         })
     });
@@ -96,7 +96,7 @@ fn lock_delays(hosts: &BTreeMap<&str, &Settings>) -> Option<Reason> {
         AtRisk.because(
             Kind::OtherLockDelay,
             format!("lock-delay is {}", Vec::from_iter(each).join(", but ")),
-            format!("set the same value on all hosts and reload; {TO_EACH}"),
+            format!("set the same value on all hosts and reload; {COPY_FILE_ADVICE}"),
         )
     })
 }
@@ -108,15 +108,15 @@ pub(crate) fn checks_of_address(config: &Config) -> Vec<Reason> {
     let warnings = config.warnings.iter().filter(|_| config.probe.is_some());
     let warnings = warnings.filter(|warning| warning.kind == WarningKind::ProbesVirtualIp);
     let reasons = warnings.filter_map(|warning| {
-        let (option, asked) = (&warning.setting, warning.value.as_ref()?);
+        let (option, configured) = (&warning.setting, warning.value.as_ref()?);
         Some(AtRisk.because(
             Kind::ChecksAddress,
             format!(
-                "{option} checks the VIP itself ({asked}), so once the VIP is down, no host \
+                "{option} checks the VIP itself ({configured}), so once the VIP is down, no host \
                 can become healthy again"
             ),
             format!(
-                "point the check at 127.0.0.1 or the host's own IP address, and reload; {TO_EACH}"
+                "point the check at 127.0.0.1 or the host's own IP address, and reload; {COPY_FILE_ADVICE}"
             ),
         ))
     });
@@ -143,7 +143,7 @@ pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
     Some(AtRisk.because(
         Kind::BrokenFile,
         format!("the configuration is invalid, so the daemon would fail to restart: {location}"),
-        format!("run `sudo vip-elector doctor` on that host, fix the reported error, and reload; {TO_EACH}"),
+        format!("run `sudo vip-elector doctor` on that host, fix the reported error, and reload; {COPY_FILE_ADVICE}"),
     ))
 }
 
@@ -163,10 +163,7 @@ pub(crate) fn edited_file(
                 .to_owned()
         }
         (true, _) => {
-            let group = active
-                .groups
-                .first()
-                .map(|group| shell_word(group.name()));
+            let group = active.groups.first().map(|group| shell_word(group.name()));
             let daemon = group.map(|name| format!(" --daemon={name}"));
             format!(
                 "run `sudo vip-elector reload{}`",

@@ -4,8 +4,8 @@
 use vip_base::calendar::whole_seconds;
 
 use super::kind::Kind;
-use super::repair_delay::is_new;
 use super::removed;
+use super::repair_delay::is_new;
 use super::value::State::{AtRisk, Down, Unknown};
 use super::value::{Reason, State};
 use crate::status::mistakes::{CUT_OFF, IF_CUT_OFF, IF_MISMATCHED};

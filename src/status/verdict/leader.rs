@@ -134,8 +134,9 @@ fn of_lock(facts: &VerdictFacts<'_>, election: Election<'_>) -> Reason {
                 return down(&guarded(state), WAIT);
             }
             let how_to_end_wait = how_to_end_wait(state);
-            let remedy =
-                format!("if all its voters are down, the other hosts wait 10 minutes; {how_to_end_wait}");
+            let remedy = format!(
+                "if all its voters are down, the other hosts wait 10 minutes; {how_to_end_wait}"
+            );
             return long_wait(facts, state, &guarded(state), &remedy);
         }
         LockState::Abandoned { value, .. } if value == FORCED => {

@@ -25,10 +25,10 @@ impl Verdict {
     /// Returns whether a locally found problem is consistent with the verdict. It may not be: an
     /// etcd member that crashed a moment ago may be back, and a daemon may be running outside its
     /// systemd unit.
-    pub(crate) fn agrees_with(&self, trouble: &EtcdProblem, has_daemon: bool) -> bool {
+    pub(crate) fn agrees_with(&self, problem: &EtcdProblem, has_daemon: bool) -> bool {
         let of_store = [Kind::StoreQuorum, Kind::StoreSilent, Kind::StoreTrouble];
         let mut all = self.reasons_and_notes();
-        match trouble.effect {
+        match problem.effect {
             Effect::MemberDown => {
                 matches!(self.state, Down | Unknown) || all.any(|reason| reason.is_any(&of_store))
             }
@@ -39,18 +39,18 @@ impl Verdict {
 
     /// Adds this machine's problems to the verdict, ahead of their consequences, and hides their
     /// symptoms.
-    pub(crate) fn explain_by(&mut self, troubles: &[EtcdProblem], is_store_silent: bool) {
+    pub(crate) fn explain_by(&mut self, problems: &[EtcdProblem], is_store_unreachable: bool) {
         // Keep an `Unknown` state, because `AtRisk` would imply that the VIP is served.
         let is_unknown = self.state == Unknown;
         let risk = if is_unknown { Unknown } else { AtRisk };
-        let state = match is_store_silent {
+        let state = match is_store_unreachable {
             true => self.state.max(risk),
             false => risk,
         };
         let (mut causes, mut later) = (Vec::new(), Vec::new());
-        for trouble in troubles {
-            let (kind, what, remedy) = (Kind::from(trouble.effect), &trouble.what, &trouble.remedy);
-            if trouble.effect.is_latent() {
+        for problem in problems {
+            let (kind, what, remedy) = (Kind::from(problem.effect), &problem.what, &problem.remedy);
+            if problem.effect.is_latent() {
                 later.push(risk.because(kind, what, remedy));
             } else {
                 let replaced = self

@@ -55,8 +55,10 @@ pub(crate) struct NetworkReport {
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Answerer", rename_all = "kebab-case")]
 enum AnswererName {
-    Nobody,
-    Anybody,
+    #[serde(rename = "nobody")]
+    NoMachine,
+    #[serde(rename = "anybody")]
+    UnknownHost,
     Host,
 }
 
@@ -100,7 +102,7 @@ pub(super) fn evaluate(
     }
     verdict.unchecked.extend(match of_standby.answered_by {
         Answerer::NoMachine => Some(format!("whether {standby} can reach the VIP")),
-        Answerer::Anybody => Some(format!(
+        Answerer::UnknownHost => Some(format!(
             "whether the responses from the VIP come from {leader}"
         )),
         Answerer::Host => None,

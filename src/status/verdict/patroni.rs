@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::facts::{VerdictFacts, Patroni};
+use super::facts::{Patroni, VerdictFacts};
 use super::kind::Kind;
 use super::value::State::{AtRisk, Down, Unknown};
 use super::value::{Reason, Verdict};
@@ -93,7 +93,12 @@ fn no_follower(is_chosen: bool, has_address: bool) -> Reason {
 
 /// Adds the reasons about other members' daemons that do not reply, and about this host's daemon.
 /// `own` is this host's member name.
-fn add_followers(facts: &VerdictFacts<'_>, daemon: &GroupReport, own: &str, reasons: &mut Vec<Reason>) {
+fn add_followers(
+    facts: &VerdictFacts<'_>,
+    daemon: &GroupReport,
+    own: &str,
+    reasons: &mut Vec<Reason>,
+) {
     let is_chosen = facts.leader == Some(own);
     // Replace the generic "closed port" reason: a daemon that does not reply is more likely stopped
     // than firewalled.

@@ -29,7 +29,11 @@ pub(crate) struct ProblemTimers(BTreeMap<String, Timestamp>);
 impl ProblemTimers {
     /// Records the current verdicts of all groups, and returns the reason codes that have persisted
     /// for at least `REPAIR_DELAY`.
-    pub(crate) fn persistent_codes(&mut self, verdicts: &[Verdict], now: Timestamp) -> BTreeSet<String> {
+    pub(crate) fn persistent_codes(
+        &mut self,
+        verdicts: &[Verdict],
+        now: Timestamp,
+    ) -> BTreeSet<String> {
         let seen = verdicts.iter().flat_map(Verdict::reasons_and_notes);
         let since = |kind: &str| (kind.to_owned(), self.0.get(kind).copied().unwrap_or(now));
         self.0 = seen.map(|reason| since(timer_code(&reason.code))).collect();
@@ -83,7 +87,7 @@ mod tests {
     #[test]
     fn problem_counts_as_persistent_after_appearing_in_every_consecutive_check() {
         let mut symptoms = ProblemTimers::default();
-        let looks = [
+        let samples = [
             (0, Kind::StoreQuorum),
             (8, Kind::Firewall),
             (9, Kind::StoreQuorum),
@@ -91,7 +95,7 @@ mod tests {
             (19, Kind::StoreQuorum),
             (20, Kind::Firewall),
         ];
-        let persistent_codes = looks.map(|(second, kind)| {
+        let persistent_codes = samples.map(|(second, kind)| {
             let verdict = Verdict::of(State::AtRisk.because(kind, "", ""));
             symptoms
                 .persistent_codes(

@@ -76,8 +76,10 @@ impl ServerFaults {
             for &other in &up[..place] {
                 // Trust the store if both ends report a lost peer, even if the port is open: the
                 // servers may be rejecting each other's certificates.
-                let both_lost_peer = health.disconnected.contains(one) && health.disconnected.contains(other);
-                let link = links::between(one, other, probed).max(both_lost_peer.then_some(Link::Closed));
+                let both_lost_peer =
+                    health.disconnected.contains(one) && health.disconnected.contains(other);
+                let link =
+                    links::between(one, other, probed).max(both_lost_peer.then_some(Link::Closed));
                 self.worst_link = self.worst_link.max(link);
                 match link {
                     Some(Link::Closed | Link::Stuck | Link::Unreached) => {
@@ -93,7 +95,12 @@ impl ServerFaults {
                 }
             }
         }
-        broken.extend(health.disconnected.iter().filter(|name| untried.contains(name)));
+        broken.extend(
+            health
+                .disconnected
+                .iter()
+                .filter(|name| untried.contains(name)),
+        );
         self.deaf = broken.into_iter().cloned().collect();
         self.links_unchecked
             .take_if(|_| untried.is_empty() && !probed.is_empty());
@@ -237,7 +244,8 @@ impl Running<'_> {
             }
             false => "",
         };
-        let off = (!off.is_empty()).then(|| format!("{first}{}", power_on_advice(store, &off.join(and))));
+        let off =
+            (!off.is_empty()).then(|| format!("{first}{}", power_on_advice(store, &off.join(and))));
         let with_session = with_session
             .iter()
             .map(|name| format!("{name} is up, so {}", store.start_server));

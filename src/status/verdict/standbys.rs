@@ -8,11 +8,11 @@ use vip_core::election::candidate::{Candidate, GroupRead, differ, is_demoted};
 use vip_core::vip::leader_watch::Answerer;
 use vip_store::text::shell_word;
 
-use super::facts::{Election, VerdictFacts, HostReport, Reports};
-use super::setup_hints::lacking;
+use super::facts::{Election, HostReport, Reports, VerdictFacts};
 use super::kind::Kind;
 use super::network::{self, NetworkReport};
 use super::repair_delay::postpone;
+use super::setup_hints::lacking;
 use super::value::State::{AtRisk, Ready, Unknown};
 use super::value::{Reason, State, Verdict};
 use crate::status::mistakes::{IF_MISMATCHED, list};
@@ -133,13 +133,13 @@ fn failover_time(
         return store.election + wait + TAKEOVER_ALLOWANCE;
     }
     let report = reports.get(leader);
-    let is_beside_raft_leader = match report.filter(|own| own.leads && own.server.is_some()) {
+    let hosts_raft_leader = match report.filter(|own| own.leads && own.server.is_some()) {
         Some(report) => report.beside_raft_leader,
         None => facts.server_on(leader, reports).is_some(),
     };
     // Leave out the raft election only if the leader has voters and does not run the raft leader.
     // Without voters, the loss of the raft leader on any machine takes the VIP down.
-    if list.is_some() && !is_beside_raft_leader {
+    if list.is_some() && !hosts_raft_leader {
         return wait + TAKEOVER_ALLOWANCE;
     }
     verdict.unchecked.push(format!(

@@ -3,7 +3,7 @@
 
 use vip_store::servers::{Server, StoreHealth};
 
-use super::facts::{VerdictFacts, HostReport, Reports};
+use super::facts::{HostReport, Reports, VerdictFacts};
 use super::kind::Kind;
 use super::repair_delay::postpone;
 use super::servers::{Running, ServerFaults, power_on_advice};
@@ -56,9 +56,9 @@ pub(super) fn evaluate_unreachable(facts: &VerdictFacts<'_>, why: &str, verdict:
     }
     let is_outage = |reason: &Reason| reason.is(Kind::StoreSilent);
     if let Some((cause, remedy)) = outage_cause(facts)
-        && let Some(place) = verdict.reasons.iter().position(is_outage)
+        && let Some(index) = verdict.reasons.iter().position(is_outage)
     {
-        let mut reason = verdict.reasons.remove(place);
+        let mut reason = verdict.reasons.remove(index);
         (reason.what, reason.remedy) = (format!("{cause}; {}", reason.what), remedy);
         verdict.hide_symptoms(Kind::MostServersFail);
         verdict.reasons.insert(0, reason);
@@ -115,7 +115,11 @@ fn faults(facts: &VerdictFacts<'_>) -> Option<ServerFaults> {
 
 /// Adds the store's problems to `verdict`. Returns whether the store would still accept writes if
 /// the leader's host failed.
-pub(super) fn evaluate(facts: &VerdictFacts<'_>, reports: &Reports<'_>, verdict: &mut Verdict) -> bool {
+pub(super) fn evaluate(
+    facts: &VerdictFacts<'_>,
+    reports: &Reports<'_>,
+    verdict: &mut Verdict,
+) -> bool {
     let (store, title) = (facts.store, facts.store.title);
     let health = match facts.servers {
         Some(Ok(health)) if !health.servers.voters.is_empty() => health,

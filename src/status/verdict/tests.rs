@@ -70,7 +70,7 @@ impl Site {
         self.keys.remove(&format!("candidates/{host}")).unwrap()
     }
 
-    fn says(&mut self, host: &str, field: &str, value: Value) {
+    fn set_reported(&mut self, host: &str, field: &str, value: Value) {
         self.keys.get_mut(&format!("reports/{host}")).unwrap()[field] = value;
     }
 
@@ -150,8 +150,10 @@ fn failover_estimate_includes_raft_election_when_vip_leader_also_runs_raft_leade
         (sound.state, sound.within_ms, sound.unchecked.len()),
         (Ready, Some(5000), 0)
     );
-    let beside = after(|site| site.says("a", "beside-raft-leader", json!(true)));
-    assert!(beside.within_ms > Some(6000) && beside.unchecked[0].contains("timers"));
+    let on_raft_leader = after(|site| site.set_reported("a", "beside-raft-leader", json!(true)));
+    assert!(
+        on_raft_leader.within_ms > Some(6000) && on_raft_leader.unchecked[0].contains("timers")
+    );
 }
 
 #[test]
@@ -190,7 +192,12 @@ fn two_hosts_need_witness_if_standby_runs_store_server() {
         Kind::NoWitness,
         Some("b"),
     );
-    let apart = after(|site| (site.stop("c"), site.says("b", "server", Value::Null)));
+    let apart = after(|site| {
+        (
+            site.stop("c"),
+            site.set_reported("b", "server", Value::Null),
+        )
+    });
     assert_eq!(
         (apart.state, &*apart.notes[0].what),
         (Ready, "c is missing")
@@ -207,7 +214,7 @@ fn two_hosts_need_witness_if_standby_runs_store_server() {
 fn host_report_is_ignored_if_malformed_or_from_old_session_or_role() {
     let reasons =
         json!([{"state": "down", "code": "two-holders", "what": "a\u{1b}[2J\nb", "remedy": "r"}]);
-    let down = after(|site| site.says("a", "reasons", reasons.clone()));
+    let down = after(|site| site.set_reported("a", "reasons", reasons.clone()));
     assert_only(&down, Down, Kind::TwoHolders, None);
     assert!(!down.summary().contains(char::is_control));
     for (field, value) in [
@@ -217,8 +224,8 @@ fn host_report_is_ignored_if_malformed_or_from_old_session_or_role() {
     ] {
         let old = after(|site| {
             (
-                site.says("a", "reasons", reasons.clone()),
-                site.says("a", field, value),
+                site.set_reported("a", "reasons", reasons.clone()),
+                site.set_reported("a", field, value),
             )
         });
         assert!(
@@ -240,9 +247,12 @@ fn group_is_at_risk_when_no_peer_can_extend_leaders_lease() {
 
 #[test]
 fn outdated_host_report_makes_verdict_unknown() {
-    assert_eq!(after(|site| site.says("b", "at", json!(900))).state, Ready);
+    assert_eq!(
+        after(|site| site.set_reported("b", "at", json!(900))).state,
+        Ready
+    );
     assert_only(
-        &after(|site| site.says("b", "at", json!(800))),
+        &after(|site| site.set_reported("b", "at", json!(800))),
         Unknown,
         Kind::NotChecked,
         None,
@@ -310,13 +320,14 @@ fn group_in_health_mode_prefer_is_ready_when_leader_and_a_standby_are_healthy() 
             for host in hosts {
                 site.keys.get_mut(&format!("candidates/{host}")).unwrap()["priority"] =
                     json!(-10_000);
-                site.says(host, "failing", json!("disk full"));
+                site.set_reported(host, "failing", json!("disk full"));
             }
         });
         assert_eq!(verdict.state, state, "{hosts:?}");
-        let said = verdict.reasons.iter().chain(&verdict.notes);
+        let reported = verdict.reasons.iter().chain(&verdict.notes);
         assert_eq!(
-            said.filter(|reason| reason.what.ends_with("disk full"))
+            reported
+                .filter(|reason| reason.what.ends_with("disk full"))
                 .count(),
             hosts.len()
         );
@@ -327,15 +338,15 @@ fn group_in_health_mode_prefer_is_ready_when_leader_and_a_standby_are_healthy() 
 fn verdict_is_unknown_until_returning_standby_passes_network_checks() {
     let verdict = |session: &str, awaits_answer: bool, passes: Value| {
         after(|site| {
-            site.says("a", "at", json!(1000));
-            site.says(
+            site.set_reported("a", "at", json!(1000));
+            site.set_reported(
                 "a",
                 "network",
                 json!({"service-port": 80, "passes": passes}),
             );
-            site.says("b", "session", json!(session));
+            site.set_reported("b", "session", json!(session));
             let network = json!({"service-port": 80, "listens": true, "passes": {"a": true}, "awaits-answer": awaits_answer});
-            site.says("b", "network", network);
+            site.set_reported("b", "network", network);
         })
     };
     assert_eq!(verdict("b", false, json!({"b": true})).state, Ready);
@@ -370,10 +381,10 @@ fn firewall_is_listed_as_unchecked_when_no_service_port_is_configured() {
     for is_health_port in [false, true] {
         let verdict = after(|site| {
             let network = json!({"service-port": 80, "is-health-port": is_health_port});
-            site.says("b", "network", network);
+            site.set_reported("b", "network", network);
         });
-        let says_so = verdict.unchecked.concat().contains("only the VIP");
-        assert_eq!((verdict.state, says_so), (Ready, is_health_port));
+        let is_mentioned = verdict.unchecked.concat().contains("only the VIP");
+        assert_eq!((verdict.state, is_mentioned), (Ready, is_health_port));
     }
 }
 
@@ -400,15 +411,15 @@ fn reason_codes_of_version_0_5_are_unchanged() {
         let path = format!("{root}/tests/released/280bdfea/command-{name}.json");
         let sample: Value = std::fs::read_to_string(path).unwrap().parse().unwrap();
         let reasons = &sample["groups"][0]["verdict"]["reasons"];
-        for (place, kind) in kinds.iter().enumerate() {
-            assert_eq!(reasons[place]["code"], kind.code());
+        for (kind_index, kind) in kinds.iter().enumerate() {
+            assert_eq!(reasons[kind_index]["code"], kind.code());
         }
     }
 }
 
 #[test]
 fn reason_codes_of_versions_0_7_and_0_8_are_unchanged() {
-    for (name, place, kind) in [
+    for (name, kind_index, kind) in [
         ("6908982d/status-marks", "reasons/1", Kind::Removed),
         ("6908982d/status-marks", "reasons/2", Kind::NewAddress),
         (
@@ -430,7 +441,7 @@ fn reason_codes_of_versions_0_7_and_0_8_are_unchanged() {
         let root = env!("CARGO_MANIFEST_DIR");
         let path = format!("{root}/tests/released/{name}.json");
         let sample: Value = std::fs::read_to_string(path).unwrap().parse().unwrap();
-        let code = sample.pointer(&format!("/groups/0/verdict/{place}/code"));
+        let code = sample.pointer(&format!("/groups/0/verdict/{kind_index}/code"));
         assert_eq!(code.unwrap(), kind.code());
     }
 }
@@ -496,7 +507,7 @@ fn vip_is_not_down_while_another_standby_gets_probe_replies() {
         (json!({"answered-by": "host", "service-port": 80}), true),
     ] {
         let mut site = Site::sound();
-        site.says("c", "network", network);
+        site.set_reported("c", "network", network);
         let lock = &LockState::Held {
             by: SessionId::new("a"),
             value: "a".to_owned(),
@@ -584,6 +595,6 @@ fn reason_parsed_from_json_keeps_code_unknown_to_this_version() {
     assert_eq!(read, written);
 
     let later = json!([{"state": "at-risk", "code": "later", "what": "w", "remedy": "r"}]);
-    let verdict = after(|site| site.says("b", "reasons", later.clone()));
+    let verdict = after(|site| site.set_reported("b", "reasons", later.clone()));
     assert_eq!(json!(verdict.reasons), later);
 }

@@ -326,8 +326,8 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
     // Also mention a manually added VIP in any other group, because it must be removed before
     // following advice to switch a host on.
     let mut others = all.iter().filter(|(other, _)| other != group);
-    if let Some(by_hand) = others.find_map(|(_, verdict)| verdict.find(Kind::ByHand)) {
-        what += &format!("; also, {by_hand}");
+    if let Some(manual) = others.find_map(|(_, verdict)| verdict.find(Kind::ByHand)) {
+        what += &format!("; also, {manual}");
     }
     let shown = [Kind::LacksCheck, Kind::CheckWarns, Kind::UnreadFile];
     let note = all.iter().find_map(|(group, verdict)| {

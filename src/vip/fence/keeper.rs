@@ -40,9 +40,9 @@ pub(super) struct Keeper<K> {
 /// Reports on `problem` that the fence is missing. Returns true unless that was already reported.
 pub(super) fn report_missing(problem: &watch::Sender<Option<String>>) -> bool {
     problem.send_if_modified(|problem| {
-        let is_news = problem.is_none();
+        let is_new_problem = problem.is_none();
         problem.get_or_insert_with(|| format!("{REMOVED}; restoring it"));
-        is_news
+        is_new_problem
     })
 }
 

@@ -189,8 +189,11 @@ async fn failure_to_restore_nftables_rules_is_reported_until_retry_succeeds() {
     fence.mute_at(&eth0(), address(), end).await.unwrap();
     let mut problem = fence.problem();
     assert_eq!(*problem.borrow(), None);
-    let is_final =
-        |message: &Option<String>| message.as_ref().is_some_and(|message| message.contains("cannot"));
+    let is_final = |message: &Option<String>| {
+        message
+            .as_ref()
+            .is_some_and(|message| message.contains("cannot"))
+    };
     kernel.0.is_forbidden.store(true, Ordering::Relaxed);
     kernel.0.removed.notify_one();
     let message = timeout(WAIT_TIMEOUT, problem.wait_for(is_final)).await;
@@ -202,8 +205,8 @@ async fn failure_to_restore_nftables_rules_is_reported_until_retry_succeeds() {
     // Try a second VIP, which is not in the fence yet.
     let next = "192.0.2.10".parse().unwrap();
     assert!(fence.mute_at(&eth0(), next, end).await.is_err());
-    let prolonged = fence.extend_lease(&eth0(), next, end);
-    prolonged.expect("a leader that is well keeps its address");
+    let extended = fence.extend_lease(&eth0(), next, end);
+    extended.expect("a leader that is well keeps its address");
     kernel.0.is_forbidden.store(false, Ordering::Relaxed);
     let back = timeout(WAIT_TIMEOUT, problem.wait_for(Option::is_none)).await;
     back.unwrap().unwrap();

@@ -33,13 +33,13 @@ pub(super) struct AppliedLifetime {
 
 impl Request {
     pub(super) fn grant(self) -> Result<AppliedLifetime, String> {
-        let least = self.chosen().unwrap_or_default().as_secs();
+        let min_secs = self.chosen().unwrap_or_default().as_secs();
         let lifetime = match self.lifetime {
             KernelLifetime::Unlimited => Some(Lifetime::unlimited()),
-            KernelLifetime::Seconds(seconds) => Lifetime::seconds(seconds.max(least)),
+            KernelLifetime::Seconds(seconds) => Lifetime::seconds(seconds.max(min_secs)),
             KernelLifetime::MutedAt(end) if end <= self.now => None,
             KernelLifetime::MutedAt(end) if self.has_fence => {
-                Lifetime::seconds(muted_lifetime(end.since(self.now)).max(least))
+                Lifetime::seconds(muted_lifetime(end.since(self.now)).max(min_secs))
             }
             // Without a fence, only expiry can stop the VIP, so use the shortest possible lifetime.
             KernelLifetime::MutedAt(_) => Lifetime::seconds(1),

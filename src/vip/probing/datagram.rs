@@ -36,7 +36,7 @@ pub(crate) async fn is_neighbour(
     address: IpAddr,
     is_vip: impl Fn(&IpAddr) -> bool,
 ) -> Option<bool> {
-    let asked_at = Instant::now();
+    let sent_at = Instant::now();
     let is_reached = is_reached(address).await;
     if matches!(is_reached, Ok(true)) {
         return Some(true);
@@ -45,7 +45,7 @@ pub(crate) async fn is_neighbour(
         return is_reached.ok();
     };
     // Ignore a neighbour entry that predates the probe; that machine may have lost the IP since.
-    (age <= asked_at.elapsed()).then_some(())?;
+    (age <= sent_at.elapsed()).then_some(())?;
     let is_answered = async |other| {
         let is_reached = matches!(self::is_reached(other).await, Ok(true));
         !is_reached && matches!(netlink.last_answer(other).await, Ok(Some(_)))
@@ -55,11 +55,11 @@ pub(crate) async fn is_neighbour(
     (others != (true, true)).then_some(true)
 }
 
-/// Retries `ask` after each timeout, since a datagram may be lost. Returns whether any attempt got
+/// Retries `send_probe` after each timeout, since a datagram may be lost. Returns whether any attempt got
 /// a reply.
-pub(crate) async fn repeat(ask: impl AsyncFn() -> io::Result<()>) -> io::Result<bool> {
+pub(crate) async fn repeat(send_probe: impl AsyncFn() -> io::Result<()>) -> io::Result<bool> {
     for _ in 0..COMMAND_TRIES {
-        if let Ok(answer) = timeout(COMMAND_TIMEOUT / COMMAND_TRIES, ask()).await {
+        if let Ok(answer) = timeout(COMMAND_TIMEOUT / COMMAND_TRIES, send_probe()).await {
             return answer.map(|()| true);
         }
     }

@@ -13,15 +13,15 @@ use vip_core::election::machine::HOLDER_ANSWER_TIME;
 use vip_core::election::status::Occupant;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::duplicates::Reply;
-use vip_core::vip::holder_probe::{MOST_ADDRESSES, HolderProbe, RoundRequests, ReplyKind};
+use vip_core::vip::holder_probe::{HolderProbe, MAX_ADDRESSES, ReplyKind, RoundRequests};
 use vip_netlink::{Error, Link, Tables};
 
-use super::request::Prober;
+use super::request::ProbeSender;
 use super::source;
 use crate::config::Vip;
 
-impl Prober {
-    /// Probes the first `MOST_ADDRESSES` VIPs for another holder. Returns the start time, and the
+impl ProbeSender {
+    /// Probes the first `MAX_ADDRESSES` VIPs for another holder. Returns the start time, and the
     /// result for each VIP that could be probed. `hosts` are the IPs of the group's known hosts,
     /// and `last` is the machine that replied last time.
     pub(crate) async fn probe_holder(
@@ -30,16 +30,16 @@ impl Prober {
         hosts: &[IpAddr],
         last: Option<Occupant>,
     ) -> (Timestamp, Vec<(IpAddr, Reply)>) {
-        self.paces.takeover.wait().await;
-        let (asked_at, _sockets) = (clock::now(), self.ping_sockets());
+        self.rate_limits.takeover.wait().await;
+        let (probed_at, _sockets) = (clock::now(), self.ping_sockets());
         let mut probe_holder = HolderProbe::new(vips.iter().map(|vip| vip.address), last);
-        while let Some(questions) = probe_holder.next_round(|| self.paces.recheck.allows_now()) {
-            if let Err(error) = self.round(&mut probe_holder, vips, questions, hosts).await {
+        while let Some(probes) = probe_holder.next_round(|| self.rate_limits.recheck.allows_now()) {
+            if let Err(error) = self.round(&mut probe_holder, vips, probes, hosts).await {
                 warn!(error = %Chain(&error), "cannot probe whether another host still has the VIP; relying on the lock alone");
-                return (asked_at, Vec::new());
+                return (probed_at, Vec::new());
             }
         }
-        (asked_at, probe_holder.replies())
+        (probed_at, probe_holder.replies())
     }
 
     /// Probes all of `vips` in rate-limited batches, waiting at least `pause` before each batch.
@@ -49,9 +49,9 @@ impl Prober {
         pause: Duration,
     ) -> Vec<(IpAddr, Reply)> {
         let mut replies = Vec::new();
-        for batch in vips.chunks(MOST_ADDRESSES) {
-            let turns = batch.iter().map(|_| self.paces.routine.reserve());
-            let pause = turns.fold(pause, Duration::max);
+        for batch in vips.chunks(MAX_ADDRESSES) {
+            let permits = batch.iter().map(|_| self.rate_limits.routine.reserve());
+            let pause = permits.fold(pause, Duration::max);
             sleep(pause).await;
             replies.extend(self.probe_holder(batch, &[], None).await.1);
         }
@@ -63,7 +63,7 @@ impl Prober {
         let sockets = self.ping_sockets();
         // Try twice, since a frame may be lost.
         for _ in 0..2 {
-            if let Ok(Some((link, source))) = self.place(&vip.interface, host).await
+            if let Ok(Some((link, source))) = self.locate(&vip.interface, host).await
                 && let Ok(replies) = self.ping(&sockets, &link, source, host)
             {
                 sleep(HOLDER_ANSWER_TIME).await;
@@ -81,25 +81,25 @@ impl Prober {
         &self,
         probe_holder: &mut HolderProbe,
         vips: &[Vip],
-        questions: Vec<RoundRequests>,
+        probes: Vec<RoundRequests>,
         hosts: &[IpAddr],
     ) -> Result<(), Error> {
         let (sockets, mut expected, mut interfaces) =
             (self.ping_sockets(), Vec::new(), BTreeSet::new());
-        for (number, (vip, question)) in vips.iter().zip(questions).enumerate() {
-            let Some((link, source)) = self.place(&vip.interface, vip.address).await? else {
+        for (number, (vip, probe)) in vips.iter().zip(probes).enumerate() {
+            let Some((link, source)) = self.locate(&vip.interface, vip.address).await? else {
                 continue;
             };
             probe_holder.record_sent(number);
             let replies = self.ping(&sockets, &link, source, vip.address)?;
             expected.push((number, ReplyKind::Ping, replies));
-            if question.requests_claim {
+            if probe.requests_claim {
                 let claims = self.send_probe(&link, Some(source), vip.address)?;
                 expected.push((number, ReplyKind::Claim, claims));
             }
-            let pings_hosts = question.pings_hosts && interfaces.insert(link.index);
+            let pings_hosts = probe.pings_hosts && interfaces.insert(link.index);
             for host in hosts.iter().filter(|_| pings_hosts) {
-                if let Some((link, source)) = self.place(&vip.interface, *host).await? {
+                if let Some((link, source)) = self.locate(&vip.interface, *host).await? {
                     let replies = self.ping(&sockets, &link, source, *host)?;
                     expected.push((number, ReplyKind::AsHost, replies));
                 }
@@ -108,26 +108,26 @@ impl Prober {
         if !expected.is_empty() {
             sleep(HOLDER_ANSWER_TIME).await;
         }
-        let hear_others = |tables: &Tables| {
-            for (number, way, answers) in expected {
+        let collect_others = |tables: &Tables| {
+            for (number, reply_kind, answers) in expected {
                 let others = answers
                     .so_far()
                     .into_iter()
                     .filter(|mac| !tables.is_own(*mac));
-                others.for_each(|mac| probe_holder.hear(number, way, mac.0));
+                others.for_each(|mac| probe_holder.record_reply(number, reply_kind, mac.0));
             }
         };
-        self.netlink.read_fresh(hear_others).await
+        self.netlink.read_fresh(collect_others).await
     }
 
     /// Returns the interface and source IP for pinging `address`; `None` if no ping can be sent, or
     /// a reply would be meaningless.
-    async fn place(
+    async fn locate(
         &self,
         interface: &str,
         address: IpAddr,
     ) -> Result<Option<(Link, IpAddr)>, Error> {
-        let place = |tables: &Tables| {
+        let locate = |tables: &Tables| {
             let link = tables.link(interface);
             let link = link.filter(|link| link.arp && link.mac.is_some())?;
             // If this host also has the IP on another interface, such as `lo`, assume that every
@@ -136,6 +136,6 @@ impl Prober {
             let source = source::own(tables, link, address).filter(|_| !is_everywhere)?;
             Some((link.clone(), source))
         };
-        self.netlink.read_fresh(place).await
+        self.netlink.read_fresh(locate).await
     }
 }

@@ -7,15 +7,15 @@ use std::time::Duration;
 use vip_core::vip::proxy::{Answered, far_from};
 use vip_netlink::{Claim, Error, Link, Mac, Tables};
 
-use super::request::{Prober, answers_probe};
+use super::request::{ProbeSender, answers_probe};
 use super::source;
 
 /// How long the daemon waits for a VIP's holder to reply to a probe.
-const ANSWER_TIME: Duration = Duration::from_millis(100);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// How long to wait for a reply from an ARP or NDP proxy. Linux delays these by up to 0.8 s
 /// (`proxy_delay`).
-const PROXY_ANSWER_TIME: Duration = Duration::from_secs(1);
+const PROXY_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The total time that a CLI command waits for replies, and how many probes it sends in that time.
 /// Unlike the daemon, it cannot retry later.
@@ -36,7 +36,7 @@ pub(crate) enum ProbeMode {
     Strict,
 }
 
-impl Prober {
+impl ProbeSender {
     /// Returns the MAC address of a machine that has `address`, ignoring ARP and NDP proxies.
     pub(crate) async fn occupant(
         &self,
@@ -54,18 +54,18 @@ impl Prober {
         };
         let (own, neutral) = self.netlink.read_fresh(sources).await?;
         let (tries, within) = match mode {
-            ProbeMode::Urgent | ProbeMode::Routine => (1, ANSWER_TIME),
+            ProbeMode::Urgent | ProbeMode::Routine => (1, REPLY_TIMEOUT),
             ProbeMode::Report | ProbeMode::Strict => (COMMAND_TRIES, COMMAND_TIMEOUT),
         };
-        let pace = match mode {
-            ProbeMode::Routine => &self.paces.routine,
-            ProbeMode::Urgent | ProbeMode::Report | ProbeMode::Strict => &self.paces.urgent,
+        let rate_limit = match mode {
+            ProbeMode::Routine => &self.rate_limits.routine,
+            ProbeMode::Urgent | ProbeMode::Report | ProbeMode::Strict => &self.rate_limits.urgent,
         };
-        let ask = async |is_wanted: bool, source, asked, within: Duration| {
+        let send_probe = async |is_wanted: bool, source, asked, within: Duration| {
             let mut claims = Vec::new();
             for _ in (0..tries).filter(|_| is_wanted) {
-                pace.wait().await;
-                let answers = self.who_answers(link, source, asked, within / tries, |_| false);
+                rate_limit.wait().await;
+                let answers = self.find_responders(link, source, asked, within / tries, |_| false);
                 claims.extend(answers.await?);
             }
             Ok::<_, Error>(claims)
@@ -73,8 +73,8 @@ impl Prober {
         let probes = mode == ProbeMode::Strict && address.is_ipv4();
         // Send from this host's own IP, because some switches drop ARP probes from 0.0.0.0.
         let (named, probed) = tokio::try_join!(
-            ask(true, own, address, within),
-            ask(probes, None, address, within)
+            send_probe(true, own, address, within),
+            send_probe(probes, None, address, within)
         )?;
         if named.is_empty() && probed.is_empty() {
             return Ok(None);
@@ -82,16 +82,16 @@ impl Prober {
         let [first, second] = far_from(address, &is_vip);
         // In strict mode, only test for a proxy if an ARP probe was sent. Without one, a proxy that
         // really holds the VIP would be dismissed.
-        let asks = |other| !is_vip(other) && (probes || mode != ProbeMode::Strict);
+        let should_probe = |other| !is_vip(other) && (probes || mode != ProbeMode::Strict);
         let (for_own, for_first, for_second) = tokio::join!(
-            ask(
+            send_probe(
                 neutral.is_some(),
                 neutral,
                 own.unwrap_or(address),
-                PROXY_ANSWER_TIME
+                PROXY_REPLY_TIMEOUT
             ),
-            ask(asks(&first), own, first, PROXY_ANSWER_TIME),
-            ask(asks(&second), own, second, PROXY_ANSWER_TIME)
+            send_probe(should_probe(&first), own, first, PROXY_REPLY_TIMEOUT),
+            send_probe(should_probe(&second), own, second, PROXY_REPLY_TIMEOUT)
         );
         let answered = |mac: Mac| {
             let has = |claims: &Result<Vec<Claim>, _>| {

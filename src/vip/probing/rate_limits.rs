@@ -20,7 +20,7 @@ pub(in crate::vip) const ARP_GAP: Duration = Duration::from_millis(1100);
 /// network receives them.
 const NDP_GAP: Duration = Duration::from_millis(20);
 
-pub(super) struct Paces {
+pub(super) struct ProbeRateLimits {
     /// The rate limit for probes at startup and from CLI commands. It equals that for
     /// announcements.
     pub(super) urgent: ProbeRateLimit,
@@ -36,7 +36,7 @@ pub(super) struct Paces {
 
 pub(super) struct ProbeRateLimit(Mutex<RateLimit>);
 
-impl Paces {
+impl ProbeRateLimits {
     pub(super) const fn new() -> Self {
         Self {
             urgent: ProbeRateLimit::new(URGENT),

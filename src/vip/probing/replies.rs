@@ -2,7 +2,7 @@
 //!
 //! A socket per probe would be simpler, but the kernel needs a millisecond of CPU time to tear down
 //! its filter, which is too slow for hundreds of VIPs. So each socket is opened by the first probe
-//! and stays open. The reader tasks end with [`Answers`].
+//! and stays open. The reader tasks end with [`ReplyDispatcher`].
 //!
 //! On a busy thread, a probe's timeout may fire before its reply has been read. Missing the reply
 //! could let a second host take the VIP, so each probe drains the socket before it finishes.
@@ -35,11 +35,11 @@ type LinkAddress = (u32, IpAddr);
 type Overheard = Mutex<BTreeMap<u32, VecDeque<IpAddr>>>;
 
 /// The maximum number of overheard IPs per interface, and the maximum number of interfaces.
-const OVERHEARD: usize = 16;
-const INTERFACES: usize = 1024;
+const MAX_OVERHEARD: usize = 16;
+const MAX_INTERFACES: usize = 1024;
 
 /// Receives probe replies, and dispatches them to the probes that are waiting.
-pub(super) struct Answers {
+pub(super) struct ReplyDispatcher {
     /// The kind of frame to receive, for IPv4 and for IPv6.
     interests: [Interest; 2],
     overheard: Arc<Overheard>,
@@ -56,13 +56,13 @@ struct Socket {
 }
 
 /// The receiver for the replies to one probe.
-pub(super) struct ExpectedAnswers {
+pub(super) struct ExpectedReplies {
     link_address: LinkAddress,
     answers: UnboundedReceiver<ReceivedClaim>,
     socket: Arc<Socket>,
 }
 
-impl Answers {
+impl ReplyDispatcher {
     pub(super) fn new(interests: [Interest; 2]) -> Self {
         Self {
             interests,
@@ -88,12 +88,15 @@ impl Answers {
         &self,
         interface: u32,
         address: IpAddr,
-    ) -> Result<ExpectedAnswers, Error> {
+    ) -> Result<ExpectedReplies, Error> {
         let socket = self.socket(usize::from(address.is_ipv6()))?;
         let link_address = (interface, address);
         let (sender, answers) = unbounded_channel();
-        lock(&socket.waiting).entry(link_address).or_default().push(sender);
-        Ok(ExpectedAnswers {
+        lock(&socket.waiting)
+            .entry(link_address)
+            .or_default()
+            .push(sender);
+        Ok(ExpectedReplies {
             link_address,
             answers,
             socket,
@@ -115,7 +118,7 @@ impl Answers {
     }
 }
 
-impl ExpectedAnswers {
+impl ExpectedReplies {
     /// Returns the machines that have answered by now.
     pub(super) fn so_far(mut self) -> Vec<Mac> {
         self.end();
@@ -143,7 +146,7 @@ impl ExpectedAnswers {
     }
 }
 
-impl Drop for ExpectedAnswers {
+impl Drop for ExpectedReplies {
     fn drop(&mut self) {
         self.answers.close();
         let mut waiting = lock(&self.socket.waiting);
@@ -193,12 +196,12 @@ impl Socket {
     fn overhear(&self, (interface, address): LinkAddress) {
         let mut overheard = lock(&self.overheard);
         // Bound the map, since container interfaces keep appearing with new indexes.
-        if overheard.len() > INTERFACES {
+        if overheard.len() > MAX_INTERFACES {
             overheard.clear();
         }
         let machines = overheard.entry(interface).or_default();
         machines.retain(|machine| *machine != address);
-        machines.truncate(OVERHEARD - 1);
+        machines.truncate(MAX_OVERHEARD - 1);
         machines.push_front(address);
     }
 }

@@ -7,25 +7,25 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use vip_base::lock::lock;
-use vip_core::vip::holder_probe::MOST_MACHINES;
+use vip_core::vip::holder_probe::MAX_MACHINES;
 use vip_netlink::listen::ReceivedClaim;
 use vip_netlink::{Announcer, Claim, Error, Interest, Link, Netlink};
 
-use super::replies::{Answers, ExpectedAnswers};
-use super::rate_limits::Paces;
+use super::rate_limits::ProbeRateLimits;
+use super::replies::{ExpectedReplies, ReplyDispatcher};
 
 /// Sends probes for all groups of a daemon, or for a CLI command.
-pub(crate) struct Prober {
+pub(crate) struct ProbeSender {
     pub(super) netlink: Arc<Netlink>,
-    pub(super) paces: Paces,
+    pub(super) rate_limits: ProbeRateLimits,
     announcer: Arc<Announcer>,
-    claims: Answers,
+    claims: ReplyDispatcher,
     /// Whether to ignore replies from this host's own MAC addresses. Some switches reflect our
     /// frames, and other local interfaces may reply too.
     ignores_own: bool,
     /// The sockets for ping replies. Their filters run on every IP packet, so they are open only
     /// during a probe.
-    echo_replies: Mutex<Weak<Answers>>,
+    echo_replies: Mutex<Weak<ReplyDispatcher>>,
 }
 
 /// Returns whether a claim is the reply to a probe without a source IP, rather than a late reply to
@@ -35,13 +35,13 @@ pub(crate) const fn answers_probe(claim: &Claim) -> bool {
     claim.is_answer == claim.address.is_ipv4()
 }
 
-impl Prober {
+impl ProbeSender {
     pub(crate) fn new(netlink: Arc<Netlink>, announcer: Arc<Announcer>) -> Self {
         Self {
             netlink,
-            paces: Paces::new(),
+            rate_limits: ProbeRateLimits::new(),
             announcer,
-            claims: Answers::new([Interest::Arp, Interest::Advertisements]),
+            claims: ReplyDispatcher::new([Interest::Arp, Interest::Advertisements]),
             ignores_own: true,
             echo_replies: Mutex::default(),
         }
@@ -72,7 +72,7 @@ impl Prober {
 
     /// Sends an ARP or NDP request, and returns the claims to `address` received within the
     /// timeout. Stops early at a claim for which `is_enough` returns true.
-    pub(crate) async fn who_answers(
+    pub(crate) async fn find_responders(
         &self,
         link: &Link,
         source: Option<IpAddr>,
@@ -84,7 +84,7 @@ impl Prober {
         self.collect(answers, within, |_| true, is_enough).await
     }
 
-    /// Like `who_answers`, but ignores other machines' ARP requests and announcements. Only a reply
+    /// Like `find_responders`, but ignores other machines' ARP requests and announcements. Only a reply
     /// proves that frames pass in both directions, since a broken port may still receive.
     pub(crate) async fn who_replies(
         &self,
@@ -97,25 +97,27 @@ impl Prober {
         let answers = self.send_probe(link, source, address)?;
         // The reply to a probe without a source IP may look like an announcement, so accept those
         // then.
-        let is_reply =
-            |received: &ReceivedClaim| !(received.is_request || received.is_announcement && source.is_some());
+        let is_reply = |received: &ReceivedClaim| {
+            !(received.is_request || received.is_announcement && source.is_some())
+        };
         self.collect(answers, within, is_reply, is_enough).await
     }
 
     async fn collect(
         &self,
-        mut answers: ExpectedAnswers,
+        mut answers: ExpectedReplies,
         within: Duration,
         counts: impl Fn(&ReceivedClaim) -> bool,
         is_enough: impl Fn(&Claim) -> bool,
     ) -> Result<Vec<Claim>, Error> {
         let (until, mut claims) = (Instant::now() + within, Vec::new());
-        while claims.len() < MOST_MACHINES
+        while claims.len() < MAX_MACHINES
             && !claims.last().is_some_and(&is_enough)
             && let Some(received @ ReceivedClaim { claim, .. }) = answers.next(until).await
         {
             let is_own = self.netlink.read_fresh(|tables| tables.is_own(claim.mac));
-            if counts(&received) && !(claims.contains(&claim) || self.ignores_own && is_own.await?) {
+            if counts(&received) && !(claims.contains(&claim) || self.ignores_own && is_own.await?)
+            {
                 claims.push(claim);
             }
         }
@@ -133,7 +135,7 @@ impl Prober {
         link: &Link,
         source: Option<IpAddr>,
         address: IpAddr,
-    ) -> Result<ExpectedAnswers, Error> {
+    ) -> Result<ExpectedReplies, Error> {
         let answers = self.claims.receive(link.index, address)?;
         self.send(link, source, address).map(|()| answers)
     }
@@ -141,20 +143,20 @@ impl Prober {
     /// Sends a ping in a broadcast frame. Its replies arrive for as long as the caller keeps `sockets`.
     pub(super) fn ping(
         &self,
-        sockets: &Answers,
+        sockets: &ReplyDispatcher,
         link: &Link,
         source: IpAddr,
         address: IpAddr,
-    ) -> Result<ExpectedAnswers, Error> {
+    ) -> Result<ExpectedReplies, Error> {
         let replies = sockets.receive(link.index, address)?;
         self.announcer.ping(link, source, address).map(|()| replies)
     }
 
-    pub(super) fn ping_sockets(&self) -> Arc<Answers> {
+    pub(super) fn ping_sockets(&self) -> Arc<ReplyDispatcher> {
         let mut open = lock(&self.echo_replies);
         let interests = [Interest::EchoRepliesV4, Interest::EchoRepliesV6];
         let sockets = open.upgrade();
-        let sockets = sockets.unwrap_or_else(|| Arc::new(Answers::new(interests)));
+        let sockets = sockets.unwrap_or_else(|| Arc::new(ReplyDispatcher::new(interests)));
         *open = Arc::downgrade(&sockets);
         sockets
     }

@@ -104,7 +104,7 @@ mod tests {
         ] {
             let all = Vec::from_iter(own.split(' ').map(address));
             let is_vip = |other: &IpAddr| *other == IpAddr::from([10, 0, 0, 8]);
-            let words = |source: Source| {
+            let describe = |source: Source| {
                 format!(
                     "{}{}",
                     source.address,
@@ -112,7 +112,7 @@ mod tests {
                 )
             };
             let found = best(all.iter(), target.parse().unwrap(), is_vip);
-            assert_eq!(found.map(words).unwrap_or_default(), expected, "{own}");
+            assert_eq!(found.map(describe).unwrap_or_default(), expected, "{own}");
         }
     }
 }

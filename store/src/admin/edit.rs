@@ -45,12 +45,12 @@ impl<'a> Edit<'a> {
         scope: &'a str,
         key_of: impl Fn(&str) -> String,
         host: &str,
-        note: &Attribution,
+        attribution: &Attribution,
         stand_ins: &[&str],
     ) -> Self {
         Self {
             missing: stand_ins.iter().map(|host| key_of(host)).collect(),
-            ..Self::put(scope, key_of(host), note.to_bytes())
+            ..Self::put(scope, key_of(host), attribution.to_bytes())
         }
     }
 

@@ -201,7 +201,10 @@ mod tests {
             key("vip-elector/drain/bare", "?", None),
         ];
         let everywhere = Attribution::of_host_drains(&keys);
-        assert_eq!(everywhere, [("bare".to_owned(), Attribution::default())].into());
+        assert_eq!(
+            everywhere,
+            [("bare".to_owned(), Attribution::default())].into()
+        );
         let entries = GroupEntries::parse("web", 2, keys);
         assert_eq!(
             entries.registered,

@@ -95,7 +95,10 @@ impl Instance {
     /// not have vip-elector's format.
     pub fn into_reason(self) -> Option<HostReason> {
         let (group, host) = key_and_value(&self.id)?;
-        let (why, codes) = self.not_leading.map(|reason| (reason.why, reason.codes)).unzip();
+        let (why, codes) = self
+            .not_leading
+            .map(|reason| (reason.why, reason.codes))
+            .unzip();
         Some(HostReason {
             host: host.to_owned(),
             group: group.to_owned(),
@@ -142,7 +145,10 @@ mod tests {
     #[test]
     fn service_id_is_parsed_into_group_and_host() {
         assert_eq!(key_and_value("vip-elector/a/b/web1"), Some(("a/b", "web1")));
-        assert_eq!(key_and_value("vip-elector/a/b#2/web1"), Some(("a/b", "web1")));
+        assert_eq!(
+            key_and_value("vip-elector/a/b#2/web1"),
+            Some(("a/b", "web1"))
+        );
         assert_eq!(key_and_value("vip-elector/a#b/web1"), Some(("a#b", "web1")));
         assert_eq!(key_and_value("postgres"), None);
     }

@@ -48,7 +48,7 @@ impl AnyAdmin {
             .look_up(updates.iter().map(|(group, ..)| key(group)).collect())
             .await;
         let (mut results, mut places, mut writes) = (Vec::new(), Vec::new(), Vec::new());
-        for (place, (&(group, host, events), found)) in updates.iter().zip(found).enumerate() {
+        for (position, (&(group, host, events), found)) in updates.iter().zip(found).enumerate() {
             let requesters = Requesters {
                 drain: drainers.next().flatten(),
                 switchover: switchovers.next().flatten(),
@@ -65,7 +65,7 @@ impl AnyAdmin {
                         history.to_bytes(groups),
                         found.map_or(0, |entry| entry.index),
                     );
-                    places.push(place);
+                    places.push(position);
                     writes.push((
                         group,
                         Key {
@@ -82,9 +82,9 @@ impl AnyAdmin {
             Self::Consul(client) => client.replace_histories(&writes, TIMEOUT).await,
             Self::Etcd(client) => client.replace_histories(&writes, TIMEOUT).await,
         };
-        for (place, written) in places.into_iter().zip(written) {
+        for (position, written) in places.into_iter().zip(written) {
             if let Err(failure) = written {
-                results[place] = Err(failure);
+                results[position] = Err(failure);
             }
         }
         results
@@ -149,6 +149,6 @@ impl AnyAdmin {
 
 /// Returns the author stored in a key that contains a [`Attribution`].
 fn author(key: &Key) -> Option<String> {
-    let note: Attribution = serde_json::from_slice(&key.value).ok()?;
-    Some(note.by).filter(|by| !by.is_empty())
+    let attribution: Attribution = serde_json::from_slice(&key.value).ok()?;
+    Some(attribution.by).filter(|by| !by.is_empty())
 }

@@ -9,8 +9,8 @@ use vip_core::election::call::{Failure, FailureKind};
 use vip_core::election::lock::{LockRead, LockState};
 
 use crate::admin::{
-    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, LIVENESS_SERVICE, Attribution,
-    Ownership, RegularKey, Session, TriggerKey,
+    Admin, Attribution, Check, Edit, Freshness, GroupEntries, GroupState, Instance,
+    LIVENESS_SERVICE, Ownership, RegularKey, Session, TriggerKey,
 };
 use crate::consul::client::Client;
 use crate::consul::edits::forced_failover;
@@ -88,7 +88,10 @@ impl Admin for Client {
         Ok(group_entries(group, read.await?))
     }
 
-    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Attribution>, Failure> {
+    async fn read_host_drains(
+        &self,
+        timeout: Duration,
+    ) -> Result<BTreeMap<String, Attribution>, Failure> {
         let now = Duration::ZERO;
         let read = self.watch_prefix(HOST_DRAINS, 0, now, Consistency::Default, timeout);
         Ok(Attribution::of_host_drains(&read.await?.into_entries()))
@@ -107,7 +110,10 @@ impl Admin for Client {
             .flatten()
         {
             let (whose, instead) = owner.owner_and_advice(group);
-            return Ok(Ownership::Foreign { foreign_owner: whose, instead });
+            return Ok(Ownership::Foreign {
+                foreign_owner: whose,
+                instead,
+            });
         }
         let siblings = Vec::from_iter(patroni_siblings(group).into_iter().flatten());
         for sibling in &siblings {
@@ -171,12 +177,12 @@ impl Admin for Client {
 
     async fn edit(
         &self,
-        doing: &str,
+        activity: &str,
         edits: &[Edit<'_>],
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
         let results = self
-            .send_edits(doing, edits, timeout)
+            .send_edits(activity, edits, timeout)
             .await
             .into_iter()
             .zip(edits);
@@ -184,7 +190,7 @@ impl Admin for Client {
             Some((_, entry)) => Ok(entry.modify_index),
             // A missing index is an error only when creating a switchover request; no caller uses
             // the index of other edits.
-            None if edit.index == Some(0) => Err(unavailable(doing, REQUEST_MISSING)),
+            None if edit.index == Some(0) => Err(unavailable(activity, REQUEST_MISSING)),
             None => Ok(0),
         });
         indexes.collect()

@@ -39,8 +39,8 @@ impl Client {
     /// # Errors
     /// See [`Failure`]; `Denied` unless the token may read the agent.
     pub async fn agent_node(&self, timeout: Duration) -> Result<String, Failure> {
-        let doing = "read the agent's name".to_owned();
-        let request = Request::get(Operation::ReadAgent, "agent/self", doing);
+        let activity = "read the agent's name".to_owned();
+        let request = Request::get(Operation::ReadAgent, "agent/self", activity);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let wire: WireAgent = reply.json()?;
         name::node(wire.config.node_name).map_err(|why| reply.invalid_answer(&why))
@@ -71,8 +71,8 @@ impl Client {
         &self,
         timeout: Duration,
     ) -> Result<(Vec<Check>, Scripts), Failure> {
-        let doing = "list the agent's checks".to_owned();
-        let mut request = Request::get(Operation::ReadChecks, "agent/checks", doing);
+        let activity = "list the agent's checks".to_owned();
+        let mut request = Request::get(Operation::ReadChecks, "agent/checks", activity);
         request.extra_bytes = CAPACITY_FOR_CHECKS;
         // Treat this like a blocking query, so that a slow response does not make other requests
         // switch to another endpoint.
@@ -128,10 +128,12 @@ impl Client {
         node: Option<&str>,
         timeout: Duration,
     ) -> Result<Option<Check>, Failure> {
-        let doing = format!("look up check '{id}'");
+        let activity = format!("look up check '{id}'");
         let request = match node {
-            Some(node) => Request::get(Operation::ReadChecks, "health/node", doing).segment(node),
-            None => Request::get(Operation::ReadChecks, "agent/checks", doing),
+            Some(node) => {
+                Request::get(Operation::ReadChecks, "health/node", activity).segment(node)
+            }
+            None => Request::get(Operation::ReadChecks, "agent/checks", activity),
         };
         // The filter only reduces the response size. Omit it for an ID with quotes or backslashes,
         // which not all Consul versions can escape.

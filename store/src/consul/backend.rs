@@ -77,7 +77,7 @@ impl Backend for ConsulBackend {
             .iter()
             .map(|(group, change)| (&**group, change))
             .collect();
-        change::carry_out(&self.client, &changes, timeout).await
+        change::execute(&self.client, &changes, timeout).await
     }
 
     async fn call(&self, group: &ConsulGroup, call: Call, timeout: Duration) -> Outcome {

@@ -70,14 +70,14 @@ impl ConsulGroup {
     pub async fn call(&self, call: Call, timeout: Duration) -> Result<Answer, Failure> {
         let is_for_servers = matches!(call, Call::Read | Call::Change(_));
         let sent = tokio::time::Instant::now();
-        let outcome = self.carry_out(call, timeout).await;
+        let outcome = self.execute(call, timeout).await;
         if let Some(liveness) = self.liveness.as_ref().filter(|_| is_for_servers) {
             liveness.record_answer(sent.elapsed());
         }
         outcome
     }
 
-    async fn carry_out(&self, call: Call, timeout: Duration) -> Result<Answer, Failure> {
+    async fn execute(&self, call: Call, timeout: Duration) -> Result<Answer, Failure> {
         match call {
             Call::CreateSession { name, liveness } => {
                 let deadline = Deadline::within(timeout);
@@ -120,7 +120,7 @@ impl ConsulGroup {
             }
             Call::Change(change) => {
                 let changes = [(self, &change)];
-                let mut results = change::carry_out(&self.client, &changes, timeout).await;
+                let mut results = change::execute(&self.client, &changes, timeout).await;
                 let lost = || {
                     let what = change.to_string();
                     Err(unavailable(&what, "the request ended without a result"))

@@ -92,9 +92,9 @@ impl Client {
     }
 
     /// Replaces the transport for later requests.
-    pub fn replace_transport(&self, way: Transport) {
+    pub fn replace_transport(&self, transport: Transport) {
         let mut now = self.writing();
-        *now = Arc::new(way.after(&now));
+        *now = Arc::new(transport.after(&now));
     }
 
     /// Replaces the token if it still comes from `file`. Returns whether the token has changed.
@@ -103,14 +103,14 @@ impl Client {
         file: &Path,
         token: &SecretString,
     ) -> Result<bool, BuildError> {
-        let mut way = self.writing();
-        if way.token_file() != Some(file) {
+        let mut transport = self.writing();
+        if transport.token_file() != Some(file) {
             return Ok(false);
         }
-        let next = way.with_token(token)?;
-        let another = !next.has_secrets_of(&way);
+        let next = transport.with_token(token)?;
+        let another = !next.has_secrets_of(&transport);
         if another {
-            *way = Arc::new(next);
+            *transport = Arc::new(next);
         }
         Ok(another)
     }
@@ -206,7 +206,10 @@ impl Client {
         one.spawn_on(send, thread.runtime());
         match one.join_next().await {
             Some(Ok(answer)) => answer,
-            _ => Err(unavailable(&request.doing, "the daemon is shutting down")),
+            _ => Err(unavailable(
+                &request.activity,
+                "the daemon is shutting down",
+            )),
         }
     }
 
@@ -218,9 +221,9 @@ impl Client {
         if self.transport().awaits_choice() && request.needs_rights() {
             self.choose_token(None, deadline.left() / 2).await;
         }
-        let way = self.transport();
-        let login = way.authorization();
-        let answer = self.send_on(&way, request, deadline).await;
+        let transport = self.transport();
+        let login = transport.authorization();
+        let answer = self.send_on(&transport, request, deadline).await;
         let denied = match &answer {
             Ok(reply) => reply.denies(),
             Err(failure) => failure.kind == FailureKind::Denied,
@@ -228,15 +231,15 @@ impl Client {
         if !denied {
             return answer;
         }
-        if way.authorization() != login {
-            return self.send_on(&way, request, deadline).await;
+        if transport.authorization() != login {
+            return self.send_on(&transport, request, deadline).await;
         }
-        if way.awaits_choice() || way.borrowed().is_some() && request.is_vital() {
+        if transport.awaits_choice() || transport.borrowed().is_some() && request.is_vital() {
             self.choose_token(request.subject(), deadline.left() / 2)
                 .await;
         }
-        match self.with_other_secrets(&way, deadline).await {
-            Some(way) => self.send_on(&way, request, deadline).await,
+        match self.with_other_secrets(&transport, deadline).await {
+            Some(transport) => self.send_on(&transport, request, deadline).await,
             None => answer,
         }
     }
@@ -258,38 +261,38 @@ impl Client {
 
     async fn send_on(
         &self,
-        way: &Transport,
+        transport: &Transport,
         request: &Request,
         deadline: Deadline,
     ) -> Result<Reply, Failure> {
-        let endpoints = way.endpoints();
-        let Some((first, count)) = self.span(way) else {
+        let endpoints = transport.endpoints();
+        let Some((first, count)) = self.span(transport) else {
             let why = "the previously used agent is no longer configured";
-            return Err(unavailable(&request.doing, why));
+            return Err(unavailable(&request.activity, why));
         };
         let mut unreached = Vec::new();
         for tried in 0..count {
             let at = (first + tried) % endpoints.len();
-            if let Some(why) = cluster::refusal(way, at, deadline).await {
+            if let Some(why) = cluster::refusal(transport, at, deadline).await {
                 if !unreached.contains(&why) {
                     unreached.push(why);
                 }
                 continue;
             }
             let share = deadline.left() / u32::try_from(count - tried).unwrap_or(1);
-            let answer = send_to_endpoint(way, &endpoints[at], request, share, deadline);
-            let turn_away = || way.prefer(first, (at + 1) % endpoints.len());
+            let answer = send_to_endpoint(transport, &endpoints[at], request, share, deadline);
+            let try_next_endpoint = || transport.prefer(first, (at + 1) % endpoints.len());
             let half = match request.waits {
                 true => deadline.left(),
                 false => deadline.left() / 2,
             };
-            let answer = unless_slow(answer, half, turn_away).await;
+            let answer = unless_slow(answer, half, try_next_endpoint).await;
             if answer.as_ref().is_err_and(AttemptError::is_interruption) {
                 lock(&self.shared.interruptions).insert(endpoints[at].to_string(), Instant::now());
             }
             match answer {
                 Ok(reply) => {
-                    way.prefer(first, at);
+                    transport.prefer(first, at);
                     if request.is_consistent() {
                         *lock(&self.shared.answered_from) = reply.from;
                     }
@@ -300,26 +303,26 @@ impl Client {
                 }
                 Err(AttemptError::Failed(failure) | AttemptError::Broken(failure)) => {
                     let next = at + usize::from(failure.kind == FailureKind::Unavailable);
-                    way.prefer(first, next % endpoints.len());
+                    transport.prefer(first, next % endpoints.len());
                     return Err(failure);
                 }
             }
         }
         let why =
             explanation::join(unreached).map(|why| format!("no connection to Consul ({why})"));
-        Err(unavailable(&request.doing, why))
+        Err(unavailable(&request.activity, why))
     }
 
     /// Returns the index of the first endpoint to try, and how many endpoints to try. `None` if
     /// this client is restricted to an endpoint that is no longer configured.
-    fn span(&self, way: &Transport) -> Option<(usize, usize)> {
-        let endpoints = way.endpoints();
+    fn span(&self, transport: &Transport) -> Option<(usize, usize)> {
+        let endpoints = transport.endpoints();
         match &self.only {
             Some(only) => {
                 let mut labels = endpoints.iter().map(ToString::to_string);
                 Some((labels.position(|label| label == *only)?, 1))
             }
-            None => Some((way.preferred(), endpoints.len())),
+            None => Some((transport.preferred(), endpoints.len())),
         }
     }
 

@@ -15,9 +15,13 @@ use crate::explanation::Explanation;
 
 /// Returns an explanation if the endpoint with index `at` must not be used, because it belongs to
 /// another cluster or the check has timed out.
-pub(super) async fn refusal(way: &Transport, at: usize, deadline: Deadline) -> Option<Explanation> {
-    let clusters = way.clusters()?;
-    clusters.spawn_queries(|at| fetch_servers(way.clone(), at).map(drop).boxed());
+pub(super) async fn refusal(
+    transport: &Transport,
+    at: usize,
+    deadline: Deadline,
+) -> Option<Explanation> {
+    let clusters = transport.clusters()?;
+    clusters.spawn_queries(|at| fetch_servers(transport.clone(), at).map(drop).boxed());
     match timeout_at(deadline.at, clusters.first_answers(at)).await {
         Ok(()) => clusters.refusal(at),
         Err(_) => Some("the endpoints have not yet reported which cluster they belong to".into()),
@@ -26,12 +30,12 @@ pub(super) async fn refusal(way: &Transport, at: usize, deadline: Deadline) -> O
 
 /// Fetches and records the raft peers of the endpoint with index `at`. The request needs neither an
 /// ACL permission nor a raft leader.
-async fn fetch_servers(way: Transport, at: usize) -> Option<()> {
-    let doing = "list Consul's servers".to_owned();
-    let request = Request::get(Operation::ReadChecks, "status/peers", doing).query("stale", "");
+async fn fetch_servers(transport: Transport, at: usize) -> Option<()> {
+    let activity = "list Consul's servers".to_owned();
+    let request = Request::get(Operation::ReadChecks, "status/peers", activity).query("stale", "");
     let reply = send_to_endpoint(
-        &way,
-        &way.endpoints()[at],
+        &transport,
+        &transport.endpoints()[at],
         &request,
         QUERY_INTERVAL,
         Deadline::within(QUERY_INTERVAL),
@@ -39,7 +43,7 @@ async fn fetch_servers(way: Transport, at: usize) -> Option<()> {
     let servers: BTreeSet<String> = reply.await.ok()?.json().ok()?;
     // A server that has not joined a cluster yet returns an empty list.
     if !servers.is_empty() {
-        way.clusters()?.record(at, &Cluster::Servers(servers));
+        transport.clusters()?.record(at, &Cluster::Servers(servers));
     }
     Some(())
 }

@@ -61,8 +61,8 @@ impl Connection for ConsulConnection {
         Guarded::new(self.hub.enter(binding, previous), &key, &self.owner_checks)
     }
 
-    async fn prove_abandoned(&self, locks: &[LockToConfirm]) {
-        preread::prove(&self.client, locks).await;
+    async fn confirm_abandoned(&self, locks: &[LockToConfirm]) {
+        preread::confirm(&self.client, locks).await;
     }
 
     async fn watch_host_drains(

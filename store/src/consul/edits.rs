@@ -16,14 +16,14 @@ impl Client {
     /// Returns the keys that each edit has written. A failed edit does not stop the others.
     pub(super) async fn send_edits(
         &self,
-        doing: &str,
+        activity: &str,
         edits: &[Edit<'_>],
         timeout: Duration,
     ) -> Vec<Result<Keys, Failure>> {
         let parts = Vec::from_iter(edits.iter().map(|edit| Part {
             operation: Operation::TransactGroup,
             key: edit.scope,
-            doing,
+            activity,
             operations: operations(edit),
         }));
         self.transact_in_batches(&parts, timeout).await
@@ -61,7 +61,7 @@ pub(super) fn forced_failover<'a>(key: &'a str, index: Option<u64>, list: &'a st
     Part {
         operation: Operation::TransactGroup,
         key,
-        doing: "end the wait for the previous leader",
+        activity: "end the wait for the previous leader",
         operations,
     }
 }

@@ -67,7 +67,7 @@ fn refusal(
         Some(hint) => format!("{quoted}; {hint}"),
         None => quoted.to_owned(),
     };
-    explanation::failure(kind, &request.doing, why)
+    explanation::failure(kind, &request.activity, why)
 }
 
 /// Returns the causes that Consul's error text names.
@@ -89,8 +89,8 @@ fn causes_in(error_text: &str) -> impl Iterator<Item = Cause> {
 /// Parses `must be between [10s=24h0m0s]`.
 fn ttl_range(error_text: &str) -> Option<Cause> {
     let (_, rest) = error_text.split_once("must be between [")?;
-    let (least, most) = rest.split_once(']')?.0.split_once('=')?;
-    Some(Cause::TtlOutOfRange(least.to_owned(), most.to_owned()))
+    let (min, max) = rest.split_once(']')?.0.split_once('=')?;
+    Some(Cause::TtlOutOfRange(min.to_owned(), max.to_owned()))
 }
 
 /// Classifies an answer by its status and text; `None` means that it is accepted.
@@ -119,7 +119,9 @@ fn kind_of(operation: Operation, status: StatusCode, body: &[u8]) -> Option<Fail
         Operation::RemoveService if body_has("Unknown service") => return None,
         // Both mean that there is no such check. The first text comes from Consul with ACLs or
         // after 1.11, the second one from older versions without ACLs.
-        Operation::PassCheck if body_has("Unknown check") || body_has("does not have associated TTL") => {
+        Operation::PassCheck
+            if body_has("Unknown check") || body_has("does not have associated TTL") =>
+        {
             return Some(FailureKind::CheckMissing);
         }
         Operation::RenewSession if status == StatusCode::NOT_FOUND => {
@@ -214,7 +216,10 @@ fn hint(
 /// If there are several errors, the most informative one wins: an invalid session over the state of
 /// the lock, and the state of the lock over a changed key.
 pub(super) fn sort_rollback(request: &Request, reasons: &[String]) -> Failure {
-    let kinds: Vec<FailureKind> = reasons.iter().map(|quoted| kind_of_rollback(quoted)).collect();
+    let kinds: Vec<FailureKind> = reasons
+        .iter()
+        .map(|quoted| kind_of_rollback(quoted))
+        .collect();
     let kind = [
         FailureKind::Denied,
         FailureKind::Refused,
@@ -266,7 +271,7 @@ fn kind_of_rollback(quoted: &str) -> FailureKind {
 /// not an error.
 pub(super) fn denied(request: &Request, why: &str) -> Failure {
     let why = format!("{why}; the token needs {}", request.right());
-    explanation::failure(FailureKind::Denied, &request.doing, why)
+    explanation::failure(FailureKind::Denied, &request.activity, why)
 }
 
 /// Explains why a connection failed, as far as the chain of causes shows it, and what to do about

@@ -27,7 +27,7 @@ pub(super) struct Reply {
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
     pub(super) body: Vec<u8>,
-    doing: String,
+    activity: String,
     pub(super) from: Option<SocketAddr>,
 }
 
@@ -43,7 +43,7 @@ impl Reply {
         serde_json::from_slice(&self.body).map_err(|error| {
             let body = shorten(&self.body);
             let why = format!("Consul's response cannot be read ({error}): {body}");
-            unavailable(&self.doing, why)
+            unavailable(&self.activity, why)
         })
     }
 
@@ -62,7 +62,7 @@ impl Reply {
 
     /// Returns the failure for an answer that was parsed but cannot be right.
     pub(super) fn invalid_answer(&self, why: &str) -> Failure {
-        unavailable(&self.doing, why)
+        unavailable(&self.activity, why)
     }
 }
 
@@ -86,7 +86,7 @@ impl AttemptError {
     }
 
     fn of_connection(error: &reqwest::Error, request: &Request, why: Explanation) -> Self {
-        let failure = unavailable(&request.doing, why);
+        let failure = unavailable(&request.activity, why);
         match error.is_timeout() {
             true => Self::Failed(failure),
             false => Self::Broken(failure),
@@ -97,14 +97,14 @@ impl AttemptError {
 /// Sends a request to one endpoint; `share` is the time allowed for connecting. If the endpoint's
 /// name has several addresses, tries each in turn, but stops once the request may have been sent.
 pub(super) async fn send_to_endpoint(
-    way: &Transport,
+    transport: &Transport,
     endpoint: &Endpoint,
     request: &Request,
     share: Duration,
     deadline: Deadline,
 ) -> Result<Reply, AttemptError> {
     let Some(host) = &endpoint.host else {
-        return attempt(way, endpoint, request, share, deadline).await;
+        return attempt(transport, endpoint, request, share, deadline).await;
     };
     let until = Instant::now() + share;
     let (mut tried, mut last) = (Vec::new(), None);
@@ -119,7 +119,7 @@ pub(super) async fn send_to_endpoint(
         let untried = addresses.iter().filter(|one| !tried.contains(one)).count();
         let left = until.saturating_duration_since(Instant::now());
         let share = left / u32::try_from(untried).unwrap_or(u32::MAX);
-        match attempt(way, endpoint, request, share, deadline).await {
+        match attempt(transport, endpoint, request, share, deadline).await {
             // The HTTP client has already tried all addresses.
             Err(AttemptError::NotConnected(why)) => {
                 last = Some(why);
@@ -141,17 +141,17 @@ pub(super) async fn send_to_endpoint(
 }
 
 async fn attempt(
-    way: &Transport,
+    transport: &Transport,
     endpoint: &Endpoint,
     request: &Request,
     share: Duration,
     deadline: Deadline,
 ) -> Result<Reply, AttemptError> {
-    let exchange = connect::with_share(share, exchange(way, endpoint, request));
+    let exchange = connect::with_share(share, exchange(transport, endpoint, request));
     match tokio::time::timeout_at(deadline.at, exchange).await {
         Ok(result) => result,
         Err(_) => Err(AttemptError::Failed(unavailable(
-            &request.doing,
+            &request.activity,
             format!(
                 "no response from {endpoint} within {} ms",
                 deadline.original_timeout.as_millis()
@@ -161,11 +161,11 @@ async fn attempt(
 }
 
 async fn exchange(
-    way: &Transport,
+    transport: &Transport,
     endpoint: &Endpoint,
     request: &Request,
 ) -> Result<Reply, AttemptError> {
-    let url = request.url(&endpoint.base, way.tenancy());
+    let url = request.url(&endpoint.base, transport.tenancy());
     let connections = endpoint.connections(request);
     let http = &connections.client;
     let waiting = request.needs_majority().then(|| connections.waiting());
@@ -178,7 +178,7 @@ async fn exchange(
             .body(body.clone().unwrap_or_default()),
     };
     let mut response = builder
-        .headers(way.headers())
+        .headers(transport.headers())
         .send()
         .await
         .map_err(|error| {
@@ -204,10 +204,10 @@ async fn exchange(
             AttemptError::of_connection(&error, request, why)
         })?;
         let Some(chunk) = chunk else { break };
-        let room = MAX_BODY + request.extra_bytes;
-        if body.len() + chunk.len() > room {
-            let why = format!("the response from {endpoint} is longer than {room} bytes");
-            return Err(AttemptError::Failed(unavailable(&request.doing, why)));
+        let capacity = MAX_BODY + request.extra_bytes;
+        if body.len() + chunk.len() > capacity {
+            let why = format!("the response from {endpoint} is longer than {capacity} bytes");
+            return Err(AttemptError::Failed(unavailable(&request.activity, why)));
         }
         body.extend_from_slice(&chunk);
     }
@@ -224,7 +224,7 @@ async fn exchange(
     // A proxy returns 401 for a wrong password, and 400 for a bad client certificate. Reload the
     // rejected credential.
     if status == StatusCode::UNAUTHORIZED {
-        way.renew_login().await;
+        transport.renew_login().await;
     } else if let (StatusCode::BAD_REQUEST, Some(certificates)) = (status, &endpoint.certificates) {
         certificates.refused();
     }
@@ -239,7 +239,7 @@ async fn exchange(
         status,
         headers,
         body,
-        doing: request.doing.clone(),
+        activity: request.activity.clone(),
         from,
     })
 }

@@ -11,7 +11,7 @@ use crate::consul::token;
 use crate::follow::{Key, Reader};
 
 impl Reader for Client {
-    async fn prove_key(&self, key: &str, timeout: Duration) -> Result<Option<Key>, Failure> {
+    async fn confirm_key(&self, key: &str, timeout: Duration) -> Result<Option<Key>, Failure> {
         let read = self.read(key, Consistency::Consistent, timeout).await?;
         Ok(read.entry.map(|entry| named((key.to_owned(), entry))))
     }
@@ -28,7 +28,7 @@ impl Reader for Client {
     }
 
     async fn read_key(&self, key: &str, timeout: Duration) -> Result<Option<Key>, Failure> {
-        self.prove_key(key, timeout).await
+        self.confirm_key(key, timeout).await
     }
 
     async fn read_below(&self, prefix: &str, timeout: Duration) -> Result<Vec<Key>, Failure> {

@@ -128,22 +128,22 @@ impl Client {
     }
 
     /// Like [`watch_prefix`](Self::watch_prefix), but for a prefix that contains several groups.
-    /// `room` raises the response size limit by that many bytes. Keys that the token may not read
+    /// `capacity` raises the response size limit by that many bytes. Keys that the token may not read
     /// are omitted.
     ///
     /// # Errors
     /// See [`Failure`].
     pub(super) async fn watch_shared_prefix(
         &self,
-        folder: &str,
+        key_prefix: &str,
         index: u64,
         consistency: Consistency,
-        room: usize,
+        capacity: usize,
         timeout: Duration,
     ) -> Result<Listing, Failure> {
-        let request = below(folder, consistency)
+        let request = below(key_prefix, consistency)
             .blocking(index, WATCH_WAIT, timeout)
-            .with_capacity(room);
+            .with_capacity(capacity);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         Ok(Listing {
             index: reply.index(Some(index))?,
@@ -158,21 +158,21 @@ impl Client {
     /// See [`Failure`].
     pub(super) async fn watch_names(
         &self,
-        folder: &str,
+        key_prefix: &str,
         index: u64,
         consistency: Consistency,
-        room: usize,
+        capacity: usize,
         timeout: Duration,
     ) -> Result<u64, Failure> {
-        let doing = format!("watch the names of the keys below '{folder}'");
-        let request = Request::get(Operation::ReadGroup, "kv", doing)
-            .path(folder)
-            .about(Some(folder.trim_end_matches('/')))
+        let activity = format!("watch the names of the keys below '{key_prefix}'");
+        let request = Request::get(Operation::ReadGroup, "kv", activity)
+            .path(key_prefix)
+            .about(Some(key_prefix.trim_end_matches('/')))
             .query("keys", "")
             .query("separator", "/");
         let request = consistently(request, consistency)
             .blocking(index, WATCH_WAIT, timeout)
-            .with_capacity(room);
+            .with_capacity(capacity);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         reply.index(Some(index))
     }
@@ -199,8 +199,8 @@ impl Client {
 }
 
 fn below(prefix: &str, consistency: Consistency) -> Request {
-    let doing = format!("watch the keys below '{prefix}'");
-    let request = Request::get(Operation::ReadGroup, "kv", doing)
+    let activity = format!("watch the keys below '{prefix}'");
+    let request = Request::get(Operation::ReadGroup, "kv", activity)
         .path(prefix)
         .about(Some(prefix.trim_end_matches('/')))
         .query("recurse", "");
@@ -252,8 +252,8 @@ fn listed(reply: &Reply) -> Result<Vec<WireEntry<'_>>, Failure> {
     reply.json()
 }
 
-fn request(key: &str, consistency: Consistency, doing: String) -> Request {
-    let request = Request::get(Operation::ReadKey, "kv", doing)
+fn request(key: &str, consistency: Consistency, activity: String) -> Request {
+    let request = Request::get(Operation::ReadKey, "kv", activity)
         .path(key)
         .about(Some(key));
     consistently(request, consistency)

@@ -39,7 +39,7 @@ const TO_MARK: usize = 2;
 /// Reads up to [`LOCKS`] locks, creates the missing ones as abandoned, and sets `confirmation` for each
 /// abandoned lock. Errors are ignored: each group then reads its lock itself, and reports the
 /// error.
-pub async fn prove(client: &Client, locks: &[LockToConfirm]) {
+pub async fn confirm(client: &Client, locks: &[LockToConfirm]) {
     let keys: Vec<&str> = locks.iter().map(|lock| &*lock.key).collect();
     let Ok(foreign) = client.patroni_keys(&keys, TIMEOUT).await else {
         return;
@@ -90,7 +90,7 @@ async fn mark(client: &Client, locks: &[&LockToConfirm]) -> bool {
         .map(|(LockToConfirm { key, .. }, list)| Part {
             operation: Operation::TransactGroup,
             key,
-            doing: "mark a key as vacant",
+            activity: "mark a key as vacant",
             operations: vec![Op::CheckNotExists(list), Op::Cas(vacant(key), 0)],
         });
     let parts: Vec<Part<'_>> = parts.collect();

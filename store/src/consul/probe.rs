@@ -126,8 +126,8 @@ impl Client {
         };
         let mut operations = vec![Op::CheckNotExists(first), Op::CheckIndex(first, 1)];
         operations.extend(keys.iter().map(|key| Op::DeleteCas(key, 1)));
-        let doing = "check the permission to write keys";
-        let answer = self.transact(&operations, doing, timeout).await;
+        let activity = "check the permission to write keys";
+        let answer = self.transact(&operations, activity, timeout).await;
         verdict(answer.map(drop), &[FailureKind::Changed])
     }
 
@@ -176,20 +176,20 @@ impl Client {
 
     /// Returns whether the token may register services with this name.
     pub async fn may_write_service(&self, service: &str, timeout: Duration) -> Verdict {
-        let mut asked = json!({ "ID": "vip-elector-doctor", "Service": service, "ModifyIndex": 1 });
+        let mut body = json!({ "ID": "vip-elector-doctor", "Service": service, "ModifyIndex": 1 });
         let tenancy = self.tenancy();
         for (name, value) in [
             ("Namespace", &tenancy.namespace),
             ("Partition", &tenancy.partition),
         ] {
             if let Some(value) = value {
-                asked[name] = json!(value);
+                body[name] = json!(value);
             }
         }
         let operation = json!([{ "Service": {
             "Verb": "cas",
             "Node": "vip-elector-doctor-no-such-node",
-            "Service": asked,
+            "Service": body,
         }}]);
         let request = Request::put(
             Operation::WriteService,
@@ -236,8 +236,8 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn agent_settings(&self, timeout: Duration) -> Result<AgentSettings, Failure> {
-        let doing = "read the agent's settings".to_owned();
-        let request = Request::get(Operation::ReadAgent, "agent/self", doing);
+        let activity = "read the agent's settings".to_owned();
+        let request = Request::get(Operation::ReadAgent, "agent/self", activity);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let agent_info: Value = reply.json()?;
         let node = text(&agent_info["Config"]["NodeName"]);
@@ -254,10 +254,10 @@ impl Client {
     async fn status<T: serde::de::DeserializeOwned>(
         &self,
         path: &str,
-        doing: &str,
+        activity: &str,
         timeout: Duration,
     ) -> Result<T, Failure> {
-        let request = Request::get(Operation::ReadChecks, path, doing.to_owned());
+        let request = Request::get(Operation::ReadChecks, path, activity.to_owned());
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         reply.json()
     }

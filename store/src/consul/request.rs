@@ -67,7 +67,7 @@ pub(super) enum Method {
 pub(super) struct Request {
     pub(super) operation: Operation,
     /// What the request does, as it follows "cannot" in messages: `read key 'x'`.
-    pub(super) doing: String,
+    pub(super) activity: String,
     pub(super) method: Method,
     about: Option<String>,
     segments: Vec<String>,
@@ -81,8 +81,8 @@ pub(super) struct Request {
 
 impl Request {
     /// Returns a GET request for `/v1/<path>`.
-    pub(super) fn get(operation: Operation, path: &str, doing: String) -> Self {
-        Self::new(operation, Method::Get, path, doing)
+    pub(super) fn get(operation: Operation, path: &str, activity: String) -> Self {
+        Self::new(operation, Method::Get, path, activity)
     }
 
     /// Returns a PUT request to `/v1/<path>`.
@@ -90,16 +90,16 @@ impl Request {
         operation: Operation,
         path: &str,
         body: Option<Vec<u8>>,
-        doing: String,
+        activity: String,
     ) -> Self {
-        Self::new(operation, Method::Put(body), path, doing)
+        Self::new(operation, Method::Put(body), path, activity)
     }
 
-    fn new(operation: Operation, method: Method, path: &str, doing: String) -> Self {
+    fn new(operation: Operation, method: Method, path: &str, activity: String) -> Self {
         let segments = path.split('/').map(String::from).collect();
         Self {
             operation,
-            doing,
+            activity,
             method,
             about: None,
             segments,

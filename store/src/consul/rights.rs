@@ -17,15 +17,19 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 impl Client {
     /// Creates a client for a transport. If the token comes from vip-manager's config file and only
     /// requests without it are allowed, the client omits the token.
-    pub fn of(way: Transport, thread: Option<RuntimeThread>) -> Self {
-        Self::over(way, thread, Some(|way, keys| may_elect(way, keys).boxed()))
+    pub fn of(transport: Transport, thread: Option<RuntimeThread>) -> Self {
+        Self::over(
+            transport,
+            thread,
+            Some(|transport, keys| may_elect(transport, keys).boxed()),
+        )
     }
 }
 
 /// Tests whether the transport's token may create a session and write `keys`; `None` if Consul does
 /// not respond. Changes nothing in Consul.
-async fn may_elect(way: Transport, keys: &[String]) -> Option<bool> {
-    let client = Client::over(way, None, None);
+async fn may_elect(transport: Transport, keys: &[String]) -> Option<bool> {
+    let client = Client::over(transport, None, None);
     let keys = async {
         for some in keys.chunks(KEYS) {
             let verdict = client.may_write_keys(some, TIMEOUT).await;

@@ -85,13 +85,13 @@ impl Client {
         new: NewService<'_>,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let doing = format!("register service '{}'", new.id);
+        let activity = format!("register service '{}'", new.id);
         let body = body(new);
         let request = Request::put(
             Operation::WriteService,
             "agent/service/register",
             Some(body),
-            doing,
+            activity,
         );
         self.send(&request, Deadline::within(timeout))
             .await
@@ -105,8 +105,8 @@ impl Client {
         new: NewService<'_>,
         timeout: Duration,
     ) -> Result<bool, Failure> {
-        let doing = format!("look up service '{}'", new.id);
-        let request = Request::get(Operation::ReadChecks, "agent/services", doing)
+        let activity = format!("look up service '{}'", new.id);
+        let request = Request::get(Operation::ReadChecks, "agent/services", activity)
             .query("filter", format!("Service == \"{}\"", new.name));
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         let mut all: BTreeMap<String, WireServiceRead> = reply.json()?;
@@ -208,12 +208,12 @@ fn body(new: NewService<'_>) -> Vec<u8> {
 fn meta_of(new: NewService<'_>) -> WireMeta<'_> {
     WireMeta {
         since: new.since,
-        why: new.not_leading.map(|word| fitting(&word.why)),
+        why: new.not_leading.map(|reason| fitting(&reason.why)),
         why_codes: new
             .not_leading
-            .map(|word| word.codes.join(" "))
+            .map(|reason| reason.codes.join(" "))
             .unwrap_or_default(),
-        why_since: new.not_leading.map(|word| word.since.as_str()),
+        why_since: new.not_leading.map(|reason| reason.since.as_str()),
     }
 }
 
@@ -333,7 +333,7 @@ mod tests {
         assert_eq!(read(r#"["standby"]"#, "{}", "critical"), old);
         let why = r#"{"why":"disk full","why-since":"2026-01-02T03:04:06Z"}"#;
         let sick = Instance {
-            not_leading: Some(word("disk full")),
+            not_leading: Some(reason("disk full")),
             ..old
         };
         assert_eq!(read("null", why, "critical"), sick);
@@ -341,7 +341,7 @@ mod tests {
         let codes = vec!["prepared".to_owned(), "keepalived".to_owned()];
         let coded = NotLeadingReason {
             codes,
-            ..word("waits")
+            ..reason("waits")
         };
         let service = NewService {
             id: "",
@@ -362,7 +362,7 @@ mod tests {
         assert_eq!(read("null", &meta, "critical").not_leading, Some(coded));
     }
 
-    fn word(why: &str) -> NotLeadingReason {
+    fn reason(why: &str) -> NotLeadingReason {
         NotLeadingReason {
             codes: Vec::new(),
             why: why.to_owned(),
@@ -393,9 +393,9 @@ mod tests {
             (&"x".repeat(1000), format!("{}…", "x".repeat(200))),
             (&"…".repeat(300), "…".repeat(170)),
         ] {
-            let word = Some(word(why));
+            let reason = Some(reason(why));
             let text = body(NewService {
-                not_leading: word.as_ref(),
+                not_leading: reason.as_ref(),
                 ..new
             });
             let wire: serde_json::Value = serde_json::from_slice(&text).unwrap();

@@ -62,13 +62,13 @@ impl Client {
         new: NewSession<'_>,
         timeout: Duration,
     ) -> Result<SessionId, Failure> {
-        let doing = format!("create session '{}'", new.name);
+        let activity = format!("create session '{}'", new.name);
         let body = body(new, &self.tenancy());
         let request = Request::put(
             Operation::CreateSession,
             "session/create",
             Some(body),
-            doing,
+            activity,
         )
         .about(new.node);
         let reply = self.send(&request, Deadline::within(timeout)).await?;
@@ -102,8 +102,8 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn destroy_session(&self, id: &SessionId, timeout: Duration) -> Result<(), Failure> {
-        let doing = format!("destroy session {id}");
-        self.end_session(Operation::DestroySession, id, doing, timeout)
+        let activity = format!("destroy session {id}");
+        self.end_session(Operation::DestroySession, id, activity, timeout)
             .await
     }
 
@@ -117,8 +117,8 @@ impl Client {
         id: &SessionId,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let doing = format!("end the unreachable leader's session {id}");
-        self.end_session(Operation::DeposeSession, id, doing, timeout)
+        let activity = format!("end the unreachable leader's session {id}");
+        self.end_session(Operation::DeposeSession, id, activity, timeout)
             .await
     }
 
@@ -126,10 +126,11 @@ impl Client {
         &self,
         operation: Operation,
         id: &SessionId,
-        doing: String,
+        activity: String,
         timeout: Duration,
     ) -> Result<(), Failure> {
-        let request = Request::put(operation, "session/destroy", None, doing).segment(id.as_str());
+        let request =
+            Request::put(operation, "session/destroy", None, activity).segment(id.as_str());
         let reply = self.send(&request, Deadline::within(timeout)).await?;
         if reply.status.is_success() && !reply.json::<bool>()? {
             return Err(reply.invalid_answer("Consul returned false"));

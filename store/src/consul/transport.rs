@@ -231,11 +231,11 @@ impl Transport {
     /// Makes later calls start with endpoint `next`, unless another call has already replaced
     /// `first` as the preferred one.
     pub(super) fn prefer(&self, first: usize, next: usize) {
-        let order = Ordering::Relaxed;
+        let desired = Ordering::Relaxed;
         let _ = self
             .endpoints
             .preferred
-            .compare_exchange(first, next, order, order);
+            .compare_exchange(first, next, desired, desired);
     }
 }
 

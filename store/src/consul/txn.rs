@@ -99,14 +99,14 @@ pub(super) struct Part<'a> {
     /// The trigger key.
     pub(super) key: &'a str,
     /// What the part does, as it follows "cannot" in the message of a failure.
-    pub(super) doing: &'a str,
+    pub(super) activity: &'a str,
     /// The operations. All of them are carried out, or none.
     pub(super) operations: Vec<Op<'a>>,
 }
 
 impl Part<'_> {
-    fn request(&self, body: Option<Vec<u8>>, doing: String) -> Request {
-        Request::put(self.operation, "txn", body, doing).about(Some(self.key))
+    fn request(&self, body: Option<Vec<u8>>, activity: String) -> Request {
+        Request::put(self.operation, "txn", body, activity).about(Some(self.key))
     }
 }
 
@@ -114,24 +114,25 @@ impl Client {
     /// Carries out all operations or none, and returns the keys as they are afterwards. Only keys
     /// that were read have a value.
     ///
-    /// `doing` follows "cannot" in the message of a failure.
+    /// `activity` follows "cannot" in the message of a failure.
     ///
     /// # Errors
     /// See [`Failure`]. After a rollback, its kind depends on the reason.
     pub async fn transact(
         &self,
         operations: &[Op<'_>],
-        doing: &str,
+        activity: &str,
         timeout: Duration,
     ) -> Result<Vec<Entry>, Failure> {
         let part = Part {
             operation: Operation::Transact,
             key: operations.first().map_or("", Op::key),
-            doing,
+            activity,
             operations: operations.to_vec(),
         };
         let keys = self.transact_together(&[part], timeout).await.pop();
-        let keys = keys.unwrap_or_else(|| Err(unavailable(doing, "the transaction is empty")))?;
+        let keys =
+            keys.unwrap_or_else(|| Err(unavailable(activity, "the transaction is empty")))?;
         Ok(keys.into_iter().map(|(_, entry)| entry).collect())
     }
 
@@ -168,7 +169,7 @@ impl Client {
         }
         let unsettled = |part: &Part<'_>| {
             Err(unavailable(
-                part.doing,
+                part.activity,
                 "the request ended without a result",
             ))
         };
@@ -194,16 +195,19 @@ impl Client {
         let Some((_, first)) = parts.first() else {
             return Vec::new();
         };
-        let doing = match parts.len() {
-            1 => first.doing.to_owned(),
+        let activity = match parts.len() {
+            1 => first.activity.to_owned(),
             several => format!(
                 "{} (and {} more in one transaction)",
-                first.doing,
+                first.activity,
                 several - 1
             ),
         };
         let body = body(&operations, &self.tenancy());
-        let reply = match self.send(&first.request(Some(body), doing), deadline).await {
+        let reply = match self
+            .send(&first.request(Some(body), activity), deadline)
+            .await
+        {
             Ok(reply) => reply,
             Err(failure) => return all(&failure),
         };
@@ -256,7 +260,7 @@ fn refused(
             .collect();
         begin = end;
         if !reasons.is_empty() {
-            let request = part.request(None, part.doing.to_owned());
+            let request = part.request(None, part.activity.to_owned());
             named.push((*number, Err(error::sort_rollback(&request, &reasons))));
         }
     }
@@ -264,7 +268,7 @@ fn refused(
         // If Consul names none of the parts, all of them have failed.
         let reasons: Vec<String> = errors.iter().map(|error| error.what.clone()).collect();
         let fail = |(number, part): &(usize, &Part<'_>)| {
-            let request = part.request(None, part.doing.to_owned());
+            let request = part.request(None, part.activity.to_owned());
             (*number, Err(error::sort_rollback(&request, &reasons)))
         };
         return parts.iter().map(fail).collect();

@@ -143,38 +143,42 @@ impl PrefixWatches {
     /// Adds a group by its trigger key. The shared blocking queries start once two groups have the
     /// same parent prefix.
     pub(super) fn enter(&self, key: &str) {
-        let Some(name) = parent_prefix(key) else { return };
+        let Some(name) = parent_prefix(key) else {
+            return;
+        };
         let mut folders = lock(&self.folders);
-        let folder = folders
+        let prefix = folders
             .entry(name.to_owned())
             .or_insert_with(|| Arc::new(PrefixWatch::new(name)));
-        lock(&folder.notifiers).entry(key.to_owned()).or_default();
-        let groups = lock(&folder.keys).enter(key);
-        folder.refresh.queue(key);
-        if groups >= 2 && lock(&folder.streams).is_empty() {
+        lock(&prefix.notifiers).entry(key.to_owned()).or_default();
+        let groups = lock(&prefix.keys).enter(key);
+        prefix.refresh.queue(key);
+        if groups >= 2 && lock(&prefix.streams).is_empty() {
             for source in [Source::Any, Source::Leader] {
                 let stream = Stream {
                     client: self.client.clone(),
-                    prefix_watch: Arc::clone(folder),
+                    prefix_watch: Arc::clone(prefix),
                     source,
                     open: Arc::clone(&self.open),
                     polls: Arc::clone(&self.polls),
                 };
-                lock(&folder.streams).push(self.client.spawn(stream.run()));
+                lock(&prefix.streams).push(self.client.spawn(stream.run()));
             }
         }
     }
 
     pub(super) fn depart(&self, key: &str) {
-        let Some(name) = parent_prefix(key) else { return };
-        let mut folders = lock(&self.folders);
-        let Some(folder) = folders.get(name) else {
+        let Some(name) = parent_prefix(key) else {
             return;
         };
-        lock(&folder.notifiers).remove(key);
-        folder.refresh.forget(key);
-        if lock(&folder.keys).depart(key) == 0 {
-            for stream in lock(&folder.streams).drain(..) {
+        let mut folders = lock(&self.folders);
+        let Some(prefix) = folders.get(name) else {
+            return;
+        };
+        lock(&prefix.notifiers).remove(key);
+        prefix.refresh.forget(key);
+        if lock(&prefix.keys).depart(key) == 0 {
+            for stream in lock(&prefix.streams).drain(..) {
                 stream.abort();
             }
             folders.remove(name);
@@ -194,26 +198,26 @@ impl PrefixWatches {
         let key = binding.key();
         let shared = parent_prefix(key)
             .and_then(|name| lock(&self.folders).get(name).cloned())
-            .filter(|folder| folder.is_shared());
+            .filter(|prefix| prefix.is_shared());
         match (shared, watch) {
             (None, _) => Either::Left(self.watch_separately(binding, watch, timeout).boxed()),
-            (Some(folder), Watch::Below(0)) => {
+            (Some(prefix), Watch::Below(0)) => {
                 let fresh = async move {
-                    folder.refresh_from_leader(&self.client, key).await?;
-                    Ok(folder.group(binding, 0))
+                    prefix.refresh_from_leader(&self.client, key).await?;
+                    Ok(prefix.group(binding, 0))
                 };
                 Either::Left(fresh.boxed())
             }
-            (Some(folder), _) => {
-                let _ = folder.is_watched.set(());
+            (Some(prefix), _) => {
+                let _ = prefix.is_watched.set(());
                 // This watch waits on the cache and holds no request open, so it may wait longer
                 // than `WATCH_WAIT`.
                 let until = Instant::now() + timeout.min(WATCH_WAIT.max(timeout * 3 / 4));
                 Either::Right(async move {
-                    folder.wait(key, watch, until).await?;
+                    prefix.wait(key, watch, until).await?;
                     Ok(match watch {
-                        Watch::Key(..) => folder.key(key),
-                        Watch::Below(index) => folder.group(binding, index),
+                        Watch::Key(..) => prefix.key(key),
+                        Watch::Below(index) => prefix.group(binding, index),
                     })
                 })
             }
@@ -231,14 +235,14 @@ impl PrefixWatches {
         // Cap the timeout: a blocking query that takes longer than `WATCH_TIMEOUT` is hung.
         let timeout = timeout.min(WATCH_TIMEOUT);
         if watch == Watch::Below(0) {
-            let _turn = self.polls.acquire().await;
+            let _permit = self.polls.acquire().await;
             return binding.call(watch.call(), timeout).await;
         }
-        if let Ok(_room) = self.open.try_acquire() {
+        if let Ok(_capacity_permit) = self.open.try_acquire() {
             return binding.call(watch.call(), timeout).await;
         }
         sleep(POLL_PAUSE.min(timeout / 2)).await;
-        let _turn = self.polls.acquire().await;
+        let _permit = self.polls.acquire().await;
         binding.call(watch.call(), Duration::from_millis(100)).await
     }
 }
@@ -316,20 +320,20 @@ impl PrefixWatch {
     /// Applies a listing to the cache, and wakes the groups whose keys have changed. Returns
     /// whether any have changed.
     async fn take(self: &Arc<Self>, listing: Listing, source: Source) -> Result<bool, Failure> {
-        let folder = Arc::clone(self);
+        let prefix = Arc::clone(self);
         let is_long = listing.length() > LONG_LISTING;
         let record = move || {
             let entries = listing.entries()?;
-            let mut update = Update::new(&folder.name, listing.index, &entries, source);
+            let mut update = Update::new(&prefix.name, listing.index, &entries, source);
             {
-                let _alone = lock(&folder.recording);
+                let _alone = lock(&prefix.recording);
                 // Release the cache's mutex between steps, so that elections wait for one step at
                 // most.
-                while !lock(&folder.keys).step(&mut update) {
+                while !lock(&prefix.keys).step(&mut update) {
                     std::thread::yield_now();
                 }
             }
-            folder.ring(&update.changes.changed);
+            prefix.ring(&update.changes.changed);
             match update.changes.unreadable {
                 Some(why) => Err(listing.absurd(&why)),
                 None => Ok(!update.changes.changed.is_empty()),

@@ -15,8 +15,8 @@ use super::lock::{LockNames, delete_command, index_at, revision_of};
 use super::seen::{Found, Keys};
 use super::txn::{Compare, NO_LEASE, Op, Txn};
 use crate::admin::{
-    Admin, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Attribution, Ownership, RegularKey,
-    Session, TriggerKey,
+    Admin, Attribution, Check, Edit, Freshness, GroupEntries, GroupState, Instance, Ownership,
+    RegularKey, Session, TriggerKey,
 };
 use crate::entries::{HOST_DRAINS, voters_key};
 use crate::explanation::failure;
@@ -94,7 +94,10 @@ impl Admin for Client {
         ))
     }
 
-    async fn read_host_drains(&self, timeout: Duration) -> Result<BTreeMap<String, Attribution>, Failure> {
+    async fn read_host_drains(
+        &self,
+        timeout: Duration,
+    ) -> Result<BTreeMap<String, Attribution>, Failure> {
         let found = self
             .read(&Keys::Below(HOST_DRAINS.to_owned()), timeout)
             .await?;
@@ -111,7 +114,10 @@ impl Admin for Client {
             Some(false) => Ownership::Ours,
             Some(true) => {
                 let (whose, instead) = Owner::Patroni.owner_and_advice(group);
-                Ownership::Foreign { foreign_owner: whose, instead }
+                Ownership::Foreign {
+                    foreign_owner: whose,
+                    instead,
+                }
             }
             None => {
                 let siblings = patroni_siblings(group).into_iter().flatten();
@@ -158,11 +164,11 @@ impl Admin for Client {
 
     async fn edit(
         &self,
-        doing: &str,
+        activity: &str,
         edits: &[Edit<'_>],
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
-        self.transact_each(doing, edits.iter().map(txn).collect(), timeout)
+        self.run_edits(activity, edits.iter().map(txn).collect(), timeout)
             .await
     }
 
@@ -190,7 +196,7 @@ impl Admin for Client {
             Txn::new(free_at(&lock, *index), operations)
         });
         let done = self
-            .transact_each(
+            .run_edits(
                 "end the wait for the previous leader",
                 forced.collect(),
                 timeout,
@@ -203,26 +209,26 @@ impl Admin for Client {
 impl Client {
     /// Executes the transactions in batches. Returns the index of each one's write, or `Changed` if
     /// its conditions do not hold.
-    async fn transact_each(
+    async fn run_edits(
         &self,
-        doing: &str,
+        activity: &str,
         txns: Vec<Txn>,
         timeout: Duration,
     ) -> Vec<Result<u64, Failure>> {
         let mut done = Vec::new();
         for some in txns.chunks(OPERATIONS) {
-            let parts = Vec::from_iter(some.iter().map(|txn| (doing, txn)));
+            let parts = Vec::from_iter(some.iter().map(|txn| (activity, txn)));
             done.extend(self.transact_each(&parts, timeout).await);
         }
-        done.into_iter().map(|done| index(doing, done)).collect()
+        done.into_iter().map(|done| index(activity, done)).collect()
     }
 }
 
-fn index(doing: &str, revision: Result<Option<u64>, Failure>) -> Result<u64, Failure> {
+fn index(activity: &str, revision: Result<Option<u64>, Failure>) -> Result<u64, Failure> {
     let changed = || {
         failure(
             FailureKind::Changed,
-            doing,
+            activity,
             "a key changed after it was read",
         )
     };

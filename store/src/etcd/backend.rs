@@ -71,7 +71,7 @@ impl Backend for Client {
             changes
                 .iter()
                 .flatten()
-                .map(|change| (&*change.doing, &change.txn)),
+                .map(|change| (&*change.activity, &change.txn)),
         );
         let mut answers = self.transact_each(&parts, timeout).await.into_iter();
         let outcomes = changes.iter().filter_map(|change| match change {

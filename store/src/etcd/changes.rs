@@ -20,7 +20,7 @@ pub use crate::writer::Writer;
 pub struct Transaction<'a> {
     change: &'a Change,
     /// What the change does, as it follows "cannot" in messages.
-    pub(super) doing: String,
+    pub(super) activity: String,
     pub txn: Txn,
 }
 
@@ -35,10 +35,14 @@ impl<'a> Transaction<'a> {
         let texts = Texts::new(&writer, change, now)?;
         let Some(txn) = txn(&writer, &texts, change) else {
             let why = "the session ID is not an etcd lease";
-            return Err(failure(FailureKind::SessionGone, &texts.doing, why));
+            return Err(failure(FailureKind::SessionGone, &texts.activity, why));
         };
-        let doing = texts.doing;
-        Ok(Self { change, doing, txn })
+        let activity = texts.activity;
+        Ok(Self {
+            change,
+            activity,
+            txn,
+        })
     }
 
     /// Returns the result of the change. `succeeded` is whether the transaction's conditions held.
@@ -56,7 +60,7 @@ impl<'a> Transaction<'a> {
             }
             (_, false) => (FailureKind::Changed, "a key changed after it was read"),
         };
-        Err(failure(kind, &self.doing, why))
+        Err(failure(kind, &self.activity, why))
     }
 }
 
@@ -73,7 +77,7 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
     let (mut compares, mut operations, mut or) = (Vec::new(), Vec::new(), Vec::new());
     // Adds the condition or operation on the voter list, and returns the list number that the lock
     // should refer to, if any.
-    let mut beside = |voters: &VotersChange| -> Option<ListNumber> {
+    let mut change_voters = |voters: &VotersChange| -> Option<ListNumber> {
         match *voters {
             VotersChange::Ignored => {}
             VotersChange::Missing => compares.push(Compare::missing(list)),
@@ -87,7 +91,7 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
     };
     match change {
         Change::MarkAbandoned { index, voters } => {
-            let guard = beside(voters);
+            let guard = change_voters(voters);
             if index.is_some() {
                 // Also succeed, and delete the trigger key, if it was overwritten without a lease,
                 // but not if another program holds it with a lease.
@@ -105,7 +109,7 @@ fn txn(writer: &Writer<'_>, texts: &Texts, change: &Change) -> Option<Txn> {
             index,
             voters,
         } => {
-            let guard = beside(voters);
+            let guard = change_voters(voters);
             compares.extend(free_at(&lock, Some(*index)));
             operations.extend(lock.hold(ours, guard, lease_of(session)?));
         }

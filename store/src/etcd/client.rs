@@ -14,7 +14,7 @@ use vip_base::lock::lock;
 use vip_base::runtime_thread::RuntimeThread;
 use vip_core::election::call::Failure;
 
-use super::error::{SHUTTING_DOWN, Error, ErrorKind};
+use super::error::{Error, ErrorKind, SHUTTING_DOWN};
 use super::events::Events;
 use super::member::{Reply, decode};
 use super::seen::{Found, Keys, Seen};
@@ -99,7 +99,7 @@ impl Client {
     /// driven by the thread that opened it. Dropping the future cancels the call.
     fn call<'a>(
         &'a self,
-        doing: &'a str,
+        activity: &'a str,
         route: Route,
         method: &'static str,
         body: Vec<u8>,
@@ -120,7 +120,7 @@ impl Client {
                         .unwrap_or_else(ended)
                 }
             };
-            let reply = reply.map_err(|error| error.failure(doing))?;
+            let reply = reply.map_err(|error| error.failure(activity))?;
             if method == wire::TXN {
                 *lock(&self.0.answered_from) = reply.from;
             }
@@ -131,24 +131,36 @@ impl Client {
     /// Makes an idempotent call, which may be sent to several etcd members.
     pub(super) async fn call_idempotent<A: Message + Default>(
         &self,
-        doing: &str,
+        activity: &str,
         method: &'static str,
         request: &impl Message,
         timeout: Duration,
     ) -> Result<A, Failure> {
-        let reply = self.call(doing, Route::Any, method, wire::frames([request]), timeout);
-        decode(&reply.await?.first).map_err(|error| error.failure(doing))
+        let reply = self.call(
+            activity,
+            Route::Any,
+            method,
+            wire::frames([request]),
+            timeout,
+        );
+        decode(&reply.await?.first).map_err(|error| error.failure(activity))
     }
 
     /// Makes a non-idempotent call, which is sent to at most one etcd member.
     pub(super) async fn send<A: Message + Default>(
         &self,
-        doing: &str,
+        activity: &str,
         method: &'static str,
         request: &impl Message,
         timeout: Duration,
     ) -> Result<A, Failure> {
-        let reply = self.call(doing, Route::Once, method, wire::frames([request]), timeout);
-        decode(&reply.await?.first).map_err(|error| error.failure(doing))
+        let reply = self.call(
+            activity,
+            Route::Once,
+            method,
+            wire::frames([request]),
+            timeout,
+        );
+        decode(&reply.await?.first).map_err(|error| error.failure(activity))
     }
 }

@@ -60,7 +60,7 @@ impl Connection for EtcdConnection {
     }
 
     /// Does nothing on etcd, so each group's lock-delay starts at its own first read.
-    async fn prove_abandoned(&self, _: &[LockToConfirm]) {}
+    async fn confirm_abandoned(&self, _: &[LockToConfirm]) {}
 
     async fn watch_host_drains(
         &self,

@@ -123,7 +123,7 @@ impl Error {
         matches!(self.kind, ErrorKind::Unreached | ErrorKind::Unanswered)
     }
 
-    pub(super) fn failure(&self, doing: &str) -> Failure {
+    pub(super) fn failure(&self, activity: &str) -> Failure {
         let kind = match self.kind {
             ErrorKind::Unreached
             | ErrorKind::Unanswered
@@ -134,7 +134,7 @@ impl Error {
             ErrorKind::LeaseGone => FailureKind::SessionGone,
             ErrorKind::Refused => FailureKind::Refused,
         };
-        explanation::failure(kind, doing, self.why.clone())
+        explanation::failure(kind, activity, self.why.clone())
     }
 }
 
@@ -151,7 +151,11 @@ mod tests {
 
     #[test]
     fn only_missing_permission_or_user_is_classified_as_denied() {
-        let kind = |error_text: &str| Error::of_status(b"3", error_text.as_bytes()).failure("").kind;
+        let kind = |error_text: &str| {
+            Error::of_status(b"3", error_text.as_bytes())
+                .failure("")
+                .kind
+        };
         assert_eq!(kind("etcdserver: permission denied"), FailureKind::Denied);
         assert_eq!(kind("etcdserver: user name is empty"), FailureKind::Denied);
         for error_text in [

@@ -151,13 +151,13 @@ fn wake_all(sets: &Sets) {
     announce(sets, 0, &|_, _| true);
 }
 
-/// Wakes the watches of each key set for which `is_news` returns true. `is_news` receives the set
+/// Wakes the watches of each key set for which `is_new` returns true. `is_new` receives the set
 /// and the revision of its last event.
-fn announce(sets: &Sets, revision: u64, is_news: &dyn Fn(&Keys, u64) -> bool) {
-    for (set, news) in &*lock(sets) {
-        let last = *news.borrow();
-        if is_news(set, last) {
-            news.send_replace(revision);
+fn announce(sets: &Sets, revision: u64, is_new: &dyn Fn(&Keys, u64) -> bool) {
+    for (set, updates) in &*lock(sets) {
+        let last = *updates.borrow();
+        if is_new(set, last) {
+            updates.send_replace(revision);
         }
     }
 }

@@ -12,7 +12,7 @@ use super::txn::KeyValue;
 use crate::follow::{Key, Reader};
 
 impl Reader for Client {
-    async fn prove_key(&self, key: &str, timeout: Duration) -> Result<Option<Key>, Failure> {
+    async fn confirm_key(&self, key: &str, timeout: Duration) -> Result<Option<Key>, Failure> {
         let found = self
             .read_together(&[Keys::One(key.to_owned())], Read::Confirmation, timeout)
             .await?;

@@ -43,10 +43,10 @@ pub(super) fn is_busy(member: &Member) -> bool {
     lock(&member.answered_at).is_some_and(|at| at.elapsed() < MIN_HEDGE_DELAY)
 }
 
-/// Sleeps for the hedge delay `head_start`, and then for as long as the member keeps answering
+/// Sleeps for the hedge delay `hedge_delay`, and then for as long as the member keeps answering
 /// other transactions.
-pub(super) async fn silence_of(member: Option<&Member>, head_start: Duration) {
-    sleep(head_start).await;
+pub(super) async fn silence_of(member: Option<&Member>, hedge_delay: Duration) {
+    sleep(hedge_delay).await;
     let silent_at = || Some((*lock(&member?.answered_at))? + MIN_HEDGE_DELAY);
     while let Some(at) = silent_at().filter(|at| *at > Instant::now()) {
         sleep_until(at).await;

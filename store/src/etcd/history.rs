@@ -32,7 +32,7 @@ impl Client {
         writes: &[(&str, Key)],
         timeout: Duration,
     ) -> Vec<Result<(), Failure>> {
-        let doing = "write the history";
+        let activity = "write the history";
         let txns = Vec::from_iter(writes.iter().map(|(_, key)| {
             let unchanged = Compare::ChangedAt(key.name.clone(), key.index);
             Txn::new(
@@ -40,11 +40,11 @@ impl Client {
                 vec![Op::put(&key.name, &*key.value, NO_LEASE)],
             )
         }));
-        let parts = Vec::from_iter(txns.iter().map(|txn| (doing, txn)));
+        let parts = Vec::from_iter(txns.iter().map(|txn| (activity, txn)));
         let changed = || {
             failure(
                 FailureKind::Changed,
-                doing,
+                activity,
                 "another host changed the history at the same time",
             )
         };

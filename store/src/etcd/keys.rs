@@ -48,7 +48,7 @@ impl Client {
         how: Read,
         timeout: Duration,
     ) -> Result<Vec<Found>, Failure> {
-        let doing = match sets {
+        let activity = match sets {
             [keys, others @ ..] if others.iter().all(|other| other == keys) => {
                 format!("read {}", keys.name())
             }
@@ -69,7 +69,9 @@ impl Client {
                 Read::Confirmation => vec![wire::Txn::default().inside()],
             },
         };
-        let answer: wire::TxnAnswer = self.call_idempotent(&doing, wire::TXN, &request, timeout).await?;
+        let answer: wire::TxnAnswer = self
+            .call_idempotent(&activity, wire::TXN, &request, timeout)
+            .await?;
         // Check that every range has a response, so that an incomplete response is not mistaken for
         // missing keys.
         let answers: Vec<_> = answer
@@ -80,7 +82,7 @@ impl Client {
         let header = answer
             .header
             .filter(|_| answers.len() == request.success.len());
-        let header = header.ok_or_else(|| unavailable(&doing, INCOMPLETE))?;
+        let header = header.ok_or_else(|| unavailable(&activity, INCOMPLETE))?;
         let (mut answers, mut seen) = (answers.into_iter(), lock(self.seen()));
         let found = sets.iter().zip(&ranges).map(|(set, ranges)| {
             let answers = answers.by_ref().take(ranges.len());
@@ -132,13 +134,13 @@ impl Client {
         part: Part<'_>,
         timeout: Duration,
     ) -> Result<Option<u64>, Failure> {
-        let (doing, txn) = part;
+        let (activity, txn) = part;
         let answer: wire::TxnAnswer = self
-            .send(doing, wire::TXN, &wire::Txn::from(txn), timeout)
+            .send(activity, wire::TXN, &wire::Txn::from(txn), timeout)
             .await?;
-        let incomplete = || unavailable(doing, INCOMPLETE);
+        let incomplete = || unavailable(activity, INCOMPLETE);
         let header = answer.header.as_ref().ok_or_else(incomplete)?;
-        Ok(answer.is_carried_out().then_some(header.revision))
+        Ok(answer.is_executed().then_some(header.revision))
     }
 
     /// Executes transactions in batches; they must not share any key. Returns each one's revision,
@@ -174,7 +176,7 @@ impl Client {
         if let [part] = parts {
             return Ok(vec![self.transact_alone(*part, timeout).await?]);
         }
-        let doing = "change the keys of several groups";
+        let activity = "change the keys of several groups";
         let request = wire::Txn {
             success: parts
                 .iter()
@@ -182,14 +184,14 @@ impl Client {
                 .collect(),
             ..wire::Txn::default()
         };
-        let answer: wire::TxnAnswer = self.send(doing, wire::TXN, &request, timeout).await?;
+        let answer: wire::TxnAnswer = self.send(activity, wire::TXN, &request, timeout).await?;
         let succeeded: Vec<_> = answer
             .answers
             .iter()
-            .filter_map(|answer| Some(answer.txn.as_ref()?.is_carried_out()))
+            .filter_map(|answer| Some(answer.txn.as_ref()?.is_executed()))
             .collect();
         let header = answer.header.filter(|_| succeeded.len() == parts.len());
-        let header = header.ok_or_else(|| unavailable(doing, INCOMPLETE))?;
+        let header = header.ok_or_else(|| unavailable(activity, INCOMPLETE))?;
         Ok(succeeded
             .iter()
             .map(|succeeded| succeeded.then_some(header.revision))

@@ -51,9 +51,9 @@ impl Client {
     /// # Errors
     /// See [`Failure`].
     pub async fn revoke(&self, id: LeaseId, timeout: Duration) -> Result<(), Failure> {
-        let doing = format!("end session {}", session_of(id));
+        let activity = format!("end session {}", session_of(id));
         match self
-            .call_idempotent(&doing, wire::REVOKE, &wire::Lease { id }, timeout)
+            .call_idempotent(&activity, wire::REVOKE, &wire::Lease { id }, timeout)
             .await
         {
             Err(failure) if failure.kind != FailureKind::SessionGone => Err(failure),
@@ -64,26 +64,26 @@ impl Client {
     /// Resets the TTL of an etcd lease. Success does not confirm the lock, because a partitioned
     /// raft leader keeps accepting renewals for a while.
     pub(super) async fn keep_alive(&self, id: LeaseId, timeout: Duration) -> Result<(), Failure> {
-        let doing = format!("renew session {}", session_of(id));
+        let activity = format!("renew session {}", session_of(id));
         let request = wire::Lease { id };
         let answer: wire::LeaseAnswer = self
-            .call_idempotent(&doing, wire::KEEP_ALIVE, &request, timeout)
+            .call_idempotent(&activity, wire::KEEP_ALIVE, &request, timeout)
             .await?;
         match answer.ttl > 0 {
             true => Ok(()),
             false => Err(failure(
                 FailureKind::SessionGone,
-                &doing,
+                &activity,
                 "the session's etcd lease no longer exists",
             )),
         }
     }
 
     pub(super) async fn has_lease(&self, id: LeaseId, timeout: Duration) -> Result<bool, Failure> {
-        let doing = format!("look up session {}", session_of(id));
+        let activity = format!("look up session {}", session_of(id));
         let request = wire::Lease { id };
         let answer: wire::LeaseAnswer = self
-            .call_idempotent(&doing, wire::TIME_TO_LIVE, &request, timeout)
+            .call_idempotent(&activity, wire::TIME_TO_LIVE, &request, timeout)
             .await?;
         Ok(answer.ttl >= 0)
     }

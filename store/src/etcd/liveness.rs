@@ -101,7 +101,11 @@ impl Liveness {
                 .into_iter()
                 .map(|session| client.keep_alive(session, timeout)),
         );
-        let (_, published) = join(kept, self.publish_reason(client, leads, Deadline::within(timeout))).await;
+        let (_, published) = join(
+            kept,
+            self.publish_reason(client, leads, Deadline::within(timeout)),
+        )
+        .await;
         published.map_err(|mut failure| {
             if failure.kind == FailureKind::SessionGone {
                 failure.kind = FailureKind::CheckMissing;
@@ -173,9 +177,9 @@ impl Liveness {
         // Strings always serialise.
         let content = serde_json::to_vec(&record).unwrap_or_default();
         let txn = Txn::new(Vec::new(), vec![Op::put(&self.key, content, lease)]);
-        let doing = format!("write key '{}'", self.key);
+        let activity = format!("write key '{}'", self.key);
         client
-            .transact_alone((&doing, &txn), deadline.left())
+            .transact_alone((&activity, &txn), deadline.left())
             .await?;
         *lock(&self.written) = Some((lease, record));
         *lock(&self.published) = (reason, Instant::now());

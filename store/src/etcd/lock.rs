@@ -23,7 +23,7 @@ use std::num::NonZero;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use vip_core::election::lock::{REUSES_INDEXES, LEAVING, LockRead, LockState, NotALock, VACANT};
+use vip_core::election::lock::{LEAVING, LockRead, LockState, NotALock, REUSES_INDEXES, VACANT};
 use vip_core::election::session::SessionId;
 use vip_core::election::voters::ListNumber;
 

@@ -13,7 +13,7 @@ use secrecy::{ExposeSecret, SecretString};
 use tokio::time::Instant;
 use vip_base::lock::lock;
 
-use super::error::{SHUTTING_DOWN, Error, ErrorKind};
+use super::error::{Error, ErrorKind, SHUTTING_DOWN};
 use super::member::{Reply, decode};
 use super::wire;
 use crate::renewal::Renewable;

@@ -40,8 +40,8 @@ impl Client {
     /// Asks each endpoint for its status.
     pub async fn statuses(&self, within: Duration) -> Vec<StatusResult> {
         let (transport, body) = (&self.transport(), &wire::frames([&wire::Empty {}]));
-        let asked = transport.members().iter().map(|member| async move {
-            let asked_at = Instant::now();
+        let requests = transport.members().iter().map(|member| async move {
+            let requested_at = Instant::now();
             let call = transport.call(member, wire::STATUS, body);
             let silent = |_| {
                 Err(Error::new(
@@ -50,7 +50,7 @@ impl Client {
                 ))
             };
             let status = timeout(within, call).await.unwrap_or_else(silent);
-            let took = asked_at.elapsed();
+            let took = requested_at.elapsed();
             let status = match status {
                 Err(error) if error.kind == ErrorKind::Denied => {
                     Ok(Status::for_user(transport, member, within).await)
@@ -65,7 +65,7 @@ impl Client {
                 }),
             }
         });
-        join_all(asked).await
+        join_all(requests).await
     }
 
     /// Returns how many members have a vote.
@@ -87,14 +87,15 @@ impl Client {
         listed.await.map(|wire::Members { members }| members)
     }
 
-    /// Returns etcd's active alarms, each formatted by `say` from the member's ID and the alarm
+    /// Returns etcd's active alarms, each formatted by `describe` from the member's ID and the alarm
     /// type.
     pub(super) async fn alarms_with(
         &self,
-        say: impl Fn(u64, &str) -> String,
+        describe: impl Fn(u64, &str) -> String,
         timeout: Duration,
     ) -> Result<Vec<String>, Failure> {
-        let listed = self.call_idempotent("list etcd's alarms", wire::ALARMS, &wire::Empty {}, timeout);
+        let listed =
+            self.call_idempotent("list etcd's alarms", wire::ALARMS, &wire::Empty {}, timeout);
         let wire::Alarms { alarms } = listed.await?;
         let descriptions = alarms.iter().map(|alarm| {
             let kind = match alarm.kind {
@@ -102,7 +103,7 @@ impl Client {
                 2 => "CORRUPT",
                 _ => "UNKNOWN",
             };
-            say(alarm.member, kind)
+            describe(alarm.member, kind)
         });
         Ok(descriptions.collect())
     }
@@ -112,7 +113,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Failure`].
-    pub async fn try_to_prove(&self, key: &str, timeout: Duration) -> Result<(), Failure> {
+    pub async fn try_to_confirm(&self, key: &str, timeout: Duration) -> Result<(), Failure> {
         let lock = [Keys::Lock(key.to_owned())];
         self.read_together(&lock, Read::Confirmation, timeout)
             .await
@@ -131,8 +132,8 @@ impl Client {
         ];
         let txn = Txn::new(never, vec![Op::Delete(key.to_owned())]);
         let request = wire::Txn::from(&txn);
-        let doing = format!("write key '{key}'");
-        let tried = self.call_idempotent::<wire::Empty>(&doing, wire::TXN, &request, timeout);
+        let activity = format!("write key '{key}'");
+        let tried = self.call_idempotent::<wire::Empty>(&activity, wire::TXN, &request, timeout);
         tried.await.map(drop)
     }
 

@@ -20,7 +20,7 @@ use super::wire;
 use crate::access::Endpoint;
 use crate::deadline::Deadline;
 
-const DOING: &str = "look up etcd's raft leader";
+const OPERATION: &str = "look up etcd's raft leader";
 
 /// The placeholder address for a raft leader that is not among the configured endpoints. It matches
 /// no host.
@@ -50,7 +50,7 @@ impl RaftLeader {
         }
         self.forget();
         match client
-            .call_idempotent(DOING, wire::STATUS, &wire::Empty {}, deadline.left())
+            .call_idempotent(OPERATION, wire::STATUS, &wire::Empty {}, deadline.left())
             .await
         {
             Ok(wire::Status { leader, .. }) => address_of(client, leader, deadline).await,
@@ -105,7 +105,7 @@ impl RaftLeader {
 async fn term(client: &Client, deadline: Deadline) -> Result<u64, Failure> {
     let none = wire::Lease::default();
     let wire::AnyAnswer { header } = client
-        .call_idempotent(DOING, wire::TIME_TO_LIVE, &none, deadline.left())
+        .call_idempotent(OPERATION, wire::TIME_TO_LIVE, &none, deadline.left())
         .await?;
     Ok(header.map_or(0, |header| header.term))
 }

@@ -32,25 +32,25 @@ pub(super) async fn health(
     members.truncate(MAX_SERVERS);
     replace_default_name(&mut members);
     let (endpoints, half) = (transport.members(), deadline.left() / 2);
-    let ask = |endpoint| {
+    let query = |endpoint| {
         join(
             id_of(&transport, endpoint, half),
             is_slow(&transport, endpoint, commit_limit, half),
         )
     };
-    let say_alarm = |id: u64, kind: &str| match members.iter().find(|member| member.id == id) {
+    let describe_alarm = |id: u64, kind: &str| match members.iter().find(|member| member.id == id) {
         Some(member) => format!("alarm:{kind} on {}", name_of(member)),
         None => format!("alarm:{kind}"),
     };
     let (answers, mut pages, addresses, alarms) = join4(
-        join_all(endpoints.iter().map(ask)),
+        join_all(endpoints.iter().map(query)),
         read_pages(endpoints, half),
         join_all(members.iter().map(|member| addresses_of(member, half))),
-        client.alarms_with(say_alarm, half),
+        client.alarms_with(describe_alarm, half),
     )
     .await;
     let mut up = Vec::from_iter(answers.iter().filter_map(|(id, _)| *id));
-    let unheard = members
+    let unresponsive = members
         .iter()
         .filter(|member| !up.contains(&member.id))
         .count();
@@ -59,7 +59,7 @@ pub(super) async fn health(
         .map(|member| Endpoint::Http(member.base.clone()).ip());
     let responded = answers.iter().map(|(id, _)| id.is_some());
     let left_behind = left_behind(&Vec::from_iter(ips.zip(responded)), &addresses.concat());
-    let mut is_sure = unheard <= endpoints.len() - up.len() - left_behind;
+    let mut is_sure = unresponsive <= endpoints.len() - up.len() - left_behind;
     // Some member is not a configured endpoint. Infer its state from the peer connections in
     // another member's metrics.
     if !is_sure
@@ -136,11 +136,11 @@ fn left_behind(endpoints: &[(Option<IpAddr>, bool)], members: &[IpAddr]) -> usiz
         .filter(|(ip, _)| !ip.is_some_and(|ip| members.contains(&ip)));
     // Be cautious: members may serve clients on other addresses than their peer addresses, and
     // endpoints may be host names.
-    let is_proven = endpoints.iter().any(|(_, has_answered)| *has_answered)
+    let is_confirmed = endpoints.iter().any(|(_, has_answered)| *has_answered)
         && elsewhere
             .clone()
             .all(|(ip, has_answered)| ip.is_some() && !has_answered);
-    if is_proven { elsewhere.count() } else { 0 }
+    if is_confirmed { elsewhere.count() } else { 0 }
 }
 
 fn peer_url(member: &wire::Member) -> Option<Url> {

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use vip_base::lock::lock;
 
-use super::error::{SHUTTING_DOWN, Error, ErrorKind};
+use super::error::{Error, ErrorKind, SHUTTING_DOWN};
 use super::hedging::{self, MIN_HEDGE_DELAY, is_busy, silence_of};
 use super::login::{Authenticate, Login};
 use super::member::{BuildError, Member, NOTHING, Reply};
@@ -112,7 +112,7 @@ impl Transport {
     /// Returns all members with their numbers, beginning with the preferred one.
     fn in_order(&self) -> impl ExactSizeIterator<Item = (usize, &Member)> {
         let (members, first) = (self.members(), self.preferred());
-        let numbers = (0..members.len()).map(move |turn| (first + turn) % members.len());
+        let numbers = (0..members.len()).map(move |offset| (first + offset) % members.len());
         numbers.map(move |number| (number, &members[number]))
     }
 
@@ -138,8 +138,8 @@ impl Transport {
         };
         match route {
             Route::Any => {
-                let head_start = hedging::of(&self.members()[self.preferred()]);
-                self.send_hedged(deadline, head_start, call).await
+                let hedge_delay = hedging::of(&self.members()[self.preferred()]);
+                self.send_hedged(deadline, hedge_delay, call).await
             }
             Route::Once => {
                 self.prefer_one_that_answers(deadline).await;
@@ -156,8 +156,8 @@ impl Transport {
         if members.len() == 1 || is_busy(&members[self.preferred()]) {
             return;
         }
-        let turns = u32::try_from(members.len() + 1).unwrap_or(u32::MAX);
-        let deadline = Deadline::within((MIN_HEDGE_DELAY * turns).min(deadline.left() / 2));
+        let attempts = u32::try_from(members.len() + 1).unwrap_or(u32::MAX);
+        let deadline = Deadline::within((MIN_HEDGE_DELAY * attempts).min(deadline.left() / 2));
         // Ignore a failure: if all members are slow, the preferred one is as good as any.
         let _ = self
             .send_hedged(deadline, MIN_HEDGE_DELAY, |member| {
@@ -166,26 +166,26 @@ impl Transport {
             .await;
     }
 
-    /// Sends an idempotent request with hedging: tries a further member after each `head_start`,
+    /// Sends an idempotent request with hedging: tries a further member after each `hedge_delay`,
     /// without cancelling the earlier attempts. Returns the first response, whose member becomes
     /// the preferred one.
     async fn send_hedged<'a, T, F: Future<Output = Result<T, Error>>>(
         &'a self,
         deadline: Deadline,
-        head_start: Duration,
+        hedge_delay: Duration,
         send_hedged: impl Fn(&'a Member) -> F,
     ) -> Result<T, Error> {
-        let mut unasked = self.in_order();
-        let (mut under_way, mut failed) = (FuturesUnordered::new(), Vec::new());
+        let mut untried = self.in_order();
+        let (mut in_flight, mut failed) = (FuturesUnordered::new(), Vec::new());
         let mut last = None;
         loop {
-            if let Some((number, member)) = unasked.next() {
+            if let Some((number, member)) = untried.next() {
                 let was_first = last.replace(member).is_none();
-                under_way.push(send_hedged(member).map(move |result| (number, was_first, result)));
+                in_flight.push(send_hedged(member).map(move |result| (number, was_first, result)));
             }
             tokio::select! {
                 biased;
-                answered = under_way.next() => match answered {
+                answered = in_flight.next() => match answered {
                     Some((number, _, Err(error))) if error.is_of_member() => failed.push((number, error)),
                     Some((number, was_first, result)) => {
                         if !was_first {
@@ -199,12 +199,12 @@ impl Transport {
                     // If the hedge delay exceeds the call's timeout, no second member is ever
                     // tried. So prefer the next one, or all calls would keep going to a dead
                     // member.
-                    if let Some((next, _)) = unasked.next().filter(|_| head_start >= deadline.original_timeout.max(MIN_HEDGE_DELAY * 2)) {
+                    if let Some((next, _)) = untried.next().filter(|_| hedge_delay >= deadline.original_timeout.max(MIN_HEDGE_DELAY * 2)) {
                         self.prefer(next);
                     }
                     return Err(self.unanswered(&failed, Some(deadline)));
                 }
-                () = silence_of(last, head_start), if unasked.len() > 0 => {}
+                () = silence_of(last, hedge_delay), if untried.len() > 0 => {}
             }
         }
     }
@@ -417,7 +417,10 @@ impl Authenticate for Transport {
 }
 
 fn silence(deadline: Deadline) -> String {
-    format!("no response within {} ms", deadline.original_timeout.as_millis())
+    format!(
+        "no response within {} ms",
+        deadline.original_timeout.as_millis()
+    )
 }
 
 #[cfg(test)]
@@ -496,9 +499,9 @@ mod tests {
             let (transport, deadline) = (three_members(), Deadline::within(Duration::from_secs(2)));
             let call = async |member: &Member| {
                 let digit = member.label.chars().last().unwrap();
-                for turn in (0..10).filter(|_| digit == '1') {
+                for offset in (0..10).filter(|_| digit == '1') {
                     sleep(MIN_HEDGE_DELAY / 2).await;
-                    if turn < busy_for {
+                    if offset < busy_for {
                         *lock(&member.answered_at) = Some(Instant::now());
                     }
                 }
@@ -518,7 +521,9 @@ mod tests {
                 digit => Ok(digit),
             };
             let deadline = Deadline::within(Duration::from_secs(timeout));
-            let answer = transport.send_hedged(deadline, Duration::from_secs(2), call).await;
+            let answer = transport
+                .send_hedged(deadline, Duration::from_secs(2), call)
+                .await;
             assert_eq!((answer.ok(), transport.preferred()), (expected, 1));
         }
     }

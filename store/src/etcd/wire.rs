@@ -155,9 +155,9 @@ impl Range {
 
     /// Returns the keys that begin with a prefix, which ends with a slash.
     pub(super) fn below(prefix: &str) -> Self {
-        let folder = prefix.strip_suffix('/').unwrap_or(prefix);
+        let key_prefix = prefix.strip_suffix('/').unwrap_or(prefix);
         // `0` is the next character after `/`.
-        let (key, end) = (prefix.into(), format!("{folder}0").into());
+        let (key, end) = (prefix.into(), format!("{key_prefix}0").into());
         Self { key, end }
     }
 }
@@ -236,7 +236,7 @@ impl Txn {
 impl TxnAnswer {
     /// Returns whether the operations were applied, under either the main conditions or the
     /// alternative ones in the nested transaction.
-    pub(super) fn is_carried_out(&self) -> bool {
+    pub(super) fn is_executed(&self) -> bool {
         let mut otherwise = self.answers.iter().filter_map(|answer| answer.txn.as_ref());
         self.succeeded || otherwise.any(|txn| txn.succeeded)
     }

@@ -21,7 +21,11 @@ fn ended(why: &str) -> Event {
 /// Each write is applied twice, to simulate a retry after a lost response.
 fn after(writes: &[(&str, &[Event])]) -> Vec<String> {
     let mut history = History::default();
-    history.add("a", &[began(1, None, PreviousEnd::Lost)], &Requesters::default());
+    history.add(
+        "a",
+        &[began(1, None, PreviousEnd::Lost)],
+        &Requesters::default(),
+    );
     for (host, events) in writes.iter().flat_map(|write| [write, write]) {
         history.add(host, events, &Requesters::default());
         history = History::parse(&history.to_bytes(1)).unwrap();
@@ -53,7 +57,10 @@ fn deposed(leader: &str, second: u64) -> Event {
 
 #[test]
 fn third_host_can_record_failover_cause_before_or_after_new_leader_writes() {
-    let (witness, new) = ([deposed("a", 4)], [began(5, Some("a"), PreviousEnd::Released)]);
+    let (witness, new) = (
+        [deposed("a", 4)],
+        [began(5, Some("a"), PreviousEnd::Released)],
+    );
     assert_eq!(
         after(&[("c", &witness), ("b", &new)]),
         ["a>b a fell silent"]

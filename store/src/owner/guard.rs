@@ -85,9 +85,10 @@ impl<S: Store> Guarded<S> {
 
     async fn first_call(&self, call: Call, timeout: Duration) -> Outcome {
         let key = &self.key;
-        let (answer, looked) = join(self.pass_on(call, timeout), key.check_owner(timeout)).await;
+        let (answer, checked_owner) =
+            join(self.pass_on(call, timeout), key.check_owner(timeout)).await;
         let mut answer = answer?;
-        looked?;
+        checked_owner?;
         key.is_new.store(false, Ordering::Relaxed);
         if let (Answer::Lock(read), Some(owner)) = (&mut answer, key.owner.get()) {
             read.state =
@@ -122,7 +123,7 @@ impl<S: Store> Guarded<S> {
             let Some(holder) = key.unknown_holder(&outcome) else {
                 return Either::Left(ready(outcome));
             };
-            let judged = async move {
+            let checked = async move {
                 if let Some(owner) = key
                     .checks
                     .foreign_holder(&key.name, &holder, timeout)
@@ -134,7 +135,7 @@ impl<S: Store> Guarded<S> {
                 }
                 outcome
             };
-            Either::Right(judged.boxed())
+            Either::Right(checked.boxed())
         })
     }
 }

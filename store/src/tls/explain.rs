@@ -27,7 +27,7 @@ struct ServerNouns {
 }
 
 impl Server {
-    const fn words(self) -> ServerNouns {
+    const fn nouns(self) -> ServerNouns {
         match self {
             Self::Consul => ServerNouns {
                 name: "Consul",
@@ -70,10 +70,10 @@ impl Server {
             ca,
             other_name,
             certificate,
-        } = self.words();
+        } = self.nouns();
         let error_text = error_text.trim_start_matches("unexpected error: ");
         let error_text = error_text.split(": Other(").next().unwrap_or(error_text);
-        let has = |words: &[&str]| words.iter().any(|word| error_text.contains(word));
+        let has = |nouns: &[&str]| nouns.iter().any(|word| error_text.contains(word));
         let is_alert = has(&["fatal alert"]);
         let refuses_us = match has_certificate {
             true => format!(
@@ -205,11 +205,16 @@ mod tests {
             (AlertReceived(Alert::InternalError), "read Consul's log"),
         ] {
             let Explanation {
-                text: error_text, causes, ..
+                text: error_text,
+                causes,
+                ..
             } = Server::Consul
                 .explain(&error.to_string(), false, true)
                 .unwrap();
-            assert!(error_text.starts_with("TLS: ") && error_text.contains(remedy), "{error_text}");
+            assert!(
+                error_text.starts_with("TLS: ") && error_text.contains(remedy),
+                "{error_text}"
+            );
             assert!(
                 matches!(&causes[..], [Cause::Tls { remedy: found }] if found.contains(remedy))
             );

@@ -9,7 +9,7 @@ pub(super) const KEY: &str = "service/pg/leader";
 
 /// One way of configuring the daemon: a set of flags, environment variables and config file
 /// entries.
-pub(super) struct Way {
+pub(super) struct ConfigSource {
     name: String,
     flags: Vec<String>,
     variables: Vec<(String, String)>,
@@ -17,7 +17,7 @@ pub(super) struct Way {
     options: Vec<String>,
 }
 
-impl Way {
+impl ConfigSource {
     /// Creates a configuration with only the mandatory settings. `name` becomes the trigger value.
     pub(super) fn new(name: &str) -> Self {
         Self {
@@ -54,31 +54,31 @@ impl Way {
 
 /// Starts the daemon, checks with Consul's CLI that it holds the lock, and stops it. Returns its
 /// log.
-pub(super) fn goes(agent: &Agent, token: &str, way: &Way) -> String {
-    let site = way.site();
+pub(super) fn goes(agent: &Agent, token: &str, source: &ConfigSource) -> String {
+    let site = source.site();
     let running = site.start();
-    running.says("LOCK ACQUIRED", 1);
+    running.wait_for_log("LOCK ACQUIRED", 1);
     let key = agent.cli(token, &["kv", "get", "-detailed", KEY]).unwrap();
     let field = |name: &str| {
         let line = key.lines().find(|line| line.starts_with(name)).unwrap();
         line[name.len()..].trim().to_owned()
     };
-    assert_eq!(field("Value"), way.name, "{key}");
+    assert_eq!(field("Value"), source.name, "{key}");
     assert_eq!(field("Session").len(), 36, "{key}");
     running.stop()
 }
 
 /// Starts the daemon, waits until its log contains `why`, stops it, and checks that it never
 /// acquired the lock.
-pub(super) fn refused(way: &Way, why: &str) {
-    let site = way.site();
+pub(super) fn refused(source: &ConfigSource, why: &str) {
+    let site = source.site();
     let running = site.start();
-    running.says(why, 1);
-    let said = running.stop();
-    assert!(!said.contains("LOCK ACQUIRED"), "{said}");
+    running.wait_for_log(why, 1);
+    let output = running.stop();
+    assert!(!output.contains("LOCK ACQUIRED"), "{output}");
 }
 
-impl Way {
+impl ConfigSource {
     fn site(&self) -> Site {
         let lines: String = self.lines.iter().map(|line| format!("{line}\n")).collect();
         let options: String = self

@@ -24,7 +24,7 @@ const UNTRUSTED: &str = "the CA that signed Consul's certificate is not trusted"
 const EXPIRED: &str = "Consul's certificate has expired";
 const ANOTHER_NAME: &str = "Consul's certificate is for another name";
 const WANTED: &str = "Consul requires a client certificate";
-const NOT_TAKEN: &str = "Consul rejects this host's client certificate";
+const REJECTED: &str = "Consul rejects this host's client certificate";
 /// The part of the message that is common to both errors for an expired client certificate. Newer
 /// Consul versions report it as expired, older ones only as bad.
 const OURS: &str = "this host's client certificate";
@@ -73,7 +73,7 @@ async fn of_ours() {
         (&|access| access.tls.identity = None, WANTED),
         (
             &|access| access.tls.identity = identity("stranger.pem", "key-rsa.pem"),
-            NOT_TAKEN,
+            REJECTED,
         ),
         (
             &|access| access.tls.identity = identity("client-expired.pem", "key.pem"),
@@ -119,7 +119,7 @@ async fn fails(agent: &Agent, change: &dyn Fn(&mut Access), kind: FailureKind, s
         .fails(Call::Read, kind)
         .await;
     assert!(message.contains(says), "{says:?} is not in: {message}");
-    for other in [UNTRUSTED, EXPIRED, ANOTHER_NAME, WANTED, NOT_TAKEN] {
+    for other in [UNTRUSTED, EXPIRED, ANOTHER_NAME, WANTED, REJECTED] {
         assert!(
             other.contains(says) || !message.contains(other),
             "{message}"

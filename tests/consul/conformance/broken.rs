@@ -151,7 +151,7 @@ impl Broken {
         }
     }
 
-    async fn put_back(&mut self, id: &SessionId, command: &Command) -> Reply {
+    async fn restore(&mut self, id: &SessionId, command: &Command) -> Reply {
         let held = self.model.store().held_by(id);
         let reply = self.model.write(command).await;
         for key in held {
@@ -225,7 +225,7 @@ impl Consul for Broken {
                 reply
             }
             (Flaw::KeysOutliveTheirSession, Command::DestroySession(id)) => {
-                self.put_back(id, command).await
+                self.restore(id, command).await
             }
             (Flaw::TornTransaction, Command::Txn(operations)) if operations.len() > 1 => {
                 self.tear(operations).await

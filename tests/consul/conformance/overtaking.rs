@@ -146,11 +146,11 @@ async fn race(
         for _ in 0..4 {
             scope.spawn(|| {
                 while !dead.load(Ordering::Relaxed) {
-                    agent.ask("PUT", "txn", &body);
+                    agent.request("PUT", "txn", &body);
                 }
             });
         }
-        agent.ask("PUT", &format!("session/destroy/{holder}"), "");
+        agent.request("PUT", &format!("session/destroy/{holder}"), "");
         dead.store(true, Ordering::Relaxed);
     });
     let entry = real.read(key).await.entry;

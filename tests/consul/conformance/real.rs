@@ -48,19 +48,21 @@ impl Real {
             "LockDelay": format!("{}ms", session.lock_delay.as_millis()),
             "NodeChecks": session.checks,
         });
-        let said = self.agent.ask("PUT", "session/create", &body.to_string());
-        match serde_json::from_str::<serde_json::Value>(&said) {
+        let output = self
+            .agent
+            .request("PUT", "session/create", &body.to_string());
+        match serde_json::from_str::<serde_json::Value>(&output) {
             Ok(created) => Ok(SessionId::new(created["ID"].as_str().unwrap())),
-            Err(_) if said.contains("is in critical state") => Err(FailureKind::CheckCritical),
-            Err(_) if said.starts_with("Missing ") => Err(FailureKind::CheckMissing),
-            Err(_) => panic!("{said}"),
+            Err(_) if output.contains("is in critical state") => Err(FailureKind::CheckCritical),
+            Err(_) if output.starts_with("Missing ") => Err(FailureKind::CheckMissing),
+            Err(_) => panic!("{output}"),
         }
     }
 
     /// Sends a raw request, and asserts that the response body is `true`.
     fn agreed(&self, method: &str, path: &str, body: &str) -> Reply {
-        let said = self.agent.ask(method, path, body);
-        assert_eq!(said.trim(), "true", "{method} {path} {body}");
+        let output = self.agent.request(method, path, body);
+        assert_eq!(output.trim(), "true", "{method} {path} {body}");
         Ok(Vec::new())
     }
 

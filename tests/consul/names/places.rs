@@ -97,8 +97,8 @@ impl Hanging {
         // further SYNs.
         listen(&listener, Backlog::new(0).unwrap()).unwrap();
         let address = (ip, port).into();
-        let knock = || TcpStream::connect_timeout(&address, Duration::from_millis(300)).ok();
-        let waiting = std::iter::from_fn(knock).collect();
+        let probe = || TcpStream::connect_timeout(&address, Duration::from_millis(300)).ok();
+        let waiting = std::iter::from_fn(probe).collect();
         Self {
             _listener: listener,
             _waiting: waiting,

@@ -25,7 +25,7 @@ struct State {
     /// Whether each of the two servers replies to queries.
     alive: [AtomicBool; 2],
     /// The number of queries that the first server has received.
-    heard: AtomicUsize,
+    query_count: AtomicUsize,
 }
 
 impl NameServers {
@@ -56,7 +56,7 @@ impl NameServers {
     }
 
     /// Changes the addresses that `NAME` resolves to.
-    pub(super) fn say(&self, addresses: &[Ipv4Addr]) {
+    pub(super) fn set_addresses(&self, addresses: &[Ipv4Addr]) {
         *self.state.addresses.lock().unwrap() = addresses.to_vec();
     }
 
@@ -66,13 +66,13 @@ impl NameServers {
     }
 
     /// Makes both DNS servers stop replying.
-    pub(super) fn fall_silent(&self) {
+    pub(super) fn stop_replying(&self) {
         self.state.live(false);
     }
 
     /// Returns the number of queries that the first DNS server has received.
-    pub(super) fn heard(&self) -> usize {
-        self.state.heard.load(Ordering::SeqCst)
+    pub(super) fn query_count(&self) -> usize {
+        self.state.query_count.load(Ordering::SeqCst)
     }
 }
 
@@ -84,12 +84,12 @@ impl State {
     }
 
     fn serve(&self, number: usize, socket: &UdpSocket) {
-        let mut question = [0; 512];
-        while let Ok((length, from)) = socket.recv_from(&mut question) {
-            self.heard
+        let mut query = [0; 512];
+        while let Ok((length, from)) = socket.recv_from(&mut query) {
+            self.query_count
                 .fetch_add(usize::from(number == 0), Ordering::SeqCst);
             if self.alive[number].load(Ordering::SeqCst) {
-                let answer = answer(&question[..length], &self.addresses.lock().unwrap());
+                let answer = answer(&query[..length], &self.addresses.lock().unwrap());
                 let _ = socket.send_to(&answer, from);
             }
         }
@@ -104,20 +104,17 @@ impl Drop for NameServers {
 
 /// Builds the response to a DNS query: `addresses` for type A, and no records for any other type
 /// (RFC 1035, section 4).
-fn answer(question: &[u8], addresses: &[Ipv4Addr]) -> Vec<u8> {
+fn answer(query: &[u8], addresses: &[Ipv4Addr]) -> Vec<u8> {
     const HEADER: usize = 12;
-    let name = question[HEADER..]
-        .iter()
-        .position(|byte| *byte == 0)
-        .unwrap();
+    let name = query[HEADER..].iter().position(|byte| *byte == 0).unwrap();
     // The question section ends after the name's zero byte and the two-byte type and class.
     let end = HEADER + name + 5;
-    let is_for_ipv4 = question[end - 4..end - 2] == [0, 1];
+    let is_for_ipv4 = query[end - 4..end - 2] == [0, 1];
     let addresses = if is_for_ipv4 { addresses } else { &[] };
     let count = u8::try_from(addresses.len()).unwrap();
-    let mut answer = question[..2].to_vec();
+    let mut answer = query[..2].to_vec();
     answer.extend([0x85, 0x80, 0, 1, 0, count, 0, 0, 0, 0]);
-    answer.extend(&question[HEADER..end]);
+    answer.extend(&query[HEADER..end]);
     for address in addresses {
         // The record's name (a pointer to the question), type A, class IN, a TTL of 0, and a data
         // length of four bytes.

@@ -22,11 +22,11 @@ fn check(file: &str, flags: &[&str]) -> (Verdict, String) {
         .arg(path)
         .args(flags);
     let output = command.output().unwrap();
-    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    match (output.status.success(), said.contains("warning: ")) {
-        (true, false) => (Verdict::Taken, said),
-        (true, true) => (Verdict::Warned, said),
-        (false, _) => (Verdict::Refused, said),
+    let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    match (output.status.success(), printed.contains("warning: ")) {
+        (true, false) => (Verdict::Taken, printed),
+        (true, true) => (Verdict::Warned, printed),
+        (false, _) => (Verdict::Refused, printed),
     }
 }
 
@@ -34,9 +34,10 @@ fn check(file: &str, flags: &[&str]) -> (Verdict, String) {
 /// and a substring of the expected output.
 fn all_are(expected: Verdict, cases: &[(&str, &str)]) {
     let wrong = cases.iter().filter_map(|(option, part)| {
-        let (verdict, said) = check(&format!("{HEAD}  {option}\n"), &[]);
-        let is_right = verdict == expected && said.contains(part) && !said.contains("did you mean");
-        (!is_right).then(|| format!("{option:?} is not {expected:?} with {part:?}:\n{said}"))
+        let (verdict, printed) = check(&format!("{HEAD}  {option}\n"), &[]);
+        let is_right =
+            verdict == expected && printed.contains(part) && !printed.contains("did you mean");
+        (!is_right).then(|| format!("{option:?} is not {expected:?} with {part:?}:\n{printed}"))
     });
     let wrong = String::from_iter(wrong);
     assert!(wrong.is_empty(), "{wrong}");
@@ -179,11 +180,11 @@ fn keepalived_weight_in_health_check_is_ignored_with_warning() {
             ),
         ],
     );
-    let (_, said) = check(
+    let (_, printed) = check(
         HEAD,
         &["--health-interface=a weight -20,b weight 1 noreverse,weight"],
     );
-    let names = said
+    let names = printed
         .lines()
         .filter_map(|line| line.strip_prefix("health-interface: ")?.split(' ').next());
     assert_eq!(Vec::from_iter(names), ["a", "b", "weight"]);
@@ -222,10 +223,10 @@ fn ip_command_syntax_in_vip_is_rejected_with_yaml_hint() {
             ("addresses: 10.0.0.1, 10.0.0.2", "several addresses"),
         ],
     );
-    let (_, said) = check(&HEAD.replace("/24", "/24 dev eth1"), &[]);
+    let (_, printed) = check(&HEAD.replace("/24", "/24 dev eth1"), &[]);
     assert!(
-        said.contains("`interface: eth1`") && said.lines().count() == 1,
-        "{said}"
+        printed.contains("`interface: eth1`") && printed.lines().count() == 1,
+        "{printed}"
     );
 }
 
@@ -246,9 +247,9 @@ fn keepalived_directive_in_config_gets_migration_hint() {
         ],
     );
     all_are(Verdict::Warned, &[("\nnopreempt: true", stays)]);
-    let (_, said) = check(HEAD, &["--nopreempt"]);
+    let (_, printed) = check(HEAD, &["--nopreempt"]);
     assert!(
-        said.contains(stays) && !said.contains("--preempt"),
-        "{said}"
+        printed.contains(stays) && !printed.contains("--preempt"),
+        "{printed}"
     );
 }

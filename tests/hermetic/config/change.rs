@@ -14,7 +14,9 @@ fn managed(more: &str) -> Host {
 /// group.
 fn refused(from: &Config, to: &Config) -> String {
     let process = from.restart_for(to).into_iter();
-    let group = from.groups[0].changes_needing_restart(&to.groups[0]).into_iter();
+    let group = from.groups[0]
+        .changes_needing_restart(&to.groups[0])
+        .into_iter();
     let process = process.map(|change| format!("restart: {change}\n"));
     let group = group.map(|change| format!("starts over: {change}\n"));
     process.chain(group).collect()
@@ -47,9 +49,9 @@ fn adding_or_removing_group_needs_no_restart() {
 #[test]
 fn adding_vip_restarts_group() {
     let more = "vip-elector: {addresses: [2001:db8::1]}\n";
-    let said = refused(&managed("").good(), &managed(more).good());
+    let output = refused(&managed("").good(), &managed(more).good());
     assert_eq!(
-        said,
+        output,
         "starts over: addresses from 192.168.0.9/24 on bond0 to 192.168.0.9/24 on bond0, 2001:db8::1/128 on bond0, \
          because the VIP must be removed and added again\n"
     );
@@ -58,9 +60,9 @@ fn adding_vip_restarts_group() {
 #[test]
 fn changing_announcement_settings_restarts_group() {
     let more = "vip-elector: {announce-count: 1, announce-interval: 1s, announce-refresh: 0s}\n";
-    let said = refused(&managed("").good(), &managed(more).good());
+    let output = refused(&managed("").good(), &managed(more).good());
     assert_eq!(
-        said,
+        output,
         "starts over: addresses from 192.168.0.9/24 on bond0 to 192.168.0.9/24 on bond0, announce-count 1, \
          announce-interval 1s, announce-refresh 0s, because the VIP must be removed and added again\n"
     );

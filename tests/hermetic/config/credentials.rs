@@ -5,7 +5,7 @@ use std::path::Path;
 
 use secrecy::ExposeSecret;
 
-use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_STRANGER, PEM_STRANGERS_KEY};
+use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_UNRELATED, PEM_UNRELATED_KEY};
 
 const DIRECTORY: &str = "/run/credentials/vip-elector.service";
 
@@ -40,8 +40,8 @@ fn systemd_credentials_are_used_by_default() {
 fn explicit_settings_override_systemd_credentials() {
     let config = all()
         .file("/ca", PEM_CERTIFICATE)
-        .file("/cert", PEM_STRANGER)
-        .file("/key", PEM_STRANGERS_KEY)
+        .file("/cert", PEM_UNRELATED)
+        .file("/key", PEM_UNRELATED_KEY)
         .variable("CONSUL_CACERT", "/ca")
         .variable("CONSUL_CLIENT_CERT", "/cert")
         .variable("CONSUL_CLIENT_KEY", "/key")
@@ -52,15 +52,15 @@ fn explicit_settings_override_systemd_credentials() {
     assert_eq!(access.token_file, None);
     assert_eq!(access.tls.roots, [PEM_CERTIFICATE.as_bytes()]);
     let identity = access.tls.identity.as_ref().unwrap();
-    assert_eq!(identity.certificate, PEM_STRANGER.as_bytes());
+    assert_eq!(identity.certificate, PEM_UNRELATED.as_bytes());
     let described = config.describe();
     assert!(!described.contains("credential"), "{described}");
 
     let config = all()
-        .file("/ca/1.pem", PEM_STRANGER)
+        .file("/ca/1.pem", PEM_UNRELATED)
         .variable("CONSUL_CAPATH", "/ca")
         .good();
-    assert_eq!(config.access.tls.roots, [PEM_STRANGER.as_bytes()]);
+    assert_eq!(config.access.tls.roots, [PEM_UNRELATED.as_bytes()]);
 }
 
 #[test]

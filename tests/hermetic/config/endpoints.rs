@@ -13,7 +13,7 @@ fn address(host: &Host) -> String {
 
 /// Returns two hosts with `text` as their Consul address: one sets it with `--addr`, the other with
 /// `CONSUL_HTTP_ADDR`.
-fn told(text: &str) -> [Host; 2] {
+fn hosts_with_addr(text: &str) -> [Host; 2] {
     [
         Host::minimal("").argument(format!("--addr={text}")),
         Host::minimal("").variable("CONSUL_HTTP_ADDR", text),
@@ -34,7 +34,7 @@ fn valid_consul_addresses_are_normalised_to_urls() {
         ("http://http/consul", "http://http/consul"),
         ("unix:///run/consul@1.sock", "unix:///run/consul@1.sock"),
     ] {
-        for host in told(text) {
+        for host in hosts_with_addr(text) {
             assert_eq!(address(&host), expected);
         }
     }
@@ -78,10 +78,10 @@ fn invalid_consul_address_is_rejected_with_advice() {
         ("http://2001:db8::1:8500", brackets),
         ("http://{{consul}}:8500", "replace it with the value"),
     ] {
-        for host in told(text) {
+        for host in hosts_with_addr(text) {
             let refusal = host.refusal();
-            let said = refusal.ends_with(advice) || refusal.contains(&format!("{advice}: "));
-            assert!(said, "{text}: {refusal}");
+            let output = refusal.ends_with(advice) || refusal.contains(&format!("{advice}: "));
+            assert!(output, "{text}: {refusal}");
         }
     }
 }

@@ -3,7 +3,7 @@
 use secrecy::ExposeSecret;
 use vip_store::access::{Endpoint, StoreKind};
 
-use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_STRANGER, warnings};
+use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_UNRELATED, warnings};
 
 /// Returns a host with a minimal config file for etcd, followed by `more`.
 pub(super) fn etcd(more: &str) -> Host {
@@ -196,12 +196,12 @@ fn etcd_credentials_in_vip_elector_settings_are_used_without_warnings() {
         .variable("ETCDCTL_USER", "vip")
         .variable("CREDENTIALS_DIRECTORY", "/c")
         .file("/c/etcd-password", "secret\n")
-        .file("/c/etcd-ca.pem", PEM_STRANGER)
+        .file("/c/etcd-ca.pem", PEM_UNRELATED)
         .file("/c/etcd-cert.pem", PEM_CERTIFICATE)
         .file("/c/etcd-key.pem", PEM_KEY)
         .good();
     assert!(config.access.tls.identity.is_some());
-    assert_eq!(config.access.tls.roots, [PEM_STRANGER.as_bytes()]);
+    assert_eq!(config.access.tls.roots, [PEM_UNRELATED.as_bytes()]);
     insta::assert_snapshot!(config.describe());
 }
 
@@ -244,7 +244,7 @@ fn options_of_other_store_are_all_rejected() {
 
 #[test]
 fn etcd_errors_and_warnings_never_mention_consul() {
-    let said = [
+    let output = [
         "--etcd-endpoints=,",
         "--etcd-endpoints=unix:///run/etcd.sock,a/v3,2001:db8::1,2379,a:0,u:p@a",
         "--etcd-user=vip",
@@ -267,6 +267,6 @@ fn etcd_errors_and_warnings_never_mention_consul() {
         }
     })
     .join("\n");
-    assert!(!said.to_lowercase().contains("consul"), "{said}");
-    insta::assert_snapshot!(said);
+    assert!(!output.to_lowercase().contains("consul"), "{output}");
+    insta::assert_snapshot!(output);
 }

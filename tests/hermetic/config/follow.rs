@@ -134,7 +134,7 @@ fn legacy_names_work_and_warnings_give_current_names() {
             "trigger-value: new",
         ],
     );
-    let said = warnings(&host.good());
+    let output = warnings(&host.good());
     for words in [
         "rename it to netmask",
         "rename it to interface",
@@ -142,7 +142,7 @@ fn legacy_names_work_and_warnings_give_current_names() {
         "rename it to trigger-key",
         "the address class",
     ] {
-        assert!(said.contains(words), "{words} in {said}");
+        assert!(output.contains(words), "{words} in {output}");
     }
 }
 
@@ -179,8 +179,8 @@ fn all_patroni_mode_config_errors_are_reported_together() {
 
 #[test]
 fn unsupported_store_or_misplaced_patroni_url_gets_hint() {
-    let said = with_keys("dcs-type: zookeeper\ntrigger-key: /db/main/leader\n").refusal();
-    assert!(said.contains("dcs-type: patroni"), "{said}");
-    let said = Host::minimal("vip-elector:\n  patroni-url: http://127.0.0.1:8008\n").refusal();
-    assert!(said.contains("follow"), "{said}");
+    let output = with_keys("dcs-type: zookeeper\ntrigger-key: /db/main/leader\n").refusal();
+    assert!(output.contains("dcs-type: patroni"), "{output}");
+    let output = Host::minimal("vip-elector:\n  patroni-url: http://127.0.0.1:8008\n").refusal();
+    assert!(output.contains("follow"), "{output}");
 }

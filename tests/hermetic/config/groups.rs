@@ -231,10 +231,10 @@ fn more_than_500_ipv6_vips_cause_warning() {
         .iter()
         .map(|(name, text)| (name.as_str(), text.as_str()));
     let files: Vec<_> = files.collect();
-    let said = |files| warnings(&with_directory(files).argument("--manage-vip").good());
-    assert_eq!(said(&files[1..]), "");
+    let output = |files| warnings(&with_directory(files).argument("--manage-vip").good());
+    assert_eq!(output(&files[1..]), "");
     assert_eq!(
-        said(&files),
+        output(&files),
         "ip is set to 501 IPv6 VIPs; Linux is slow to refresh more than 500, so the default \
          lock-delay is 10s (tested with up to 2000 on one host)\n"
     );

@@ -19,9 +19,9 @@ fn own(line: &str) -> Host {
 
 #[track_caller]
 fn assert_warns(host: &Host, name: &str, text: &str) {
-    let said = warnings(&host.good());
+    let output = warnings(&host.good());
     let is_it = |line: &str| line.starts_with(name) && line.contains(text);
-    assert!(said.lines().any(is_it), "{name}, {text}: {said}");
+    assert!(output.lines().any(is_it), "{name}, {text}: {output}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use super::{Host, MINIMAL};
-use crate::import::{folder_with, has, import, instance, run_in};
+use crate::import::{directory_with, has, import, instance, run_in};
 
 const LIMIT: usize = 4 << 20;
 
@@ -11,7 +11,7 @@ const LIMIT: usize = 4 << 20;
 fn file_at_size_limit_is_read_and_larger_one_is_refused() {
     let mut text = format!("{MINIMAL}#");
     text += &"x".repeat(LIMIT - text.len());
-    let check = |text: &str| run_in(folder_with(text).path(), &["check-config", "--config=k"]);
+    let check = |text: &str| run_in(directory_with(text).path(), &["check-config", "--config=k"]);
     check(&text).unwrap();
     let refusal = check(&(text + "x")).unwrap_err();
     has(&refusal, &["cannot be read: it is larger than 4 MiB"]);
@@ -19,11 +19,11 @@ fn file_at_size_limit_is_read_and_larger_one_is_refused() {
 
 #[test]
 fn size_limit_applies_to_every_named_file() {
-    let folder = folder_with(MINIMAL);
-    let large = File::create(folder.path().join("large")).unwrap();
+    let directory = directory_with(MINIMAL);
+    let large = File::create(directory.path().join("large")).unwrap();
     large.set_len(LIMIT as u64 + 1).unwrap();
     let shared = format!("{MINIMAL}vip-elector: {{machine-file: large}}\n");
-    fs::write(folder.path().join("shared"), shared).unwrap();
+    fs::write(directory.path().join("shared"), shared).unwrap();
     for flag in [
         "--config=shared",
         "--token-file=large",
@@ -32,7 +32,7 @@ fn size_limit_applies_to_every_named_file() {
         "--client-cert=large",
         "--client-key=large",
     ] {
-        let refusal = run_in(folder.path(), &["check-config", "--config=k", flag]).unwrap_err();
+        let refusal = run_in(directory.path(), &["check-config", "--config=k", flag]).unwrap_err();
         has(&refusal, &["cannot be read: it is larger than 4 MiB"]);
     }
 }
@@ -42,7 +42,7 @@ fn error_list_is_capped_at_30() {
     let refusal = |count| {
         let options = String::from_iter((0..count).map(|number| format!("  o{number}: 1\n")));
         let file = format!("{MINIMAL}vip-elector:\n{options}");
-        run_in(folder_with(file).path(), &["check-config", "--config=k"]).unwrap_err()
+        run_in(directory_with(file).path(), &["check-config", "--config=k"]).unwrap_err()
     };
     assert_eq!(refusal(30).lines().count(), 30);
     let capped = refusal(100);

@@ -67,10 +67,10 @@ fn shared_file_must_not_contradict_machine_file() {
         format!("{SHARED}  witness: true\n"),
         SHARED.replace("8549", "10.1.2.4:8549"),
     ] {
-        let said = host(&shared).refusal();
+        let output = host(&shared).refusal();
         assert!(
-            said.contains("conflicts with /etc/v/etcd/machine.yml"),
-            "{said}"
+            output.contains("conflicts with /etc/v/etcd/machine.yml"),
+            "{output}"
         );
     }
 }
@@ -104,16 +104,19 @@ fn key_port_or_vip_used_by_another_service_is_rejected() {
             "/etc/systemd/system/multi-user.target.wants/vip-elector@web.service",
             "/run/systemd/units/invocation:vip-elector@web.service",
         ] {
-            let said = beside(same).file(trace, "").refusal();
+            let output = beside(same).file(trace, "").refusal();
             assert!(
-                said.contains("api.yml line") && said.contains("web.yml too"),
-                "{said}"
+                output.contains("api.yml line") && output.contains("web.yml too"),
+                "{output}"
             );
-            assert_eq!(said.lines().count(), 1, "{said}");
+            assert_eq!(output.lines().count(), 1, "{output}");
         }
-        let said = beside(same).good().describe();
-        let mut warnings = said.lines().filter(|line| line.starts_with("warning: "));
-        assert!(warnings.any(|line| line.contains("web.yml too")), "{said}");
+        let output = beside(same).good().describe();
+        let mut warnings = output.lines().filter(|line| line.starts_with("warning: "));
+        assert!(
+            warnings.any(|line| line.contains("web.yml too")),
+            "{output}"
+        );
     }
 }
 
@@ -126,11 +129,11 @@ fn unused_local_file_causes_warning() {
         ("web.yml", true),
     ] {
         let path = format!("/etc/v/local/{name}");
-        let said = host(SHARED).file(&path, "").good().describe();
+        let output = host(SHARED).file(&path, "").good().describe();
         assert_eq!(
-            said.contains(&format!("{path} is ignored")),
+            output.contains(&format!("{path} is ignored")),
             is_named,
-            "{said}"
+            "{output}"
         );
     }
 }

@@ -5,7 +5,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use secrecy::ExposeSecret;
 
-use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_STRANGER};
+use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_UNRELATED};
 
 fn utf16(text: &str) -> Vec<u8> {
     let units = std::iter::once(0xfeff).chain(text.encode_utf16());
@@ -18,7 +18,7 @@ fn ca(pem: impl AsRef<[u8]>) -> Host {
 
 #[test]
 fn ca_bundle_is_read_completely_in_any_encoding() {
-    let two = format!("{PEM_CA}{PEM_STRANGER}");
+    let two = format!("{PEM_CA}{PEM_UNRELATED}");
     let commented = format!(
         "# {}\n{two}",
         PEM_CA.lines().collect::<Vec<_>>().join("\n# ")
@@ -57,10 +57,10 @@ fn ca_bundle_is_read_completely_in_any_encoding() {
 fn malformed_pem_block_is_rejected_with_line_number() {
     let second = PEM_CA.lines().count() + 1;
     let own_line = |line| format!("-----` in line {line}; put that marker on its own line");
-    let glued = format!("{}{PEM_STRANGER}", PEM_CA.trim_end());
-    let indented = format!("{PEM_CA}  {}", PEM_STRANGER.replace('\n', "\n  "));
-    let marked = format!("{PEM_CA}\u{feff}{PEM_STRANGER}");
-    let trusted = PEM_STRANGER.replace(" CERTIFICATE", " TRUSTED CERTIFICATE");
+    let glued = format!("{}{PEM_UNRELATED}", PEM_CA.trim_end());
+    let indented = format!("{PEM_CA}  {}", PEM_UNRELATED.replace('\n', "\n  "));
+    let marked = format!("{PEM_CA}\u{feff}{PEM_UNRELATED}");
+    let trusted = PEM_UNRELATED.replace(" CERTIFICATE", " TRUSTED CERTIFICATE");
     let mixed = format!("{PEM_CA}{trusted}");
     for (pem, expected) in [
         (&glued, own_line(second - 1)),

@@ -343,8 +343,8 @@ fn health_url_pointing_at_vip_causes_warning() {
         let host = host.argument(format!("--health-url={url}"));
         warnings(&host.argument(more).good())
     };
-    let said = asks("http://192.168.0.9:8080/health", "--manage-vip");
-    assert!(said.contains("checks the VIP itself"), "{said}");
+    let output = asks("http://192.168.0.9:8080/health", "--manage-vip");
+    assert!(output.contains("checks the VIP itself"), "{output}");
     for (url, more) in [
         ("http://127.0.0.1/health", "--manage-vip"),
         ("http://192.168.0.9/health", "--manage-vip=false"),

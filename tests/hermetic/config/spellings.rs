@@ -1,7 +1,7 @@
 //! Tests that a value in another case or with spaces means the same as its canonical spelling.
 
 use super::{Host, MINIMAL};
-use crate::import::{folder_with, run_in};
+use crate::import::{directory_with, run_in};
 
 const MANAGED: &str = "ip: 192.168.0.9\ninterface: bond0\n";
 
@@ -72,11 +72,11 @@ fn two_files_may_spell_one_value_differently() {
 
 #[test]
 fn error_names_flag_that_was_typed() {
-    let folder = folder_with(format!("{MINIMAL}a: ["));
+    let directory = directory_with(format!("{MINIMAL}a: ["));
     for flag in ["config", "vip-manager-config"] {
         for file in ["k", "missing"] {
             let arguments = ["check-config", &format!("--{flag}={file}")];
-            let refusal = run_in(folder.path(), &arguments).unwrap_err();
+            let refusal = run_in(directory.path(), &arguments).unwrap_err();
             let start = format!("vip-elector: {flag} ");
             assert!(refusal.starts_with(&start), "{refusal}");
             assert_eq!(refusal.contains("vip-manager"), flag != "config");

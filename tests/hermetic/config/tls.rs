@@ -5,7 +5,7 @@ use vip_elector::cli;
 use vip_elector::config::{Sources, list_directory, load};
 use vip_store::access::Access;
 
-use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_STRANGER, PEM_STRANGERS_KEY, warnings};
+use super::{Host, PEM_CA, PEM_CERTIFICATE, PEM_KEY, PEM_UNRELATED, PEM_UNRELATED_KEY, warnings};
 
 #[test]
 fn tls_settings_are_read_from_consul_environment_variables() {
@@ -93,11 +93,11 @@ fn http_auth_comes_from_highest_precedence_source() {
 fn ca_certificates_come_from_highest_precedence_source() {
     let host = || {
         Host::minimal("vip-elector: {ca-file: /one, ca-path: /ca}\n")
-            .file("/one", PEM_STRANGER)
+            .file("/one", PEM_UNRELATED)
             .file("/ca/a.pem", PEM_CA)
     };
     let roots = |host: Host| host.good().access.tls.roots;
-    let (file, directory) = ([PEM_STRANGER.as_bytes()], [PEM_CA.as_bytes()]);
+    let (file, directory) = ([PEM_UNRELATED.as_bytes()], [PEM_CA.as_bytes()]);
     assert_eq!(roots(host()), file);
     assert_eq!(roots(host().variable("CONSUL_CAPATH", "/ca")), directory);
     let variables = || {
@@ -139,7 +139,7 @@ fn key_formats_of_consul_and_openssl_are_accepted() {
     for (certificate, key) in [
         (PEM_CERTIFICATE, PEM_KEY),
         (PEM_CERTIFICATE, include_str!("../../pki/key-sec1.pem")),
-        (PEM_STRANGER, PEM_STRANGERS_KEY),
+        (PEM_UNRELATED, PEM_UNRELATED_KEY),
     ] {
         let host = Host::minimal("")
             .file("/cert", certificate)
@@ -154,7 +154,7 @@ fn key_formats_of_consul_and_openssl_are_accepted() {
 #[test]
 fn ca_directory_is_read_in_order_and_skips_other_files() {
     let config = Host::minimal("")
-        .file("/ca/2.pem", PEM_STRANGER)
+        .file("/ca/2.pem", PEM_UNRELATED)
         .file("/ca/1.pem", PEM_CA)
         .file("/ca/1.key", PEM_KEY)
         .file("/ca/README", "certificates live here")
@@ -162,7 +162,7 @@ fn ca_directory_is_read_in_order_and_skips_other_files() {
         .good();
     assert_eq!(
         config.access.tls.roots,
-        [PEM_CA.as_bytes(), PEM_STRANGER.as_bytes()]
+        [PEM_CA.as_bytes(), PEM_UNRELATED.as_bytes()]
     );
 }
 

@@ -12,13 +12,13 @@ use vip_base::clock::Clock;
 use vip_core::election::call::{Answer, Call, Change, Failure, FailureKind};
 use vip_core::election::candidate::Contact;
 use vip_core::election::lease::{Lease, LeaseParams};
-use vip_core::election::session_record::SessionRecord;
 use vip_core::election::peer::{Datagram, Neighbours};
 use vip_core::election::session::SessionId;
+use vip_core::election::session_record::SessionRecord;
 use vip_core::election::time::Timestamp;
 use vip_core::vip::reconcile::{Observed, ObservedLink, ObservedVip, OwnAddress, Step, VipState};
 use vip_elector::driver::SessionRecorder;
-use vip_elector::peers::{Received, PeerUpdate, Peers};
+use vip_elector::peers::{PeerUpdate, Peers, Received};
 use vip_elector::vip::task::Kernel;
 use vip_store::Store;
 use vip_store::consul::kv::{Entry, KeyRead};
@@ -133,11 +133,11 @@ impl MemoryConsul {
         Arc::new(consul)
     }
 
-    pub(crate) fn fall_silent(&self) {
+    pub(crate) fn stop_responding(&self) {
         self.state.lock().unwrap().silent = true;
     }
 
-    pub(crate) fn speak_again(&self) {
+    pub(crate) fn resume_responding(&self) {
         self.state.lock().unwrap().silent = false;
     }
 
@@ -175,7 +175,7 @@ impl MemoryConsul {
         self.state.lock().unwrap().last_read_at.unwrap()
     }
 
-    async fn news(&self, index: u64) {
+    async fn wait_for_change(&self, index: u64) {
         loop {
             let changed = self.changed.notified();
             if self.state.lock().unwrap().index > index {
@@ -190,10 +190,10 @@ impl Store for MemoryConsul {
     const NAME: &'static str = "consul";
 
     async fn call(&self, call: Call, timeout: Duration) -> Result<Answer, Failure> {
-        let asked_at = Instant::now();
+        let requested_at = Instant::now();
         if let Call::Watch { index } | Call::WatchThroughLeader { index } = call {
             let wait = Duration::from_secs(10).min(timeout);
-            let _ = tokio::time::timeout(wait, self.news(index)).await;
+            let _ = tokio::time::timeout(wait, self.wait_for_change(index)).await;
         }
         tokio::time::sleep(LATENCY).await;
         if self.state.lock().unwrap().silent {
@@ -202,7 +202,7 @@ impl Store for MemoryConsul {
         let mut state = self.state.lock().unwrap();
         let before = state.index;
         if call == Call::Read {
-            state.last_read_at = Some(asked_at);
+            state.last_read_at = Some(requested_at);
         }
         let answer = state.answer(call);
         let changed = state.index > before;

@@ -19,7 +19,7 @@ fn passing(node: &str, delay: Duration) -> Server {
 }
 
 async fn polled(agent: &Server) {
-    tokio::time::timeout(GENEROUS, agent.asked_again(3))
+    tokio::time::timeout(GENEROUS, agent.wait_for_requests(3))
         .await
         .unwrap();
 }

@@ -21,8 +21,8 @@ fn orphans_are_reaped_without_losing_command_exit_status() {
     }
     let name = "health::orphans::orphans_are_reaped_without_losing_command_exit_status";
     let output = crate::once_more(name, CHILD);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{printed}");
 }
 
 fn inherit() {

@@ -145,7 +145,7 @@ impl Server {
     }
 
     /// Waits until this many more requests have arrived.
-    pub(super) async fn asked_again(&self, times: usize) {
+    pub(super) async fn wait_for_requests(&self, times: usize) {
         let mut requests = self.requests.clone();
         let enough = *requests.borrow() + times;
         requests.wait_for(|count| *count >= enough).await.unwrap();
@@ -159,8 +159,8 @@ impl Server {
 }
 
 /// Returns the JSON of a Consul health check on the node `n`.
-pub(super) fn check(id: &str, service: &str, status: &str, said: &str) -> String {
+pub(super) fn check(id: &str, service: &str, status: &str, output: &str) -> String {
     format!(
-        r#"{{"Node":"n","CheckID":"{id}","Status":"{status}","Notes":"{said}","Output":"{said}","ServiceID":"{service}"}}"#
+        r#"{{"Node":"n","CheckID":"{id}","Status":"{status}","Notes":"{output}","Output":"{output}","ServiceID":"{service}"}}"#
     )
 }

@@ -38,7 +38,7 @@ pub(super) enum Trick {
 }
 
 /// The largest answer that the daemon accepts, in bytes.
-const MOST: usize = 1024 * 1024;
+const MAX_BYTES: usize = 1024 * 1024;
 
 const OK: &str = "HTTP/1.1 200 OK\r\nX-Consul-Index: 7\r\n";
 
@@ -107,11 +107,11 @@ impl Trick {
                 write!(to, "1\r\n]\r\n0\r\n\r\n")
             }
             Self::Values => {
-                let values = vec!["1"; MOST / 2 - 1].join(",");
+                let values = vec!["1"; MAX_BYTES / 2 - 1].join(",");
                 write!(to, "{}", found(&format!("[{values}]")))
             }
             Self::ValuesInside => {
-                let values = vec!["1"; MOST / 2 - 200].join(",");
+                let values = vec!["1"; MAX_BYTES / 2 - 200].join(",");
                 // The entry is a lock that another host holds.
                 let entry = format!(
                     r#""Key":"k","Value":null,"Flags":{LOCK_FLAG},"Session":"s2","ModifyIndex":7"#
@@ -119,7 +119,7 @@ impl Trick {
                 let body = format!(r#"[{{{entry},"More":[{values}]}}]"#);
                 write!(to, "{}", found(&body))
             }
-            Self::Depth => write!(to, "{}", found(&"[".repeat(MOST))),
+            Self::Depth => write!(to, "{}", found(&"[".repeat(MAX_BYTES))),
             Self::Trickle => {
                 write!(to, "{OK}Transfer-Encoding: chunked\r\n\r\n")?;
                 loop {

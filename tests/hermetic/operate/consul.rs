@@ -190,20 +190,20 @@ impl Consul {
         lock(&self.log).clone()
     }
 
-    /// Builds a vip-elector command that uses this mock Consul, with `folder` as both its config
+    /// Builds a vip-elector command that uses this mock Consul, with `directory` as both its config
     /// directory and its runtime directory.
-    pub(super) fn command(&self, folder: &Path, words: &[&str]) -> Command {
+    pub(super) fn command(&self, directory: &Path, words: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
         command
             .args(words)
             .args(["--addr", &self.url, "--config-dir"])
-            .arg(folder)
-            .env("RUNTIME_DIRECTORY", folder);
+            .arg(directory)
+            .env("RUNTIME_DIRECTORY", directory);
         command
     }
 
-    pub(super) fn run(&self, folder: &Path, words: &[&str]) -> Output {
-        self.command(folder, words).output().unwrap()
+    pub(super) fn run(&self, directory: &Path, words: &[&str]) -> Output {
+        self.command(directory, words).output().unwrap()
     }
 }
 

@@ -12,22 +12,22 @@ use serde_json::Value;
 use vip_lab::time::until;
 
 use super::consul::Consul;
-use super::{Daemon, folder, led, said, write};
+use super::{Daemon, code_and_output, config_dir, led, write};
 
 const LIMIT: Duration = Duration::from_secs(20);
 const GROUPS: [&str; 2] = ["vip/a", "vip/b"];
 
-pub(super) fn command(folder: &Path, words: &[&str]) -> Command {
+pub(super) fn command(directory: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_vip-elector"));
     command
         .args(words)
-        .current_dir(folder)
-        .env("RUNTIME_DIRECTORY", folder);
+        .current_dir(directory)
+        .env("RUNTIME_DIRECTORY", directory);
     command
 }
 
-pub(super) fn run(folder: &Path, words: &[&str]) -> (Option<i32>, String) {
-    said(&command(folder, words).output().unwrap())
+pub(super) fn run(directory: &Path, words: &[&str]) -> (Option<i32>, String) {
+    code_and_output(&command(directory, words).output().unwrap())
 }
 
 /// Starts a daemon, and does not wait for it.
@@ -42,36 +42,36 @@ pub(super) fn spawn(mut command: Command) -> Daemon {
     )
 }
 
-pub(super) fn until_it_says(folder: &Path, words: &[&str], wanted: &str) {
+pub(super) fn wait_for_output(directory: &Path, words: &[&str], wanted: &str) {
     let says = || {
-        let (_, text) = run(folder, words);
+        let (_, text) = run(directory, words);
         text.contains(wanted).then_some(()).ok_or(text)
     };
     until(wanted, LIMIT, says).unwrap();
 }
 
 /// Writes the file of the group `vip/NAME`, with `more` at its end.
-fn configure(consul: &Consul, folder: &Path, name: &str, more: &str) {
+fn configure(consul: &Consul, directory: &Path, name: &str, more: &str) {
     let url = &consul.url;
     let text = format!("dcs-type: consul\ntrigger-key: vip/{name}\ndcs-endpoints: [{url}]\n{more}");
-    write(folder, name, &text);
+    write(directory, name, &text);
 }
 
 /// Starts a daemon for the group `vip/NAME`, and waits until it answers.
-fn start(consul: &Consul, folder: &Path, name: &str, more: &str) -> Daemon {
-    configure(consul, folder, name, more);
+fn start(consul: &Consul, directory: &Path, name: &str, more: &str) -> Daemon {
+    configure(consul, directory, name, more);
     let flag = format!("--vip-manager-config={name}.yml");
-    let daemon = spawn(command(folder, &[&flag]));
-    until_it_says(folder, &["status", "--json", &flag], "\"daemon\": {");
+    let daemon = spawn(command(directory, &[&flag]));
+    wait_for_output(directory, &["status", "--json", &flag], "\"daemon\": {");
     daemon
 }
 
 #[test]
 fn reload_reports_its_result_even_without_groups() {
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
-    let _daemon = spawn(consul.command(folder, &[]));
-    until_it_says(folder, &["reload"], "configuration reloaded");
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    let _daemon = spawn(consul.command(directory, &[]));
+    wait_for_output(directory, &["reload"], "configuration reloaded");
     for (more, expected, why) in [
         ("interval: soon", 1, "a.yml line 3"),
         ("", 0, "configuration reloaded"),
@@ -82,38 +82,38 @@ fn reload_reports_its_result_even_without_groups() {
         ),
     ] {
         write(
-            folder,
+            directory,
             "a",
             &format!("dcs-type: consul\ntrigger-key: vip/a\n{more}\n"),
         );
-        let (status, text) = run(folder, &["reload"]);
+        let (status, text) = run(directory, &["reload"]);
         assert!(
             status == Some(expected) && text.contains(why),
             "{status:?}: {text}"
         );
     }
     // With the file now invalid, `status` uses the configuration from the last successful reload.
-    write(folder, "a", "[");
-    let (_, text) = said(&consul.run(folder, &["status"]));
+    write(directory, "a", "[");
+    let (_, text) = code_and_output(&consul.run(directory, &["status"]));
     assert!(text.contains("vip/a  web1 leads"), "{text}");
-    fs::remove_file(folder.join("a.yml")).unwrap();
-    assert_eq!(run(folder, &["reload"]).0, Some(0));
+    fs::remove_file(directory.join("a.yml")).unwrap();
+    assert_eq!(run(directory, &["reload"]).0, Some(0));
 }
 
 #[test]
 fn reload_falls_back_to_sighup_but_never_signals_other_programs() {
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder(GROUPS));
-    let folder = folder.path();
-    let daemon = Daemon::start(&consul, folder);
-    fs::remove_file(folder.join(format!("{}.control", daemon.0.id()))).unwrap();
-    write(folder, "c", "[");
-    until_it_says(folder, &["reload"], "c.yml");
-    fs::remove_file(folder.join("c.yml")).unwrap();
-    until_it_says(folder, &["reload"], "was sent SIGHUP");
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir(GROUPS));
+    let directory = directory.path();
+    let daemon = Daemon::start(&consul, directory);
+    fs::remove_file(directory.join(format!("{}.control", daemon.0.id()))).unwrap();
+    write(directory, "c", "[");
+    wait_for_output(directory, &["reload"], "c.yml");
+    fs::remove_file(directory.join("c.yml")).unwrap();
+    wait_for_output(directory, &["reload"], "was sent SIGHUP");
 
     let mut other = Daemon(Command::new("sleep").arg("60").spawn().unwrap());
     assert_eq!(
-        run(folder, &["reload", &other.0.id().to_string()]).0,
+        run(directory, &["reload", &other.0.id().to_string()]).0,
         Some(1)
     );
     assert_eq!(other.0.try_wait().unwrap(), None);
@@ -124,12 +124,12 @@ fn sighup_during_startup_is_deferred_and_then_handled() {
     use std::io::Write;
     use std::os::unix::fs::OpenOptionsExt;
 
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let (folder, file) = (folder.path(), folder.path().join("a.yml"));
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let (directory, file) = (directory.path(), directory.path().join("a.yml"));
     // Make the config file a FIFO, so that the daemon blocks while reading it.
     nix::unistd::mkfifo(&file, nix::sys::stat::Mode::S_IRWXU).unwrap();
     let daemon = spawn(command(
-        folder,
+        directory,
         &["--vip-manager-config=a.yml", "--addr", &consul.url],
     ));
     let mut options = fs::File::options();
@@ -137,7 +137,7 @@ fn sighup_during_startup_is_deferred_and_then_handled() {
     let open = || options.open(&file).map_err(|error| error.to_string());
     let mut pipe = until("the daemon to read", LIMIT, open).unwrap();
     fs::remove_file(&file).unwrap();
-    write(folder, "a", "[");
+    write(directory, "a", "[");
     kill(
         Pid::from_raw(daemon.0.id().try_into().unwrap()),
         Signal::SIGHUP,
@@ -146,8 +146,8 @@ fn sighup_during_startup_is_deferred_and_then_handled() {
     pipe.write_all(b"dcs-type: consul\ntrigger-key: vip/a\n")
         .unwrap();
     drop(pipe);
-    until_it_says(
-        folder,
+    wait_for_output(
+        directory,
         &["status", "--trigger-key=vip/a", "--addr", &consul.url],
         "is not valid YAML",
     );
@@ -156,15 +156,15 @@ fn sighup_during_startup_is_deferred_and_then_handled() {
 #[test]
 fn commands_use_config_of_running_daemon_when_sole_config_file_has_typo() {
     for flag in ["--vip-manager-config=a.yml", "--config-dir=."] {
-        let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-        let folder = folder.path();
+        let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+        let directory = directory.path();
         let good = format!(
             "dcs-type: consul\ntrigger-key: vip/a\ndcs-endpoints: [{}]\n",
             consul.url
         );
-        write(folder, "a", &good);
-        let _daemon = spawn(command(folder, &[flag]));
-        until_it_says(folder, &["status", "--json", flag], "\"daemon\": {");
+        write(directory, "a", &good);
+        let _daemon = spawn(command(directory, &[flag]));
+        wait_for_output(directory, &["status", "--json", flag], "\"daemon\": {");
         let mut cases = vec![(good.replace(']', ""), vec![flag])];
         // Only root can read a running daemon's flags from `/proc`.
         if geteuid().is_root() {
@@ -174,8 +174,8 @@ fn commands_use_config_of_running_daemon_when_sole_config_file_has_typo() {
             ]);
         }
         for (typo, flags) in cases {
-            write(folder, "a", &typo);
-            let (status, text) = run(folder, &[&["status"], &flags[..]].concat());
+            write(directory, "a", &typo);
+            let (status, text) = run(directory, &[&["status"], &flags[..]].concat());
             assert_eq!(status, Some(0), "{text}");
             assert!(
                 text.contains("vip/a  web1 leads") && text.contains("a.yml"),
@@ -186,16 +186,16 @@ fn commands_use_config_of_running_daemon_when_sole_config_file_has_typo() {
                 ("drain", "vip/a/drain/web2"),
             ] {
                 let before = consul.changes().len();
-                let (_, text) = run(folder, &[&[word], &flags[..]].concat());
+                let (_, text) = run(directory, &[&[word], &flags[..]].concat());
                 assert!(
                     consul.changes()[before..].contains(&key.to_owned()),
                     "{text}"
                 );
             }
         }
-        write(folder, "foreign", "[");
+        write(directory, "foreign", "[");
         assert_eq!(
-            run(folder, &["drain", "--vip-manager-config=foreign.yml"]).0,
+            run(directory, &["drain", "--vip-manager-config=foreign.yml"]).0,
             Some(64)
         );
     }
@@ -203,7 +203,11 @@ fn commands_use_config_of_running_daemon_when_sole_config_file_has_typo() {
 
 #[test]
 fn second_daemon_for_same_groups_exits() {
-    let (consul, own, copy) = (Consul::with(led(&GROUPS)), folder(GROUPS), folder(GROUPS));
+    let (consul, own, copy) = (
+        Consul::with(led(&GROUPS)),
+        config_dir(GROUPS),
+        config_dir(GROUPS),
+    );
     let mut first = Daemon::start(&consul, own.path());
     write(own.path(), "c", "dcs-type: consul\ntrigger-key: vip/c\n");
     for (files, runtime) in [(&own, &own), (&own, &copy), (&copy, &own)] {
@@ -227,11 +231,11 @@ fn second_daemon_for_same_groups_exits() {
 
 #[test]
 fn check_config_lists_skipped_files() {
-    let folder = folder(GROUPS);
+    let directory = config_dir(GROUPS);
     for name in ["web.conf", "db.yml.bak"] {
-        fs::write(folder.path().join(name), "").unwrap();
+        fs::write(directory.path().join(name), "").unwrap();
     }
-    let (status, text) = run(folder.path(), &["check-config", "--config-dir=."]);
+    let (status, text) = run(directory.path(), &["check-config", "--config-dir=."]);
     assert_eq!(status, Some(0), "{text}");
     assert!(text.contains("warning: file \"./web.conf\""), "{text}");
     assert!(text.contains("skipped: ./db.yml.bak"), "{text}");
@@ -243,17 +247,17 @@ fn doctor_reports_typo_once_and_checks_running_daemon() {
     if !geteuid().is_root() {
         return;
     }
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
-    let _daemons = ["a", "b"].map(|name| start(&consul, folder, name, ""));
-    configure(&consul, folder, "a", "vip-elector: {helth-port: 80}");
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    let _daemons = ["a", "b"].map(|name| start(&consul, directory, name, ""));
+    configure(&consul, directory, "a", "vip-elector: {helth-port: 80}");
     for is_reloaded in [false, true] {
         if is_reloaded {
-            assert_eq!(run(folder, &["reload", "--daemon=vip/a"]).0, Some(1));
+            assert_eq!(run(directory, &["reload", "--daemon=vip/a"]).0, Some(1));
         }
-        until_it_says(folder, &["status", "--json", "vip/a"], "broken-file");
+        wait_for_output(directory, &["status", "--json", "vip/a"], "broken-file");
         for flags in [&[][..], &["--daemon=vip/a"]] {
-            let (status, text) = run(folder, &[&["doctor", "--verbose"], flags].concat());
+            let (status, text) = run(directory, &[&["doctor", "--verbose"], flags].concat());
             assert_eq!(status, Some(1), "{text}");
             assert_eq!(text.matches("a.yml line 4").count(), 1, "{text}");
             assert!(text.contains("vip/a is held by web1"), "{text}");
@@ -264,7 +268,7 @@ fn doctor_reports_typo_once_and_checks_running_daemon() {
         }
     }
     // A file that is named explicitly is checked as it is on disk.
-    assert_eq!(run(folder, &["doctor", "--config=a.yml"]).0, Some(64));
+    assert_eq!(run(directory, &["doctor", "--config=a.yml"]).0, Some(64));
 }
 
 #[test]
@@ -273,12 +277,12 @@ fn doctor_prints_finding_only_once_when_several_daemons_share_it() {
     if !geteuid().is_root() {
         return;
     }
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
     let failing = "vip-elector: {health-command: exit 3}";
     let _daemons = [("a", ""), ("b", ""), ("c", failing)]
-        .map(|(name, more)| start(&consul, folder, name, more));
-    let (_, text) = run(folder, &["doctor"]);
+        .map(|(name, more)| start(&consul, directory, name, more));
+    let (_, text) = run(directory, &["doctor"]);
     let place = |words: &str| {
         assert_eq!(text.matches(words).count(), 1, "{words}: {text}");
         let (before, _) = text.split_once(words).unwrap();
@@ -298,22 +302,22 @@ fn doctor_names_other_daemon_that_has_peer_port() {
     if !geteuid().is_root() {
         return;
     }
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let listen = socket.local_addr().unwrap();
     for name in ["a", "b"] {
         configure(
             &consul,
-            folder,
+            directory,
             name,
             &format!("vip-elector: {{peer-listen: '{listen}'}}"),
         );
     }
     let doctor = ["doctor", "--config=b.yml"];
-    until_it_says(folder, &doctor, "another program uses UDP");
+    wait_for_output(directory, &doctor, "another program uses UDP");
     drop(socket);
-    let mut other = command(folder, &["--config=a.yml"]);
+    let mut other = command(directory, &["--config=a.yml"]);
     let other = Daemon(
         other
             .stdout(Stdio::null())
@@ -325,7 +329,7 @@ fn doctor_names_other_daemon_that_has_peer_port() {
         "another vip-elector daemon (process {}) uses UDP",
         other.0.id()
     );
-    until_it_says(folder, &doctor, &owner);
+    wait_for_output(directory, &doctor, &owner);
 }
 
 #[test]
@@ -334,11 +338,11 @@ fn doctor_json_covers_every_daemon() {
     if !geteuid().is_root() {
         return;
     }
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
-    let _daemons = ["a", "b"].map(|name| start(&consul, folder, name, ""));
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    let _daemons = ["a", "b"].map(|name| start(&consul, directory, name, ""));
     let groups_of = |words: &str| {
-        let output = command(folder, &["doctor", "--json"]).output().unwrap();
+        let output = command(directory, &["doctor", "--json"]).output().unwrap();
         let report = serde_json::from_slice::<Value>(&output.stdout);
         let report = report.unwrap_or_else(|_| panic!("{output:?}"));
         let findings = report["findings"].as_array().unwrap().iter();
@@ -348,7 +352,7 @@ fn doctor_json_covers_every_daemon() {
         groups
     };
     assert_eq!(groups_of("is held by web1"), GROUPS);
-    write(folder, "a", "[");
+    write(directory, "a", "[");
     assert_eq!(groups_of("is not valid YAML"), ["vip/a"]);
     assert_eq!(groups_of("is held by web1"), GROUPS);
 }
@@ -359,22 +363,22 @@ fn doctor_checks_active_settings_after_refused_reload() {
     if !geteuid().is_root() {
         return;
     }
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
     let _daemon = start(
         &consul,
-        folder,
+        directory,
         "a",
         "vip-elector: {health-command: exit 0}",
     );
     let edited = "vip-elector: {health-command: exit 3, namespace: other}";
-    configure(&consul, folder, "a", edited);
-    let doctor = || run(folder, &["doctor", "--verbose"]).1;
+    configure(&consul, directory, "a", edited);
+    let doctor = || run(directory, &["doctor", "--verbose"]).1;
     let text = doctor();
     assert!(text.contains("exited with status 3"), "{text}");
 
-    assert_eq!(run(folder, &["reload"]).0, Some(1));
-    until_it_says(folder, &["doctor"], "rejected the last reload");
+    assert_eq!(run(directory, &["reload"]).0, Some(1));
+    wait_for_output(directory, &["doctor"], "rejected the last reload");
     let text = doctor();
     assert!(!text.contains("exited with status 3"), "{text}");
     assert!(text.contains("'exit 0' passes"), "{text}");
@@ -391,18 +395,18 @@ fn check_config_uses_flags_of_running_daemons() {
     if !geteuid().is_root() {
         return;
     }
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
-    let _daemons = ["a", "b"].map(|name| start(&consul, folder, name, ""));
-    let (status, text) = run(folder, &["check-config"]);
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    let _daemons = ["a", "b"].map(|name| start(&consul, directory, name, ""));
+    let (status, text) = run(directory, &["check-config"]);
     assert_eq!(status, Some(0), "{text}");
     for wanted in ["vip/a", "vip/b", "web2"] {
         assert!(text.contains(wanted), "{wanted}: {text}");
     }
-    let (_, text) = run(folder, &["check-config", "--config=b.yml"]);
+    let (_, text) = run(directory, &["check-config", "--config=b.yml"]);
     assert!(text.contains("vip/b") && !text.contains("web2"), "{text}");
-    write(folder, "a", "[");
-    assert_eq!(run(folder, &["check-config"]).0, Some(64));
+    write(directory, "a", "[");
+    assert_eq!(run(directory, &["check-config"]).0, Some(64));
 }
 
 #[test]
@@ -411,19 +415,24 @@ fn status_prints_config_error_once_after_refused_reload() {
     if !geteuid().is_root() {
         return;
     }
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
-    let _daemon = start(&consul, folder, "a", "");
-    configure(&consul, folder, "a", "vip-elector: {helth-command: exit 0}");
-    assert_eq!(run(folder, &["reload"]).0, Some(1));
-    until_it_says(folder, &["status", "--json"], "refused-reload");
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    let _daemon = start(&consul, directory, "a", "");
+    configure(
+        &consul,
+        directory,
+        "a",
+        "vip-elector: {helth-command: exit 0}",
+    );
+    assert_eq!(run(directory, &["reload"]).0, Some(1));
+    wait_for_output(directory, &["status", "--json"], "refused-reload");
     for words in [&["status"][..], &["status", "--list"]] {
-        let (_, text) = run(folder, words);
+        let (_, text) = run(directory, words);
         assert_eq!(text.matches("health-command").count(), 1, "{text}");
     }
 
     // A valid file causes no warning, so the reason for the refusal must still be shown.
-    configure(&consul, folder, "a", "vip-elector: {namespace: other}");
-    assert_eq!(run(folder, &["reload"]).0, Some(1));
-    until_it_says(folder, &["status"], "not reloaded:");
+    configure(&consul, directory, "a", "vip-elector: {namespace: other}");
+    assert_eq!(run(directory, &["reload"]).0, Some(1));
+    wait_for_output(directory, &["status"], "not reloaded:");
 }

@@ -4,17 +4,18 @@ use serde_json::json;
 
 use super::consul::{Consul, Content};
 use super::edited::run;
-use super::{folder, led, said, write};
+use super::{code_and_output, config_dir, led, write};
 
 #[test]
 fn retire_ip_fails_only_if_unreadable_group_has_that_vip() {
     for (vip_of_unreadable, expected) in [("192.0.2.1", 1), ("192.0.2.2", 0)] {
-        let folder = folder(["vip/a"]);
+        let folder = config_dir(["vip/a"]);
         let text = format!("dcs-type: consul\ntrigger-key: vip/b\nip: {vip_of_unreadable}\n");
         write(folder.path(), "b", &text);
         let content = led(&["vip/a", "vip/b"]).key("vip/a/removed/192.0.2.1", "x");
         let consul = Consul::with(content.unreadable("vip/b"));
-        let (status, text) = said(&consul.run(folder.path(), &["retire", "--ip=192.0.2.1"]));
+        let (status, text) =
+            code_and_output(&consul.run(folder.path(), &["retire", "--ip=192.0.2.1"]));
         assert_eq!(status, Some(expected), "{text}");
         assert!(
             text.contains("vip/a: 192.0.2.1 is removed already"),
@@ -26,7 +27,7 @@ fn retire_ip_fails_only_if_unreadable_group_has_that_vip() {
 #[test]
 fn follower_status_of_host_fails_only_if_patroni_has_no_leader() {
     for (content, expected) in [(Content::default(), 1), (led(&["pg/leader"]), 0)] {
-        let (consul, folder) = (Consul::with(content), folder([]));
+        let (consul, folder) = (Consul::with(content), config_dir([]));
         let url = &consul.url;
         let text = format!(
             "ip: 192.0.2.1\nnetmask: 24\ninterface: lo\ndcs-type: consul\ndcs-endpoints: [{url}]\n\
@@ -51,7 +52,7 @@ fn drain_unless_last_is_refused_while_vip_manager_of_standby_is_stopped() {
         let content = Content::default().group("vip/a", &["web1", "web2"]);
         let consul = Consul::with(content.key("vip/a/reports/web2", &report));
         let words = ["drain", "web1", "--unless-last"];
-        let (_, text) = said(&consul.run(folder(["vip/a"]).path(), &words));
+        let (_, text) = code_and_output(&consul.run(config_dir(["vip/a"]).path(), &words));
         assert_eq!(consul.changes().is_empty(), is_refused, "{text}");
         assert_eq!(
             text.contains("vip-manager is stopped"),

@@ -13,22 +13,22 @@ use vip_lab::time::until;
 
 use super::consul::{Consul, Content};
 use super::edited::{command, run, spawn};
-use super::{Daemon, folder, led, said, write};
+use super::{Daemon, code_and_output, config_dir, led, write};
 
 const GROUPS: [&str; 3] = ["vip/1", "vip/2", "vip/3"];
 
 /// Starts the daemon of `vip/NUMBER`, whose VIP is `203.0.113.NUMBER` and is left to vip-manager.
-fn start(folder: &Path, number: u8, store: &str, url: &str) -> Daemon {
+fn start(directory: &Path, number: u8, store: &str, url: &str) -> Daemon {
     let text = format!(
         "dcs-type: {store}\ndcs-endpoints: [{url}]\ntrigger-key: vip/{number}\nip: 203.0.113.{number}\n"
     );
-    write(folder, &number.to_string(), &text);
+    write(directory, &number.to_string(), &text);
     let daemon = spawn(command(
-        folder,
+        directory,
         &[&format!("--vip-manager-config={number}.yml")],
     ));
     let answers = || {
-        let (_, groups) = run(folder, &["--complete", "groups"]);
+        let (_, groups) = run(directory, &["--complete", "groups"]);
         groups
             .contains(&format!("vip/{number}"))
             .then_some(())
@@ -40,15 +40,20 @@ fn start(folder: &Path, number: u8, store: &str, url: &str) -> Daemon {
 
 /// Returns whether the test runs as root. If not, asserts that `status` tells the user to run it as
 /// root.
-fn is_root(folder: &Path) -> bool {
+fn is_root(directory: &Path) -> bool {
     let is_root = geteuid().is_root();
-    assert!(is_root || run(folder, &["status"]).1.contains("only root can query"));
+    assert!(
+        is_root
+            || run(directory, &["status"])
+                .1
+                .contains("only root can query")
+    );
     is_root
 }
 
 /// Returns the sorted groups in the JSON that a command prints.
-fn groups_in_json(folder: &Path, words: &[&str]) -> Vec<String> {
-    let output = command(folder, words).arg("--json").output().unwrap();
+fn groups_in_json(directory: &Path, words: &[&str]) -> Vec<String> {
+    let output = command(directory, words).arg("--json").output().unwrap();
     let json: Value =
         serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
     let groups = json["groups"].as_array().unwrap().iter();
@@ -60,65 +65,68 @@ fn groups_in_json(folder: &Path, words: &[&str]) -> Vec<String> {
 
 #[test]
 fn status_and_history_cover_all_daemons() {
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
-    let _daemons = [1, 2, 3].map(|number| start(folder, number, "consul", &consul.url));
-    if !is_root(folder) {
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    let _daemons = [1, 2, 3].map(|number| start(directory, number, "consul", &consul.url));
+    if !is_root(directory) {
         return;
     }
     for command in ["status", "history"] {
-        assert_eq!(groups_in_json(folder, &[command]), GROUPS);
+        assert_eq!(groups_in_json(directory, &[command]), GROUPS);
         assert_eq!(
-            groups_in_json(folder, &[command, "1", "203.0.113.3"]),
+            groups_in_json(directory, &[command, "1", "203.0.113.3"]),
             ["vip/1", "vip/3"]
         );
-        let (status, text) = run(folder, &[command, "1", "203.0.113.9"]);
+        let (status, text) = run(directory, &[command, "1", "203.0.113.9"]);
         assert!(
             status == Some(64) && text.contains("--daemon=vip/2"),
             "{text}"
         );
     }
-    let (status, text) = run(folder, &["status", "--list"]);
+    let (status, text) = run(directory, &["status", "--list"]);
     assert_eq!((status, text.lines().count()), (Some(0), 4), "{text}");
-    let (_, text) = run(folder, &["status", "--check", "1", "203.0.113.3"]);
+    let (_, text) = run(directory, &["status", "--check", "1", "203.0.113.3"]);
     assert!(text.contains("2 groups"), "{text}");
 }
 
 #[test]
 fn vip_argument_selects_the_daemon_that_manages_it() {
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
-    let _daemons = [1, 2].map(|number| start(folder, number, "consul", &consul.url));
-    if !is_root(folder) {
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    let _daemons = [1, 2].map(|number| start(directory, number, "consul", &consul.url));
+    if !is_root(directory) {
         return;
     }
-    let (_, text) = run(folder, &["switchover", "web3", "203.0.113.2"]);
+    let (_, text) = run(directory, &["switchover", "web3", "203.0.113.2"]);
     let mut requests = consul.changes();
     requests.retain(|key| key.ends_with("/switchover"));
     assert_eq!(requests, ["vip/2/switchover"], "{text}");
-    let (_, text) = run(folder, &["failover", "203.0.113.1"]);
+    let (_, text) = run(directory, &["failover", "203.0.113.1"]);
     assert!(text.contains("vip/1: nothing was changed"), "{text}");
     assert_eq!(
-        groups_in_json(folder, &["status", "--daemon=203.0.113.2"]),
+        groups_in_json(directory, &["status", "--daemon=203.0.113.2"]),
         ["vip/2"]
     );
-    assert_eq!(run(folder, &["reload", "--daemon=203.0.113.2"]).0, Some(0));
+    assert_eq!(
+        run(directory, &["reload", "--daemon=203.0.113.2"]).0,
+        Some(0)
+    );
 }
 
 #[test]
 fn unreachable_stores_are_awaited_concurrently() {
-    let (silent, folder) = (TcpListener::bind("127.0.0.1:0").unwrap(), folder([]));
-    let (url, folder) = (
+    let (silent, directory) = (TcpListener::bind("127.0.0.1:0").unwrap(), config_dir([]));
+    let (url, directory) = (
         format!("http://{}", silent.local_addr().unwrap()),
-        folder.path(),
+        directory.path(),
     );
     let stores = [(1, "consul"), (2, "etcd"), (3, "consul"), (4, "consul")];
-    let _daemons = stores.map(|(number, store)| start(folder, number, store, &url));
-    if !is_root(folder) {
+    let _daemons = stores.map(|(number, store)| start(directory, number, store, &url));
+    if !is_root(directory) {
         return;
     }
     let began = Instant::now();
-    let (status, text) = run(folder, &["status"]);
+    let (status, text) = run(directory, &["status"]);
     // Run sequentially, the four timeouts would take 20 s.
     assert!(began.elapsed() < Duration::from_secs(15), "{text}");
     assert_eq!(status, Some(1), "{text}");
@@ -135,25 +143,25 @@ fn written(consul: &Consul, part: &str) -> Vec<String> {
 
 #[test]
 fn switchover_moves_named_groups_of_several_daemons() {
-    let (consul, folder) = (Consul::with(led(&GROUPS)), folder([]));
-    let folder = folder.path();
-    let _daemons = [1, 2, 3].map(|number| start(folder, number, "consul", &consul.url));
-    if !is_root(folder) {
+    let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
+    let directory = directory.path();
+    let _daemons = [1, 2, 3].map(|number| start(directory, number, "consul", &consul.url));
+    if !is_root(directory) {
         return;
     }
     for words in [
         &["switchover", "web3"][..],
         &["switchover", "web3", "1", "9"],
     ] {
-        let (status, text) = run(folder, words);
+        let (status, text) = run(directory, words);
         assert_eq!(status, Some(64), "{text}");
     }
-    let (_, text) = run(folder, &["switchover", "web3", "1", "203.0.113.3"]);
+    let (_, text) = run(directory, &["switchover", "web3", "1", "203.0.113.3"]);
     let expected = ["vip/1/switchover", "vip/3/switchover"];
     assert_eq!(written(&consul, "/switchover"), expected, "{text}");
 
     // Some waits may be forced only for a group that is named alone.
-    let (status, text) = run(folder, &["failover", "1", "203.0.113.3"]);
+    let (status, text) = run(directory, &["failover", "1", "203.0.113.3"]);
     assert_eq!(status, Some(64), "{text}");
     assert!(text.contains("belong to different daemons"), "{text}");
 }
@@ -162,24 +170,24 @@ fn switchover_moves_named_groups_of_several_daemons() {
 fn refused_drain_changes_no_group_of_any_daemon() {
     for (hosts, is_refused) in [(&["web2"][..], true), (&["web2", "web1"], false)] {
         let content = Content::default().group("vip/1", &["web2", "web1"]);
-        let (consul, folder) = (Consul::with(content.group("vip/2", hosts)), folder([]));
-        let folder = folder.path();
-        let _daemons = [1, 2].map(|number| start(folder, number, "consul", &consul.url));
-        if !is_root(folder) {
+        let (consul, directory) = (Consul::with(content.group("vip/2", hosts)), config_dir([]));
+        let directory = directory.path();
+        let _daemons = [1, 2].map(|number| start(directory, number, "consul", &consul.url));
+        if !is_root(directory) {
             return;
         }
-        let (_, text) = run(folder, &["drain", "--unless-last"]);
+        let (_, text) = run(directory, &["drain", "--unless-last"]);
         assert_eq!(written(&consul, "/drain/").is_empty(), is_refused, "{text}");
 
         // Declining the prompt on a terminal has the same effect.
         let terminal = nix::pty::openpty(None, None).unwrap();
         let drain_answering = |answer: &str| {
             nix::unistd::write(&terminal.master, answer.as_bytes()).unwrap();
-            let mut drain = command(folder, &["drain"]);
+            let mut drain = command(directory, &["drain"]);
             drain.stdin(terminal.slave.try_clone().unwrap());
             drain.stdout(terminal.slave.try_clone().unwrap());
             let before = written(&consul, "/drain/").len();
-            let (_, text) = said(&drain.output().unwrap());
+            let (_, text) = code_and_output(&drain.output().unwrap());
             (written(&consul, "/drain/").len() - before, text)
         };
         // The spare answer makes a second prompt fail the test instead of blocking it.
@@ -192,18 +200,18 @@ fn refused_drain_changes_no_group_of_any_daemon() {
 
 #[test]
 fn doctor_waits_once_for_unreachable_stores() {
-    let (silent, folder) = (TcpListener::bind("127.0.0.1:0").unwrap(), folder([]));
-    let (url, folder) = (
+    let (silent, directory) = (TcpListener::bind("127.0.0.1:0").unwrap(), config_dir([]));
+    let (url, directory) = (
         format!("http://{}", silent.local_addr().unwrap()),
-        folder.path(),
+        directory.path(),
     );
     let stores = [(1, "consul"), (2, "etcd"), (3, "consul"), (4, "consul")];
-    let _daemons = stores.map(|(number, store)| start(folder, number, store, &url));
-    if !is_root(folder) {
+    let _daemons = stores.map(|(number, store)| start(directory, number, store, &url));
+    if !is_root(directory) {
         return;
     }
     let began = Instant::now();
-    let (status, text) = run(folder, &["doctor"]);
+    let (status, text) = run(directory, &["doctor"]);
     // One daemon takes about 6 s. Waiting for each timeout in turn would take twice as long.
     assert!(
         began.elapsed() < Duration::from_secs(11),

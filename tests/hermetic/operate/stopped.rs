@@ -12,8 +12,8 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
 use super::consul::Consul;
-use super::edited::{spawn, until_it_says};
-use super::{Daemon, led, said, write};
+use super::edited::{spawn, wait_for_output};
+use super::{Daemon, code_and_output, led, write};
 
 const FILES: &str = "/etc/vip-elector";
 /// The first directory in the `PATH` of commands, which holds the mock `systemctl`.
@@ -63,7 +63,7 @@ fn command(words: &[&str]) -> Command {
 }
 
 fn run(words: &[&str]) -> (Option<i32>, String) {
-    said(&command(words).output().unwrap())
+    code_and_output(&command(words).output().unwrap())
 }
 
 fn start(name: &str) -> Daemon {
@@ -72,7 +72,7 @@ fn start(name: &str) -> Daemon {
     let mut command = command(&[&format!("--vip-manager-config={FILES}/{name}.yml")]);
     command.env("RUNTIME_DIRECTORY", &directory);
     let daemon = spawn(command);
-    until_it_says(Path::new(&directory), &["--complete", "groups"], "vip/");
+    wait_for_output(Path::new(&directory), &["--complete", "groups"], "vip/");
     daemon
 }
 

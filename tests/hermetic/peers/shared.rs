@@ -16,24 +16,24 @@ async fn shared_heartbeat_is_sent_once_and_received_by_all_groups() {
         address: theirs.listen(),
         secret,
     };
-    let mut sayers: Vec<_> = (0..10)
+    let mut senders: Vec<_> = (0..10)
         .map(|group| ours.open_shared(&own::fresh_secret().unwrap(), interval, GroupId(group)))
         .collect();
-    let mut hearers: Vec<_> = (0..10)
+    let mut receivers: Vec<_> = (0..10)
         .map(|group| theirs.open_shared(&secret, interval, GroupId(group)))
         .collect();
-    for sayer in &mut sayers {
-        sayer.send(&contact, &heartbeat(1));
+    for sender in &mut senders {
+        sender.send(&contact, &heartbeat(1));
     }
     assert_eq!(ours.counts().sent(), 1);
     let counts = theirs.counts();
     let task = tokio::spawn(theirs.deliver());
     let leader = heartbeat(1).leader;
-    for hearer in &mut hearers {
-        let Received { datagram, .. } = soon(heard(hearer, Some(leader.clone()))).await;
-        assert_eq!(said, heartbeat(1));
-        assert_eq!(hearer.unheard(&leader), None, "it was heard");
-        assert_eq!(heard(hearer, None).now_or_never(), None);
+    for receiver in &mut receivers {
+        let Received { datagram, .. } = soon(receive(receiver, Some(leader.clone()))).await;
+        assert_eq!(datagram, heartbeat(1));
+        assert_eq!(receiver.unheard(&leader), None, "it was heard");
+        assert_eq!(receive(receiver, None).now_or_never(), None);
     }
 
     // The socket repeats the heartbeats for a while, and the latest one is available to every group
@@ -45,9 +45,9 @@ async fn shared_heartbeat_is_sent_once_and_received_by_all_groups() {
         }
     })
     .await;
-    for hearer in &mut hearers {
-        let Received { datagram, .. } = hearer.unheard(&leader).unwrap();
-        assert!(said.sequence > 1);
+    for receiver in &mut receivers {
+        let Received { datagram, .. } = receiver.unheard(&leader).unwrap();
+        assert!(datagram.sequence > 1);
     }
     soon(async {
         let mut last = 0;
@@ -70,23 +70,23 @@ async fn shared_heartbeat_is_sent_once_and_received_by_all_groups() {
 async fn heartbeat_shared_by_groups_advertises_their_shortest_timeout() {
     let interval = Duration::from_millis(200);
     let (ours, theirs) = (Host::new().await, Host::new().await);
-    let (contact, mut hearer, _, _) = theirs.deliver();
+    let (contact, mut receiver, _, _) = theirs.deliver();
     let secret = own::fresh_secret().unwrap();
     let [mut quick, mut slow] =
         [1, 2].map(|group| ours.post.open_shared(&secret, interval, GroupId(group)));
-    let saying = |sequence, millis| Datagram {
+    let sending = |sequence, millis| Datagram {
         message: Message::Heartbeat {
             heartbeat_timeout: Duration::from_millis(millis),
             vouch_request: 0,
         },
         ..heartbeat(sequence)
     };
-    quick.send(&contact, &saying(1, 400));
-    assert_eq!(soon(next(&mut hearer)).await, saying(1, 400));
-    for (sequence, pause, patience) in [(2, interval / 2, 400), (3, interval * 5, 600)] {
+    quick.send(&contact, &sending(1, 400));
+    assert_eq!(soon(next(&mut receiver)).await, sending(1, 400));
+    for (sequence, pause, timeout) in [(2, interval / 2, 400), (3, interval * 5, 600)] {
         tokio::time::sleep(pause).await;
-        slow.send(&contact, &saying(sequence, 600));
-        assert_eq!(soon(next(&mut hearer)).await, saying(sequence, patience));
+        slow.send(&contact, &sending(sequence, 600));
+        assert_eq!(soon(next(&mut receiver)).await, sending(sequence, timeout));
     }
 }
 
@@ -104,7 +104,7 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
         secret,
     };
     let (us, them) = (contact(&ours, our_secret), contact(&theirs, their_secret));
-    let mut askers: Vec<_> = (0..100)
+    let mut requesters: Vec<_> = (0..100)
         .map(|group| ours.open_shared(&our_secret, interval, GroupId(group)))
         .collect();
     let mut asked: Vec<_> = (0..100)
@@ -121,24 +121,26 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
     // Only half of the groups listen to that leader.
     for (number, letterbox) in asked.iter_mut().enumerate() {
         let listens_to = (number >= 50).then(|| leader.clone());
-        assert_eq!(heard(letterbox, listens_to).now_or_never(), None);
+        assert_eq!(receive(letterbox, listens_to).now_or_never(), None);
     }
     let (our_counts, their_counts) = (ours.counts(), theirs.counts());
     let tasks = [ours.clone(), theirs.clone()].map(|post| tokio::spawn(post.deliver()));
-    for (number, asker) in (0..99).zip(&mut askers) {
+    for (number, asker) in (0..99).zip(&mut requesters) {
         asker.send(&them, &question(1_000 + number));
     }
     assert_eq!(our_counts.sent(), 1);
     for asked in &mut asked[50..] {
-        let Received { datagram: heard, .. } = soon(heard(asked, Some(leader.clone()))).await;
+        let Received {
+            datagram: heard, ..
+        } = soon(receive(asked, Some(leader.clone()))).await;
         assert_eq!(heard, question(1_000));
     }
     for asked in &mut asked[..50] {
-        assert_eq!(heard(asked, None).now_or_never(), None);
+        assert_eq!(receive(asked, None).now_or_never(), None);
     }
     assert_eq!(their_counts.received(), 1);
 
-    let answer = |question| Datagram {
+    let answer = |vouch_request| Datagram {
         message: Message::LeaderHeard {
             vouch_request,
             ago: Duration::from_millis(7),
@@ -153,19 +155,23 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
         asked.send(&us, &answer(1_000));
     }
     assert_eq!(their_counts.sent(), 2);
-    for (number, asker) in (0..99).zip(&mut askers) {
-        let Received { datagram: heard, .. } = soon(heard(asker, Some(leader.clone()))).await;
+    for (number, asker) in (0..99).zip(&mut requesters) {
+        let Received {
+            datagram: heard, ..
+        } = soon(receive(asker, Some(leader.clone()))).await;
         assert_eq!(heard, answer(1_000 + number));
     }
     // A group that asks slightly later gets the cached reply, with its age increased accordingly.
-    let late = &mut askers[99];
-    assert_eq!(heard(late, Some(leader.clone())).now_or_never(), None);
+    let late = &mut requesters[99];
+    assert_eq!(receive(late, Some(leader.clone())).now_or_never(), None);
     late.send(&them, &question(2_000));
-    let Received { datagram: heard, .. } = soon(heard(late, Some(leader))).await;
+    let Received {
+        datagram: heard, ..
+    } = soon(receive(late, Some(leader))).await;
     let Message::LeaderHeard { vouch_request, ago } = heard.message else {
         panic!("{heard:?}")
     };
-    assert_eq!(question, 2_000);
+    assert_eq!(vouch_request, 2_000);
     assert!(ago > Duration::from_millis(7), "{ago:?}");
     assert_eq!(our_counts.sent(), 1);
     for task in tasks {
@@ -177,7 +183,7 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
 async fn handover_notification_reaches_only_its_own_group() {
     let Host { contact, post, .. } = Host::new().await;
     let secret = contact.secret;
-    let mut hearers: Vec<_> = (0..10)
+    let mut receivers: Vec<_> = (0..10)
         .map(|group| post.open_shared(&secret, Duration::from_secs(1), GroupId(group)))
         .collect();
     let given = Datagram {
@@ -185,11 +191,11 @@ async fn handover_notification_reaches_only_its_own_group() {
         ..heartbeat(1)
     };
     let task = tokio::spawn(post.clone().deliver());
-    hearers[3].send(&contact, &given);
-    let Received { datagram, .. } = soon(heard(&mut hearers[7], None)).await;
-    assert_eq!(said, given);
-    for hearer in &mut hearers {
-        assert_eq!(heard(hearer, None).now_or_never(), None);
+    receivers[3].send(&contact, &given);
+    let Received { datagram, .. } = soon(receive(&mut receivers[7], None)).await;
+    assert_eq!(datagram, given);
+    for receiver in &mut receivers {
+        assert_eq!(receive(receiver, None).now_or_never(), None);
     }
     task.abort();
 }
@@ -207,8 +213,8 @@ async fn newest_heartbeat_is_delivered_before_query_about_leader() {
     let leader = heartbeat(1).leader;
     let task = tokio::spawn(post.clone().deliver());
     others[0].send(&contact, &heartbeat(1));
-    let Received { datagram, .. } = soon(heard(&mut asked, Some(leader.clone()))).await;
-    assert_eq!(said, heartbeat(1));
+    let Received { datagram, .. } = soon(receive(&mut asked, Some(leader.clone()))).await;
+    assert_eq!(datagram, heartbeat(1));
     // This heartbeat follows the last one too soon to wake the group.
     others[1].send(&contact, &heartbeat(2));
     let question = Datagram {
@@ -217,8 +223,8 @@ async fn newest_heartbeat_is_delivered_before_query_about_leader() {
     };
     others[2].send(&contact, &question);
     for expected in [heartbeat(2), question] {
-        let Received { datagram, .. } = soon(heard(&mut asked, Some(leader.clone()))).await;
-        assert_eq!(said, expected);
+        let Received { datagram, .. } = soon(receive(&mut asked, Some(leader.clone()))).await;
+        assert_eq!(datagram, expected);
     }
     task.abort();
 }
@@ -232,9 +238,9 @@ async fn queries_about_leader_wake_only_a_few_groups_in_rotation() {
         .map(|group| post.open_sparse(&contact.secret, interval, GroupId(group)))
         .collect();
     for one in &mut crowd {
-        assert_eq!(heard(one, listens_to.clone()).now_or_never(), None);
+        assert_eq!(receive(one, listens_to.clone()).now_or_never(), None);
     }
-    let mut asker = Host::new().await.letterbox;
+    let mut asker = Host::new().await.mailbox;
     let task = tokio::spawn(post.clone().deliver());
     for (sequence, asked) in [(1, [15, 31]), (2, [14, 30])] {
         let question = Datagram {
@@ -242,10 +248,11 @@ async fn queries_about_leader_wake_only_a_few_groups_in_rotation() {
             ..heartbeat(sequence)
         };
         asker.send(&contact, &question);
-        let Received { datagram, .. } = soon(heard(&mut crowd[asked[0]], listens_to.clone())).await;
-        assert_eq!(said, question);
+        let Received { datagram, .. } =
+            soon(receive(&mut crowd[asked[0]], listens_to.clone())).await;
+        assert_eq!(datagram, question);
         let others = crowd.iter_mut().enumerate().filter_map(|(number, one)| {
-            heard(one, listens_to.clone())
+            receive(one, listens_to.clone())
                 .now_or_never()
                 .map(|_| number)
         });
@@ -260,7 +267,7 @@ async fn groups_of_large_process_are_not_woken_for_every_heartbeat() {
     let interval = Duration::from_secs(60);
     let mut few = post.open_shared(&contact.secret, interval, GroupId(1));
     let mut crowd = post.open_sparse(&contact.secret, interval, GroupId(2));
-    let mut leader = Host::new().await.letterbox;
+    let mut leader = Host::new().await.mailbox;
     let task = tokio::spawn(post.clone().deliver());
     let listens_to = Some(heartbeat(1).leader);
     for sequence in 1..=3 {
@@ -273,9 +280,9 @@ async fn groups_of_large_process_are_not_woken_for_every_heartbeat() {
             ..heartbeat(sequence)
         };
         leader.send(&contact, &sent);
-        let Received { datagram, .. } = soon(heard(&mut few, listens_to.clone())).await;
-        assert_eq!(said, sent);
-        let woken = heard(&mut crowd, listens_to.clone()).now_or_never();
+        let Received { datagram, .. } = soon(receive(&mut few, listens_to.clone())).await;
+        assert_eq!(datagram, sent);
+        let woken = receive(&mut crowd, listens_to.clone()).now_or_never();
         assert_eq!(woken.is_some(), sequence == 1, "heartbeat {sequence}");
     }
     task.abort();
@@ -287,16 +294,19 @@ async fn group_of_large_process_is_notified_when_leader_heartbeats_stop() {
     let interval = Duration::from_millis(50);
     let mut crowd = post.open_sparse(&contact.secret, interval, GroupId(1));
     let mut other = post.open_sparse(&contact.secret, interval, GroupId(2));
-    let mut leader = Host::new().await.letterbox;
+    let mut leader = Host::new().await.mailbox;
     let session = heartbeat(1).leader;
     assert!(!crowd.reports_silence_of(&session), "it was never heard");
     assert_eq!(other.next_update(None).now_or_never(), None);
     let began = clock::now();
     let task = tokio::spawn(post.clone().deliver());
     leader.send(&contact, &heartbeat(1));
-    let Received { at, .. } = soon(heard(&mut crowd, Some(session.clone()))).await;
+    let Received { at, .. } = soon(receive(&mut crowd, Some(session.clone()))).await;
     assert!(crowd.reports_silence_of(&session));
-    assert_eq!(soon(crowd.next_update(Some(session.clone()))).await, PeerUpdate::Silence);
+    assert_eq!(
+        soon(crowd.next_update(Some(session.clone()))).await,
+        PeerUpdate::Silence
+    );
     // The heartbeat timeout is 300 ms, and the silence is reported two intervals (100 ms) early, to
     // leave time for asking the other hosts.
     assert!(clock::now().since(at) >= Duration::from_millis(200));

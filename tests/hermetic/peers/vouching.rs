@@ -21,16 +21,16 @@ async fn lease_promise_is_accepted_only_from_peer_that_was_asked() {
     voter.post.set_hosts_raft_leader(true);
     let (leader, mut leader_box, counts, _) = Host::new().await.deliver();
     let (voter, mut voter_box, _, _) = voter.deliver();
-    let (_, stranger_box, _, _) = Host::new().await.deliver();
+    let (_, outsider_box, _, _) = Host::new().await.deliver();
     leader_box.send(&voter, &asking(1, 7));
-    let asked = soon(heard(&mut voter_box, None)).await;
+    let asked = soon(receive(&mut voter_box, None)).await;
     let Message::Heartbeat { vouch_request, .. } = asked.datagram.message else {
         panic!("{asked:?}");
     };
-    assert_ne!(question, 7, "a question must not be easy to guess");
-    stranger_box.vouch(leader.address, question);
+    assert_ne!(vouch_request, 7, "a question must not be easy to guess");
+    outsider_box.vouch(leader.address, vouch_request);
     refused(&counts, 1).await;
-    voter_box.vouch(asked.from, question);
+    voter_box.vouch(asked.from, vouch_request);
     let vouched = soon(leader_box.next_update(None)).await;
     assert!(
         matches!(&vouched, PeerUpdate::Vouched(all) if *all == [VoterAnswer { by: voter.secret, vouch_request: 7, voter: VoterKind::RunsStoreLeader }]),
@@ -58,13 +58,13 @@ async fn lease_promises_of_groups_sharing_a_secret_are_sent_in_one_datagram() {
     let (leader, _, _, _) = leader.deliver();
     let contact = Contact { secret, ..voter };
     leaders[0].send(&contact, &asking(1, 7));
-    let asked = soon(heard(&mut voters[0], Some(heartbeat(1).leader))).await;
+    let asked = soon(receive(&mut voters[0], Some(heartbeat(1).leader))).await;
     let Message::Heartbeat { vouch_request, .. } = asked.datagram.message else {
         panic!("{asked:?}");
     };
     let before = voter_counts.sent();
     for voter in &voters {
-        voter.vouch(leader.address, question);
+        voter.vouch(leader.address, vouch_request);
     }
     for leader in &mut leaders {
         // Poll for the reply, because it does not wake a group in a process with many groups.
@@ -95,7 +95,10 @@ async fn socket_task_answers_lease_requests_for_group_until_group_takes_over_aga
     let counts = post.counts();
     tokio::spawn(post.deliver());
 
-    assert_eq!(voter.next_update(Some(session.clone())).now_or_never(), None);
+    assert_eq!(
+        voter.next_update(Some(session.clone())).now_or_never(),
+        None
+    );
     voter.delegate_vouching();
     assert!(!voter.take_proxy_back(), "nobody has asked");
     voter.delegate_vouching();
@@ -112,12 +115,21 @@ async fn socket_task_answers_lease_requests_for_group_until_group_takes_over_aga
     // would delay a takeover.
     let Received { datagram, .. } = voter.unheard(&session).unwrap();
     assert!(
-        matches!(said.message, Message::Heartbeat { vouch_request: 0, .. }),
+        matches!(
+            said.message,
+            Message::Heartbeat {
+                vouch_request: 0,
+                ..
+            }
+        ),
         "{said:?}"
     );
     leader.send(&contact, &asking(2, 8));
     assert_eq!(
-        soon(heard(&mut voter, Some(session))).await.datagram.sequence,
+        soon(receive(&mut voter, Some(session)))
+            .await
+            .datagram
+            .sequence,
         2
     );
     tokio::time::sleep(Duration::from_millis(50)).await;

@@ -15,7 +15,7 @@ use vip_elector::status::{GroupReport, Report, Role};
 use super::consul::Consul;
 use super::release::{PREVIOUS, V0_5, V0_7, V0_8};
 use super::{KEY, TIMEOUT, assert_has, assert_read_whole, assert_shaped};
-use crate::status::{NOW, ask, leader, view};
+use crate::status::{NOW, leader, respond_to, view};
 
 /// Returns the JSON that a command prints when Consul has the keys of the previous release.
 fn json_output(command: &str) -> Value {
@@ -62,7 +62,7 @@ fn verdict_and_daemon_report_of_status_command_keep_all_fields() {
 
 #[test]
 fn status_endpoint_keeps_all_fields() {
-    let now = ask(&view(vec![leader(KEY)]), NOW, "/status").body;
+    let now = respond_to(&view(vec![leader(KEY)]), NOW, "/status").body;
     let now: Value = now.parse().unwrap();
     for (name, role, is_candidate, is_healthy) in [
         ("leader", Role::Leader, true, true),
@@ -106,7 +106,7 @@ fn metrics_keep_all_series() {
     ] {
         let mut view = view(vec![leader(KEY)]);
         view.metrics = detail;
-        let [now, then] = [ask(&view, NOW, "/metrics").body, PREVIOUS.text(file)]
+        let [now, then] = [respond_to(&view, NOW, "/metrics").body, PREVIOUS.text(file)]
             .map(|page| BTreeSet::from_iter(page.lines().filter_map(series)));
         assert!(then.is_subset(&now), "{file}: {:?}", then.difference(&now));
     }

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_core::election::session::SessionId;
+use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_elector::runtime::RuntimeDirectory;
 use vip_elector::runtime::address::{AddressFile, AddressRecord};
 use vip_elector::runtime::secret::SecretFile;

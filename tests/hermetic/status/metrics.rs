@@ -13,12 +13,12 @@ use vip_elector::status::snapshot::Snapshot;
 use vip_elector::status::totals::Totals;
 use vip_elector::status::{http, routes};
 
-use super::{NOW, ask, leader, standby, then, view};
+use super::{NOW, leader, respond_to, standby, then, view};
 
 /// Returns the metrics in the Prometheus text format, and asserts that the OpenMetrics output has
 /// the same samples.
 fn metrics(view: &View) -> String {
-    let plain = ask(view, NOW, "/metrics");
+    let plain = respond_to(view, NOW, "/metrics");
     assert_eq!(
         plain.content_type,
         "text/plain; version=0.0.4; charset=utf-8"
@@ -71,9 +71,9 @@ fn metrics_are_served_in_prometheus_and_openmetrics_formats() {
 #[test]
 fn fresh_short_lease_is_not_counted_as_expiring() {
     let mut group = leader("a");
-    let terms = LeaseParams::managed(Duration::from_millis(500), group.about.terms.ttl());
+    let params = LeaseParams::managed(Duration::from_millis(500), group.about.lease_params.ttl());
     then(&mut group, |status| {
-        status.phase = Phase::Leading(Lease::new(terms, NOW))
+        status.phase = Phase::Leading(Lease::new(params, NOW))
     });
     let each = metrics(&view(vec![group.clone()]));
     assert!(sample(&each, "vip_elector_lease_seconds{group=\"a\"}") < 0.5);
@@ -99,8 +99,8 @@ fn address_answers_metric_is_exported_only_when_known() {
         group.about.vips = leader("a").about.vips;
         then(&mut group, |status| status.address_answers = answers);
         let text = metrics(&view(vec![group.clone()]));
-        let said = text.lines().find_map(|line| line.strip_prefix(name));
-        assert_eq!(said.map(str::trim), expected);
+        let output = text.lines().find_map(|line| line.strip_prefix(name));
+        assert_eq!(output.map(str::trim), expected);
         let text = metrics(&summary(vec![group]));
         assert!(text.contains(&format!("\nvip_elector_groups_unanswered {sum}\n")));
     }

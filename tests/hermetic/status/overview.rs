@@ -12,9 +12,9 @@ use vip_core::election::lock::{LockRead, LockState};
 use vip_core::election::status::{StoreOperation, StoreProblem, Unanswered};
 use vip_core::election::voters::{ListNumber, Voters, VotersRead};
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::registry::{StatusRegistry, GroupSnapshots};
 use vip_elector::status::counters::Conflict;
 use vip_elector::status::http::{Response, parse};
+use vip_elector::status::registry::{GroupSnapshots, StatusRegistry};
 use vip_elector::status::serve::respond;
 use vip_store::history::Move;
 use vip_store::reason::HostReason;
@@ -54,10 +54,10 @@ fn overview(board: &StatusRegistry, query: &str) -> Value {
 }
 
 /// Updates `group` as if it had received `answer` from the store.
-fn hears(group: &mut Snapshot, answer: Answer) {
-    let said = group.record_loop_run(NOW, Some(&completed(Ok(answer))));
+fn apply_response(group: &mut Snapshot, answer: Answer) {
+    let output = group.record_loop_run(NOW, Some(&completed(Ok(answer))));
     let (at, status) = (group.since + Duration::from_secs(1), group.status.clone());
-    group.update_status(at, said, status);
+    group.update_status(at, output, status);
 }
 
 fn entries(ready: &[&str], drained: &[&str]) -> GroupRead {
@@ -88,11 +88,11 @@ fn entries(ready: &[&str], drained: &[&str]) -> GroupRead {
 /// Returns a group led by web1, with the candidates `ready` and the `drained` hosts.
 fn led(key: &str, ready: &[&str], drained: &[&str]) -> Snapshot {
     let mut group = leader(key);
-    hears(&mut group, Answer::Group(entries(ready, drained)));
+    apply_response(&mut group, Answer::Group(entries(ready, drained)));
     group
 }
 
-fn words(problems: &Value) -> Vec<&str> {
+fn problem_texts(problems: &Value) -> Vec<&str> {
     let problems = problems.as_array().unwrap().iter();
     problems.map(|one| one["what"].as_str().unwrap()).collect()
 }
@@ -144,19 +144,21 @@ fn status_page_allows_only_its_own_script() {
 #[test]
 fn overview_lists_all_hosts_of_group() {
     let mut group = led("a", &["web1", "web2", "web3"], &["web4"]);
-    hears(
+    apply_response(
         &mut group,
         Answer::Group(entries(&["web1", "web2"], &["web4"])),
     );
     let board = board([group]);
-    let said = HostReason {
+    let output = HostReason {
         codes: Vec::new(),
         host: "web3".into(),
         group: "a".into(),
         is_alive: true,
         why: Some("the disk is full".into()),
     };
-    board.host_reasons().update(Some([said].into_iter().collect()));
+    board
+        .host_reasons()
+        .update(Some([output].into_iter().collect()));
     let group = &overview(&board, "")["group"];
     assert_eq!(group["leader"], "web1");
     assert_eq!(group["addresses"][0], "192.0.2.1");
@@ -164,7 +166,7 @@ fn overview_lists_all_hosts_of_group() {
     let parts: Vec<_> = parts.map(|host| host["part"].as_str().unwrap()).collect();
     assert_eq!(parts, ["leads", "ready", "out", "drained"]);
     assert_eq!(
-        words(&group["verdict"]["notes"]),
+        problem_texts(&group["verdict"]["notes"]),
         ["web4 is drained", "web3 cannot lead: the disk is full"]
     );
 }
@@ -174,7 +176,7 @@ fn overview_describes_each_kind_of_problem() {
     let alone = board([led("a", &["web1"], &[])]);
     let problems = &overview(&alone, "")["group"]["problems"];
     assert_eq!(
-        words(problems),
+        problem_texts(problems),
         ["there is no standby to take over from web1"]
     );
     let taken = led("a", &["web1", "web2"], &[]);
@@ -187,11 +189,14 @@ fn overview_describes_each_kind_of_problem() {
     });
     let taken = overview(&board([taken]), "");
     let why = "web1: another machine (MAC 02:00:00:00:00:07) also claims 192.0.2.10";
-    assert!(words(&taken["group"]["problems"])[0].starts_with(why));
+    assert!(problem_texts(&taken["group"]["problems"])[0].starts_with(why));
     let mut unreached = led("a", &["web1", "web2"], &[]);
     then(&mut unreached, |status| {
         let (silent, asking) = (2, 2);
-        status.unanswered = Some(Unanswered { silent, probing: asking });
+        status.unanswered = Some(Unanswered {
+            silent,
+            probing: asking,
+        });
     });
     let unreached = overview(&board([unreached]), "");
     let problem = &unreached["group"]["problems"][0];
@@ -206,8 +211,11 @@ fn overview_describes_each_kind_of_problem() {
     });
     let unanswered = overview(&board([unanswered]), "");
     let why = "web1: this host gets no response from ";
-    let said = words(&unanswered["group"]["problems"]);
-    assert!(said.iter().any(|what| what.starts_with(why)), "{said:?}");
+    let output = problem_texts(&unanswered["group"]["problems"]);
+    assert!(
+        output.iter().any(|what| what.starts_with(why)),
+        "{output:?}"
+    );
     let mut deaf = standby("a");
     then(&mut deaf, |status| {
         status.problem = Some(StoreProblem {
@@ -221,20 +229,20 @@ fn overview_describes_each_kind_of_problem() {
     then(&mut alone, |status| status.holder = None);
     let deaf = overview(&board([deaf]), "");
     let why = "cannot tell whether any host has the VIP: no answer";
-    assert!(words(&deaf["group"]["problems"])[0].starts_with(why));
+    assert!(problem_texts(&deaf["group"]["problems"])[0].starts_with(why));
     let alone = &overview(&board([alone]), "")["group"];
     assert_eq!(
         (&alone["old"], &alone["leader"]),
         (&true.into(), &Value::Null)
     );
     assert_eq!(alone["verdict"]["state"], "unknown");
-    assert!(words(&alone["problems"])[0].starts_with(why));
+    assert!(problem_texts(&alone["problems"])[0].starts_with(why));
     let mut free = standby("a");
-    hears(
+    apply_response(
         &mut free,
         Answer::Lock(lock(LockState::Released { index: 7 })),
     );
-    hears(&mut free, Answer::Group(entries(&[], &[])));
+    apply_response(&mut free, Answer::Group(entries(&[], &[])));
     then(&mut free, |status| {
         (status.holder, status.candidate) = (None, false)
     });
@@ -248,7 +256,7 @@ fn overview_describes_each_kind_of_problem() {
 #[test]
 fn lost_machine_is_reported_as_a_single_problem() {
     let mut group = led("a", &["web1", "web2"], &[]);
-    hears(&mut group, Answer::Group(entries(&["web1"], &[])));
+    apply_response(&mut group, Answer::Group(entries(&["web1"], &[])));
     let board = board([group]);
     let voters = ["web1", "web2", "s3"].map(|name| Server {
         name: name.to_owned(),
@@ -260,8 +268,8 @@ fn lost_machine_is_reported_as_a_single_problem() {
         alarms: Ok(Vec::new()),
     }));
     let group = &overview(&board, "")["group"];
-    assert_eq!(words(&group["verdict"]["reasons"]).len(), 2);
-    assert_eq!(words(&group["problems"]).len(), 1, "{group:#}");
+    assert_eq!(problem_texts(&group["verdict"]["reasons"]).len(), 2);
+    assert_eq!(problem_texts(&group["problems"]).len(), 1, "{group:#}");
     let shown = group["problems"][0].to_string();
     for reason in group["verdict"]["reasons"].as_array().unwrap() {
         assert!(shown.contains(&reason["what"].to_string()), "{shown}");
@@ -274,7 +282,7 @@ fn unrelated_faults_are_separate_problems() {
     let mut group = led("a", &["web1"], &[]);
     then(&mut group, |status| status.cut_off = true);
     let group = &overview(&board([group]), "")["group"];
-    assert_eq!(words(&group["problems"]).len(), 2, "{group:#}");
+    assert_eq!(problem_texts(&group["problems"]).len(), 2, "{group:#}");
 }
 
 #[test]
@@ -284,9 +292,11 @@ fn check_output_is_shown_once() {
     then(&mut group, |status| {
         (status.phase, status.candidate) = (Phase::Standby, false);
         status.health = Health::Bad(reason.into());
-        status.step_down_reason = Some(vip_core::election::status::StepDownReason::Unhealthy(reason.into()));
+        status.step_down_reason = Some(vip_core::election::status::StepDownReason::Unhealthy(
+            reason.into(),
+        ));
     });
-    hears(&mut group, Answer::Group(entries(&["web2"], &[])));
+    apply_response(&mut group, Answer::Group(entries(&["web2"], &[])));
     group.show_moves(vec![Move {
         at: String::new(),
         from: Some("web1".to_owned()),
@@ -321,7 +331,7 @@ fn start_time_of_already_running_leader_is_read_from_its_peer_list() {
             is_leaving: false,
             list,
         };
-        hears(&mut group, Answer::Lock(lock(held)));
+        apply_response(&mut group, Answer::Lock(lock(held)));
         let mut read = entries(&["web2"], &[]);
         let (lock_delay, hosts) = (Duration::ZERO, Vec::new());
         read.voters = Some(VotersRead {
@@ -335,7 +345,7 @@ fn start_time_of_already_running_leader_is_read_from_its_peer_list() {
             },
             since: Some(Arc::new("2025-12-24T00:00:00.000Z".into())),
         });
-        hears(&mut group, Answer::Group(read));
+        apply_response(&mut group, Answer::Group(read));
         let group = &overview(&board([group.clone()]), "")["group"];
         (group["since"].clone(), group["longer"].clone())
     };

@@ -6,18 +6,18 @@ use vip_core::election::call::FailureKind;
 use vip_core::election::health::Health;
 use vip_core::election::session::SessionId;
 use vip_core::election::status::{
-    StepDownReason, Holder, LockDelay, Phase, Status, StoreOperation, StoreProblem,
+    Holder, LockDelay, Phase, Status, StepDownReason, StoreOperation, StoreProblem,
 };
 use vip_core::election::target::Blocker;
 use vip_elector::status::snapshot::{EventSummary, Snapshot};
 use vip_elector::status::{Report, Role, TRANSITIONS};
 
-use super::{NOW, ask, begin, group, leader, standby, then, view};
+use super::{NOW, begin, group, leader, respond_to, standby, then, view};
 
 #[test]
 fn status_report_round_trips_and_matches_snapshot() {
     let view = view(vec![leader("service/pg/leader"), standby("odd \"key\"")]);
-    let answer = ask(&view, NOW + Duration::from_secs(1), "/status");
+    let answer = respond_to(&view, NOW + Duration::from_secs(1), "/status");
     assert_eq!(answer.content_type, "application/json");
     let report: Report = serde_json::from_str(&answer.body).unwrap();
     assert_eq!(report, view.report(NOW + Duration::from_secs(1)));
@@ -87,17 +87,17 @@ fn at(group: &mut Snapshot, second: u64, change: impl FnOnce(&mut Status)) {
 
 /// Returns the reason why the host is not leading, the seconds field of that reason's timestamp,
 /// and the reason published to other hosts.
-fn said(group: &Snapshot) -> (String, Option<String>, Option<String>) {
+fn state_and_reasons(group: &Snapshot) -> (String, Option<String>, Option<String>) {
     let report = group.report(NOW);
-    let word = group.public_reason();
-    if let Some(word) = &word {
-        assert_eq!(Some(&word.since), report.why_since.as_ref());
+    let reason = group.public_reason();
+    if let Some(reason) = &reason {
+        assert_eq!(Some(&reason.since), report.why_since.as_ref());
     }
     let second = |since: String| since[17..19].to_owned();
     (
         report.why.unwrap(),
         report.why_since.map(second),
-        word.map(|word| word.why),
+        reason.map(|reason| reason.why),
     )
 }
 
@@ -105,12 +105,16 @@ fn said(group: &Snapshot) -> (String, Option<String>, Option<String>) {
 fn reason_for_not_leading_shows_the_time_when_it_began() {
     let mut group = group("key", true);
     let mut second = 5;
-    let mut when = |change: fn(&mut Status), why: &str, since: Option<u64>, word: Option<&str>| {
-        second += 1;
-        at(&mut group, second - 5, change);
-        let since = since.map(|since| format!("{since:02}"));
-        assert_eq!(said(&group), (why.into(), since, word.map(str::to_owned)));
-    };
+    let mut when =
+        |change: fn(&mut Status), why: &str, since: Option<u64>, reason: Option<&str>| {
+            second += 1;
+            at(&mut group, second - 5, change);
+            let since = since.map(|since| format!("{since:02}"));
+            assert_eq!(
+                state_and_reasons(&group),
+                (why.into(), since, reason.map(str::to_owned))
+            );
+        };
     let bad = |status: &mut Status| status.health = Health::Bad("it answers 500".into());
     when(
         |status| status.phase = Phase::Standby,
@@ -151,7 +155,7 @@ fn reason_for_not_leading_shows_the_time_when_it_began() {
     let blocked = |status: &mut Status| status.blocker = Some(Blocker::InterfaceDown);
     let down = "cannot hold the VIP: the interface is down or has no carrier";
     when(blocked, down, Some(12), Some(down));
-    fn trouble(status: &mut Status, kind: FailureKind, message: &str) {
+    fn set_problem(status: &mut Status, kind: FailureKind, message: &str) {
         status.phase = Phase::Joining;
         status.problem = Some(StoreProblem {
             operation: StoreOperation::Joining,
@@ -161,19 +165,19 @@ fn reason_for_not_leading_shows_the_time_when_it_began() {
         });
     }
     when(
-        |status| trouble(status, FailureKind::Unavailable, "no answer"),
+        |status| set_problem(status, FailureKind::Unavailable, "no answer"),
         "no answer",
         Some(13),
         None,
     );
     when(
-        |status| trouble(status, FailureKind::CheckCritical, "check: 500"),
+        |status| set_problem(status, FailureKind::CheckCritical, "check: 500"),
         "check: 500",
         Some(14),
         Some("check: 500"),
     );
     when(
-        |status| trouble(status, FailureKind::CheckCritical, "check: 501"),
+        |status| set_problem(status, FailureKind::CheckCritical, "check: 501"),
         "check: 501",
         Some(14),
         Some("check: 501"),

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use vip_core::election::health::Health;
-use vip_core::election::status::{StepDownReason, Feature, Phase};
+use vip_core::election::status::{Feature, Phase, StepDownReason};
 use vip_core::election::time::Timestamp;
 use vip_elector::status::Role;
-use vip_elector::status::registry::View;
 use vip_elector::status::http::Status;
+use vip_elector::status::registry::View;
 
-use super::{NOW, ask, begin, group, leader, standby, then, view};
+use super::{NOW, begin, group, leader, respond_to, standby, then, view};
 
 #[test]
 fn leader_endpoint_returns_200_only_while_lease_is_valid() {
@@ -27,7 +27,7 @@ fn leader_endpoint_returns_200_only_while_lease_is_valid() {
     ] {
         assert_eq!(code(&view, now, question), answer, "{question} at {now:?}");
     }
-    assert_eq!(ask(&view, NOW, "/leader?group=a").body, "");
+    assert_eq!(respond_to(&view, NOW, "/leader?group=a").body, "");
 }
 
 #[test]
@@ -59,16 +59,16 @@ fn readyz_requires_candidacy_and_livez_requires_running_loop() {
             code(&view, NOW, "/readyz"),
             answer,
             "{}",
-            ask(&view, NOW, "/readyz").body
+            respond_to(&view, NOW, "/readyz").body
         );
     }
     let view = view(vec![leader("a"), standby("b")]);
     assert_eq!(
-        ask(&view, NOW, "/readyz").body,
+        respond_to(&view, NOW, "/readyz").body,
         "a: leader\nb: unhealthy: http://127.0.0.1/ answers 500\n"
     );
     assert_eq!(code(&view, NOW + Duration::from_secs(4), "/livez"), "200");
-    let stuck = ask(&view, NOW + Duration::from_secs(60), "/livez");
+    let stuck = respond_to(&view, NOW + Duration::from_secs(60), "/livez");
     assert_eq!(
         (stuck.status.code(), stuck.body.as_str()),
         ("503", "a: stuck for 60 s\nb: stuck for 60 s\n")
@@ -84,7 +84,7 @@ fn readyz_body_lists_problems_that_do_not_affect_its_status_code() {
             interval: None,
         }
     });
-    let ready = ask(&view(vec![preferring]), NOW, "/readyz");
+    let ready = respond_to(&view(vec![preferring]), NOW, "/readyz");
     assert_eq!(
         (ready.status, &*ready.body),
         (Status::Ok, "a: leader; health: health-port 81 is closed\n")
@@ -94,13 +94,13 @@ fn readyz_body_lists_problems_that_do_not_affect_its_status_code() {
     then(&mut unfit, |status| {
         (status.health, status.cut_off) = (Health::Stale, true)
     });
-    let body = ask(&view(vec![unfit]), NOW, "/readyz").body;
+    let body = respond_to(&view(vec![unfit]), NOW, "/readyz").body;
     let reasons = "; health: not known any more; network: no machine on the VIP's network responds";
     assert!(body.contains(reasons), "{body}");
 }
 
 fn code(view: &View, now: Timestamp, question: &str) -> &'static str {
-    ask(view, now, question).status.code()
+    respond_to(view, now, question).status.code()
 }
 
 #[test]
@@ -111,11 +111,14 @@ fn failed_group_is_live_but_not_ready_or_leader() {
     let both = view(vec![failed.clone(), leader("good")]);
     let later = NOW + Duration::from_secs(60);
     assert_eq!(
-        ask(&both, later, "/leader?group=bad").status,
+        respond_to(&both, later, "/leader?group=bad").status,
         Status::Unavailable
     );
-    assert_eq!(ask(&both, later, "/livez?group=bad").status, Status::Ok);
-    let ready = ask(&both, NOW, "/readyz");
+    assert_eq!(
+        respond_to(&both, later, "/livez?group=bad").status,
+        Status::Ok
+    );
+    let ready = respond_to(&both, NOW, "/readyz");
     assert_eq!(ready.status, Status::Unavailable);
     assert_eq!(ready.body, "bad: its key is not a lock\ngood: leader\n");
     let report = failed.report(NOW);
@@ -136,10 +139,20 @@ fn failed_group_is_live_but_not_ready_or_leader() {
 #[test]
 fn daemon_without_groups_is_live_but_not_ready() {
     let none = view(Vec::new());
-    assert_eq!(ask(&none, NOW, "/livez").status, Status::Ok);
-    assert_eq!(ask(&none, NOW, "/readyz").status, Status::Unavailable);
-    assert_eq!(ask(&none, NOW, "/leader").status, Status::NotFound);
-    assert_eq!(ask(&none, NOW, "/status?group=a").status, Status::NotFound);
-    assert!(ask(&none, NOW, "/status").body.contains("\"groups\":[]"));
-    assert_eq!(ask(&none, NOW, "/metrics").status, Status::Ok);
+    assert_eq!(respond_to(&none, NOW, "/livez").status, Status::Ok);
+    assert_eq!(
+        respond_to(&none, NOW, "/readyz").status,
+        Status::Unavailable
+    );
+    assert_eq!(respond_to(&none, NOW, "/leader").status, Status::NotFound);
+    assert_eq!(
+        respond_to(&none, NOW, "/status?group=a").status,
+        Status::NotFound
+    );
+    assert!(
+        respond_to(&none, NOW, "/status")
+            .body
+            .contains("\"groups\":[]")
+    );
+    assert_eq!(respond_to(&none, NOW, "/metrics").status, Status::Ok);
 }

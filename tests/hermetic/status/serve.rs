@@ -12,7 +12,7 @@ use vip_base::clock;
 use vip_core::election::lease::Lease;
 use vip_core::election::status::Phase;
 use vip_elector::config::MetricsDetail;
-use vip_elector::status::registry::{StatusRegistry, GroupSnapshots};
+use vip_elector::status::registry::{GroupSnapshots, StatusRegistry};
 use vip_elector::status::serve;
 use vip_elector::status::socket::{SocketPath, StatusSocket};
 
@@ -34,7 +34,7 @@ impl Served {
         let directory = tempfile::tempdir().unwrap();
         let mut live = leader("key");
         // The server uses the real clock.
-        let lease = Lease::new(live.about.terms, clock::now() + LIMIT);
+        let lease = Lease::new(live.about.lease_params, clock::now() + LIMIT);
         then(&mut live, |status| status.phase = Phase::Leading(lease));
         let _ = live.record_loop_run(clock::now(), None);
         let groups = GroupSnapshots {
@@ -72,7 +72,7 @@ impl Served {
     }
 }
 
-const QUESTION: &[u8] = b"GET /leader HTTP/1.1\r\nHost: a\r\n\r\n";
+const REQUEST: &[u8] = b"GET /leader HTTP/1.1\r\nHost: a\r\n\r\n";
 
 async fn over_unix(path: &Path, question: &[u8]) -> String {
     let mut stream = UnixStream::connect(path).await.unwrap();
@@ -106,7 +106,7 @@ async fn status_socket_has_mode_660_and_is_removed_on_drop() {
     let data = std::fs::metadata(served.socket()).unwrap();
     assert!(data.file_type().is_socket());
     assert_eq!(data.permissions().mode() & 0o777, 0o660);
-    let answer = over_unix(&served.socket(), QUESTION).await;
+    let answer = over_unix(&served.socket(), REQUEST).await;
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
     let answer = over_unix(
         &served.socket(),
@@ -133,7 +133,7 @@ async fn thousand_groups_share_one_socket_descriptor() {
     // The socket must keep working after its original path has been removed.
     drop(served.first);
     for name in [0, 999] {
-        let answer = over_unix(&path(name), QUESTION).await;
+        let answer = over_unix(&path(name), REQUEST).await;
         assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     }
     drop(paths);
@@ -144,13 +144,9 @@ async fn thousand_groups_share_one_socket_descriptor() {
 async fn tcp_listener_moves_when_listen_address_changes() {
     let served = Served::start();
     let first = served.moved().await;
-    assert!(over_tcp(first, QUESTION).await.starts_with("HTTP/1.1 200 "));
+    assert!(over_tcp(first, REQUEST).await.starts_with("HTTP/1.1 200 "));
     let second = served.moved().await;
-    assert!(
-        over_tcp(second, QUESTION)
-            .await
-            .starts_with("HTTP/1.1 200 ")
-    );
+    assert!(over_tcp(second, REQUEST).await.starts_with("HTTP/1.1 200 "));
     assert!(
         TcpStream::connect(first).await.is_err(),
         "nobody listens there any more"
@@ -170,10 +166,10 @@ async fn bind_is_retried_until_port_becomes_free() {
     let other = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = other.local_addr().unwrap();
     served.listen.send_replace(Some(address));
-    over_unix(&served.socket(), QUESTION).await;
+    over_unix(&served.socket(), REQUEST).await;
     drop(other);
     assert!(
-        over_tcp(address, QUESTION)
+        over_tcp(address, REQUEST)
             .await
             .starts_with("HTTP/1.1 200 ")
     );
@@ -186,7 +182,7 @@ async fn idle_connections_do_not_block_other_clients() {
     for _ in 0..100 {
         silent.push(UnixStream::connect(served.socket()).await.unwrap());
     }
-    let asked = async { over_unix(&served.socket(), QUESTION).await };
+    let asked = async { over_unix(&served.socket(), REQUEST).await };
     let answer = tokio::time::timeout(LIMIT, asked).await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     // Each silent connection has been closed, either to make room for another one or after a
@@ -210,7 +206,7 @@ async fn request_flood_is_rate_limited() {
         asking.spawn(async move {
             let mut answered = 0;
             while begun.elapsed() < Duration::from_secs(1) {
-                let answer = over_unix(&socket, QUESTION).await;
+                let answer = over_unix(&socket, REQUEST).await;
                 assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
                 answered += 1;
             }
@@ -229,7 +225,7 @@ async fn client_sending_byte_by_byte_is_eventually_disconnected() {
     let served = Served::start();
     let mut stream = UnixStream::connect(served.socket()).await.unwrap();
     let mut sent = 0;
-    for byte in QUESTION.iter().cycle() {
+    for byte in REQUEST.iter().cycle() {
         if stream.write_all(&[*byte]).await.is_err() {
             break;
         }
@@ -238,6 +234,6 @@ async fn client_sending_byte_by_byte_is_eventually_disconnected() {
         // Let the server read each byte separately.
         tokio::task::yield_now().await;
     }
-    let answer = over_unix(&served.socket(), QUESTION).await;
+    let answer = over_unix(&served.socket(), REQUEST).await;
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
 }

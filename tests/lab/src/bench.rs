@@ -3,6 +3,7 @@
 
 mod fault;
 mod floor;
+mod idle_usage;
 mod init;
 mod keepalived;
 mod machine;
@@ -16,7 +17,6 @@ mod stack;
 mod statistics;
 mod table;
 mod timeline;
-mod idle_usage;
 
 use std::fs;
 use std::path::{Path, PathBuf};

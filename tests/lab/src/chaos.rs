@@ -1,7 +1,7 @@
 //! Random faults in a real cluster, and what the observers measured of each.
 
-mod deck;
 mod action;
+mod deck;
 mod impact;
 mod kind;
 mod record;
@@ -10,8 +10,8 @@ mod script;
 mod stores;
 mod tally;
 
-pub use deck::{Deck, Fault, Target};
 pub use action::{FaultAction, LockChange};
+pub use deck::{Deck, Fault, Target};
 pub use kind::Kind;
 pub use record::{Done, Record, Series};
 pub use round::{Outcome, RETURN_LIMIT, Verdicts, run};

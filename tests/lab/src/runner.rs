@@ -4,9 +4,9 @@
 //! process, and so its own sandbox: this binary, started for that one test. cargo-nextest runs the
 //! tests in the same way.
 
-mod subprocess;
 mod list;
 mod output;
+mod subprocess;
 
 use std::panic::Location;
 use std::path::PathBuf;

@@ -3,10 +3,10 @@
 //!
 //! `--rounds`, `--rest` and `--week` instead test clusters set up by `vip-elector init`.
 
-mod query;
 mod defect;
 mod judge;
 mod plan;
+mod query;
 mod rest;
 mod round;
 mod rounds;
@@ -117,8 +117,8 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
             .zip(&rows)
             .nth(next.fetch_add(1, Ordering::Relaxed))
         {
-            let row =
-                run_in_subprocess(*case, daemon).unwrap_or_else(|error| Row::failed(format!("{error:#}")));
+            let row = run_in_subprocess(*case, daemon)
+                .unwrap_or_else(|error| Row::failed(format!("{error:#}")));
             failed.fetch_add(usize::from(!row.mistakes.is_empty()), Ordering::Relaxed);
             place.get_or_init(|| row.report(*case, screen));
         }

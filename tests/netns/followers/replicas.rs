@@ -10,10 +10,10 @@ use vip_lab::cluster::{Cluster, VIP};
 use vip_lab::process::{Log, Process};
 
 use super::stand_in::Patroni;
-use super::{HOSTS, LEASE, Tried, ip, stays, until_only};
+use super::{HOSTS, LEASE, TestResult, ip, stays, until_only};
 use crate::alone::LIMIT;
 
-pub(super) fn stopped(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+pub(super) fn stopped(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     cluster.stop_daemon("web2")?;
     cluster
         .host("web2")?
@@ -22,19 +22,19 @@ pub(super) fn stopped(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
     until_only(cluster, "web3")
 }
 
-pub(super) fn dead_api(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+pub(super) fn dead_api(cluster: &mut Cluster, patroni: &mut Patroni) -> TestResult {
     patroni.close_api("web2");
     until_only(cluster, "web3")
 }
 
-pub(super) fn unhealthy(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+pub(super) fn unhealthy(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     cluster.fail_local_health("web2")?;
     until_only(cluster, "web3")?;
     cluster.heal_local_health("web2")?;
     until_only(cluster, "web2")
 }
 
-pub(super) fn closed_port(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+pub(super) fn closed_port(cluster: &mut Cluster, patroni: &mut Patroni) -> TestResult {
     let start = Instant::now();
     leave_only_the_ping(cluster)?;
     stays(cluster, start, Duration::from_secs(2))?;
@@ -43,7 +43,7 @@ pub(super) fn closed_port(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried
 
 /// A firewall blocks both web2's heartbeats and its ping replies, so web3 cannot see that web2 has
 /// the VIP. web3 must still not add it.
-pub(super) fn firewall(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+pub(super) fn firewall(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     let start = Instant::now();
     cluster
         .host("web2")?
@@ -60,14 +60,14 @@ pub(super) fn firewall(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
 
 /// Checks that each daemon recognises itself in Patroni's member list by host name. web2 already
 /// has, since it holds the VIP, so stop it to test web3.
-pub(super) fn own_name(cluster: &mut Cluster, patroni: &mut Patroni) -> Tried {
+pub(super) fn own_name(cluster: &mut Cluster, patroni: &mut Patroni) -> TestResult {
     patroni.end("web2")?;
     until_only(cluster, "web3")
 }
 
 /// While the heartbeat port is blocked, web3 pings the VIP four times a second indefinitely. Some
 /// replies are bound to be lost, which must not move the VIP.
-pub(super) fn lost_pings(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+pub(super) fn lost_pings(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     let start = Instant::now();
     leave_only_the_ping(cluster)?;
     let web3 = cluster.host("web3")?.address();
@@ -80,7 +80,7 @@ pub(super) fn lost_pings(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
 
 /// Uses strace to delay each wake-up of web3's daemon for longer than the ping timeout. The daemon
 /// then often sees the timeout before a reply that arrived in time.
-pub(super) fn busy_host(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
+pub(super) fn busy_host(cluster: &mut Cluster, _: &mut Patroni) -> TestResult {
     let start = Instant::now();
     leave_only_the_ping(cluster)?;
     let web3 = cluster.host("web3")?;
@@ -105,7 +105,7 @@ pub(super) fn busy_host(cluster: &mut Cluster, _: &mut Patroni) -> Tried {
 
 /// Blocks all heartbeats, and waits until web3 has lost contact with web2's daemon, waited out its
 /// delay, and received a reply to its ping of the VIP.
-fn leave_only_the_ping(cluster: &mut Cluster) -> Tried {
+fn leave_only_the_ping(cluster: &mut Cluster) -> TestResult {
     let from = cluster.host("web3")?.log().len();
     for name in HOSTS {
         cluster.cut_all_heartbeats(name)?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use vip_lab::cluster::{Cluster, Host, LOCAL_URL, Program, Store, VIP};
 
 use super::stand_in::{Patroni, Settings};
-use super::{HOSTS, Test, Tried, until_only};
+use super::{HOSTS, Test, TestResult, until_only};
 use crate::DAEMON;
 
 /// The initial setup of a test. All three hosts run the store, whatever the number of Patroni
@@ -24,7 +24,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) fn run(self, cluster: &mut Cluster, test: Test) -> Tried {
+    pub(super) fn run(self, cluster: &mut Cluster, test: Test) -> TestResult {
         let start = Instant::now();
         let mut patroni = Patroni::new(
             cluster.host("web2")?.store_client(),

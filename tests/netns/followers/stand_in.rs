@@ -15,7 +15,7 @@ use vip_lab::cluster::{Host, StoreClient};
 use vip_lab::time::until;
 use vip_lab::worker::{Wake, Worker};
 
-use super::Tried;
+use super::TestResult;
 use crate::alone::LIMIT;
 
 /// The configuration of the mock Patroni.
@@ -32,7 +32,7 @@ pub(super) struct Settings {
 /// A mock Patroni cluster, with one REST API server per running member.
 pub(super) struct Patroni {
     store: StoreClient,
-    folder: String,
+    directory: String,
     state: Arc<Mutex<State>>,
     apis: BTreeMap<String, Worker>,
 }
@@ -60,7 +60,7 @@ impl Patroni {
         let config = state.config().to_string();
         let patroni = Self {
             store,
-            folder: leader_key.trim_end_matches("/leader").to_owned(),
+            directory: leader_key.trim_end_matches("/leader").to_owned(),
             state: Arc::new(Mutex::new(state)),
             apis: BTreeMap::new(),
         };
@@ -69,7 +69,7 @@ impl Patroni {
     }
 
     /// Starts the REST API on `host`, and adds the host to the member list.
-    pub(super) fn start(&mut self, host: &Host) -> Tried {
+    pub(super) fn start(&mut self, host: &Host) -> TestResult {
         let listener = host
             .namespace()
             .enter(|| TcpListener::bind("0.0.0.0:8008"))??;
@@ -101,7 +101,7 @@ impl Patroni {
     }
 
     /// Stops the member `name`, and deletes its keys as if they had expired.
-    pub(super) fn end(&mut self, name: &str) -> Tried {
+    pub(super) fn end(&mut self, name: &str) -> TestResult {
         self.close_api(name);
         self.set_key(&format!("members/{name}"), None)?;
         lock(&self.state).members.remove(name);
@@ -117,7 +117,7 @@ impl Patroni {
 
     /// Promotes the member `name` and gives it the leader key, without demoting the previous
     /// primary.
-    pub(super) fn choose(&self, name: &str) -> Tried {
+    pub(super) fn choose(&self, name: &str) -> TestResult {
         self.set_key("leader", Some(name))?;
         lock(&self.state).leaders.push(name.to_owned());
         Ok(())
@@ -125,8 +125,8 @@ impl Patroni {
 
     /// Writes one of Patroni's keys, or deletes it if `value` is `None`. Retries, because etcd may
     /// be electing a leader.
-    pub(super) fn set_key(&self, key: &str, value: Option<&str>) -> Tried {
-        let key = format!("{}/{key}", self.folder);
+    pub(super) fn set_key(&self, key: &str, value: Option<&str>) -> TestResult {
+        let key = format!("{}/{key}", self.directory);
         Ok(until("the store to take a change", LIMIT, || {
             match value {
                 Some(value) => self.store.write(&key, value),

@@ -13,8 +13,8 @@ use std::time::Duration;
 use vip_core::election::call::{Call, Change, VotersChange};
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::Action;
-use vip_core::election::session_record::SessionRecord;
 use vip_core::election::peer::Message;
+use vip_core::election::session_record::SessionRecord;
 use vip_core::election::target::{DesiredVipState, VipTarget};
 use vip_core::election::time::Timestamp;
 use vip_core::follow::{self, heartbeat::Claim};
@@ -37,12 +37,14 @@ impl Digest {
         now: Duration,
         seat: Seat,
         actions: &[Action],
-        order: Option<DesiredVipState>,
+        desired_state: Option<DesiredVipState>,
         deadline: Option<Timestamp>,
     ) {
         self.put((now, seat.host, seat.group, deadline, actions.len()));
         actions.iter().for_each(|action| self.action(action));
-        order.into_iter().for_each(|order| self.order(order));
+        desired_state
+            .into_iter()
+            .for_each(|desired_state| self.desired_state(desired_state));
     }
 
     /// Records the outputs of one step of a follower.
@@ -51,29 +53,29 @@ impl Digest {
         now: Duration,
         host: usize,
         actions: &[follow::Action],
-        order: DesiredVipState,
+        desired_state: DesiredVipState,
         deadline: Option<Timestamp>,
     ) {
         self.put((now, host, deadline, actions.len()));
         for action in actions {
             self.follower_action(*action);
         }
-        self.order(order);
+        self.desired_state(desired_state);
     }
 
     fn put(&mut self, value: impl Hash) {
         value.hash(self);
     }
 
-    fn order(&mut self, order: DesiredVipState) {
-        self.put(order.version);
-        match order.target {
+    fn desired_state(&mut self, desired_state: DesiredVipState) {
+        self.put(desired_state.version);
+        match desired_state.target {
             VipTarget::Absent => self.put(1),
             VipTarget::Kept => self.put(2),
             VipTarget::HeldUntil(lease) => {
-                let terms = lease.params();
+                let lease_params = lease.params();
                 self.put((3, lease.confirmed_at(), lease.end()));
-                self.put((terms.lock_delay(), terms.is_fenced()));
+                self.put((lease_params.lock_delay(), lease_params.is_fenced()));
             }
         }
     }
@@ -97,15 +99,24 @@ impl Digest {
                 self.put((3, contact.address, contact.secret.0));
                 self.put((&datagram.from, &datagram.leader, datagram.sequence));
                 match datagram.message {
-                    Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question } => self.put((1, patience, question)),
+                    Message::Heartbeat {
+                        heartbeat_timeout: patience,
+                        vouch_request: question,
+                    } => self.put((1, patience, question)),
                     Message::LeaderQuery => self.put(2),
-                    Message::LeaderHeard { vouch_request: question, ago } => self.put((3, question, ago)),
+                    Message::LeaderHeard {
+                        vouch_request: question,
+                        ago,
+                    } => self.put((3, question, ago)),
                     Message::HandedOver { group } => self.put((4, group.0)),
                     Message::SteppingDown { group } => self.put((5, group.0)),
                     Message::ProbeReport { group, silence } => self.put((6, group.0, silence)),
                 }
             }
-            Action::Vouch { to, vouch_request: question } => self.put((4, to, question)),
+            Action::Vouch {
+                to,
+                vouch_request: question,
+            } => self.put((4, to, question)),
             Action::ProbeNeighbours { leader, within } => self.put((5, leader, within)),
             Action::Probe { is_urgent } => self.put((6, is_urgent)),
             Action::ProbeForHolder { hosts, last } => self.put((7, hosts, last.is_some())),

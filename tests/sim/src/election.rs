@@ -49,7 +49,7 @@ pub struct Election {
     pub adopts: Option<SessionId>,
     /// The last request for the lock holder's lock-delay, and this process's own session at that
     /// time. The response is dropped if the process has another session when it arrives.
-    pub asking: Option<(OpId, Option<SessionId>)>,
+    pub lock_delay_query: Option<(OpId, Option<SessionId>)>,
     /// On etcd: the last watch request for the group's keys, and this process's own session at that
     /// time.
     pub reading_group: Option<(OpId, Option<SessionId>)>,
@@ -77,7 +77,7 @@ pub struct Election {
     pub health: Option<Health>,
     /// Datagrams that the driver has not handled yet: when each arrived, from which host, and its
     /// content. The time is `None` if the process was frozen when the datagram arrived.
-    pub heard: VecDeque<(Option<Timestamp>, usize, Rc<Datagram>)>,
+    pub datagrams: VecDeque<(Option<Timestamp>, usize, Rc<Datagram>)>,
     /// Unhandled replies of voters to this leader's heartbeats: the voter's secret, the id of the
     /// vouch request that it answers, and the kind of voter.
     pub vouched: VecDeque<(Secret, u64, VoterKind)>,
@@ -119,7 +119,7 @@ pub struct Election {
     /// tombstone or was new and still being probed.
     pub(crate) is_kept_off: bool,
     /// For each host, whether the state machine has received a heartbeat from it.
-    pub has_heard: [bool; NODES],
+    pub has_heartbeat_from: [bool; NODES],
     /// The session of the leader that was heard last, and the send time of its newest heartbeat.
     pub last_heartbeat: Option<(SessionId, Duration)>,
     /// Whether this daemon knew the current lock holder when the store was last restored from a
@@ -130,9 +130,9 @@ pub struct Election {
     pub knew_holder_at: Option<u64>,
     /// The send time of the newest lock confirmation that had arrived when the state machine last
     /// handled a store response.
-    pub proof_handled: Duration,
-    /// The value of `proof_handled` when the state machine last requested to write a voter list.
-    pub proof_at_list: Duration,
+    pub confirmation_handled: Duration,
+    /// The value of `confirmation_handled` when the state machine last requested to write a voter list.
+    pub confirmation_at_list: Duration,
     /// The progress of a requested shutdown.
     pub stop: Stop,
     /// When the daemon was started or last resumed after a freeze.
@@ -183,11 +183,11 @@ pub enum Stop {
     /// No stop was requested.
     No,
     /// A stop was requested, but the state machine has not been notified yet.
-    Asked,
+    Requested,
     /// The state machine has withdrawn its candidacy, but remains a voter until this time at most.
     Withdrawn(Timestamp),
     /// The state machine has received the stop event.
-    Told,
+    Notified,
 }
 
 impl Stop {
@@ -195,7 +195,7 @@ impl Stop {
     pub(crate) const fn notice_ends(self) -> Option<Timestamp> {
         match self {
             Self::Withdrawn(until) => Some(until),
-            Self::No | Self::Asked | Self::Told => None,
+            Self::No | Self::Requested | Self::Notified => None,
         }
     }
 }
@@ -206,9 +206,9 @@ pub struct Task {
     /// Decides what the task does next.
     pub reconciler: Reconciler,
     /// The newest desired VIP state from the state machine.
-    pub order: DesiredVipState,
+    pub desired: DesiredVipState,
     /// Whether the task has not yet read the newest desired VIP state.
-    pub news: bool,
+    pub has_update: bool,
     /// Whether the kernel has reported a change that the task has not handled yet.
     pub changed: bool,
     /// Reports a failure on the task's behalf if the VIP is not added in time.
@@ -218,18 +218,18 @@ pub struct Task {
     /// What the task waits for.
     pub stage: Stage,
     /// The number of kernel reads and changes in the current reconciliation pass.
-    pub turns: u32,
+    pub steps: u32,
     /// The last report for each of the group's VIPs.
     pub reports: Vec<Option<VipReport>>,
     /// The id of the leader's probe for other machines that use its VIPs, while that probe is in
     /// flight.
-    pub survey: Option<u64>,
+    pub duplicate_probe: Option<u64>,
     /// The last report that the task or its watchdog sent to the state machine.
-    pub said: Option<VipReport>,
+    pub last_report: Option<VipReport>,
     /// Whether the election's driver has ended. The task then ends as soon as the VIP is removed.
-    pub ending: bool,
+    pub is_ending: bool,
     /// The id of the task's next scheduled wake-up. Wake-ups with an earlier id are ignored.
-    pub turn: u64,
+    pub wake_id: u64,
 }
 
 /// What the VIP task is currently waiting for.
@@ -238,7 +238,7 @@ pub enum Stage {
     /// Waiting for a new desired state, a kernel change or a timer.
     Idle,
     /// Waiting for a read of the kernel's state, whose result the simulation already knows.
-    Looking(Observed),
+    Reading(Observed),
     /// Waiting for the kernel to carry out a step, whose result the simulation already knows.
     Acting(Step, Result<(), String>),
     /// Waiting for nftables, so that the VIP can be added to the fence before this step.
@@ -261,7 +261,7 @@ impl Stage {
     const fn step(&self) -> Option<Step> {
         match self {
             Self::Acting(step, _) | Self::Fencing(step) | Self::Blocked(step) => Some(*step),
-            Self::Idle | Self::Looking(_) => None,
+            Self::Idle | Self::Reading(_) => None,
         }
     }
 }
@@ -284,7 +284,7 @@ impl Election {
             machine,
             remembered: VecDeque::new(),
             adopts: None,
-            asking: None,
+            lock_delay_query: None,
             shown: None,
             shown_at_change: None,
             shown_before: VecDeque::new(),
@@ -295,7 +295,7 @@ impl Election {
             waits: Vec::new(),
             report: None,
             health: None,
-            heard: VecDeque::new(),
+            datagrams: VecDeque::new(),
             vouched: VecDeque::new(),
             answered: None,
             holder_answer: None,
@@ -315,28 +315,28 @@ impl Election {
             new_probe: None,
             new_wait: FirstWait::new(now, plan),
             is_kept_off: false,
-            has_heard: [false; NODES],
+            has_heartbeat_from: [false; NODES],
             last_heartbeat: None,
             knew: false,
-            proof_handled: Duration::ZERO,
-            proof_at_list: Duration::ZERO,
+            confirmation_handled: Duration::ZERO,
+            confirmation_at_list: Duration::ZERO,
             knew_holder_at: None,
             stop: Stop::No,
             running_since: now,
             task: Task {
                 reconciler,
-                order: first,
-                news: true,
+                desired: first,
+                has_update: true,
                 changed: false,
                 using: first,
                 watchdog: Watchdog::default(),
                 stage: Stage::Idle,
-                turns: 0,
+                steps: 0,
                 reports: vec![None; addresses.len()],
-                survey: None,
-                said: None,
-                ending: false,
-                turn: 0,
+                duplicate_probe: None,
+                last_report: None,
+                is_ending: false,
+                wake_id: 0,
             },
         }
     }
@@ -352,10 +352,10 @@ impl Election {
             // On etcd, the trigger key can change the lock state without changing its index. It
             // cannot change the content of an abandoned lock, so two different abandoned states are
             // distinct.
-            let are_endings =
+            let are_step_downs =
                 [known, state].map(|lock| matches!(lock, LockState::Abandoned { .. }));
             let differs =
-                state.index() != known.index() || are_endings == [true; 2] && known != state;
+                state.index() != known.index() || are_step_downs == [true; 2] && known != state;
             state.index() > known.index() || differs && is_newest && *since <= request.sent
         });
         if is_news && let Some((before, _)) = self.shown.replace((state.clone(), request.sent)) {
@@ -367,7 +367,7 @@ impl Election {
 
     /// Updates `knew_holder_at` if the state machine's status names the holder in the last lock
     /// state that it received.
-    pub fn note_known_holder(&mut self) {
+    pub fn record_known_holder(&mut self) {
         if let Some((LockState::Held { by, index, .. }, _)) = &self.shown
             && self.knew_holder_at != Some(*index)
             && self
@@ -395,7 +395,7 @@ impl Election {
     }
 
     /// Returns the send time of the newest heartbeat received from `leader`.
-    pub fn last_word_of(&self, leader: &SessionId) -> Option<Duration> {
+    pub fn last_heartbeat_of(&self, leader: &SessionId) -> Option<Duration> {
         let last = self.last_heartbeat.as_ref().filter(|(of, _)| of == leader);
         last.map(|(_, sent)| *sent)
     }
@@ -409,15 +409,15 @@ impl Election {
         notice: Option<Duration>,
     ) -> Option<Input> {
         let until = match self.stop {
-            Stop::No | Stop::Told => return None,
-            Stop::Asked => now + notice.unwrap_or_default(),
+            Stop::No | Stop::Notified => return None,
+            Stop::Requested => now + notice.unwrap_or_default(),
             Stop::Withdrawn(until) => until,
         };
         if now >= until || !self.machine.vouches_for_short_lease() {
-            self.stop = Stop::Told;
+            self.stop = Stop::Notified;
             return Some(Input::Stop);
         }
-        (std::mem::replace(&mut self.stop, Stop::Withdrawn(until)) == Stop::Asked)
+        (std::mem::replace(&mut self.stop, Stop::Withdrawn(until)) == Stop::Requested)
             .then_some(Input::Withdraw)
     }
 }

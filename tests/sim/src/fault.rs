@@ -121,7 +121,7 @@ pub enum Fault {
         ways: Ways,
     },
     /// Messages between daemons and Consul, and between daemons, are lost, late or duplicated.
-    Weather(NetworkConditions),
+    BadNetwork(NetworkConditions),
     /// The Consul agent restarts. With `leave`, it leaves the cluster first. With `forgets`, it
     /// loses its registered services.
     RestartAgent {
@@ -222,7 +222,7 @@ pub enum Fault {
     /// Another program on the host, such as keepalived, adds the VIP and announces it.
     ForeignAddress { whom: Target },
     /// A machine outside the group uses the VIP.
-    Stranger { announces: bool },
+    UnknownHost { announces: bool },
     /// The host shuts down cleanly: its daemon stops, it warns the leader if the store will lose
     /// its quorum, and its store server stops. When the fault ends, the host boots.
     Reboot { whom: Target },
@@ -345,7 +345,7 @@ impl Fault {
             Self::CutAgent { .. } => 7,
             Self::Isolate { .. } => 8,
             Self::CutPair { .. } => 9,
-            Self::Weather(_) => 10,
+            Self::BadNetwork(_) => 10,
             Self::RestartAgent { .. } => 11,
             Self::ChangeRaftLeader => 12,
             Self::FlapCheck { .. } => 13,
@@ -386,7 +386,7 @@ impl Fault {
             Self::HoldNftables { .. } => 48,
             Self::FailPreferredCheck { .. } => 49,
             Self::ForeignAddress { .. } => 50,
-            Self::Stranger { .. } => 51,
+            Self::UnknownHost { .. } => 51,
             Self::Reboot { .. } => 52,
             Self::StrayWarning => 53,
             Self::SlowStore { .. } => 54,
@@ -405,7 +405,7 @@ impl Fault {
             self,
             Self::FailPreferredCheck { .. }
                 | Self::ForeignAddress { .. }
-                | Self::Stranger { .. }
+                | Self::UnknownHost { .. }
                 | Self::Switchover { .. }
                 | Self::Edit { .. }
                 | Self::Retire { .. }
@@ -451,7 +451,7 @@ impl Fault {
             | Self::RemoveFence { whom, .. }
             | Self::NoMemory { whom, .. } => Some(*whom),
             Self::FreezeRaftLeader
-            | Self::Weather(_)
+            | Self::BadNetwork(_)
             | Self::ChangeRaftLeader
             | Self::DeleteKey
             | Self::DestroySession
@@ -474,7 +474,7 @@ impl Fault {
             | Self::Retire { .. }
             | Self::OtherServer { .. }
             | Self::Outage { .. }
-            | Self::Stranger { .. }
+            | Self::UnknownHost { .. }
             | Self::Replay => None,
         }
     }

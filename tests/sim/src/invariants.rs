@@ -108,7 +108,7 @@ use crate::world::CountedViolations;
 const COMING_TO: Duration = Duration::from_millis(100);
 
 /// A duration that is longer than any simulation.
-const FOR_EVER: Duration = Duration::from_secs(86_400);
+const FOREVER: Duration = Duration::from_secs(86_400);
 
 /// The state of one host, as far as the invariants need it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -130,7 +130,7 @@ pub struct Seen {
     pub has_fence: bool,
     /// When the fence would have muted the VIP. Set only if another program removed the fence, and
     /// the daemon was killed or frozen before restoring it.
-    pub forsaken_since: Option<Duration>,
+    pub unfenced_since: Option<Duration>,
     /// The latest time at which the VIP's lifetime expires.
     pub gone_by: Option<Duration>,
     /// Whether a busy kernel has kept the VIP beyond the lease, with no working fence to mute it.
@@ -141,10 +141,10 @@ pub struct Seen {
 
 impl Seen {
     /// Returns whether the VIP still answers only because another program removed the fence.
-    fn is_forsaken(&self, now: Duration) -> bool {
+    fn is_left_unfenced(&self, now: Duration) -> bool {
         // The extra 220 ms are a margin, since the host's clock may be slow.
         let lifetime = Duration::from_millis(1220) + KERNEL_LATENESS;
-        self.forsaken_since.is_some_and(|since| {
+        self.unfenced_since.is_some_and(|since| {
             since <= now && (now <= since + lifetime || Some(now) <= self.gone_by)
         })
     }
@@ -157,7 +157,7 @@ pub struct Invariants {
     unlisted_wait: Duration,
     /// For each host: the send time of the request that last confirmed its lock, and its
     /// lock-delay.
-    proofs: Vec<(Duration, Duration)>,
+    confirmations: Vec<(Duration, Duration)>,
     /// For each host: the send time of its newest heartbeat for which a voter vouched, which
     /// extends the lease.
     vouches: Vec<Duration>,
@@ -186,7 +186,7 @@ impl Invariants {
     pub fn new(hosts: usize, unlisted_wait: Duration) -> Self {
         Self {
             unlisted_wait,
-            proofs: vec![(Duration::ZERO, Duration::ZERO); hosts],
+            confirmations: vec![(Duration::ZERO, Duration::ZERO); hosts],
             vouches: vec![Duration::ZERO; hosts],
             deleted: None,
             list_deleted: None,
@@ -201,21 +201,21 @@ impl Invariants {
 
     /// Records that the response to a request sent at `sent` has confirmed that `host` holds the
     /// lock.
-    pub fn proven(&mut self, host: usize, sent: Duration, lock_delay: Duration) {
-        self.proofs[host] = self.proofs[host].max((sent, lock_delay));
+    pub fn record_confirmation(&mut self, host: usize, sent: Duration, lock_delay: Duration) {
+        self.confirmations[host] = self.confirmations[host].max((sent, lock_delay));
     }
 
     /// Returns the send time of the request that last confirmed that `host` holds the lock.
-    pub fn last_proof(&self, host: usize) -> Duration {
-        self.proofs[host].0
+    pub fn last_confirmation(&self, host: usize) -> Duration {
+        self.confirmations[host].0
     }
 
     /// Records that a voter has vouched for `host`, replying to a heartbeat sent at `asked`.
     /// Returns whether the host's lease would have ended without its voters.
     pub fn vouched(&mut self, host: usize, asked: Duration) -> bool {
         self.vouches[host] = self.vouches[host].max(asked);
-        let (proof, lock_delay) = self.proofs[host];
-        asked > proof + lock_delay && asked < proof + self.unlisted_wait
+        let (confirmation, lock_delay) = self.confirmations[host];
+        asked > confirmation + lock_delay && asked < confirmation + self.unlisted_wait
     }
 
     /// Records that a voter vouches for `host`, and that this voter sent its last successful lock
@@ -226,9 +226,9 @@ impl Invariants {
 
     /// Returns whether more than one lock-delay has passed since the store last confirmed the lock
     /// of `host`.
-    pub fn is_past_its_proof(&self, now: Duration, host: usize) -> bool {
-        let (proof, lock_delay) = self.proofs[host];
-        now > proof + lock_delay
+    pub fn is_confirmation_expired(&self, now: Duration, host: usize) -> bool {
+        let (confirmation, lock_delay) = self.confirmations[host];
+        now > confirmation + lock_delay
     }
 
     /// Records that an operator deletes the trigger key.
@@ -250,7 +250,7 @@ impl Invariants {
     /// Records that another host added the VIP too early because it did not know the lock-delay of
     /// `host`. Later leaders that get the lock from that other host are excused too.
     pub fn cut_short(&mut self, host: usize) {
-        self.cut_short = Some((host, self.last_proof(host)));
+        self.cut_short = Some((host, self.last_confirmation(host)));
     }
 
     /// Records that the session with which a host held the trigger key has ended.
@@ -275,9 +275,9 @@ impl Invariants {
         let mut holder: Option<usize> = None;
         for (host, seen) in hosts.iter().enumerate().filter(|(_, seen)| seen.up) {
             let (end, excuse) = self.lease(now, host, seen);
-            let is_forsaken = seen.is_forsaken(now);
+            let is_left_unfenced = seen.is_left_unfenced(now);
             if now > end + excuse
-                && !is_forsaken
+                && !is_left_unfenced
                 && !seen.is_overdue
                 && heed == CountedViolations::All
             {
@@ -288,15 +288,15 @@ impl Invariants {
                     let (end, excuse) = self.lease(now, host, &hosts[host]);
                     // The lease may end one lock-delay after the last confirmation, because the
                     // voters' replies may not have extended it.
-                    let (proof, lock_delay) = self.proofs[host];
+                    let (confirmation, lock_delay) = self.confirmations[host];
                     !excuse.is_zero()
-                        && now > proof + lock_delay
+                        && now > confirmation + lock_delay
                         && now <= end + excuse
                         && !self.had_its_time(host, &hosts[host])
                 };
                 if seen.is_moved != hosts[other].is_moved {
                     excused = Excused::TwoStores;
-                } else if is_forsaken || hosts[other].is_forsaken(now) {
+                } else if is_left_unfenced || hosts[other].is_left_unfenced(now) {
                     excused = Excused::FenceRemoved;
                 } else if seen.is_overdue || hosts[other].is_overdue {
                     excused = Excused::KernelBusy;
@@ -309,7 +309,7 @@ impl Invariants {
                     };
                 } else {
                     excused = self
-                        .was_not_told(now, (other, &hosts[other]), (host, seen))
+                        .unknown_delay_exception(now, (other, &hosts[other]), (host, seen))
                         .ok_or(Violation::TwoHolders(other, host))?;
                 }
             }
@@ -320,22 +320,22 @@ impl Invariants {
     /// Returns whether the host's session ended only because its daemon was killed or frozen. Such
     /// a session must last long enough for the kernel to expire the VIP.
     fn had_its_time(&self, host: usize, seen: &Seen) -> bool {
-        let (proof, _) = self.proofs[host];
+        let (confirmation, _) = self.confirmations[host];
         seen.kernel_lease
             && self.deaths[host]
-                .is_some_and(|death| death.at >= proof && death.is_of_the_daemon(seen.gone))
+                .is_some_and(|death| death.at >= confirmation && death.is_of_the_daemon(seen.gone))
     }
 
     /// Returns a sort key that puts the older of two VIP holders first. It compares lock
     /// confirmations first, because the old leader may briefly lose the VIP and so be the last to
     /// add it.
     pub fn seniority(&self, host: usize, seen: &Seen) -> (Duration, Duration) {
-        (self.last_proof(host), seen.since)
+        (self.last_confirmation(host), seen.since)
     }
 
     /// Returns the exception that applies if the newer of two VIP holders could not know how long
     /// the older one's lease lasts.
-    fn was_not_told(
+    fn unknown_delay_exception(
         &self,
         now: Duration,
         one: (usize, &Seen),
@@ -346,21 +346,22 @@ impl Invariants {
         } else {
             (other, one)
         };
-        let (proof, lock_delay) = self.proofs[elder.0];
+        let (confirmation, lock_delay) = self.confirmations[elder.0];
         let is_passed_over = |host: usize| {
             self.index_reused
-                .is_some_and(|at| self.last_proof(host) <= at)
+                .is_some_and(|at| self.last_confirmation(host) <= at)
         };
         let has_lost_list = |host: usize| {
-            let last_read = self.last_proof(host).max(self.read_by_voters[host]);
-            self.list_deleted.is_some_and(|at| last_read <= at) && self.is_past_its_proof(now, host)
+            let last_read = self.last_confirmation(host).max(self.read_by_voters[host]);
+            self.list_deleted.is_some_and(|at| last_read <= at)
+                && self.is_confirmation_expired(now, host)
         };
         let lately = |at: Option<Duration>| at.is_some_and(|at| now < at + lock_delay);
         let forgotten = |host: usize| {
-            let proof = self.proofs[host];
+            let confirmation = self.confirmations[host];
             self.restored
                 .as_ref()
-                .is_some_and(|restored| restored.excuses(now, proof))
+                .is_some_and(|restored| restored.excuses(now, confirmation))
         };
         if forgotten(elder.0) || forgotten(younger.0) {
             Some(Excused::Restored)
@@ -369,7 +370,7 @@ impl Invariants {
         } else if has_lost_list(elder.0) {
             Some(Excused::ListDeleted)
         } else if younger.1.known_lock_delay >= lock_delay {
-            (self.cut_short == Some((elder.0, proof))).then_some(Excused::LockDelayUnknown)
+            (self.cut_short == Some((elder.0, confirmation))).then_some(Excused::LockDelayUnknown)
         } else if lately(self.deleted) {
             Some(Excused::LockDelayUnknown)
         } else if lately(self.died) {
@@ -382,12 +383,12 @@ impl Invariants {
     /// Returns when a host's lease ends, and how much longer the VIP may stay if only the kernel
     /// can remove it.
     fn lease(&self, now: Duration, host: usize, seen: &Seen) -> (Duration, Duration) {
-        let (_, lock_delay) = self.proofs[host];
+        let (_, lock_delay) = self.confirmations[host];
         let alone = seen
             .running_since
             .is_none_or(|since| now.saturating_sub(since) < COMING_TO);
         let excuse = if alone && !seen.kernel_lease {
-            FOR_EVER
+            FOREVER
         } else if alone && !seen.has_fence && lock_delay < STRICT_LOCK_DELAY {
             Duration::from_secs(1) + KERNEL_LATENESS
         } else {
@@ -398,11 +399,11 @@ impl Invariants {
 
     /// Returns when a host's lease ends at the latest.
     pub fn lease_end(&self, host: usize) -> Duration {
-        let (proof, lock_delay) = self.proofs[host];
+        let (confirmation, lock_delay) = self.confirmations[host];
         // Voters extend a leader's lease, but only up to `unlisted_wait` after the last
         // confirmation.
-        let vouched = (self.vouches[host] + lock_delay).min(proof + self.unlisted_wait);
-        vouched.max(proof + lock_delay)
+        let vouched = (self.vouches[host] + lock_delay).min(confirmation + self.unlisted_wait);
+        vouched.max(confirmation + lock_delay)
     }
 }
 

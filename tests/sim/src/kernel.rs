@@ -57,7 +57,7 @@ pub struct Kernel {
     /// The settings of the daemon that was started last.
     pub setup: Setup,
     /// The end of the lease that the daemon last set for the VIP, in true time.
-    ordered_until: Duration,
+    lease_until: Duration,
     is_rtnl_held: bool,
     /// When a daemon will have finished the work that was blocked by the rtnl lock.
     caught_up_at: Duration,
@@ -154,7 +154,7 @@ impl Kernel {
     /// Returns when the fence would have muted the VIP. Returns `None` unless the VIP depends on
     /// the fence, another program removed the fence, and the daemon was killed or frozen before
     /// restoring it.
-    pub fn forsaken_since(&self) -> Option<Duration> {
+    pub fn unfenced_since(&self) -> Option<Duration> {
         let needs_fence = self.address?.request.needs_fence;
         (needs_fence && self.fence.entry == Entry::Forsaken).then_some(self.fence.end)
     }
@@ -174,7 +174,7 @@ impl Kernel {
             !self.setup.has_fence || matches!(self.fence.entry, Entry::Removed | Entry::Forsaken);
         let is_late = address.request.is_late && Some(now) <= self.gone_by();
         is_exposed
-            && self.ordered_until <= now
+            && self.lease_until <= now
             && (self.is_rtnl_held || now < self.caught_up_at || is_late)
     }
 
@@ -188,12 +188,12 @@ impl Kernel {
     }
 
     /// Updates the fence's deadline from a new desired VIP state.
-    pub fn follow(&mut self, now: Duration, order: &DesiredVipState, clock: &Clock) {
-        let Some(end) = mute_at(order) else { return };
-        self.ordered_until = clock.when(end).max(self.ordered_until.min(now));
+    pub fn follow(&mut self, now: Duration, desired: &DesiredVipState, clock: &Clock) {
+        let Some(end) = mute_at(desired) else { return };
+        self.lease_until = clock.when(end).max(self.lease_until.min(now));
         if self.keeps(KernelRule::FenceFollowsOrders) {
-            self.fence.end = self.ordered_until;
-            self.fence.is_known |= order.target != VipTarget::Absent;
+            self.fence.end = self.lease_until;
+            self.fence.is_known |= desired.target != VipTarget::Absent;
         }
     }
 
@@ -232,13 +232,13 @@ impl Kernel {
         matches!(step, Step::Add { lifetime, .. } if self.fences(lifetime))
     }
 
-    /// Adds the VIP to the fence before a `step` that was planned for the desired state `order`.
+    /// Adds the VIP to the fence before a `step` that was planned for the desired state `desired`.
     /// Returns the netlink request, if the step needs one.
     pub fn prepare(
         &mut self,
         now: Duration,
         step: Step,
-        order: &DesiredVipState,
+        desired: &DesiredVipState,
         clock: &Clock,
     ) -> Option<Request> {
         let mut request = Request {
@@ -260,7 +260,7 @@ impl Kernel {
             (true, true) => Entry::Removed,
         };
         if !self.keeps(KernelRule::FenceFollowsOrders)
-            && let Some(end) = mute_at(order)
+            && let Some(end) = mute_at(desired)
         {
             self.fence.end = clock.when(end);
         }
@@ -293,7 +293,7 @@ impl Kernel {
             .address
             .filter(|address| address.request.is_lengthened)?
             .request;
-        let seconds = muted_lifetime(self.ordered_until.saturating_sub(now));
+        let seconds = muted_lifetime(self.lease_until.saturating_sub(now));
         Some(Request {
             step: Step::Refresh {
                 prefix: PREFIX,

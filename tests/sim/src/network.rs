@@ -42,7 +42,7 @@ pub struct Network {
     /// For each node: how many active faults block messages from the daemon to its agent, and from
     /// the agent to the daemon.
     local: [[u32; 2]; NODES],
-    weather: Vec<(usize, NetworkConditions)>,
+    set_conditions: Vec<(usize, NetworkConditions)>,
     /// Whether messages are lost, late or duplicated only by faults.
     calm: bool,
     /// Whether datagrams travel over the store's network instead of the VIP's.
@@ -67,7 +67,7 @@ impl Network {
 
     /// Returns whether no fault loses or delays messages, except on links that are cut.
     pub fn is_calm(&self) -> bool {
-        self.weather.is_empty() && self.slow_writes == 0 && self.slow_store.is_none()
+        self.set_conditions.is_empty() && self.slow_writes == 0 && self.slow_store.is_none()
     }
 
     /// Draws the delay that a slow store adds to a request, or with `is_answer` to a response.
@@ -94,12 +94,12 @@ impl Network {
     }
 
     /// Returns whether a daemon's requests reach its agent.
-    pub const fn asks(&self, node: usize) -> bool {
+    pub const fn reaches_agent(&self, node: usize) -> bool {
         self.local[node][0] == 0
     }
 
     /// Returns whether an agent's answers reach its daemon.
-    pub const fn hears(&self, node: usize) -> bool {
+    pub const fn receives_from_agent(&self, node: usize) -> bool {
         self.local[node][1] == 0
     }
 
@@ -156,23 +156,23 @@ impl Network {
     }
 
     /// Applies the network conditions of a fault, or with `None` removes them.
-    pub fn weather(&mut self, fault: usize, weather: Option<NetworkConditions>) {
-        match weather {
-            Some(weather) => self.weather.push((fault, weather)),
-            None => self.weather.retain(|(of, _)| *of != fault),
+    pub fn set_conditions(&mut self, fault: usize, set_conditions: Option<NetworkConditions>) {
+        match set_conditions {
+            Some(set_conditions) => self.set_conditions.push((fault, set_conditions)),
+            None => self.set_conditions.retain(|(of, _)| *of != fault),
         }
     }
 
     /// Draws how long a message takes to arrive, or `None` if it is lost.
     pub fn transit(&self, draw: &mut Rng) -> Option<Duration> {
-        let weather = self.now();
+        let set_conditions = self.now();
         let fate = draw.f64();
-        if fate < weather.loss {
+        if fate < set_conditions.loss {
             return None;
         }
-        if fate < weather.loss + weather.late {
+        if fate < set_conditions.loss + set_conditions.late {
             let share = draw.f64();
-            return Some(weather.by.mul_f64(share * share));
+            return Some(set_conditions.by.mul_f64(share * share));
         }
         Some(Duration::from_micros(draw.u64(60..900)))
     }
@@ -188,7 +188,9 @@ impl Network {
         } else {
             FINE
         };
-        self.weather.last().map_or(usual, |(_, weather)| *weather)
+        self.set_conditions
+            .last()
+            .map_or(usual, |(_, set_conditions)| *set_conditions)
     }
 }
 

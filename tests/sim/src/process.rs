@@ -43,7 +43,7 @@ pub struct Process {
     /// request.
     pub inbox: VecDeque<(Rc<Request>, Vec<Outcome>)>,
     /// Evaluates the Consul check of `--check-id`; `None` until the agent is first queried.
-    pub judge: Option<CheckTracker>,
+    pub check_tracker: Option<CheckTracker>,
     /// The host's health according to the check of `--check-id`.
     pub checked: Health,
     /// Whether the agent last reported the check of `--check-id` in the warning state.
@@ -70,7 +70,7 @@ impl Process {
             cluster: None,
             pending: Vec::new(),
             inbox: VecDeque::new(),
-            judge: None,
+            check_tracker: None,
             has_warning: false,
             checked: match plan.has_check_id {
                 true => Health::Unknown,
@@ -93,11 +93,11 @@ impl Process {
 }
 
 /// Converts the previous process's session record into a `PreviousSession`, as `runtime::session`
-/// does. `same_terms` is whether that process ran in the same boot and with the same settings.
-pub(crate) fn previous_session(note: SessionRecord, same_terms: bool) -> PreviousSession {
+/// does. `same_params` is whether that process ran in the same boot and with the same settings.
+pub(crate) fn previous_session(note: SessionRecord, same_params: bool) -> PreviousSession {
     match note {
         SessionRecord::Nothing => PreviousSession::Nothing,
-        SessionRecord::Live { name, session } if same_terms => {
+        SessionRecord::Live { name, session } if same_params => {
             PreviousSession::Adoptable { name, session }
         }
         SessionRecord::Creating { name } => PreviousSession::Leftover {

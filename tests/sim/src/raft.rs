@@ -132,7 +132,7 @@ impl Cluster {
 
     /// Restarts the cluster after a data loss or an etcd restore: all servers apply the whole log,
     /// and pending proposals and watches are dropped.
-    pub fn begin_anew(&mut self, now: Duration) {
+    pub fn restart_from_log(&mut self, now: Duration) {
         self.first_term = self.term + 1;
         self.unreplicated.clear();
         for server in &mut self.servers {

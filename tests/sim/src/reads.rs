@@ -19,7 +19,7 @@ pub(crate) fn answer(store: &Replica, key: &str, call: &Call) -> Answer {
 
 /// Returns whether the watched keys have changed since the index `seen`, so that the watch is
 /// answered at once.
-pub(crate) fn has_news(store: &Replica, key: &str, watch: &Call, seen: u64) -> bool {
+pub(crate) fn has_changed(store: &Replica, key: &str, watch: &Call, seen: u64) -> bool {
     index(store, key, watch) > seen
 }
 

@@ -24,7 +24,7 @@ use crate::store::{self, Reply, Session, Timers, Write};
 const IN_USE: u64 = 10_000;
 
 /// How often etcd's raft leader checks for expired leases.
-const LEASE_PACE: Duration = Duration::from_millis(500);
+const LEASE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time that a new etcd raft leader adds to every lease, which is its election timeout.
 const NEW_LEADERS_GRACE: Duration = Duration::from_secs(1);
@@ -345,7 +345,7 @@ impl Replica {
             Self::Consul(store) => timers.renew(now, store, id, draw),
             Self::Etcd(_) => {
                 let ttl = self.ttl(id).ok_or(FailureKind::SessionGone)?;
-                timers.set(id, now + ttl + LEASE_PACE.mul_f64(draw.f64()));
+                timers.set(id, now + ttl + LEASE_INTERVAL.mul_f64(draw.f64()));
                 Ok(())
             }
         }
@@ -368,7 +368,7 @@ impl Replica {
 
     /// Returns the commands by which an operator replaces the trigger key with an abandoned lock
     /// that refers to no voter list.
-    pub fn abandon_by_hand(&self, key: &str) -> [Command; 2] {
+    pub fn abandon_manually(&self, key: &str) -> [Command; 2] {
         let value = "by hand";
         let write = match self {
             Self::Consul(_) => Command::Consul(store::Command::Put(lock_with(key, value))),

@@ -54,7 +54,7 @@ pub struct Request {
     /// The configuration of the sending process.
     pub plan: HostPlan,
     /// The part of the process that receives the response.
-    pub asker: Asker,
+    pub requester: Requester,
     /// The calls in the request: a single call, or a batch of reads or of changes with one part per
     /// group.
     pub parts: Vec<Part>,
@@ -71,7 +71,7 @@ pub struct Request {
 
 /// The part of a process that waits for the response to a request.
 #[derive(Clone, Copy, Debug)]
-pub enum Asker {
+pub enum Requester {
     /// The request batching that the process's groups share.
     Sharing(BatchId),
     /// The driver of a group, for a watch.
@@ -134,7 +134,7 @@ pub fn command(schedule: &Schedule, request: &Request, part: &Part, id: u64) -> 
             name: name.clone(),
             node: node(request.host),
             ttl: plan.liveness_ttl.filter(|_| is_check).unwrap_or(TTL),
-            lock_delay: plan.terms().session_lock_delay(),
+            lock_delay: plan.lease_params().session_lock_delay(),
             checks: bound_to(schedule.session_classes[part.seat.group], *liveness),
             keeps_keys: plan.vouches(),
         };

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use vip_core::election::lease::{
-    DIRECT_LOCK_DELAY, KERNEL_LATENESS, LEAST_BEATS, LONGEST_DIRECT_LOCK_DELAY, LeaseParams,
+    DIRECT_LOCK_DELAY, KERNEL_LATENESS, LONGEST_DIRECT_LOCK_DELAY, LeaseParams, MIN_HEARTBEATS,
     MISSED_HEARTBEATS,
 };
 use vip_core::election::status::Feature;
@@ -82,7 +82,7 @@ pub struct Schedule {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Surroundings {
     /// Whether standbys probe their leader's VIP.
-    pub asks_leader: bool,
+    pub probes_leader: bool,
     /// Whether datagrams use the store's network, and so are unaffected by a dead port on the VIP's
     /// network.
     pub has_heartbeat_network: bool,
@@ -265,14 +265,14 @@ impl Schedule {
     fn complete(mut self, store: StoreKind) -> Self {
         // Most other schedules omit these probes, so that a seed that once found a bug still
         // reproduces it.
-        self.surroundings.asks_leader |=
+        self.surroundings.probes_leader |=
             self.seed % 11 == 2 || ports::has(self.seed) || has_scenario(self.seed);
         self.surroundings.delegates_vouching = self.seed % 3 == 1;
         self.surroundings.rebinds_after_freeze = self.seed % 7 == 3 && !self.has_calm_network();
         let cuts_port = |timed: &Timed| matches!(timed.fault, Fault::CutPort { .. });
         // A one-way port may still pass the leader's heartbeats, so only a standby that probes the
         // VIP can detect it.
-        if self.surroundings.asks_leader && self.faults.iter().any(cuts_port) {
+        if self.surroundings.probes_leader && self.faults.iter().any(cuts_port) {
             self.surroundings.one_way_ports =
                 [None, Some(Ways::Out), Some(Ways::In)][(self.seed / 128 % 3) as usize];
         }
@@ -424,15 +424,15 @@ impl Schedule {
         // Below `STRICT_LOCK_DELAY`, the VIP is added with a lifetime of one second.
         let kernel = Duration::from_secs(1) + KERNEL_LATENESS + interval;
         let few = interval * MISSED_HEARTBEATS;
-        let patience = few.max(kernel.saturating_sub(plan.lock_delay));
-        Some(patience + 2 * interval)
+        let heartbeat_timeout = few.max(kernel.saturating_sub(plan.lock_delay));
+        Some(heartbeat_timeout + 2 * interval)
     }
 
     /// Returns how long a session may outlive its daemon. This is twice the TTL, because a TTL may
     /// expire that late. It is less if every host has a liveness check, and no fault loses a
     /// session record.
     pub fn silence(&self) -> Duration {
-        let loses_notes = |fault: &Fault| {
+        let loses_records = |fault: &Fault| {
             // A restored snapshot revives unused sessions. After a loss of all data, hosts wait for
             // a leader whose lock-delay they never learnt.
             matches!(
@@ -450,7 +450,7 @@ impl Schedule {
         };
         let silences = (0..self.hosts.len()).map(|host| self.silence_of(host));
         let longest = silences.reduce(|a, b| Some(a?.max(b?))).flatten();
-        let remembered = !self.faults.iter().any(|timed| loses_notes(&timed.fault));
+        let remembered = !self.faults.iter().any(|timed| loses_records(&timed.fault));
         longest.filter(|_| remembered).unwrap_or(2 * TTL)
     }
 
@@ -485,18 +485,18 @@ impl HostPlan {
     }
 
     /// Returns the host's lease parameters.
-    pub fn terms(&self) -> LeaseParams {
-        let mut terms = LeaseParams::managed(self.lock_delay, TTL);
+    pub fn lease_params(&self) -> LeaseParams {
+        let mut lease_params = LeaseParams::managed(self.lock_delay, TTL);
         if !self.kernel_lease {
-            terms = terms.without_kernel_lease();
+            lease_params = lease_params.without_kernel_lease();
         }
         if self.has_fence {
-            terms = terms.with_fence();
+            lease_params = lease_params.with_fence();
         }
         if let Some(lock_delay) = self.direct {
-            terms = terms.with_direct_lock_delay(lock_delay);
+            lease_params = lease_params.with_direct_lock_delay(lock_delay);
         }
-        terms
+        lease_params
     }
 
     /// Returns the VIPs that the host lists in its candidate entry.
@@ -564,7 +564,8 @@ impl fmt::Display for Schedule {
                     ", no kernel lease"
                 },
                 match (plan.has_fence, plan.direct) {
-                    (_, Some(_)) => format!(", direct {:?}", plan.terms().direct().lock_delay()),
+                    (_, Some(_)) =>
+                        format!(", direct {:?}", plan.lease_params().direct().lock_delay()),
                     (true, None) => ", fence".to_owned(),
                     (false, None) => String::new(),
                 },
@@ -608,7 +609,7 @@ fn direct_lock_delay(seed: u64, host: &HostPlan, draw: &mut Rng) -> Option<Durat
     let is_direct = host.has_fence && host.vouches() && draw.u8(..4) > 0;
     let lock_delay = match seed / 8 % 3 {
         0 => DIRECT_LOCK_DELAY,
-        1 => host.peer_interval? * LEAST_BEATS,
+        1 => host.peer_interval? * MIN_HEARTBEATS,
         _ => LONGEST_DIRECT_LOCK_DELAY,
     };
     is_direct.then_some(lock_delay)

@@ -93,7 +93,7 @@ impl<V: Display> Ended<V> {
         mut trace: Trace,
     ) -> Self {
         if let Some((at, violation)) = &violation {
-            trace.say(*at, Who::Fate, || format!("VIOLATION: {violation}"));
+            trace.log(*at, Who::Fate, || format!("VIOLATION: {violation}"));
         }
         Self {
             violation,

@@ -33,12 +33,12 @@ pub struct Failed<V> {
     pub violation: V,
 }
 
-/// Runs the schedules of `seeds` in parallel, and stops early once one thread has seen `patience`
+/// Runs the schedules of `seeds` in parallel, and stops early once one thread has seen `max_failures`
 /// failures. The lowest failing seed is the same in every run.
 pub fn sweep<S: Simulation>(
     seeds: Range<u64>,
     simulation: S,
-    patience: usize,
+    max_failures: usize,
 ) -> Swept<S::Violation> {
     let next = AtomicU64::new(seeds.start);
     let enough = AtomicBool::new(false);
@@ -64,7 +64,7 @@ pub fn sweep<S: Simulation>(
                         at,
                         violation,
                     });
-                    if swept.failures.len() >= patience {
+                    if swept.failures.len() >= max_failures {
                         enough.store(true, Ordering::Relaxed);
                     }
                 }

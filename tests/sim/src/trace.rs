@@ -33,7 +33,7 @@ impl Trace {
     }
 
     /// Adds a line, if lines are kept.
-    pub fn say(&mut self, now: Duration, who: Who, what: impl FnOnce() -> String) {
+    pub fn log(&mut self, now: Duration, who: Who, what: impl FnOnce() -> String) {
         let Some(lines) = &mut self.lines else { return };
         let mut line = format!("{:>10.4}  ", now.as_secs_f64());
         let indent = match who {

@@ -16,31 +16,31 @@ mod event;
 mod fence;
 mod first_leader;
 mod groups;
+mod holder_probes;
 mod leader_address;
 mod lists;
 mod lone_leader;
 mod new_addresses;
-mod notes;
 mod observer;
 mod operator;
 mod outage;
 mod peers;
 mod preference;
 mod promises;
-mod questions;
 mod raft;
 mod reclaim;
 mod replies;
 mod requests;
 mod restore;
 mod second_address;
+mod session_records;
 mod shutdown;
 mod slow_store;
 mod socket;
 mod state;
-mod strangers;
 mod strikes;
 mod takeover;
+mod unknown_hosts;
 mod vip;
 mod watches;
 
@@ -59,8 +59,8 @@ use self::promises::Overdue;
 pub(crate) use self::reclaim::Reclaim;
 pub(crate) use self::socket::Delegation;
 use self::state::{Group, Host, Node};
-use self::strangers::ForeignAddress;
 use self::takeover::LostLeader;
+use self::unknown_hosts::ForeignAddress;
 use crate::agenda::Agenda;
 use crate::clock::Clock;
 use crate::fault::Fault;
@@ -129,7 +129,7 @@ impl RunOptions {
 pub const fn why_never_noticed(store: StoreKind, rule: Rule) -> Option<&'static str> {
     match (store, rule) {
         (StoreKind::Etcd, Rule::LivenessOutlastsKernel) => Some("no lease is shorter than 2 s"),
-        (StoreKind::Etcd, Rule::StaleLeaderGivesWay) => Some("there is no agent to lose"),
+        (StoreKind::Etcd, Rule::StaleLeaderStepsDown) => Some("there is no agent to lose"),
         (_, _) => None,
     }
 }
@@ -283,7 +283,7 @@ impl<'a> World<'a> {
         }
         for (number, timed) in self.schedule.faults.iter().enumerate() {
             self.at(timed.at, Event::Strike(number));
-            self.at(timed.until, Event::Mend(number));
+            self.at(timed.until, Event::EndFault(number));
         }
         self.at(self.schedule.healed(), Event::Healed);
         self.poll();
@@ -294,18 +294,18 @@ impl<'a> World<'a> {
             self.now = at;
             self.tally.events += 1;
             // The kernels have been in this state since the previous event.
-            self.look();
-            self.see_whether_taken_over();
+            self.check_invariants();
+            self.check_taken_over();
             // An ignored violation must not skip the event: without the next poll, the run would
             // never end.
-            if let Some(violation) = self.heeded() {
+            if let Some(violation) = self.take_violation() {
                 return Some((at, violation));
             }
             let is_over = matches!(event, Event::Poll) && self.is_over();
             if self.violation.is_none() {
                 self.happen(event);
             }
-            if let Some(violation) = self.heeded() {
+            if let Some(violation) = self.take_violation() {
                 return Some((at, violation));
             }
             if is_over {
@@ -325,7 +325,7 @@ impl<'a> World<'a> {
 
     /// Takes the last recorded violation, and returns it unless `counted_violations` ignores its
     /// kind.
-    fn heeded(&mut self) -> Option<Violation> {
+    fn take_violation(&mut self) -> Option<Violation> {
         let seen = self.violation.take()?;
         let counts = match self.game.counted_violations {
             CountedViolations::All => true,
@@ -348,28 +348,28 @@ impl<'a> World<'a> {
             Event::AntiEntropy { node } => self.anti_entropy(node),
             Event::LivenessOver { node, number } => self.liveness_over(node, number),
             Event::Reap { node, number } => self.reap(node, number),
-            Event::Hear {
+            Event::Receive {
                 seat,
                 from,
                 secret,
                 sent,
                 datagram,
-            } => self.hear(from, seat, secret, sent, datagram),
+            } => self.receive_datagram(from, seat, secret, sent, datagram),
             Event::Vouched {
                 seat,
                 by,
-                question,
+                request_id: question,
                 voter,
             } => self.vouched(seat, by, question, voter),
             Event::Answered { seat, id, found } => self.answered(seat, id, found),
             Event::HolderAnswer {
                 seat,
                 asked,
-                question,
+                request_id: question,
                 replies,
             } => self.holder_answered(seat, asked, &question, &replies),
-            Event::Survey { seat, id, .. }
-            | Event::Surveyed { seat, id, .. }
+            Event::ProbeDuplicates { seat, id, .. }
+            | Event::DuplicatesProbed { seat, id, .. }
             | Event::Second { seat, id }
             | Event::LeaderAnswer { seat, id, .. }
                 if !self.is_running(seat, id) =>
@@ -383,21 +383,21 @@ impl<'a> World<'a> {
                     self.after(Duration::from_millis(100), event);
                 }
             }
-            Event::Survey {
+            Event::ProbeDuplicates {
                 seat,
                 id,
                 number,
                 addresses,
-            } => self.survey_as_leader(seat, id, number, &addresses),
-            Event::Surveyed {
+            } => self.probe_for_duplicates(seat, id, number, &addresses),
+            Event::DuplicatesProbed {
                 seat,
                 number,
                 replies,
                 is_taken,
                 ..
-            } => self.surveyed(seat, number, &replies, is_taken),
+            } => self.record_duplicate_replies(seat, number, &replies, is_taken),
             Event::Second { seat, id } => {
-                self.ask_for_leader(seat);
+                self.probe_leader(seat);
                 self.reclaim(seat);
                 self.keep_records(seat);
                 self.after(Duration::from_secs(1), Event::Second { seat, id });
@@ -405,14 +405,14 @@ impl<'a> World<'a> {
             Event::LeaderAnswer { seat, asked, .. } => self.leader_answered(seat, &asked),
             Event::Probe { host, process } => self.probed(host, process),
             Event::Drive { host, process } => self.drive(host, process),
-            Event::Look { seat, id, turn } => self.turn(seat, id, turn),
+            Event::WakeVipTask { seat, id, turn } => self.run_vip_task(seat, id, turn),
             Event::Fence { host, process } => self.restore_fence(host, process),
             Event::Expire { seat, token } => self.expire(seat, token),
             Event::Start { host } => self.start(host),
             Event::TooLong { host, process } => self.too_long(host, process),
             Event::ShutDown { host } => self.shut_down(host),
             Event::Strike(number) => self.strike(number),
-            Event::Mend(number) => self.mend(number),
+            Event::EndFault(number) => self.end_fault(number),
             Event::Healed => self.healed(),
             Event::Poll => self.poll(),
             Event::Tidy => self.tidy(),

@@ -13,7 +13,7 @@ pub(super) const LIMIT: Duration = Duration::from_secs(30);
 
 pub(super) const SESSION_NAME: &str = "suite";
 
-pub(crate) async fn ask(group: &impl Store, call: Call) -> Answer {
+pub(crate) async fn send_call(group: &impl Store, call: Call) -> Answer {
     let asked = call.clone();
     group
         .call(call, LIMIT)
@@ -30,7 +30,7 @@ pub(crate) async fn session(group: &impl Store) -> SessionId {
         name: SESSION_NAME.to_owned(),
         liveness: false,
     };
-    let answer = ask(group, call).await;
+    let answer = send_call(group, call).await;
     let Answer::Created(session) = answer else {
         panic!("{answer:?}")
     };
@@ -38,7 +38,7 @@ pub(crate) async fn session(group: &impl Store) -> SessionId {
 }
 
 pub(crate) async fn read(group: &impl Store) -> LockRead {
-    let answer = ask(group, Call::Read).await;
+    let answer = send_call(group, Call::Read).await;
     let Answer::Lock(read) = answer else {
         panic!("{answer:?}")
     };
@@ -51,7 +51,7 @@ pub(crate) async fn lock(group: &impl Store) -> LockState {
 
 pub(crate) async fn lead(group: &impl Store, session: &SessionId) {
     if lock(group).await == LockState::Missing {
-        ask(
+        send_call(
             group,
             Call::Change(Change::MarkAbandoned {
                 index: None,
@@ -60,14 +60,14 @@ pub(crate) async fn lead(group: &impl Store, session: &SessionId) {
         )
         .await;
     }
-    ask(
+    send_call(
         group,
         Call::Change(Change::RegisterCandidate(session.clone())),
     )
     .await;
     let index = lock(group).await.index().unwrap();
     let session = session.clone();
-    ask(
+    send_call(
         group,
         Call::Change(Change::Acquire {
             session,
@@ -87,7 +87,7 @@ pub(crate) async fn is_vacant(group: &impl Store) -> bool {
 }
 
 pub(crate) async fn candidates(group: &impl Store) -> GroupRead {
-    let answer = ask(group, Call::WatchGroup { index: 0 }).await;
+    let answer = send_call(group, Call::WatchGroup { index: 0 }).await;
     let Answer::Group(read) = answer else {
         panic!("{answer:?}")
     };

@@ -13,7 +13,9 @@ use vip_elector::peers::wire::Key;
 use vip_store::admin::Admin;
 use vip_store::connection::BindingSettings;
 
-use super::calls::{LIMIT, SESSION_NAME, ask, candidates, holder, lead, lock, refusal, session};
+use super::calls::{
+    LIMIT, SESSION_NAME, candidates, holder, lead, lock, refusal, send_call, session,
+};
 use super::{Host, Server};
 
 const KEY: &str = "vip/a";
@@ -55,12 +57,15 @@ pub(super) async fn session_can_be_found_and_renewed_until_destroyed(server: imp
     };
     let next_process = || Host::new(&server, "host1").group(KEY);
     assert_eq!(
-        ask(&next_process(), find()).await,
+        send_call(&next_process(), find()).await,
         Answer::Found(Some(id.clone()))
     );
-    ask(&ours, Call::RenewSession(id.clone())).await;
-    ask(&theirs, Call::Depose(id.clone())).await;
-    assert_eq!(ask(&next_process(), find()).await, Answer::Found(None));
+    send_call(&ours, Call::RenewSession(id.clone())).await;
+    send_call(&theirs, Call::Depose(id.clone())).await;
+    assert_eq!(
+        send_call(&next_process(), find()).await,
+        Answer::Found(None)
+    );
     let renewal = Call::RenewSession(id.clone());
     assert_eq!(
         refusal(&next_process(), renewal).await,
@@ -73,14 +78,14 @@ pub(super) async fn acquire_fails_if_lock_was_held_since_read(server: impl Serve
     let (s, t) = (session(&ours).await, session(&theirs).await);
     let (index, voters) = (None, VotersChange::Ignored);
     let mark = Call::Change(Change::MarkAbandoned { index, voters });
-    ask(&ours, mark.clone()).await;
+    send_call(&ours, mark.clone()).await;
     let before = lock(&ours).await.index().unwrap();
     lead(&theirs, &t).await;
     let held = lock(&ours).await.index().unwrap();
     assert_eq!(refusal(&ours, mark).await, FailureKind::Changed);
     assert_eq!(refusal(&ours, acquire(&s, held)).await, FailureKind::Held);
     assert_eq!(holder(&ours).await, Some(t.clone()));
-    ask(&theirs, release(&t)).await;
+    send_call(&theirs, release(&t)).await;
     assert_eq!(
         refusal(&ours, acquire(&s, before)).await,
         FailureKind::Changed
@@ -88,11 +93,11 @@ pub(super) async fn acquire_fails_if_lock_was_held_since_read(server: impl Serve
     let LockState::Released { index } = lock(&ours).await else {
         panic!("a release must not be waited out")
     };
-    ask(&ours, acquire(&s, index)).await;
+    send_call(&ours, acquire(&s, index)).await;
     assert_eq!(holder(&theirs).await, Some(s.clone()));
     // The old index must also be rejected if the intervening leader lost its session, and so wrote
     // nothing when its leadership ended.
-    ask(&theirs, Call::Depose(s)).await;
+    send_call(&theirs, Call::Depose(s)).await;
     let refused = refusal(&theirs, acquire(&t, index)).await;
     assert!(
         matches!(refused, FailureKind::Changed | FailureKind::LockDelayed),
@@ -110,7 +115,7 @@ pub(super) async fn destroyed_session_does_not_leave_lock_cleanly_released(serve
         let theirs = Host::new(&server, "host2").group(key);
         let id = session(&ours).await;
         lead(&ours, &id).await;
-        ask(&theirs, Call::Depose(id)).await;
+        send_call(&theirs, Call::Depose(id)).await;
         let left = lock(&theirs).await;
         if let LockState::Abandoned { value, .. } = &left {
             assert_eq!(value, "host1");
@@ -139,11 +144,11 @@ pub(super) async fn handover_requires_lock_holder_and_registered_successor(serve
     };
     lead(&ours, &s).await;
     assert_eq!(refusal(&ours, handover(&s)).await, FailureKind::Changed);
-    ask(&theirs, Call::Change(Change::RegisterCandidate(t.clone()))).await;
+    send_call(&theirs, Call::Change(Change::RegisterCandidate(t.clone()))).await;
     refusal(&theirs, handover(&t)).await;
     refusal(&theirs, release(&t)).await;
     assert_eq!(holder(&theirs).await, Some(s.clone()));
-    ask(&ours, handover(&s)).await;
+    send_call(&ours, handover(&s)).await;
     let LockState::Held { by, value, .. } = lock(&theirs).await else {
         panic!("nobody has the lock")
     };
@@ -174,11 +179,11 @@ pub(super) async fn voter_list_changes_atomically_with_lock(server: impl Server)
             voters: Some(list(number)),
         })
     };
-    ask(&group, write(1)).await;
+    send_call(&group, write(1)).await;
     assert_eq!(refusal(&group, write(2)).await, FailureKind::Changed);
     assert_eq!(lock(&group).await.list(), Some(list(1).number));
     assert_eq!(candidates(&group).await.voters.unwrap().voters, list(1));
-    ask(&group, release(&id)).await;
+    send_call(&group, release(&id)).await;
     assert_eq!(candidates(&group).await.voters, None);
 }
 
@@ -192,7 +197,7 @@ pub(super) async fn takeover_fails_if_holder_has_written_since_read(server: impl
     });
     let (s, t) = (session(&ours).await, session(&theirs).await);
     lead(&ours, &s).await;
-    ask(&theirs, Call::Change(Change::RegisterCandidate(t.clone()))).await;
+    send_call(&theirs, Call::Change(Change::RegisterCandidate(t.clone()))).await;
     let write = |number, index| {
         Call::Change(Change::SetVoters {
             session: s.clone(),
@@ -215,13 +220,13 @@ pub(super) async fn takeover_fails_if_holder_has_written_since_read(server: impl
         })
     };
     let seen = lock(&theirs).await.index().unwrap();
-    ask(&ours, write(1, seen)).await;
+    send_call(&ours, write(1, seen)).await;
     let refused = refusal(&theirs, take_over(seen)).await;
     assert_eq!(refused, FailureKind::Changed);
     assert!(candidates(&theirs).await.voters.unwrap().voters.is_direct);
 
     let seen = lock(&theirs).await.index().unwrap();
-    ask(&theirs, take_over(seen)).await;
+    send_call(&theirs, take_over(seen)).await;
     refusal(&ours, write(2, seen)).await;
     assert_eq!(holder(&ours).await, Some(t));
     let group = candidates(&ours).await;
@@ -241,7 +246,7 @@ pub(super) async fn pending_switchover_request_is_not_overwritten(server: impl S
     let group = host.group(KEY);
     let found = candidates(&group).await.request.unwrap();
     assert_eq!(found.to.as_deref(), Some("host2"));
-    ask(
+    send_call(
         &group,
         Call::Change(Change::DropSwitchover { index: found.index }),
     )

@@ -8,7 +8,7 @@ use vip_core::election::voters::MachineId;
 use vip_store::admin::{Admin, Attribution};
 use vip_store::connection::{BindingSettings, Connection};
 
-use super::calls::{LIMIT, ask, candidates, lead, lock, session};
+use super::calls::{LIMIT, candidates, lead, lock, send_call, session};
 use super::{Host, Server};
 
 const KEY: &str = "vip/a";
@@ -74,7 +74,7 @@ pub(super) async fn forced_failover_fails_if_lock_changed_since_read(server: imp
     let id = session(&group).await;
     lead(&group, &id).await;
     let held = lock(&group).await.index();
-    ask(&Host::new(&server, "host2").group(KEY), Call::Depose(id)).await;
+    send_call(&Host::new(&server, "host2").group(KEY), Call::Depose(id)).await;
     let force = async |index| {
         admin
             .force_failovers(&[(KEY, index)], LIMIT)

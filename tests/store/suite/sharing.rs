@@ -8,7 +8,9 @@ use vip_core::election::lock::LockState;
 use vip_store::Store;
 use vip_store::connection::BindingSettings;
 
-use super::calls::{LIMIT, ask, candidates, holder, is_vacant, lead, lock, read, refusal, session};
+use super::calls::{
+    LIMIT, candidates, holder, is_vacant, lead, lock, read, refusal, send_call, session,
+};
 use super::{Host, Server};
 
 pub(super) async fn shared_session_survives_until_last_group_leaves<S: Server>(server: S) {
@@ -34,8 +36,8 @@ pub(super) async fn shared_session_survives_until_last_group_leaves<S: Server>(s
         session: s.clone(),
         registered: true,
     });
-    ask(&a, release).await;
-    ask(&a, Call::DestroySession(s.clone())).await;
+    send_call(&a, release).await;
+    send_call(&a, Call::DestroySession(s.clone())).await;
     assert_eq!(holder(&b).await, Some(s.clone()));
     let next = session(&a).await;
     assert_ne!(next, s);
@@ -44,20 +46,20 @@ pub(super) async fn shared_session_survives_until_last_group_leaves<S: Server>(s
 
     // Without a release, the group detaches from the session, and the key does not look as if it
     // had been released cleanly.
-    ask(&b, Call::Change(Change::UnregisterCandidate(s.clone()))).await;
-    ask(&a, Call::DestroySession(next.clone())).await;
+    send_call(&b, Call::Change(Change::UnregisterCandidate(s.clone()))).await;
+    send_call(&a, Call::DestroySession(next.clone())).await;
     let why = "nobody else had that one, so it was destroyed";
     assert!(has_ended(lock(&a).await), "{why}");
     let c = host.group("vip/d");
     assert_eq!(session(&c).await, s);
     lead(&c, &s).await;
-    ask(&c, Call::DestroySession(s.clone())).await;
+    send_call(&c, Call::DestroySession(s.clone())).await;
     assert!(is_vacant(&c).await);
     assert_eq!(candidates(&c).await.candidates, []);
     assert_eq!(holder(&b).await, Some(s.clone()));
 
     // The last group that uses the session destroys it.
-    ask(&b, Call::DestroySession(s)).await;
+    send_call(&b, Call::DestroySession(s)).await;
     assert!(has_ended(lock(&b).await));
     assert_eq!(server.sessions(), 1);
 }
@@ -76,7 +78,7 @@ pub(super) async fn rejected_change_does_not_fail_rest_of_batch(server: impl Ser
     for other in &others[1..] {
         session(other).await;
         // Skipping the first group leaves it without a successor, so its handover must fail.
-        ask(other, Call::Change(Change::RegisterCandidate(t.clone()))).await;
+        send_call(other, Call::Change(Change::RegisterCandidate(t.clone()))).await;
     }
     let handover = Call::Change(Change::HandOver {
         session: s.clone(),
@@ -122,8 +124,8 @@ pub(super) async fn shared_prefix_watch_wakes_only_changed_group<S: Server>(serv
     assert_eq!((below.value.as_str(), below.session), ("host1", s.clone()));
 
     // A watch is only woken up by changes of its own group's keys.
-    let watch = |group, index| ask(group, Call::Watch { index });
-    let through = |group, index| ask(group, Call::WatchThroughLeader { index });
+    let watch = |group, index| send_call(group, Call::Watch { index });
+    let through = |group, index| send_call(group, Call::WatchThroughLeader { index });
     server.put("vip/b", "b");
     assert!(matches!(watch(b, 1).await, Answer::Lock(read) if read.state != LockState::Missing));
     assert!(
@@ -178,7 +180,7 @@ pub(super) async fn delayed_acquire_fails_after_group_leaves_session(server: imp
     let (a, b) = (host.group("vip/a"), host.group("vip/b"));
     let s = session(&a).await;
     session(&b).await;
-    ask(
+    send_call(
         &a,
         Call::Change(Change::MarkAbandoned {
             index: None,
@@ -196,16 +198,16 @@ pub(super) async fn delayed_acquire_fails_after_group_leaves_session(server: imp
     // after the group has left the session.
     let unanswered = futures_util::FutureExt::now_or_never(a.call(late.clone(), LIMIT));
     assert_eq!(unanswered, None);
-    ask(&a, Call::DestroySession(s.clone())).await;
+    send_call(&a, Call::DestroySession(s.clone())).await;
     assert_eq!(refusal(&a, late).await, FailureKind::Changed);
     assert!(is_vacant(&a).await);
     // A group that has sent no acquire does not change its key when it leaves the session.
     let c = host.group("vip/c");
     assert_eq!(session(&c).await, s);
     let (index, voters) = (None, VotersChange::Ignored);
-    ask(&c, Call::Change(Change::MarkAbandoned { index, voters })).await;
+    send_call(&c, Call::Change(Change::MarkAbandoned { index, voters })).await;
     let before = lock(&c).await;
-    ask(&c, Call::DestroySession(s)).await;
+    send_call(&c, Call::DestroySession(s)).await;
     assert_eq!(lock(&c).await, before);
     assert_eq!(server.sessions(), 1);
 }

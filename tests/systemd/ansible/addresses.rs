@@ -89,9 +89,12 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
     lead(hosts, "lb1", "vip", 200)?;
     let (addresses, before) = (watch(hosts)?, hosts.run("lb1", FILES)?);
     let fails = |edit: &str, why: &str| -> Outcome {
-        let said = workstation(hosts, &format!("{edit}\n! {PLAY} --start-at-task Join"))?;
+        let printed = workstation(hosts, &format!("{edit}\n! {PLAY} --start-at-task Join"))?;
         // The output must show the reason, without a dump of the shell script that found it.
-        assert!(said.contains(why) && !said.contains("set -eu"), "{said}");
+        assert!(
+            printed.contains(why) && !printed.contains("set -eu"),
+            "{printed}"
+        );
         Ok(())
     };
 
@@ -146,7 +149,7 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
         "lb1",
         "vip-elector retire --ip 192.168.227.209 --daemon vip/vip",
     )?;
-    let said = workstation(
+    let printed = workstation(
         hosts,
         &format!(
             "rm addresses/api.yml; sed -i s/227.200/227.209/ addresses/vip.yml; ! {PLAY} --start-at-task Join"
@@ -156,7 +159,7 @@ pub(super) fn mistakes(hosts: &mut Hosts) -> Outcome {
         "api.yml is not in address_folder",
         "192.168.227.209 was removed from the group",
     ] {
-        assert!(said.contains(words), "{said}");
+        assert!(printed.contains(words), "{printed}");
     }
     for last in [200, 201] {
         assert!(is_steady(&addresses, last)?);
@@ -202,26 +205,26 @@ fn life(hosts: &mut Hosts) -> Outcome {
     let ended = tenures(&addresses, 202)?[0].until.ok_or("202 is up")?;
     assert!(tenures(&addresses, 203)?[0].from < ended + Duration::from_secs(5));
     for flags in ["201 --config /root/api.yml", "202"] {
-        let said = hosts.run(
+        let printed = hosts.run(
             "lb1",
             &format!("vip-elector retire --ip 192.168.227.{flags}"),
         )?;
-        assert!(said.contains("is removed already"), "{said}");
+        assert!(printed.contains("is removed already"), "{printed}");
     }
 
     let web = traces(hosts, "web")?;
     // Retiring an IP of the removed group, which no running group knows, must only be reported and
     // change nothing.
-    let said = play(
+    let printed = play(
         hosts,
         "sed -i 's/202]/202, 192.168.227.201]/' group_vars/vip_elector.yml",
         "",
     )?;
     assert!(
-        said.contains("no group here has had 192.168.227.201"),
-        "{said}"
+        printed.contains("no group here has had 192.168.227.201"),
+        "{printed}"
     );
-    assert_eq!(said.matches(" changed=0 ").count(), 3, "{said}");
+    assert_eq!(printed.matches(" changed=0 ").count(), 3, "{printed}");
     assert_eq!([traces(hosts, "vip")?, traces(hosts, "web")?], [vip, web]);
 
     // Replace lb2 using the outdated `ca` directory, which still has the group `api` and lacks both
@@ -273,10 +276,10 @@ fn set_up(hosts: &Hosts, package: &str, prelude: &str) -> Outcome {
 /// Runs the shell code `edit` and then the playbook, and checks that the playbook's final verdict
 /// is `READY` on every machine. Returns the output.
 fn play(hosts: &Hosts, edit: &str, flags: &str) -> Result<String, Box<dyn Error>> {
-    let said = workstation(hosts, &format!("{edit}\ntest ! -e ca; {PLAY} {flags}"))?;
-    let verdicts = said.matches(r#""verdict.stdout": "READY"#);
-    assert_eq!(verdicts.count(), 3, "{said}");
-    Ok(said)
+    let printed = workstation(hosts, &format!("{edit}\ntest ! -e ca; {PLAY} {flags}"))?;
+    let verdicts = printed.matches(r#""verdict.stdout": "READY"#);
+    assert_eq!(verdicts.count(), 3, "{printed}");
+    Ok(printed)
 }
 
 fn is_ready(hosts: &Hosts) -> Outcome {

@@ -103,7 +103,7 @@ impl Series {
         }
     }
 
-    /// Sends a request if one is due, and schedules the next one after `pace`, even if no response
+    /// Sends a request if one is due, and schedules the next one after `interval`, even if no response
     /// arrives. `counts` is the time for which a response remains useful, and limits the timeout.
     ///
     /// Returns `true` if a request was sent while an earlier one is still in flight, and therefore
@@ -112,7 +112,7 @@ impl Series {
         &mut self,
         outbox: &mut Outbox,
         now: Timestamp,
-        pace: Duration,
+        interval: Duration,
         counts: Duration,
         call: impl FnOnce() -> Call,
     ) -> bool {
@@ -120,9 +120,9 @@ impl Series {
             return false;
         }
         let overdue = self.is_in_flight();
-        let timeout = counts.min(pace * MAX_IN_FLIGHT).max(pace);
+        let timeout = counts.min(interval * MAX_IN_FLIGHT).max(interval);
         self.in_flight.push(outbox.call(now, timeout, call()));
-        self.due = now + pace;
+        self.due = now + interval;
         overdue
     }
 

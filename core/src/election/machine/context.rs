@@ -93,7 +93,7 @@ pub(crate) struct MachineContext {
 impl MachineContext {
     /// Returns the state before any event.
     pub(super) fn new(params: Params, now: Timestamp, seed: u64) -> Self {
-        let proven = params.confirmed_lock.clone();
+        let confirmed = params.confirmed_lock.clone();
         let mut core = Self {
             rng: fastrand::Rng::with_seed(seed),
             outbox: Outbox::new(&params.lease_params),
@@ -102,7 +102,12 @@ impl MachineContext {
             health: HostHealth::new(params.options.health.clone()),
             departure: Departure::default(),
             flaps: FlapDamping::new(now),
-            vip: Vip::new(params.lease_params.is_managed().then(|| params.first_desired_state())),
+            vip: Vip::new(
+                params
+                    .lease_params
+                    .is_managed()
+                    .then(|| params.first_desired_state()),
+            ),
             group: Group::default(),
             history: History::default(),
             lock_delays: LockDelays::default(),
@@ -121,7 +126,7 @@ impl MachineContext {
             reachability: AddressReachability::after(&params.previous_session),
             params,
         };
-        if let Some(ConfirmedLock { read, answered }) = proven {
+        if let Some(ConfirmedLock { read, answered }) = confirmed {
             core.record_lock_state(answered, &read);
         }
         core
@@ -134,7 +139,9 @@ impl MachineContext {
     /// that is already slow.
     pub(super) fn queued_timeout(&self, usual: Duration) -> Duration {
         match self.params.pacing.longest_queue {
-            Some(longest) => usual.max(self.params.lease_params.lock_delay() / 2).min(longest),
+            Some(longest) => usual
+                .max(self.params.lease_params.lock_delay() / 2)
+                .min(longest),
             None => usual,
         }
     }
@@ -155,7 +162,8 @@ impl MachineContext {
 
     /// Returns how long a watch may stay open.
     pub(super) fn watch_timeout(&self) -> Duration {
-        WATCH_TIMEOUT.max(self.params.lease_params.lock_delay() * self.params.pacing.watch_lock_delays)
+        WATCH_TIMEOUT
+            .max(self.params.lease_params.lock_delay() * self.params.pacing.watch_lock_delays)
     }
 
     /// Returns how long the last leader's lease may still last after a consistent read has shown

@@ -11,9 +11,9 @@ use super::Action;
 use crate::election::call::{Call, OpId, Pending};
 use crate::election::candidate::Contact;
 use crate::election::lease::LeaseParams;
-use crate::election::session_record::SessionRecord;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
+use crate::election::session_record::SessionRecord;
 use crate::election::time::Timestamp;
 
 #[derive(Debug)]
@@ -26,10 +26,10 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    pub(crate) fn new(terms: &LeaseParams) -> Self {
+    pub(crate) fn new(lease_params: &LeaseParams) -> Self {
         Self {
             last_op: 0,
-            ids_by_kind: (!terms.keeps(Rule::StaleAnswersDropped)).then(BTreeMap::new),
+            ids_by_kind: (!lease_params.keeps(Rule::StaleAnswersDropped)).then(BTreeMap::new),
             actions: Vec::new(),
         }
     }
@@ -49,9 +49,12 @@ impl Outbox {
     }
 
     /// Queues a session record for the driver to write to disk, for the next process.
-    pub(super) fn remember(&mut self, note: SessionRecord) -> OpId {
+    pub(super) fn remember(&mut self, session_record: SessionRecord) -> OpId {
         let op = self.next_op();
-        self.actions.push(Action::Remember { op, record: note });
+        self.actions.push(Action::Remember {
+            op,
+            record: session_record,
+        });
         op
     }
 
@@ -77,7 +80,7 @@ mod tests {
 
     #[test]
     fn requests_and_records_get_distinct_ids() {
-        let mut outbox = Outbox::new(&terms());
+        let mut outbox = Outbox::new(&default_lease_params());
         let first = outbox.call(at(0), Duration::ZERO, Call::Read).op;
         let record = outbox.remember(SessionRecord::Nothing);
         assert_eq!(outbox.take().len(), 2);

@@ -11,12 +11,12 @@ use crate::election::candidate::{AddressesId, Candidate, Contact};
 use crate::election::health::Health;
 use crate::election::lease::LeaseParams;
 use crate::election::lock::ConfirmedLock;
-use crate::election::session_record::PreviousSession;
 use crate::election::pacing::Pacing;
 use crate::election::peer::GroupId;
+use crate::election::session_record::PreviousSession;
+use crate::election::store_nouns::StoreNouns;
 use crate::election::target::{DesiredVipState, VipTarget};
 use crate::election::voters::MachineId;
-use crate::election::store_nouns::StoreNouns;
 
 /// The parameters of one group's machine.
 #[derive(Clone, Debug)]

@@ -17,7 +17,7 @@ impl Machine {
         let session = self.state.live_session();
         let (core, notes, leads) = (&self.core, &self.core.notes, self.leads());
         let standby = self.member.standby().filter(|_| self.takes_part());
-        let setback = core.flaps.hold_down().filter(|_| !leads);
+        let hold_down = core.flaps.hold_down().filter(|_| !leads);
         let vouches_for = standby.and_then(|standby| standby.vouches_for(core, self.now));
         let holder = standby.and_then(Standby::holder);
         let holder = holder.filter(|holder| Some(&holder.session) != self.session().as_ref());
@@ -48,8 +48,8 @@ impl Machine {
             holder,
             vouches_for: vouches_for.clone(),
             step_down_reason: core.departure.reason().cloned(),
-            blocker: core.blocker().or(setback).cloned(),
-            was_blocked: core.blocker().is_none() && setback.is_some(),
+            blocker: core.blocker().or(hold_down).cloned(),
+            was_blocked: core.blocker().is_none() && hold_down.is_some(),
             is_prepared: standby.is_some_and(|standby| standby.is_prepared(core, self.now)),
             lock_delay: standby
                 .and_then(|standby| standby.lock_delay(core, self.now))
@@ -101,10 +101,14 @@ impl Machine {
     /// leader.
     fn unreachable_hosts(&self) -> Vec<String> {
         let (core, now) = (&self.core, self.now);
-        let asks = core.params.options.machine.is_some() && core.identity.contact().is_some();
+        let sends_vouch_requests =
+            core.params.options.machine.is_some() && core.identity.contact().is_some();
         let silent_for = VOTER_TIMEOUT * core.params.pacing.voter_time_factor;
         match self.member.leading().map(|leading| leading.tenure.since()) {
-            Some(since) if asks => core.voter_support.unreachable_hosts(now, since, &core.params),
+            Some(since) if sends_vouch_requests => {
+                core.voter_support
+                    .unreachable_hosts(now, since, &core.params)
+            }
             // The leader sends no heartbeats to a host that has published no address for them.
             None if core.identity.contact().is_some() => {
                 Vec::from_iter(core.listener.unheard_leader(now, silent_for, &core.group))

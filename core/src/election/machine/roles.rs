@@ -7,11 +7,11 @@
 pub(crate) mod adopting;
 pub(crate) mod candidacy;
 pub(crate) mod group_watch;
+pub(crate) mod handover_notification;
 pub(crate) mod joining;
 pub(crate) mod leading;
 pub(crate) mod member;
 pub(crate) mod member_entry;
-pub(crate) mod handover_notification;
 pub(crate) mod planned_move;
 pub(crate) mod preflight;
 pub(crate) mod resigning;

@@ -4,7 +4,7 @@
 use alloc::string::String;
 use core::time::Duration;
 
-use crate::election::status::{StepDownReason, Holder};
+use crate::election::status::{Holder, StepDownReason};
 
 /// Each field becomes the field of `Status` with the same name.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ mod direct_takeover;
 mod drain;
 mod first_leader;
 pub(super) mod fixtures;
-mod giving_way;
+mod flap_damping;
 mod group_watch;
 mod large;
 mod lists;
@@ -30,8 +30,8 @@ mod removed;
 mod restored;
 mod rights;
 mod selector;
-mod setback;
 mod slow;
+mod step_down;
 mod stopping_voter;
 mod table;
 mod takeover;
@@ -50,13 +50,13 @@ use crate::election::candidate::Contact;
 use crate::election::health::Health;
 use crate::election::lease::{Lease, LeaseParams};
 use crate::election::lock::{LockRead, LockState};
-use crate::election::session_record::SessionRecord;
 use crate::election::pacing::Pacing;
 use crate::election::peer::{Datagram, GroupId};
 use crate::election::session::SessionId;
-use crate::election::status::{StepDownReason, Feature, Phase};
-use crate::election::target::{Blocker, VipReport, VipTarget};
+use crate::election::session_record::SessionRecord;
+use crate::election::status::{Feature, Phase, StepDownReason};
 use crate::election::store_nouns::StoreNouns;
+use crate::election::target::{Blocker, VipReport, VipTarget};
 
 const D: Duration = Duration::from_secs(3);
 const T: Duration = Duration::from_secs(10);
@@ -89,14 +89,14 @@ fn ms(millis: u64) -> Duration {
 #[test]
 fn no_store_request_is_sent_at_startup_until_vip_is_known_to_be_absent() {
     let mut bench = Bench::start(LeaseParams::managed(D, T));
-    assert!(bench.under_way.is_empty());
+    assert!(bench.in_flight.is_empty());
     bench.on();
     assert!(
-        bench.under_way.is_empty(),
+        bench.in_flight.is_empty(),
         "a leftover of an earlier process is still up"
     );
     bench.off();
-    assert!(bench.asks(Kind::Read));
+    assert!(bench.has_request(Kind::Read));
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn election_stops_without_creating_session_if_key_is_not_a_lock() {
         bench.machine.status().phase,
         Phase::Stopped(Outcome::NotALock(Arc::default()))
     );
-    assert!(bench.under_way.is_empty());
+    assert!(bench.in_flight.is_empty());
 }
 
 #[test]
@@ -115,34 +115,34 @@ fn overwritten_lock_is_marked_abandoned_after_holder_is_gone() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(not_a_lock(9))));
-    assert!(bench.asks(Kind::MarkAbandoned));
+    assert!(bench.has_request(Kind::MarkAbandoned));
 }
 
 #[test]
 fn lease_is_counted_from_when_the_request_was_sent() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
-    let asked_at = bench.now;
-    bench.pass(ms(400));
+    let requested_at = bench.now;
+    bench.advance(ms(400));
     bench.answer(Kind::Acquire, Ok(Answer::Done));
-    assert_eq!(bench.lease().confirmed_at(), asked_at);
+    assert_eq!(bench.lease().confirmed_at(), requested_at);
 
-    bench.pass(ms(1));
-    let asked_at = bench.now;
-    assert!(bench.asks(Kind::Read), "a confirm is overdue");
-    bench.pass(ms(300));
+    bench.advance(ms(1));
+    let requested_at = bench.now;
+    assert!(bench.has_request(Kind::Read), "a confirm is overdue");
+    bench.advance(ms(300));
     bench.answer_read(held(7, "ours"));
-    assert!(bench.lease().confirmed_at() <= asked_at);
+    assert!(bench.lease().confirmed_at() <= requested_at);
 }
 
 #[test]
 fn host_does_not_lead_if_acquire_response_arrives_after_lease_would_have_ended() {
     let mut bench = Bench::standby(LeaseParams::managed(ms(1000), T));
     bench.answer_read(released(6));
-    bench.pass(ms(941));
+    bench.advance(ms(941));
     bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert!(!bench.leads());
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer_read(held(7, "ours"));
     assert!(bench.leads(), "a fresh proof makes it lead");
 }
@@ -152,12 +152,18 @@ fn vip_is_removed_exactly_at_lease_end() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     let end = bench.lease().end();
     assert_eq!(end, bench.now + (D - ms(80)), "margin: 50 ms and 1 %");
-    bench.pass(end.since(bench.now) - ms(1));
+    bench.advance(end.since(bench.now) - ms(1));
     assert!(bench.leads());
-    bench.pass(ms(1));
+    bench.advance(ms(1));
     assert!(!bench.leads());
-    assert_eq!(bench.machine.desired_vip_state().unwrap().target, VipTarget::Absent);
-    assert_eq!(bench.machine.status().step_down_reason, Some(StepDownReason::LeaseExpired));
+    assert_eq!(
+        bench.machine.desired_vip_state().unwrap().target,
+        VipTarget::Absent
+    );
+    assert_eq!(
+        bench.machine.status().step_down_reason,
+        Some(StepDownReason::LeaseExpired)
+    );
     assert!(
         bench.machine.status().session.is_some(),
         "the session may still hold the lock"
@@ -168,19 +174,19 @@ fn vip_is_removed_exactly_at_lease_end() {
 fn leader_with_expired_lease_leads_again_after_store_confirms_its_lock() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     while bench.leads() {
-        bench.pass(ms(100));
+        bench.advance(ms(100));
         if let Some(op) = bench.remove(Kind::Read) {
             let result = Err(failure(FailureKind::Unavailable));
             bench.step(Event::Completed { op, result });
         }
     }
-    bench.pass(ms(5000));
+    bench.advance(ms(5000));
     bench.answer_read(held(7, "ours"));
     assert!(
         !bench.leads(),
         "an answer to a question from before the lease's end"
     );
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer_read(held(7, "ours"));
     assert!(bench.leads());
 }
@@ -190,8 +196,8 @@ fn leader_rechecks_its_lock_three_times_per_vip_lifetime() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     let mut confirms = 0;
     for _ in 0..1000 {
-        bench.pass(ms(1));
-        if bench.asks(Kind::Read) {
+        bench.advance(ms(1));
+        if bench.has_request(Kind::Read) {
             confirms += 1;
             bench.answer_read(held(7, "ours"));
         }
@@ -204,7 +210,7 @@ fn lock_is_released_only_after_vip_removal_is_confirmed() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     let stale = bench.machine.desired_vip_state().unwrap().version;
     bench.step(Event::Stop);
-    assert!(!bench.asks(Kind::Release));
+    assert!(!bench.has_request(Kind::Release));
     let report = VipReport {
         version: stale,
         held: false,
@@ -214,13 +220,13 @@ fn lock_is_released_only_after_vip_removal_is_confirmed() {
     };
     bench.step(Event::Vip(report));
     assert!(
-        !bench.asks(Kind::Release),
+        !bench.has_request(Kind::Release),
         "an old report says nothing about the new order"
     );
     bench.on();
-    assert!(!bench.asks(Kind::Release));
+    assert!(!bench.has_request(Kind::Release));
     bench.off();
-    assert!(bench.asks(Kind::Release));
+    assert!(bench.has_request(Kind::Release));
     bench.answer(Kind::Release, Ok(Answer::Done));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     assert_eq!(
@@ -234,7 +240,7 @@ fn standby_acquires_lock_as_soon_as_watch_shows_it_released() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(released(7))));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -243,26 +249,26 @@ fn lock_delay_is_counted_from_read_response_that_shows_lock_abandoned() {
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(abandoned(7))));
-    assert!(!bench.asks(Kind::Acquire), "a hint is no proof");
-    bench.pass(ms(500));
+    assert!(!bench.has_request(Kind::Acquire), "a hint is no proof");
+    bench.advance(ms(500));
     bench.answer_read(abandoned(7));
-    bench.pass(D + ms(9));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(1));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D + ms(9));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(1));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn lock_delay_wait_restarts_when_key_changes() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
-    bench.pass(D - ms(100));
+    bench.advance(D - ms(100));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(abandoned(8))));
     bench.answer_read(abandoned(8));
-    bench.pass(D);
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(10));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D);
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(10));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -271,11 +277,11 @@ fn writes_to_other_keys_do_not_restart_consistent_read() {
     bench.answer_read(held(6, "theirs"));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(7))));
     for index in 8..20 {
-        bench.pass(ms(200));
+        bench.advance(ms(200));
         bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(index))));
     }
     let reads = bench
-        .under_way
+        .in_flight
         .iter()
         .filter(|(_, call)| *call == Call::Read)
         .count();
@@ -285,7 +291,7 @@ fn writes_to_other_keys_do_not_restart_consistent_read() {
     );
     bench.answer_read(missing(7));
     bench.answer_read(missing(20));
-    assert!(bench.asks(Kind::MarkAbandoned));
+    assert!(bench.has_request(Kind::MarkAbandoned));
 }
 
 #[test]
@@ -297,7 +303,7 @@ fn failed_lock_delay_query_is_retried() {
         Err(failure(FailureKind::Unavailable)),
     );
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(7))));
-    bench.pass(ms(1000));
+    bench.advance(ms(1000));
     bench.answer(
         Kind::SessionLockDelay,
         Ok(Answer::LockDelay(Some(ms(8000)))),
@@ -305,8 +311,8 @@ fn failed_lock_delay_query_is_retried() {
     bench.answer_read(missing(7));
     bench.answer(Kind::MarkAbandoned, Ok(Answer::Done));
     bench.answer_read(abandoned(8));
-    bench.pass(ms(8000));
-    assert!(!bench.asks(Kind::Acquire));
+    bench.advance(ms(8000));
+    assert!(!bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -321,23 +327,23 @@ fn standby_waits_for_leaders_longer_lock_delay() {
     bench.answer_read(missing(7));
     bench.answer(Kind::MarkAbandoned, Ok(Answer::Done));
     bench.answer_read(abandoned(8));
-    bench.pass(ms(8009));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(1));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(ms(8009));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(1));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn standby_creates_missing_lock_key_before_waiting_out_lock_delay() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(missing(6));
-    assert!(bench.asks(Kind::MarkAbandoned));
+    assert!(bench.has_request(Kind::MarkAbandoned));
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(abandoned(7));
-    bench.pass(D + ms(10));
+    bench.advance(D + ms(10));
     assert!(
         bench
-            .under_way
+            .in_flight
             .iter()
             .any(|(_, call)| { matches!(call, Call::Change(Change::Acquire { index: 7, .. })) })
     );
@@ -348,12 +354,12 @@ fn stopping_host_releases_lock_if_its_acquire_got_no_response() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer_read(released(6));
     bench.remove(Kind::Acquire).expect("it is free still");
     bench.step(Event::Stop);
     assert!(
-        bench.asks(Kind::Release),
+        bench.has_request(Kind::Release),
         "either acquire may be carried out yet"
     );
 }
@@ -363,7 +369,7 @@ fn host_leads_after_timed_out_acquire_once_a_read_shows_it_holds_the_lock() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(held(8, "ours"))));
     assert!(!bench.leads(), "a hint is no proof");
     bench.answer_read(held(8, "ours"));
@@ -373,13 +379,13 @@ fn host_leads_after_timed_out_acquire_once_a_read_shows_it_holds_the_lock() {
 #[test]
 fn late_response_to_request_that_already_failed_does_not_extend_lease() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
-    bench.pass(ms(334));
+    bench.advance(ms(334));
     let confirm = bench.remove(Kind::Read).unwrap();
     bench.step(Event::Completed {
         op: confirm,
         result: Err(failure(FailureKind::Unavailable)),
     });
-    bench.pass(ms(1000));
+    bench.advance(ms(1000));
     let lease = bench.lease();
     let late = Ok(Answer::Lock(held(9, "ours")));
     bench.step(Event::Completed {
@@ -396,7 +402,7 @@ fn late_response_to_request_that_already_failed_does_not_extend_lease() {
 #[test]
 fn session_renewal_does_not_extend_lease() {
     let mut bench = Bench::leader(LeaseParams::managed(ms(9000), T));
-    bench.pass(ms(3400));
+    bench.advance(ms(3400));
     let lease = bench.lease();
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
     assert_eq!(bench.lease(), lease);
@@ -405,15 +411,21 @@ fn session_renewal_does_not_extend_lease() {
 #[test]
 fn leader_without_peer_support_steps_down_when_its_session_ends() {
     let mut bench = Bench::leader(LeaseParams::managed(ms(9000), T));
-    bench.pass(ms(3400));
+    bench.advance(ms(3400));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     assert_eq!(bench.machine.status().phase, Phase::Resigning);
     assert!(
-        bench.asks(Kind::DestroySession),
+        bench.has_request(Kind::DestroySession),
         "should the news be false, it must not keep the lock"
     );
-    assert_eq!(bench.machine.status().step_down_reason, Some(StepDownReason::SessionGone));
-    assert_eq!(bench.machine.desired_vip_state().unwrap().target, VipTarget::Absent);
+    assert_eq!(
+        bench.machine.status().step_down_reason,
+        Some(StepDownReason::SessionGone)
+    );
+    assert_eq!(
+        bench.machine.desired_vip_state().unwrap().target,
+        VipTarget::Absent
+    );
 }
 
 #[test]
@@ -421,14 +433,17 @@ fn host_looks_for_its_session_before_retrying_timed_out_creation() {
     let mut bench = Bench::start(LeaseParams::companion(D, T));
     bench.answer_read(missing(5));
     bench.answer(Kind::CreateSession, Err(failure(FailureKind::Unavailable)));
-    bench.pass(ms(100));
-    assert!(bench.asks(Kind::FindSession) && !bench.asks(Kind::CreateSession));
+    bench.advance(ms(100));
+    assert!(bench.has_request(Kind::FindSession) && !bench.has_request(Kind::CreateSession));
     bench.answer(
         Kind::FindSession,
         Ok(Answer::Found(Some(SessionId::new("ours")))),
     );
     assert_eq!(bench.machine.status().session, Some(SessionId::new("ours")));
-    assert!(bench.asks(Kind::RenewSession), "nobody knows how old it is");
+    assert!(
+        bench.has_request(Kind::RenewSession),
+        "nobody knows how old it is"
+    );
 }
 
 #[test]
@@ -438,7 +453,7 @@ fn session_creation_is_retried_while_check_is_missing_or_critical() {
     for kind in [FailureKind::CheckMissing, FailureKind::CheckCritical] {
         bench.answer(Kind::CreateSession, Err(failure(kind)));
         assert_eq!(bench.machine.status().problem.unwrap().kind, kind);
-        bench.pass(ms(1000));
+        bench.advance(ms(1000));
     }
     bench.answer(
         Kind::CreateSession,
@@ -463,14 +478,14 @@ fn liveness_check_is_still_refreshed_while_failing_health_check_prevents_a_sessi
         bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
         let mut passes = 0;
         for _ in 0..10 {
-            if bench.asks(Kind::CreateSession) {
+            if bench.has_request(Kind::CreateSession) {
                 bench.answer(Kind::CreateSession, Err(failure(kind)));
             }
-            if bench.asks(Kind::PassLivenessCheck) {
+            if bench.has_request(Kind::PassLivenessCheck) {
                 bench.answer(Kind::PassLivenessCheck, Ok(Answer::Done));
                 passes += 1;
             }
-            bench.pass(ms(1000));
+            bench.advance(ms(1000));
         }
         assert_eq!(passes > 2, is_alive, "{kind:?}: {passes}");
         assert_eq!(passes > 0, is_alive, "{kind:?}: {passes}");
@@ -482,9 +497,9 @@ fn standby_does_not_acquire_lock_while_it_cannot_hold_the_vip() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.blocked();
     bench.answer_read(released(6));
-    assert!(!bench.asks(Kind::Acquire));
+    assert!(!bench.has_request(Kind::Acquire));
     bench.off();
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -499,9 +514,9 @@ fn leader_releases_lock_when_it_can_no_longer_hold_the_vip() {
         Ok(Answer::Created(SessionId::new("next"))),
     );
     bench.answer_read(released(9));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(2000));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(2000));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 /// This host started after the key was overwritten, and so has never seen the lock flag. It
@@ -516,7 +531,7 @@ fn overwritten_key_is_recognised_as_lock_if_candidate_holds_it() {
         }
         bench.answer(Kind::Watch, Ok(Answer::Lock(key)));
         bench.answer(Kind::Watch, Ok(Answer::Lock(not_a_lock(10))));
-        assert_eq!(bench.asks(Kind::MarkAbandoned), is_lock);
+        assert_eq!(bench.has_request(Kind::MarkAbandoned), is_lock);
     }
 }
 
@@ -526,12 +541,12 @@ fn leader_rewrites_overwritten_key_once() {
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(overwritten(9))));
     bench.answer_read(overwritten(9));
     assert!(bench.leads(), "the lock is still ours");
-    assert!(bench.asks(Kind::Restore));
+    assert!(bench.has_request(Kind::Restore));
     bench.answer(Kind::Restore, Ok(Answer::Done));
-    bench.pass(ms(334));
+    bench.advance(ms(334));
     bench.answer_read(held(10, "ours"));
-    bench.pass(ms(330));
-    assert!(!bench.asks(Kind::Restore));
+    bench.advance(ms(330));
+    assert!(!bench.has_request(Kind::Restore));
     assert_eq!(bench.machine.status().overwritten, 1);
 }
 
@@ -541,8 +556,14 @@ fn leader_steps_down_when_key_is_deleted() {
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(9))));
     bench.answer_read(missing(9));
     assert!(!bench.leads());
-    assert_eq!(bench.machine.status().step_down_reason, Some(StepDownReason::KeyDeleted));
-    assert_eq!(bench.machine.desired_vip_state().unwrap().target, VipTarget::Absent);
+    assert_eq!(
+        bench.machine.status().step_down_reason,
+        Some(StepDownReason::KeyDeleted)
+    );
+    assert_eq!(
+        bench.machine.desired_vip_state().unwrap().target,
+        VipTarget::Absent
+    );
 }
 
 #[test]
@@ -551,7 +572,10 @@ fn lease_lasts_for_ttl_if_vip_is_not_managed() {
     assert_eq!(bench.machine.desired_vip_state(), None);
     assert_eq!(bench.lease().end(), bench.now + (T - ms(150)));
     bench.step(Event::Stop);
-    assert!(bench.asks(Kind::Release), "there is no address to wait for");
+    assert!(
+        bench.has_request(Kind::Release),
+        "there is no address to wait for"
+    );
 }
 
 #[test]
@@ -560,7 +584,7 @@ fn stop_completes_even_if_store_is_unreachable() {
     bench.step(Event::Stop);
     for _ in 0..2 {
         bench.answer(Kind::DestroySession, Err(failure(FailureKind::Unavailable)));
-        bench.pass(ms(200));
+        bench.advance(ms(200));
     }
     assert_eq!(
         bench.machine.status().phase,

@@ -70,7 +70,11 @@ impl Reclaim {
                 Some(next @ (at, _)) if now < at => next,
                 // No probe of the leader's VIP has a result yet. Wait a little longer, since this
                 // host's own network port may turn out to be dead.
-                Some(next @ (at, _)) if group.address_answers.is_none() && now < at + MOVE_INTERVAL => next,
+                Some(next @ (at, _))
+                    if group.address_answers.is_none() && now < at + MOVE_INTERVAL =>
+                {
+                    next
+                }
                 Some((_, pause)) => {
                     due.push(group);
                     match group.leader_may_refuse {

@@ -126,7 +126,12 @@ fn preemption_is_delayed_while_vip_reachability_is_unknown() {
 #[test]
 fn rebalancing_moves_groups_in_small_batches_without_repeats() {
     let groups = forty(OWN, &[(OWN, 0), ("web2", 0)]);
-    let times = [Duration::ZERO, SETTLED, SETTLED + MOVE_INTERVAL / 2, SETTLED + MOVE_INTERVAL];
+    let times = [
+        Duration::ZERO,
+        SETTLED,
+        SETTLED + MOVE_INTERVAL / 2,
+        SETTLED + MOVE_INTERVAL,
+    ];
     let [at_once, first, meanwhile, second] = spread(&groups, times);
     assert_eq!((at_once, meanwhile), (vec![], vec![]));
     assert_eq!(first.len(), 2, "20 should move");

@@ -18,9 +18,9 @@ use super::requests::Single;
 use super::wait::Span;
 use crate::election::time::Timestamp;
 use crate::follow::heartbeat::{Claim, Heartbeat, Times};
+use crate::follow::params::{FollowerParams, SHORT_LOCK_DELAY};
 use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
-use crate::follow::params::{SHORT_LOCK_DELAY, FollowerParams};
 
 #[derive(Debug, Default)]
 pub(super) struct Peer {
@@ -72,8 +72,8 @@ pub(super) struct PeerReport {
 impl Peer {
     /// Returns the initial state for a peer. It assumes that this host's previous process ran until
     /// `at`, and made the longest possible promise and announcement of short leases.
-    pub(super) fn after_start(terms: &FollowerParams, at: Timestamp, times: Times) -> Self {
-        let until = |rule, time| if terms.keeps(rule) { at + time } else { at };
+    pub(super) fn after_start(params: &FollowerParams, at: Timestamp, times: Times) -> Self {
+        let until = |rule, time| if params.keeps(rule) { at + time } else { at };
         Self {
             present_at: at,
             owed: Owed {
@@ -89,9 +89,9 @@ impl Peer {
 
     /// Records a heartbeat that the peer sent later than `after`. `busy_since` is when this host
     /// stopped being idle, or `None` if it is idle now.
-    pub(super) fn hear(
+    pub(super) fn record_beat(
         &mut self,
-        terms: &FollowerParams,
+        params: &FollowerParams,
         now: Timestamp,
         after: Timestamp,
         beat: &Heartbeat,
@@ -101,7 +101,8 @@ impl Peer {
         if after < reported.after {
             return;
         }
-        (reported.after, reported.leads, reported.has_lease) = (after, beat.leads, beat.claim == Claim::Lease);
+        (reported.after, reported.leads, reported.has_lease) =
+            (after, beat.leads, beat.claim == Claim::Lease);
         if reported.short_until < now {
             reported.short_since = now;
         }
@@ -120,10 +121,10 @@ impl Peer {
         reported.idle = match beat.claim {
             Claim::Idle(time) => Some(Span {
                 from: now.before(surely(time)),
-                to: if terms.keeps(Rule::IdleCountsUntilEcho) {
+                to: if params.keeps(Rule::IdleCountsUntilEcho) {
                     after
                 } else {
-                    now + terms.lock_delay
+                    now + params.lock_delay
                 },
             }),
             Claim::Pending | Claim::Lease => None,
@@ -168,9 +169,9 @@ impl Peer {
         }
     }
 
-    pub(super) fn hear_patroni(
+    pub(super) fn record_patroni(
         &mut self,
-        terms: &FollowerParams,
+        params: &FollowerParams,
         now: Timestamp,
         sent: Timestamp,
         answer: Option<Answer>,
@@ -179,7 +180,7 @@ impl Peer {
         self.led_at = answer.filter(Answer::confirms_leader).map(|_| sent);
         let before = self
             .denial
-            .filter(|denial| sent <= denial.to + terms.longest_gap());
+            .filter(|denial| sent <= denial.to + params.longest_gap());
         self.denial = answer.filter(Answer::denies_leader).map(|_| Span {
             from: before.map_or(now, |denial| denial.from),
             to: sent,
@@ -188,7 +189,8 @@ impl Peer {
 
     /// Returns whether the peer or its Patroni has claimed to lead at or after `since`.
     pub(super) fn has_led_since(&self, since: Timestamp) -> bool {
-        self.led_at.is_some_and(|at| at >= since) || self.reported.leads && self.reported.after >= since
+        self.led_at.is_some_and(|at| at >= since)
+            || self.reported.leads && self.reported.after >= since
     }
 
     pub(super) fn is_idle_at(&self, at: Timestamp) -> bool {
@@ -200,12 +202,12 @@ impl Peer {
     /// Returns the time by which all leases that the peer got from reads before `from` have ended.
     pub(super) fn reads_end(
         &self,
-        terms: &FollowerParams,
+        params: &FollowerParams,
         from: Timestamp,
         lock_delay: Duration,
     ) -> Timestamp {
         let is_short =
-            from <= self.reported.short_until || !terms.keeps(Rule::ShortWaitNeedsAnnouncement);
+            from <= self.reported.short_until || !params.keeps(Rule::ShortWaitNeedsAnnouncement);
         // The peer's announcement of short leases does not cover the time before it arrived.
         match is_short {
             true => (from + SHORT_LOCK_DELAY)
@@ -220,7 +222,7 @@ impl Peer {
     /// wait.
     pub(super) fn promise_ends(
         &self,
-        terms: &FollowerParams,
+        params: &FollowerParams,
         from: Timestamp,
         lock_delay: Duration,
     ) -> Timestamp {
@@ -229,7 +231,7 @@ impl Peer {
             .denial
             .map(|denial| (denial.from.max(from) + lock_delay, denial.to))
         {
-            _ if !terms.keeps(Rule::WaitOutlastsPromise) => from,
+            _ if !params.keeps(Rule::WaitOutlastsPromise) => from,
             Some((end, denied_until)) if end <= denied_until => until.min(end),
             Some(_) | None => until,
         }

@@ -10,9 +10,9 @@ use super::wait::Span;
 use crate::election::lease::Lease;
 use crate::election::time::Timestamp;
 use crate::follow::heartbeat::{Claim, Heartbeat, PeerId, Roster, Times};
+use crate::follow::params::{FollowerParams, SHORT_LOCK_DELAY};
 use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
-use crate::follow::params::{SHORT_LOCK_DELAY, FollowerParams};
 
 /// The heartbeat interval of an idle follower, which has no VIP, lease or wait. Any other follower
 /// sends heartbeats as often as it reads.
@@ -112,7 +112,7 @@ impl Peers {
     }
 
     /// Records a heartbeat, and returns the reply to send, if one is due.
-    pub(super) fn hear(
+    pub(super) fn receive(
         &mut self,
         now: Timestamp,
         from: PeerId,
@@ -128,7 +128,7 @@ impl Peers {
             .filter(|peer| !is_own && !peer.has_answered_later(beat))?;
         peer.present_at = now;
         if let Some(after) = after {
-            peer.hear(
+            peer.record_beat(
                 &self.params,
                 now,
                 after,
@@ -169,9 +169,12 @@ impl Peers {
             + if self.own.is_idle {
                 IDLE_INTERVAL
             } else {
-                self.params.often()
+                self.params.active_read_interval()
             };
-        let peers = self.all.iter().filter(|(_, peer)| self.may_have_lease(peer));
+        let peers = self
+            .all
+            .iter()
+            .filter(|(_, peer)| self.may_have_lease(peer));
         peers
             .map(|(id, peer)| (*id, self.heartbeat(now, peer, false)))
             .collect()
@@ -234,8 +237,8 @@ impl Peers {
         // The promise must have arrived before a short lease from `sent` would have ended.
         // Otherwise the peer may already have waited out that short lease, and started a lease of
         // its own.
-        let is_in_time =
-            Lease::new(FollowerParams::of_short_lease(), sent).is_live(peer.reported.promised_since);
+        let is_in_time = Lease::new(FollowerParams::of_short_lease(), sent)
+            .is_live(peer.reported.promised_since);
         is_in_time && sent + length <= peer.reported.promised_until
     }
 
@@ -259,10 +262,10 @@ impl Peers {
         let covers = |peer| self.covers(peer, sent);
         // Promises require a 200 from this host's Patroni, because the other followers end their
         // promises early when it responds 503.
-        let says_yes = own.is_some_and(|answer| answer.confirms_leader());
+        let confirms_leader = own.is_some_and(|answer| answer.confirms_leader());
         if self.all.values().any(covers)
             && (listed().all(covers) || !params.keeps(Rule::EveryMemberPromises))
-            && (says_yes || !params.keeps(Rule::PromiseNeedsOwnPatroni))
+            && (confirms_leader || !params.keeps(Rule::PromiseNeedsOwnPatroni))
         {
             return Some(sent);
         }
@@ -270,10 +273,12 @@ impl Peers {
         // adds no risk: failsafe mode ends when the 200 would have ended, had Patroni not noticed
         // the loss.
         let own =
-            own.filter(|answer| says_yes || is_failsafe && answer.is_primary_without_key())?;
+            own.filter(|answer| confirms_leader || is_failsafe && answer.is_primary_without_key())?;
         // A paused Patroni never demotes its primary, and another node may be promoted alongside
         // it. So its 200 is not enough if no other member is listed.
-        if own.is_paused && listed().next().is_none() && params.keeps(Rule::PausedAloneProvesNothing)
+        if own.is_paused
+            && listed().next().is_none()
+            && params.keeps(Rule::PausedAloneConfirmsNothing)
         {
             return None;
         }

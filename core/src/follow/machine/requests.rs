@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use super::wait::Read;
 use crate::election::time::Timestamp;
-use crate::follow::params::{Source, FollowerParams};
+use crate::follow::params::{FollowerParams, Source};
 
 /// The interval at which a request for a handover is repeated. Also the shortest interval between
 /// two reads.
@@ -75,8 +75,8 @@ pub(super) struct Single {
 }
 
 impl Single {
-    pub(super) fn due_at(&self, pace: Option<RequestSchedule>) -> Option<Timestamp> {
-        Some(pace.filter(|_| !self.is_open)?.after(self.last))
+    pub(super) fn due_at(&self, schedule: Option<RequestSchedule>) -> Option<Timestamp> {
+        Some(schedule.filter(|_| !self.is_open)?.after(self.last))
     }
 
     pub(super) const fn send(&mut self, now: Timestamp) {
@@ -97,7 +97,8 @@ impl Requests {
         } else {
             0
         };
-        self.was_stale_read = !self.is_hurried && (!need.confirmation || !is_spare_confirmation(self.spare_reads));
+        self.was_stale_read =
+            !self.is_hurried && (!need.confirmation || !is_spare_confirmation(self.spare_reads));
         self.stale_reads.extend(self.was_stale_read.then_some(now));
         (self.last_read, self.is_hurried) = (Some(now), false);
         self.open_reads += 1;
@@ -106,36 +107,44 @@ impl Requests {
     pub(super) fn read_ended(&mut self, sent: Timestamp, took: Option<Duration>) -> Read {
         self.open_reads = self.open_reads.saturating_sub(1);
         self.took = took.unwrap_or(self.took);
-        let is_proof = !self.stale_reads.remove(&sent);
-        Read { sent, is_confirmation: is_proof }
+        let was_confirmation = !self.stale_reads.remove(&sent);
+        Read {
+            sent,
+            is_confirmation: was_confirmation,
+        }
     }
 
     /// Returns when the next read is due, or `None` if too many reads are in flight. A slow store
     /// is read less often, because on etcd each consistent read is a write to every member's disk.
-    pub(super) fn read_at(&self, terms: &FollowerParams, pace: RequestSchedule, need: Need) -> Option<Timestamp> {
-        let slow = match terms.source {
+    pub(super) fn read_at(
+        &self,
+        params: &FollowerParams,
+        schedule: RequestSchedule,
+        need: Need,
+    ) -> Option<Timestamp> {
+        let slow = match params.source {
             Source::Key => (self.took * 2).min(need.every),
             Source::Patroni => Duration::ZERO,
         };
         let (every, spared_until) = match self.is_hurried {
             true => (REPEAT.max(slow / 4), None),
-            false => (pace.every.max(slow), need.spared_until),
+            false => (schedule.every.max(slow), need.spared_until),
         };
         let spared = spared_until.zip(self.last_read);
-        let pause = terms.seldom(false);
-        let from = spared.map_or(pace.from, |(until, last)| until.min(last + pause));
-        let pace = RequestSchedule {
-            from: from.max(pace.from),
+        let pause = params.standby_read_interval(false);
+        let from = spared.map_or(schedule.from, |(until, last)| until.min(last + pause));
+        let schedule = RequestSchedule {
+            from: from.max(schedule.from),
             every,
             // A stale read cannot complete a wait. If the last read was stale, the read for the end
             // of the wait is still due.
             also_at: match self.last_read.filter(|_| self.was_stale_read) {
-                Some(look) => pace
+                Some(stale_read_at) => schedule
                     .also_at
-                    .map(|at| at.max(look + Duration::from_millis(1))),
-                None => pace.also_at,
+                    .map(|at| at.max(stale_read_at + Duration::from_millis(1))),
+                None => schedule.also_at,
             },
         };
-        (self.open_reads < terms.open_reads()).then(|| pace.after(self.last_read))
+        (self.open_reads < params.open_reads()).then(|| schedule.after(self.last_read))
     }
 }

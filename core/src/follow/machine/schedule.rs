@@ -2,12 +2,12 @@
 
 use alloc::vec::Vec;
 
-use super::requests::{Need, RequestSchedule, REPEAT};
+use super::requests::{Need, REPEAT, RequestSchedule};
 use super::{Action, Machine, State};
 use crate::election::lease::Lease;
 use crate::election::time::Timestamp;
-use crate::follow::patroni::Seen;
 use crate::follow::params::{LOCK_DELAY, SHORT_LOCK_DELAY, Source};
+use crate::follow::patroni::Seen;
 
 /// A read is considered late once it is overdue by the length of a lease divided by this number.
 /// The follower then queries the members' Patronis.
@@ -38,7 +38,9 @@ impl Machine {
                 (Action::QueryMember(id), _) => {
                     self.peers.all.entry(id).or_default().request.send(now)
                 }
-                (Action::RequestHandover(_), State::Waiting(wait)) => wait.request_at = now + REPEAT,
+                (Action::RequestHandover(_), State::Waiting(wait)) => {
+                    wait.request_at = now + REPEAT
+                }
                 (_, _) => {}
             }
             self.actions.push(action);
@@ -52,14 +54,14 @@ impl Machine {
     fn planned(&self, now: Timestamp) -> impl Iterator<Item = (Timestamp, Action)> {
         let often = RequestSchedule {
             from: now,
-            every: self.params.often(),
+            every: self.params.active_read_interval(),
             also_at: None,
         };
         let late = RequestSchedule {
             from: self.late_at(),
             ..often
         };
-        let (mut read, mut own, mut members, mut network, mut ask) =
+        let (mut read, mut own, mut members, mut network, mut handover_request) =
             (often, None, None, None, None);
         match &self.state {
             State::Waiting(wait) => {
@@ -70,7 +72,9 @@ impl Machine {
                 } else {
                     often.every
                 };
-                own = wait.needs_own_patroni().then_some(RequestSchedule { every, ..read });
+                own = wait
+                    .needs_own_patroni()
+                    .then_some(RequestSchedule { every, ..read });
                 members = Some(often);
                 network = self
                     .wait_is_over()
@@ -78,9 +82,10 @@ impl Machine {
                     .map(|_| often);
                 // Request a handover only while a lease that counts from the wait's first
                 // confirmation would still be valid.
-                let is_of_use = |proven| self.lease_from(proven, proven).is_live(now);
-                let may_ask = wait.has_key() && wait.confirmed.is_some_and(is_of_use);
-                ask = may_ask.then_some((wait.request_at, Action::RequestHandover(wait.request_id)));
+                let is_of_use = |confirmed| self.lease_from(confirmed, confirmed).is_live(now);
+                let may_request = wait.has_key() && wait.confirmed.is_some_and(is_of_use);
+                handover_request = may_request
+                    .then_some((wait.request_at, Action::RequestHandover(wait.request_id)));
             }
             State::Holding(_) if self.seen() == Some(&Seen::Vacant) => {
                 (own, members) = (Some(often), Some(late))
@@ -88,9 +93,9 @@ impl Machine {
             State::Holding(_) => (own, members) = (Some(late), Some(late)),
             State::Standby if self.inherits => (own, members) = (Some(late), Some(late)),
             State::Standby => {
-                read.every = self
-                    .params
-                    .seldom(now < self.alert_until || self.peers.expect_failover(now));
+                read.every = self.params.standby_read_interval(
+                    now < self.alert_until || self.peers.expect_failover(now),
+                );
                 // If reads of the store are late, query this host's Patroni, which may still reach
                 // the store and become the leader.
                 own = (self.params.source == Source::Key).then_some(RequestSchedule {
@@ -107,8 +112,8 @@ impl Machine {
         }
         let is_waiting = matches!(self.state, State::Waiting(_));
         let members = self.peers.all.iter().map(move |(id, peer)| {
-            let pace = members.filter(|_| !is_waiting || now < peer.owed.promised_until);
-            (peer.request.due_at(pace), Action::QueryMember(*id))
+            let schedule = members.filter(|_| !is_waiting || now < peer.owed.promised_until);
+            (peer.request.due_at(schedule), Action::QueryMember(*id))
         });
         let members_only = self.peers.holder_seen_at.is_some();
         let requests = [
@@ -125,7 +130,7 @@ impl Machine {
         let requests = requests.into_iter().chain(members);
         requests
             .filter_map(|(at, action)| Some((at?, action)))
-            .chain(ask)
+            .chain(handover_request)
             .filter(|_| self.stops_at.is_none())
     }
 
@@ -144,10 +149,10 @@ impl Machine {
         let of_lease = length.map(|length| length / 4);
         let is_spared =
             self.params.source == Source::Key && self.late_at() <= now && self.relies_on_promises();
-        let word_at = self.lease().filter(|_| is_spared).map(Lease::confirmed_at);
+        let confirmed_at = self.lease().filter(|_| is_spared).map(Lease::confirmed_at);
         let is_recent = |(sent, _): &(Timestamp, Seen)| now <= *sent + LOCK_DELAY;
         let may_resume = self.has_run_out && self.seen.as_ref().is_some_and(is_recent);
-        let may_look = match &self.state {
+        let may_read_stale = match &self.state {
             State::Standby => {
                 !self.inherits
                     && !may_resume
@@ -157,9 +162,10 @@ impl Machine {
             State::Holding(_) | State::Leaving(_) => false,
         };
         Need {
-            confirmation: !may_look || self.params.source != Source::Key,
+            confirmation: !may_read_stale || self.params.source != Source::Key,
             every: of_lease.map_or(of_wait, |every| every.min(of_wait)),
-            spared_until: word_at.map(|at| self.late_after(at + self.params.often())),
+            spared_until: confirmed_at
+                .map(|at| self.late_after(at + self.params.active_read_interval())),
         }
     }
 
@@ -170,7 +176,7 @@ impl Machine {
             .seen
             .as_ref()
             .map_or(self.peers.started_at, |(sent, _)| {
-                *sent + self.params.often()
+                *sent + self.params.active_read_interval()
             });
         self.late_after(due_at)
     }

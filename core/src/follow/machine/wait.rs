@@ -9,9 +9,9 @@
 //! has not changed in between.
 
 use crate::election::time::Timestamp;
+use crate::follow::params::{FollowerParams, LOCK_DELAY, Source};
 use crate::follow::patroni::Answer;
 use crate::follow::rules::Rule;
-use crate::follow::params::{LOCK_DELAY, Source, FollowerParams};
 
 #[derive(Debug)]
 pub(super) struct Wait {
@@ -66,13 +66,17 @@ enum Patroni {
 impl Wait {
     /// Begins a wait with a read whose response arrived at `now`.
     pub(super) fn new(
-        terms: &FollowerParams,
+        params: &FollowerParams,
         now: Timestamp,
-        Read { sent, is_confirmation }: Read,
+        Read {
+            sent,
+            is_confirmation,
+        }: Read,
         index: Option<u64>,
         request_id: u128,
     ) -> Self {
-        let asks = terms.source == Source::Key && terms.keeps(Rule::WaitNeedsOwnPatroni);
+        let queries_patroni =
+            params.source == Source::Key && params.keeps(Rule::WaitNeedsOwnPatroni);
         Self {
             index,
             began: sent,
@@ -80,14 +84,18 @@ impl Wait {
             confirmed: is_confirmation.then_some(sent),
             resumes: false,
             key: Span {
-                from: if terms.keeps(Rule::WaitCountsFromAnswer) {
+                from: if params.keeps(Rule::WaitCountsFromAnswer) {
                     now
                 } else {
                     sent
                 },
-                to: if is_confirmation { sent } else { Timestamp::ZERO },
+                to: if is_confirmation {
+                    sent
+                } else {
+                    Timestamp::ZERO
+                },
             },
-            patroni: if asks {
+            patroni: if queries_patroni {
                 Patroni::Denies
             } else {
                 Patroni::NotQueried
@@ -101,25 +109,28 @@ impl Wait {
     /// changed or the gap since the last read is too long.
     pub(super) fn goes_on_with(
         &mut self,
-        terms: &FollowerParams,
+        params: &FollowerParams,
         now: Timestamp,
-        Read { sent, is_confirmation }: Read,
+        Read {
+            sent,
+            is_confirmation,
+        }: Read,
         index: Option<u64>,
     ) -> bool {
         // An unchanged index proves nothing across a long gap: Patroni's responses have no real
         // index, and a restored store repeats old ones. So a whole restore must not fit between two
         // reads, each of which may have been served at any time until its response arrived.
-        let has_gap = terms.keeps(Rule::WaitHasNoGap)
-            && (self.read_at + terms.longest_gap() < sent || self.read_at + LOCK_DELAY < now);
+        let has_gap = params.keeps(Rule::WaitHasNoGap)
+            && (self.read_at + params.longest_gap() < sent || self.read_at + LOCK_DELAY < now);
         self.read_at = sent;
         if is_confirmation {
             self.confirmed.get_or_insert(sent);
-            self.key.to = match terms.keeps(Rule::WaitEndsWithLaterProof) {
+            self.key.to = match params.keeps(Rule::WaitEndsWithLaterConfirmation) {
                 true => sent,
                 false => now,
             };
         }
-        let is_lax = !terms.keeps(Rule::WaitNeedsSameIndex) && self.has_key() == index.is_some();
+        let is_lax = !params.keeps(Rule::WaitNeedsSameIndex) && self.has_key() == index.is_some();
         (self.index == index || is_lax) && !has_gap
     }
 
@@ -131,7 +142,7 @@ impl Wait {
         !matches!(self.patroni, Patroni::NotQueried)
     }
 
-    pub(super) fn hear_own_patroni(
+    pub(super) fn record_own_patroni(
         &mut self,
         now: Timestamp,
         sent: Timestamp,

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::{Bench, OWN, says};
+use super::{Bench, OWN, patroni_answer};
 use crate::follow::Machine;
 use crate::follow::heartbeat::{Claim, Heartbeat, PeerId, Roster, Times};
 use crate::follow::patroni::Answer;
@@ -48,12 +48,16 @@ impl Bench {
     }
 
     fn stand_by(&mut self, milliseconds: u64) {
-        self.run(milliseconds, Some(Seen::Other(None)), says(503, false));
+        self.run(
+            milliseconds,
+            Some(Seen::Other(None)),
+            patroni_answer(503, false),
+        );
     }
 
     /// Delivers the peer's reply to a heartbeat that was sent just now. `promise` and `short_for`
     /// are in seconds.
-    fn hear(&mut self, claim: Claim, promise: u64, short_for: u64) {
+    fn receive(&mut self, claim: Claim, promise: u64, short_for: u64) {
         let beat = Heartbeat {
             stamp: u128::MAX / 2,
             echo: self.now.since_boot().as_nanos(),
@@ -70,7 +74,7 @@ impl Bench {
     /// it holds the VIP.
     fn wait(&mut self) -> u64 {
         let holds = |_: &u64| {
-            self.run(250, Some(OWN), says(200, true));
+            self.run(250, Some(OWN), patroni_answer(200, true));
             self.holds()
         };
         (0..60_000).step_by(250).find(holds).unwrap()
@@ -84,10 +88,10 @@ impl Bench {
 #[test]
 fn vip_holder_survives_store_outage_as_long_as_peer_promises_not_to_take_over() {
     let mut bench = Bench::with_short_lease();
-    bench.hear(IDLE, 20, 0);
-    bench.run(19_000, None, says(200, true));
+    bench.receive(IDLE, 20, 0);
+    bench.run(19_000, None, patroni_answer(200, true));
     assert!(bench.holds() && !bench.is_short());
-    bench.run(750, None, says(200, true));
+    bench.run(750, None, patroni_answer(200, true));
     assert!(!bench.holds());
 }
 
@@ -95,7 +99,7 @@ fn vip_holder_survives_store_outage_as_long_as_peer_promises_not_to_take_over() 
 fn new_leader_waits_until_lease_that_it_granted_to_peer_has_expired() {
     for (silence, short_for, wait) in [(0, 48, 19_750), (20_000, 48, 1000), (20_000, 0, 4000)] {
         let mut bench = Bench::of_pair();
-        bench.hear(Claim::Lease, 0, short_for);
+        bench.receive(Claim::Lease, 0, short_for);
         bench.stand_by(silence);
         assert_eq!(bench.wait(), wait);
     }
@@ -105,10 +109,10 @@ fn new_leader_waits_until_lease_that_it_granted_to_peer_has_expired() {
 fn new_leader_takes_vip_early_when_peer_reports_that_it_holds_no_lease() {
     for (silence, holds) in [(0, true), (5000, false)] {
         let mut bench = Bench::of_pair();
-        bench.hear(Claim::Lease, 0, 0);
-        bench.run(silence, None, says(503, false));
-        bench.run(500, Some(OWN), says(200, true));
-        bench.hear(IDLE, 0, 0);
+        bench.receive(Claim::Lease, 0, 0);
+        bench.run(silence, None, patroni_answer(503, false));
+        bench.run(500, Some(OWN), patroni_answer(200, true));
+        bench.receive(IDLE, 0, 0);
         assert_eq!(bench.holds(), holds);
     }
 }
@@ -117,9 +121,9 @@ fn new_leader_takes_vip_early_when_peer_reports_that_it_holds_no_lease() {
 fn leader_drops_vip_in_store_outage_if_another_patroni_claims_to_be_leader() {
     for seen in [None, Some(OWN)] {
         let mut bench = Bench::with_short_lease();
-        bench.hear(IDLE, 20, 0);
-        bench.run(2000, seen.clone(), says(200, true));
-        let (id, sent, answer) = (OTHER, bench.now, says(200, true));
+        bench.receive(IDLE, 20, 0);
+        bench.run(2000, seen.clone(), patroni_answer(200, true));
+        let (id, sent, answer) = (OTHER, bench.now, patroni_answer(200, true));
         bench.step(Event::Member { id, sent, answer });
         assert_eq!(bench.holds(), seen.is_some());
     }
@@ -151,7 +155,7 @@ fn late_peer_acknowledgement_does_not_extend_short_lease() {
         bench.run(250, Some(OWN), None);
         assert!(bench.actions.contains(&Action::RequestHandover(1)));
         bench.run(delay, None, None);
-        bench.hear(Claim::Pending, 20, 0);
+        bench.receive(Claim::Pending, 20, 0);
         bench.run(1000, None, None);
         bench.step(Event::HandedOver(1));
         assert_eq!(bench.holds(), holds);
@@ -165,7 +169,7 @@ fn last_holder_regains_vip_without_leader_key_once_peer_reports_having_no_lease(
     bench.run(5000, None, None);
     bench.run(30_000, Some(Seen::Vacant), None);
     assert!(!bench.holds());
-    bench.hear(IDLE, 0, 0);
+    bench.receive(IDLE, 0, 0);
     assert!(bench.holds());
 }
 
@@ -177,7 +181,7 @@ fn sole_primary_keeps_vip_without_store_unless_paused() {
         bench.run(
             5000,
             None,
-            says(200, true).map(|answer| Answer {
+            patroni_answer(200, true).map(|answer| Answer {
                 is_paused,
                 ..answer
             }),
@@ -236,7 +240,7 @@ fn failsafe_primary_keeps_vip_while_peer_patroni_responds_503() {
             run: 0,
         });
         let mut bench = Bench::with_short_lease();
-        bench.hear(IDLE, 20, 0);
+        bench.receive(IDLE, 20, 0);
         for round in 0..20 {
             bench.now = bench.now + Duration::from_millis(250);
             let (id, sent) = (OTHER, bench.now);
@@ -246,7 +250,7 @@ fn failsafe_primary_keeps_vip_while_peer_patroni_responds_503() {
                 answer,
                 is_failsafe,
             });
-            let answer = says(503, false).filter(|_| case != "only a promise");
+            let answer = patroni_answer(503, false).filter(|_| case != "only a promise");
             bench.step(Event::Member { id, sent, answer });
         }
         assert_eq!(bench.holds(), case == "all is so", "{case}");

@@ -1,7 +1,7 @@
 //! Tests of the ping with which a follower checks, at the end of its wait, that no other machine
 //! has the VIP.
 
-use super::{Bench, OWN, says};
+use super::{Bench, OWN, patroni_answer};
 use crate::follow::Machine;
 use crate::follow::{Abilities, Event, Seen, Source};
 
@@ -18,13 +18,13 @@ impl Bench {
             },
             0,
         );
-        bench.run(4500, Some(OWN), says(200, true));
+        bench.run(4500, Some(OWN), patroni_answer(200, true));
         assert!(!bench.holds());
         bench
     }
 
     fn ping(&mut self, is_taken: bool) {
-        self.run(250, Some(OWN), says(200, true));
+        self.run(250, Some(OWN), patroni_answer(200, true));
         let sent = self.now;
         self.step(Event::Network { sent, is_taken });
     }
@@ -59,8 +59,8 @@ fn wait_needs_eight_consecutive_unanswered_pings_after_reply() {
 fn ping_reply_is_remembered_when_wait_restarts() {
     let mut bench = Bench::about_to_ping();
     bench.ping(true);
-    bench.run(250, Some(Seen::Other(None)), says(503, false));
-    bench.run(4500, Some(OWN), says(200, true));
+    bench.run(250, Some(Seen::Other(None)), patroni_answer(503, false));
+    bench.run(4500, Some(OWN), patroni_answer(200, true));
     assert_eq!(bench.silent_pings(), Some(8));
 }
 
@@ -69,6 +69,6 @@ fn host_that_gave_up_vip_retakes_it_only_after_eight_unanswered_pings() {
     let mut bench = Bench::about_to_ping();
     bench.ping(false);
     bench.step(Event::GiveUp);
-    bench.run(4500, Some(OWN), says(200, true));
+    bench.run(4500, Some(OWN), patroni_answer(200, true));
     assert_eq!(bench.silent_pings(), Some(8));
 }

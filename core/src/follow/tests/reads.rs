@@ -4,16 +4,16 @@ use alloc::collections::VecDeque;
 use core::cell::Cell;
 use core::time::Duration;
 
-use super::{Bench, OWN, says};
+use super::{Bench, OWN, patroni_answer};
 use crate::follow::Abilities;
 use crate::follow::heartbeat::{Roster, Times};
-use crate::follow::{Action, Event, LOCK_DELAY, Machine, Rule, Seen, Source, FollowerParams};
+use crate::follow::{Action, Event, FollowerParams, LOCK_DELAY, Machine, Rule, Seen, Source};
 
-/// How many stale reads (`looks`) and consistent reads (`proofs`) were sent.
+/// How many stale reads (`stale_reads`) and consistent reads (`confirmations`) were sent.
 #[derive(Debug, Default, PartialEq)]
 struct Sent {
-    looks: u32,
-    proofs: u32,
+    stale_reads: u32,
+    confirmations: u32,
 }
 
 impl Bench {
@@ -26,15 +26,15 @@ impl Bench {
             let sent = self.now;
             while let Some(action) = self.actions.pop() {
                 if action == Action::Read {
-                    let is_look = self.machine.is_stale_read(sent);
-                    *(if is_look {
-                        &mut all.looks
+                    let is_stale = self.machine.is_stale_read(sent);
+                    *(if is_stale {
+                        &mut all.stale_reads
                     } else {
-                        &mut all.proofs
+                        &mut all.confirmations
                     }) += 1;
-                    open.push_back((sent, seen(is_look)));
+                    open.push_back((sent, seen(is_stale)));
                 } else if action == Action::QueryPatroni {
-                    let answer = says(200, true);
+                    let answer = patroni_answer(200, true);
                     self.step(Event::Patroni {
                         sent,
                         answer,
@@ -69,8 +69,8 @@ fn standby_sends_only_stale_reads() {
     assert_eq!(
         sent,
         Sent {
-            looks: 10,
-            proofs: 0
+            stale_reads: 10,
+            confirmations: 0
         }
     );
 }
@@ -78,7 +78,7 @@ fn standby_sends_only_stale_reads() {
 #[test]
 fn stale_reads_alone_grant_no_lease() {
     let mut bench = Bench::standby();
-    bench.serve(20, 10, |is_look| is_look.then_some(OWN));
+    bench.serve(20, 10, |is_stale| is_stale.then_some(OWN));
     assert!(!bench.holds());
     bench.serve(5, 10, |_| Some(OWN));
     assert!(bench.holds());
@@ -87,14 +87,14 @@ fn stale_reads_alone_grant_no_lease() {
 #[test]
 fn lease_handover_is_ignored_without_prior_consistent_read() {
     let mut bench = Bench::standby();
-    bench.serve(3, 10, |is_look| is_look.then_some(OWN));
+    bench.serve(3, 10, |is_stale| is_stale.then_some(OWN));
     bench.step(Event::HandedOver(1));
     assert!(!bench.holds());
 }
 
 #[test]
 fn slower_store_gets_fewer_consistent_reads() {
-    let proofs = |took, has_us| {
+    let confirmations = |took, has_us| {
         let mut bench = Bench::standby();
         let (listed, former, times) = (Vec::new(), Vec::new(), Times::default());
         bench.step(Event::Roster(Roster {
@@ -106,18 +106,19 @@ fn slower_store_gets_fewer_consistent_reads() {
         bench.serve(10, 10, |_| Some(OWN));
         let sent = bench.serve(60, took, |_| Some(OWN));
         assert!(bench.holds());
-        (sent.proofs, sent.looks)
+        (sent.confirmations, sent.stale_reads)
     };
     assert_eq!(
-        [10, 200].map(|took| proofs(took, true)),
+        [10, 200].map(|took| confirmations(took, true)),
         [(240, 0), (150, 0)]
     );
     // Only a host that Patroni lists as a member can extend its lease without the store, and so
     // save consistent reads.
-    let ((spared, looks), (needed, _)) = (proofs(2000, true), proofs(2000, false));
+    let ((spared, stale_reads), (needed, _)) =
+        (confirmations(2000, true), confirmations(2000, false));
     assert!(spared < 14 && needed < 100, "{spared} and {needed}");
     assert!(
-        spared + looks >= 30,
+        spared + stale_reads >= 30,
         "a read every 2 s shows another leader"
     );
 }
@@ -139,12 +140,12 @@ fn wait_survives_lost_read_on_slow_store() {
 fn wait_restarts_if_gap_between_reads_is_long_enough_to_hide_a_restore() {
     for (took, holds) in [(2400, true), (2600, false)] {
         let mut bench = Bench::new(Source::Key);
-        bench.run(4000, Some(OWN), says(200, true));
+        bench.run(4000, Some(OWN), patroni_answer(200, true));
         let (sent, seen) = (bench.now + Duration::from_millis(1500), Some(OWN));
         bench.now = sent + Duration::from_millis(took);
         bench.step(Event::Patroni {
             sent,
-            answer: says(200, true),
+            answer: patroni_answer(200, true),
             is_failsafe: false,
         });
         bench.step(Event::Read { sent, seen });
@@ -154,8 +155,8 @@ fn wait_restarts_if_gap_between_reads_is_long_enough_to_hide_a_restore() {
 
 #[test]
 fn wait_for_vip_is_not_completed_by_read_sent_before_the_wait_ended() {
-    for broken in [None, Some(Rule::WaitEndsWithLaterProof)] {
-        let terms = FollowerParams {
+    for broken in [None, Some(Rule::WaitEndsWithLaterConfirmation)] {
+        let params = FollowerParams {
             source: Source::Key,
             lock_delay: LOCK_DELAY,
             interval: Duration::MAX,
@@ -163,12 +164,12 @@ fn wait_for_vip_is_not_completed_by_read_sent_before_the_wait_ended() {
             broken,
         };
         let mut bench = Bench::new(Source::Key);
-        bench.machine = Machine::new(terms, Abilities::default(), 0);
-        bench.run(3750, Some(OWN), says(200, true));
+        bench.machine = Machine::new(params, Abilities::default(), 0);
+        bench.run(3750, Some(OWN), patroni_answer(200, true));
         let (sent, seen) = (bench.now + Duration::from_millis(250), Some(OWN));
         bench.now = sent + Duration::from_secs(1);
         bench.step(Event::Read { sent, seen });
-        let (sent, answer) = (bench.now, says(200, true));
+        let (sent, answer) = (bench.now, patroni_answer(200, true));
         bench.step(Event::Patroni {
             sent,
             answer,

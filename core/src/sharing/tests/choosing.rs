@@ -63,13 +63,13 @@ fn flapping_group_does_not_multiply_sessions() {
 fn session_count_stays_bounded_while_groups_switch_sessions() {
     for flapping in [0, 1, 10] {
         let (mut process, mut random) = (Process::start(), fastrand::Rng::with_seed(1));
-        let mut most = 0;
+        let mut max = 0;
         for _ in 0..20 * GROUPS {
             (0..flapping).for_each(|group| process.change(group));
             process.change(random.usize(..GROUPS));
-            most = most.max(process.count());
+            max = max.max(process.count());
         }
-        assert!(most <= 40, "{most} sessions beside {flapping} that flap");
+        assert!(max <= 40, "{max} sessions beside {flapping} that flap");
     }
 }
 

@@ -13,7 +13,7 @@ fn last_group_destroys_shared_session() {
 #[test]
 fn session_is_destroyed_once_if_both_groups_leave_together() {
     let mut bench = Bench::sharing(&[A, B], "s1");
-    let tickets = [A, B].map(|group| bench.ask(group, destroy("s1")));
+    let tickets = [A, B].map(|group| bench.submit(group, destroy("s1")));
     let batch = bench.only();
     assert_eq!(batch.kind, BatchKind::Read(vec![A, B]));
     bench.done(&batch, vec![shown(MISSING), shown(lock(None, 4))]);
@@ -38,7 +38,7 @@ fn leaving_group_destroys_shared_session_when_safety_rule_is_disabled() {
 
 #[test]
 fn group_leaves_shared_session_without_request_when_safety_rule_is_disabled() {
-    let mut bench = Bench::sharing(&[A, B], "s1").breaking(Rule::LeavingIsProven);
+    let mut bench = Bench::sharing(&[A, B], "s1").breaking(Rule::DetachIsConfirmed);
     assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
 }
 
@@ -95,7 +95,7 @@ fn group_leaves_shared_session_without_extra_request_after_clean_release() {
 #[test]
 fn group_still_detaches_from_shared_session_if_its_release_was_cancelled() {
     let mut bench = Bench::sharing(&[A, B], "s1");
-    let ticket = bench.ask(A, release("s1"));
+    let ticket = bench.submit(A, release("s1"));
     let batch = bench.only();
     bench.sharing.forget(ticket);
     bench.done(&batch, vec![Ok(Answer::Done)]);
@@ -105,7 +105,7 @@ fn group_still_detaches_from_shared_session_if_its_release_was_cancelled() {
 #[test]
 fn detach_is_tried_three_times_if_key_keeps_changing() {
     let mut bench = Bench::sharing(&[A, B], "s1");
-    let ticket = bench.ask(A, destroy("s1"));
+    let ticket = bench.submit(A, destroy("s1"));
     for index in 1..=3 {
         let batch = bench.only();
         bench.done(&batch, vec![shown(lock(None, index))]);
@@ -126,7 +126,7 @@ fn detach_is_tried_three_times_if_key_keeps_changing() {
 fn failed_detach_is_retried_after_one_second() {
     for fails_at_once in [true, false] {
         let mut bench = Bench::sharing(&[A, B], "s1");
-        let ticket = bench.ask(A, destroy("s1"));
+        let ticket = bench.submit(A, destroy("s1"));
         let mut batch = bench.only();
         if !fails_at_once {
             bench.done(&batch, vec![shown(MISSING)]);
@@ -138,7 +138,7 @@ fn failed_detach_is_retried_after_one_second() {
         bench.passes(SECOND - Duration::from_millis(1));
         assert_eq!(bench.at_once(B, create()), created("s1"));
         bench.passes(Duration::from_millis(1));
-        bench.ask(B, create());
+        bench.submit(B, create());
         bench.detaches(A, "s1", lock(Some("s1"), 4));
         assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
     }
@@ -147,7 +147,7 @@ fn failed_detach_is_retried_after_one_second() {
 #[test]
 fn detach_completes_even_if_call_is_abandoned() {
     let mut bench = Bench::sharing(&[A, B], "s1");
-    let ticket = bench.ask(A, destroy("s1"));
+    let ticket = bench.submit(A, destroy("s1"));
     bench.sharing.forget(ticket);
     bench.detaches(A, "s1", MISSING);
     assert_eq!(bench.answer(ticket), None);
@@ -157,7 +157,7 @@ fn detach_completes_even_if_call_is_abandoned() {
 #[test]
 fn repeated_destroy_call_starts_only_one_detach() {
     let mut bench = Bench::sharing(&[A, B], "s1");
-    let first = bench.ask(A, destroy("s1"));
+    let first = bench.submit(A, destroy("s1"));
     bench.sharing.forget(first);
     bench.leaves(A, "s1", MISSING);
 }
@@ -165,7 +165,7 @@ fn repeated_destroy_call_starts_only_one_detach() {
 #[test]
 fn denied_detach_is_retried_without_deleting_candidate_entry() {
     let mut bench = Bench::sharing(&[A, B], "s1");
-    let ticket = bench.ask(A, destroy("s1"));
+    let ticket = bench.submit(A, destroy("s1"));
     for registered in [true, false] {
         let batch = bench.only();
         bench.done(&batch, vec![shown(MISSING)]);
@@ -190,8 +190,8 @@ fn denied_detach_is_retried_without_deleting_candidate_entry() {
 #[test]
 fn group_detaches_from_shared_session_when_it_ends() {
     let mut bench = Bench::sharing(&[A, B], "s1");
-    bench.ask(A, Call::Read);
-    bench.ask(
+    bench.submit(A, Call::Read);
+    bench.submit(
         A,
         Call::Change(Change::MarkAbandoned {
             index: None,
@@ -209,7 +209,7 @@ fn group_detaches_from_shared_session_when_it_ends() {
 #[test]
 fn failed_detach_continues_after_group_has_ended() {
     let mut bench = Bench::sharing(&[A, B], "s1");
-    bench.ask(A, destroy("s1"));
+    bench.submit(A, destroy("s1"));
     let batch = bench.only();
     bench.done(&batch, vec![failed(FailureKind::Unavailable)]);
     bench.sharing.depart(A);
@@ -240,14 +240,14 @@ fn group_detaches_again_if_session_that_it_left_still_holds_its_keys() {
     bench.detaches(A, "s1", held());
     // Second case: a watch shows that the old session holds the lock, so the group queries that
     // holder's lock-delay.
-    bench.ask(A, Call::SessionLockDelay(id("s1")));
+    bench.submit(A, Call::SessionLockDelay(id("s1")));
     let sent = bench.sent();
     let [read, question] = &sent[..] else {
         panic!("{sent:?}")
     };
     assert_eq!(read.kind, BatchKind::Read(vec![A]));
-    let asked = BatchKind::One(A, Call::SessionLockDelay(id("s1")));
-    assert_eq!(question.kind, asked);
+    let expected_kind = BatchKind::One(A, Call::SessionLockDelay(id("s1")));
+    assert_eq!(question.kind, expected_kind);
     bench.done(question, vec![Ok(Answer::LockDelay(Some(SECOND)))]);
     bench.done(read, vec![shown(held())]);
     let (batch, call) = bench.only_change();
@@ -338,7 +338,7 @@ fn memory_stays_bounded_while_groups_start_and_end() {
         session = format!("s{round}");
         bench.by_request(guest, create(), created(&session));
         assert_eq!(bench.at_once(group, create()), created(&session));
-        bench.ask(guest, Call::Read);
+        bench.submit(guest, Call::Read);
         bench.sharing.depart(guest);
         bench.detaches(guest, &session, MISSING);
         // A new group with the same trigger key replaces the first group.
@@ -383,12 +383,12 @@ fn group_needs_no_detach_request_after_deregistering_and_seeing_lock_free() {
     ] {
         let mut bench = Bench::sharing(&[A, B], "s");
         for (call, result) in calls.clone() {
-            let ticket = bench.ask(A, call);
+            let ticket = bench.submit(A, call);
             let batch = bench.only();
             bench.done(&batch, vec![result]);
             assert!(bench.answer(ticket).is_some());
         }
-        let leaving = bench.ask(A, destroy("s"));
+        let leaving = bench.submit(A, destroy("s"));
         assert_eq!(bench.answer(leaving).is_some(), has_left, "{calls:?}");
     }
 }
@@ -396,13 +396,13 @@ fn group_needs_no_detach_request_after_deregistering_and_seeing_lock_free() {
 #[test]
 fn group_still_detaches_if_its_last_read_predates_its_deregistration() {
     let mut bench = Bench::sharing(&[A, B], "s");
-    bench.ask(A, Call::Read);
+    bench.submit(A, Call::Read);
     let read = bench.only();
-    bench.ask(A, Call::Change(Change::UnregisterCandidate(id("s"))));
+    bench.submit(A, Call::Change(Change::UnregisterCandidate(id("s"))));
     let withdrawal = bench.only();
     bench.done(&withdrawal, vec![Ok(Answer::Done)]);
     bench.done(&read, vec![shown(lock(Some("theirs"), 7))]);
-    let leaving = bench.ask(A, destroy("s"));
+    let leaving = bench.submit(A, destroy("s"));
     assert_eq!(bench.answer(leaving), None);
 }
 
@@ -432,7 +432,7 @@ fn detach_bumps_lock_index_only_if_acquire_may_be_in_flight() {
     };
     for (index, expected) in [(6, false), (7, true)] {
         let mut bench = after_acquire(index);
-        bench.ask(A, destroy("s"));
+        bench.submit(A, destroy("s"));
         assert_eq!(bumps(bench), expected, "{index}");
     }
     let mut ended = after_acquire(7);
@@ -443,6 +443,6 @@ fn detach_bumps_lock_index_only_if_acquire_may_be_in_flight() {
         let (name, session) = ("old".to_owned(), id("s"));
         adopted.enter(group, ONE, &PreviousSession::Adoptable { name, session });
     }
-    adopted.ask(A, destroy("s"));
+    adopted.submit(A, destroy("s"));
     assert!(bumps(adopted), "the last process may have asked");
 }

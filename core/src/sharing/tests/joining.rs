@@ -32,7 +32,7 @@ fn group_never_gets_back_session_it_has_left() {
     let mut bench = Bench::sharing(&[A, B], "s1");
     bench.leaves(A, "s1", MISSING);
     bench.by_request(A, create(), created("s2"));
-    let mut broken = Bench::sharing(&[A, B], "s1").breaking(Rule::LeftSessionIsNotReturned);
+    let mut broken = Bench::sharing(&[A, B], "s1").breaking(Rule::DetachedSessionIsNotReused);
     broken.leaves(A, "s1", MISSING);
     assert_eq!(broken.at_once(A, create()), created("s1"));
 }
@@ -72,7 +72,7 @@ fn session_of_previous_process_is_reused_only_by_groups_that_had_it() {
     bench.enter(A, ONE, &adoptable);
     bench.enter(B, ONE, &adoptable);
     bench.enter(C, ONE, &PreviousSession::Nothing);
-    let tickets = [A, B].map(|group| bench.ask(group, find("s0")));
+    let tickets = [A, B].map(|group| bench.submit(group, find("s0")));
     let batch = bench.only();
     bench.done(&batch, vec![found("s0")]);
     for ticket in tickets {
@@ -141,7 +141,7 @@ fn session_not_found_in_store_is_removed_from_pool() {
         bench.enter(group, ONE, &adoptable);
     }
     for group in [A, B] {
-        bench.ask(group, find("s0"));
+        bench.submit(group, find("s0"));
     }
     let batch = bench.only();
     bench.done(&batch, vec![Ok(Answer::Found(None))]);
@@ -170,7 +170,7 @@ fn loss_of_shared_session_is_reported_to_all_its_groups() {
     assert_eq!(failure.kind, FailureKind::SessionGone);
     // A session that is reported as gone is destroyed anyway, in one request for all its groups,
     // and is given to no new group.
-    let tickets = [A, B].map(|group| bench.ask(group, destroy("s1")));
+    let tickets = [A, B].map(|group| bench.submit(group, destroy("s1")));
     let batch = bench.only();
     assert_eq!(batch.kind, BatchKind::One(A, destroy("s1")));
     bench.enter(LocalGroupId(9), ONE, &PreviousSession::Nothing);
@@ -186,7 +186,7 @@ fn loss_of_shared_session_is_reported_to_all_its_groups() {
 #[test]
 fn session_being_destroyed_is_not_given_to_new_group() {
     let mut bench = Bench::sharing(&[A], "s1");
-    let ticket = bench.ask(A, destroy("s1"));
+    let ticket = bench.submit(A, destroy("s1"));
     let batch = bench.only();
     bench.enter(B, ONE, &PreviousSession::Nothing);
     bench.by_request(B, create(), created("s2"));
@@ -203,7 +203,7 @@ fn restored_session_that_holds_lock_is_destroyed_again() {
     bench.by_request(A, destroy("s1"), Ok(Answer::Done));
     assert_eq!(bench.at_once(A, destroy("s1")), Ok(Answer::Done));
     let seen = shown(lock(Some("s1"), 4));
-    let ticket = bench.ask(A, Call::Read);
+    let ticket = bench.submit(A, Call::Read);
     let batch = bench.only();
     bench.done(&batch, vec![seen.clone()]);
     assert_eq!(bench.answer(ticket), Some(seen));
@@ -222,20 +222,20 @@ fn restored_session_that_holds_candidate_entry_is_destroyed_again() {
 
 #[test]
 fn shared_consul_service_reports_whether_any_group_leads() {
-    let says = |leads| Call::RegisterLivenessCheck { leads };
+    let register = |leads| Call::RegisterLivenessCheck { leads };
     let done = || Ok(Answer::Done);
     let mut bench = Bench::of(&[A, B]);
-    bench.by_request(A, says(false), done());
-    assert_eq!(bench.at_once(B, says(false)), done());
-    bench.by_request(A, says(true), done());
-    assert_eq!(bench.at_once(B, says(true)), done());
-    assert_eq!(bench.at_once(A, says(false)), done());
-    bench.by_request(B, says(false), done());
+    bench.by_request(A, register(false), done());
+    assert_eq!(bench.at_once(B, register(false)), done());
+    bench.by_request(A, register(true), done());
+    assert_eq!(bench.at_once(B, register(true)), done());
+    assert_eq!(bench.at_once(A, register(false)), done());
+    bench.by_request(B, register(false), done());
     // When the only leading group ends, the service is registered again as not leading.
-    bench.by_request(B, says(true), done());
-    let ticket = bench.ask(B, Call::DeregisterLivenessCheck);
+    bench.by_request(B, register(true), done());
+    let ticket = bench.submit(B, Call::DeregisterLivenessCheck);
     let batch = bench.only();
-    assert_eq!(batch.kind, BatchKind::One(B, says(false)));
+    assert_eq!(batch.kind, BatchKind::One(B, register(false)));
     bench.done(&batch, vec![done()]);
     assert_eq!(bench.answer(ticket), Some(done()));
     bench.by_request(A, Call::DeregisterLivenessCheck, done());
@@ -243,33 +243,33 @@ fn shared_consul_service_reports_whether_any_group_leads() {
 
 #[test]
 fn liveness_check_requests_are_sent_sequentially_in_order() {
-    let says = |leads| Call::RegisterLivenessCheck { leads };
+    let register = |leads| Call::RegisterLivenessCheck { leads };
     let mut bench = Bench::of(&[A]);
-    bench.by_request(A, says(false), Ok(Answer::Done));
-    let first = bench.ask(A, says(true));
+    bench.by_request(A, register(false), Ok(Answer::Done));
+    let first = bench.submit(A, register(true));
     let batch = bench.only();
     // This call needs a request, because the one in flight changes the registered value.
-    let second = bench.ask(A, says(false));
-    bench.ask(A, Call::PassLivenessCheck);
+    let second = bench.submit(A, register(false));
+    bench.submit(A, Call::PassLivenessCheck);
     assert_eq!(bench.sent(), []);
     bench.done(&batch, vec![Ok(Answer::Done)]);
     assert_eq!(bench.answer(first), Some(Ok(Answer::Done)));
     let batch = bench.only();
-    assert_eq!(batch.kind, BatchKind::One(A, says(false)));
+    assert_eq!(batch.kind, BatchKind::One(A, register(false)));
     bench.done(&batch, vec![failed(FailureKind::Unavailable)]);
     assert_eq!(bench.answer(second), Some(failed(FailureKind::Unavailable)));
     let batch = bench.only();
     assert_eq!(batch.kind, BatchKind::One(A, Call::PassLivenessCheck));
     bench.done(&batch, vec![Ok(Answer::Done)]);
     // The registration that failed is sent again at the next call.
-    bench.by_request(A, says(false), Ok(Answer::Done));
+    bench.by_request(A, register(false), Ok(Answer::Done));
 }
 
 #[test]
 fn recent_liveness_refresh_is_reused_by_other_groups() {
-    let says = |leads| Call::RegisterLivenessCheck { leads };
+    let register = |leads| Call::RegisterLivenessCheck { leads };
     let mut bench = Bench::of(&[A, B]);
-    bench.by_request(A, says(false), Ok(Answer::Done));
+    bench.by_request(A, register(false), Ok(Answer::Done));
     bench.by_request(A, Call::PassLivenessCheck, Ok(Answer::Done));
     bench.passes(SECOND - Duration::from_millis(1));
     assert_eq!(bench.at_once(B, Call::PassLivenessCheck), Ok(Answer::Done));
@@ -280,7 +280,7 @@ fn recent_liveness_refresh_is_reused_by_other_groups() {
         failed(FailureKind::CheckMissing),
     );
     // The check was missing, as after a restart of the Consul agent, so it is registered again.
-    bench.by_request(A, says(false), Ok(Answer::Done));
+    bench.by_request(A, register(false), Ok(Answer::Done));
 }
 
 #[test]
@@ -318,12 +318,12 @@ fn session_creation_failure_from_store_outage_is_not_cached() {
 
 #[test]
 fn liveness_check_is_registered_again_after_missing_check_error() {
-    let says = || Call::RegisterLivenessCheck { leads: false };
+    let register = || Call::RegisterLivenessCheck { leads: false };
     let mut bench = Bench::of(&[A, B]);
-    bench.by_request(A, says(), Ok(Answer::Done));
-    assert_eq!(bench.at_once(B, says()), Ok(Answer::Done));
+    bench.by_request(A, register(), Ok(Answer::Done));
+    assert_eq!(bench.at_once(B, register()), Ok(Answer::Done));
     bench.by_request(A, create(), failed(FailureKind::CheckMissing));
-    bench.by_request(B, says(), Ok(Answer::Done));
-    assert_eq!(bench.at_once(A, says()), Ok(Answer::Done));
+    bench.by_request(B, register(), Ok(Answer::Done));
+    assert_eq!(bench.at_once(A, register()), Ok(Answer::Done));
     bench.by_request(A, create(), created("s1"));
 }

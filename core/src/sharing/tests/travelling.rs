@@ -2,12 +2,12 @@
 //! separately.
 
 use super::*;
-use crate::sharing::batches::{OTHERS, OVERDUE, READS, most_operations};
+use crate::sharing::batches::{OTHERS, OVERDUE, READS, max_operations};
 
 #[test]
 fn simultaneous_reads_are_batched_into_one_request() {
     let mut bench = Bench::of(&[A, B, C]);
-    let tickets = [A, B, C].map(|group| bench.ask(group, Call::Read));
+    let tickets = [A, B, C].map(|group| bench.submit(group, Call::Read));
     let batch = bench.only();
     assert_eq!(batch.kind, BatchKind::Read(vec![A, B, C]));
     let results: Vec<Outcome> = (1..=3).map(|index| shown(lock(None, index))).collect();
@@ -20,15 +20,15 @@ fn simultaneous_reads_are_batched_into_one_request() {
 #[test]
 fn read_in_flight_does_not_serve_later_calls() {
     let mut bench = Bench::of(&[A, B]);
-    let first = bench.ask(A, Call::Read);
+    let first = bench.submit(A, Call::Read);
     let batch = bench.only();
-    let again = bench.ask(A, Call::Read);
-    let other = bench.ask(B, Call::Read);
+    let again = bench.submit(A, Call::Read);
+    let other = bench.submit(B, Call::Read);
     bench.done(&batch, vec![shown(MISSING)]);
     assert_eq!(bench.answer(first), Some(shown(MISSING)));
     assert_eq!((bench.answer(again), bench.answer(other)), (None, None));
     assert_eq!(bench.only().kind, BatchKind::Read(vec![A, B]));
-    let late = bench.ask(A, Call::Read);
+    let late = bench.submit(A, Call::Read);
     assert_eq!(bench.answer(late), None);
 }
 
@@ -36,19 +36,19 @@ fn read_in_flight_does_not_serve_later_calls() {
 fn number_of_requests_in_flight_is_limited() {
     let mut bench = Bench::of(&[A]);
     for number in 0..40 {
-        bench.ask(LocalGroupId(number), Call::Read);
-        bench.ask(A, Call::Change(Change::DropSwitchover { index: number }));
-        bench.ask(A, destroy(&format!("t{number}")));
+        bench.submit(LocalGroupId(number), Call::Read);
+        bench.submit(A, Call::Change(Change::DropSwitchover { index: number }));
+        bench.submit(A, destroy(&format!("t{number}")));
         // Each call is sent immediately until the limits on requests in flight are reached.
         if number < 20 {
             let sent = bench.sent();
-            let under_way = bench.sharing.in_flight.len();
-            assert!(under_way <= READS + CHANGES + OTHERS, "{under_way}");
+            let in_flight = bench.sharing.in_flight.len();
+            assert!(in_flight <= READS + CHANGES + OTHERS, "{in_flight}");
             assert_eq!(sent.is_empty(), number >= OTHERS as u64, "{sent:?}");
         }
     }
-    let under_way = bench.sharing.in_flight.values();
-    let reads = under_way.filter(|kind| matches!(kind, InFlight::Read(_)));
+    let in_flight = bench.sharing.in_flight.values();
+    let reads = in_flight.filter(|kind| matches!(kind, InFlight::Read(_)));
     assert_eq!(reads.count(), READS);
     assert_eq!(bench.sharing.in_flight.len(), READS + CHANGES + OTHERS);
 }
@@ -58,11 +58,11 @@ fn queued_reads_are_sent_when_earlier_read_completes() {
     let mut bench = Bench::of(&[A]);
     let mut batches = Vec::new();
     for group in 1..=READS {
-        bench.ask(LocalGroupId(group as u64), Call::Read);
+        bench.submit(LocalGroupId(group as u64), Call::Read);
         batches.push(bench.only());
     }
     for group in [7, 8, 9] {
-        bench.ask(LocalGroupId(group), Call::Read);
+        bench.submit(LocalGroupId(group), Call::Read);
     }
     assert_eq!(bench.sent(), []);
     bench.done(&batches[0], vec![shown(MISSING)]);
@@ -78,7 +78,7 @@ fn repeated_call_is_not_blocked_by_overdue_requests() {
     for call in [Call::Read, renew("s0")] {
         let mut sent = Vec::new();
         for _ in 0..=OVERDUE {
-            let ticket = bench.ask(A, call.clone());
+            let ticket = bench.submit(A, call.clone());
             sent.push((ticket, bench.only()));
         }
         // A slow response is still delivered to the call that has been waiting for it.
@@ -97,7 +97,7 @@ fn repeated_call_is_not_blocked_by_overdue_requests() {
 #[test]
 fn duplicate_queued_reads_are_sent_once_and_both_answered() {
     let mut bench = Bench::of(&[A, B]);
-    let tickets = [A, B, A].map(|group| bench.ask(group, Call::Read));
+    let tickets = [A, B, A].map(|group| bench.submit(group, Call::Read));
     let batch = bench.only();
     assert_eq!(batch.kind, BatchKind::Read(vec![A, B]));
     let (ours, theirs) = (shown(lock(None, 3)), shown(MISSING));
@@ -137,7 +137,7 @@ fn batch_holds_at_most_sixty_four_operations() {
     for (call, fit) in calls {
         let mut bench = Bench::of(&groups);
         for group in &groups {
-            bench.ask(*group, call.clone());
+            bench.submit(*group, call.clone());
         }
         let Some(BatchKind::Change(changes)) = bench.sharing.next_batch().map(|batch| batch.kind)
         else {
@@ -146,13 +146,13 @@ fn batch_holds_at_most_sixty_four_operations() {
         assert_eq!(changes.len(), fit, "{call}");
         let operations: usize = changes
             .iter()
-            .map(|(_, change)| most_operations(change))
+            .map(|(_, change)| max_operations(change))
             .sum();
         assert!(operations <= OPERATIONS);
     }
     let mut bench = Bench::of(&groups);
     for group in &groups {
-        bench.ask(*group, Call::Read);
+        bench.submit(*group, Call::Read);
     }
     let counts: Vec<usize> = (bench.sent().into_iter())
         .map(|batch| match batch.kind {
@@ -166,22 +166,22 @@ fn batch_holds_at_most_sixty_four_operations() {
 #[test]
 fn two_changes_of_one_group_use_separate_transactions() {
     let mut bench = Bench::of(&[A, B]);
-    bench.ask(A, Call::Change(Change::RegisterCandidate(id("s1"))));
-    bench.ask(
+    bench.submit(A, Call::Change(Change::RegisterCandidate(id("s1"))));
+    bench.submit(
         B,
         Call::Change(Change::MarkAbandoned {
             index: None,
             voters: VotersChange::Ignored,
         }),
     );
-    bench.ask(
+    bench.submit(
         A,
         Call::Change(Change::MarkAbandoned {
             index: None,
             voters: VotersChange::Ignored,
         }),
     );
-    bench.ask(B, Call::Change(Change::RegisterCandidate(id("s1"))));
+    bench.submit(B, Call::Change(Change::RegisterCandidate(id("s1"))));
     let sent = bench.sent().into_iter().map(|batch| batch.kind);
     let expected = [
         BatchKind::Change(vec![
@@ -212,7 +212,7 @@ fn two_changes_of_one_group_use_separate_transactions() {
 fn each_group_gets_own_result_from_batched_changes() {
     let mut bench = Bench::of(&[A, B]);
     let tickets = [A, B].map(|group| {
-        bench.ask(
+        bench.submit(
             group,
             Call::Change(Change::MarkAbandoned {
                 index: None,
@@ -241,12 +241,12 @@ fn abandoned_call_is_not_sent() {
         create(),
         destroy("t"),
     ] {
-        let ticket = bench.ask(A, call);
+        let ticket = bench.submit(A, call);
         bench.sharing.forget(ticket);
     }
     assert_eq!(bench.sent(), []);
     // If one of two groups abandons a shared call, the other group still gets the response.
-    let (first, second) = (bench.ask(A, create()), bench.ask(B, create()));
+    let (first, second) = (bench.submit(A, create()), bench.submit(B, create()));
     bench.sharing.forget(first);
     let batch = bench.only();
     bench.done(&batch, vec![created("s1")]);
@@ -269,7 +269,7 @@ fn response_to_abandoned_call_is_dropped() {
         ),
         (create(), created("s1")),
     ] {
-        let ticket = bench.ask(A, call);
+        let ticket = bench.submit(A, call);
         let batch = bench.only();
         bench.sharing.forget(ticket);
         bench.done(&batch, vec![result]);
@@ -283,7 +283,7 @@ fn response_to_abandoned_call_is_dropped() {
 #[test]
 fn duplicate_response_is_ignored() {
     let mut bench = Bench::of(&[A]);
-    let ticket = bench.ask(A, Call::Read);
+    let ticket = bench.submit(A, Call::Read);
     let batch = bench.only();
     bench.done(&batch, vec![shown(MISSING)]);
     bench.done(&batch, vec![shown(lock(None, 3))]);
@@ -347,18 +347,18 @@ fn equivalent_calls_from_groups_with_same_session_settings_share_one_request() {
             no,
         ),
     ] {
-        for under_way in [false, true] {
+        for in_flight in [false, true] {
             let mut bench = Bench::of(&[A, B]);
             bench.enter(C, TWO, &PreviousSession::Nothing);
-            bench.ask(A, call.clone());
+            bench.submit(A, call.clone());
             let mut sent = 0;
-            if under_way {
+            if in_flight {
                 sent += bench.sent().len();
             }
-            bench.ask(B, other.clone());
+            bench.submit(B, other.clone());
             sent += bench.sent().len();
-            assert_eq!(sent == 1, joins, "{call:?} {other:?}, {under_way}");
-            bench.ask(C, other.clone());
+            assert_eq!(sent == 1, joins, "{call:?} {other:?}, {in_flight}");
+            bench.submit(C, other.clone());
             let third = bench.sent().len();
             assert_eq!(third == 0, joins_other_bond, "{call:?}, other bond");
         }
@@ -369,7 +369,7 @@ fn equivalent_calls_from_groups_with_same_session_settings_share_one_request() {
 fn shared_call_delivers_success_or_failure_to_all_groups() {
     for result in [created("s1"), failed(FailureKind::CheckCritical)] {
         let mut bench = Bench::of(&[A, B, C]);
-        let tickets = [A, B, C].map(|group| bench.ask(group, create()));
+        let tickets = [A, B, C].map(|group| bench.submit(group, create()));
         let batch = bench.only();
         bench.done(&batch, vec![result.clone()]);
         for ticket in tickets {
@@ -381,10 +381,10 @@ fn shared_call_delivers_success_or_failure_to_all_groups() {
 #[test]
 fn batch_uses_longest_timeout_of_its_calls() {
     let mut bench = Bench::of(&[A, B]);
-    for (group, patience) in [(A, SECOND), (B, 3 * SECOND)] {
+    for (group, timeout) in [(A, SECOND), (B, 3 * SECOND)] {
         let now = bench.now;
-        bench.sharing.enqueue(now, group, create(), patience);
-        bench.sharing.enqueue(now, group, Call::Read, patience);
+        bench.sharing.enqueue(now, group, create(), timeout);
+        bench.sharing.enqueue(now, group, Call::Read, timeout);
         bench.sharing.enqueue(
             now,
             group,
@@ -392,7 +392,7 @@ fn batch_uses_longest_timeout_of_its_calls() {
                 index: None,
                 voters: VotersChange::Ignored,
             }),
-            patience,
+            timeout,
         );
     }
     let sent = bench.sent();
@@ -417,10 +417,10 @@ fn lock_release_skips_the_queue_without_overtaking_its_own_groups_writes() {
     let groups: Vec<_> = (1..=1000).map(LocalGroupId).collect();
     let mut bench = Bench::sharing(&groups, "s");
     for group in groups[1..].iter().rev() {
-        bench.ask(*group, Call::Change(Change::UnregisterCandidate(id("s"))));
+        bench.submit(*group, Call::Change(Change::UnregisterCandidate(id("s"))));
     }
-    bench.ask(A, release("s"));
-    bench.ask(B, release("s"));
+    bench.submit(A, release("s"));
+    bench.submit(B, release("s"));
     let sent = bench.sent();
     let is_sent = |group| {
         sent.iter().any(|batch| matches!(&batch.kind, BatchKind::Change(all) if all.iter().any(|(of, _)| *of == group)))

@@ -37,8 +37,8 @@ impl Observed {
     }
 
     /// Returns why the kernel's state prevents this host from holding the VIP, if it does.
-    /// `is_lent` is true if this daemon has added the VIP and still means to hold it.
-    pub fn blocker(&self, is_lent: bool) -> Option<Blocker> {
+    /// `has_lifetime` is true if this daemon has added the VIP and still means to hold it.
+    pub fn blocker(&self, has_lifetime: bool) -> Option<Blocker> {
         let Some(link) = self.link else {
             return Some(Blocker::InterfaceMissing);
         };
@@ -48,7 +48,7 @@ impl Observed {
         // A foreign copy blocks only a host that has not added the VIP yet. If a leader stepped
         // down for a foreign copy, its successor would put the VIP on a second host. The same
         // applies if the daemon's own copy has lost its ownership tag.
-        if !is_lent && !self.vips.is_empty() && !self.is_held() {
+        if !has_lifetime && !self.vips.is_empty() && !self.is_held() {
             return Some(Blocker::Foreign);
         }
         self.lacks_ipv6.then_some(Blocker::Ipv6Disabled)

@@ -71,22 +71,22 @@ impl RestoreWait {
         })
     }
 
-    /// Records a read of the kernel's state. `is_lent` is true if the VIP is meant to be up.
+    /// Records a read of the kernel's state. `has_lifetime` is true if the VIP is meant to be up.
     /// Returns whether another program has just removed the VIP while the host's own address is
     /// still there.
     pub(super) fn record(
         &mut self,
         now: Timestamp,
         own: OwnAddress,
-        is_lent: bool,
+        has_lifetime: bool,
         is_up: bool,
     ) -> bool {
         if own.is_there {
             self.lost_at = None;
-        } else if self.own.is_there && is_lent {
+        } else if self.own.is_there && has_lifetime {
             self.lost_at = Some(now);
         }
-        let was_removed = own.is_there && is_lent && self.is_up && !is_up;
+        let was_removed = own.is_there && has_lifetime && self.is_up && !is_up;
         (self.own, self.is_up) = (own, is_up);
         was_removed
     }

@@ -59,11 +59,11 @@ fn leftover_vip_is_removed_at_startup() {
 #[test]
 fn vip_inherited_from_previous_process_is_left_to_expire_until_lease_is_known() {
     let mut world = World::new();
-    world.order = DesiredVipState::first(VipTarget::Kept);
+    world.desired = DesiredVipState::first(VipTarget::Kept);
     world.ours_until = Some(world.now + ms(2000));
     world.settle();
     assert!(world.report().held);
-    world.pass(ms(2001));
+    world.advance(ms(2001));
     assert_eq!(world.steps, [], "the kernel alone has ended it");
     assert!(!world.report().held);
 }
@@ -71,7 +71,7 @@ fn vip_inherited_from_previous_process_is_left_to_expire_until_lease_is_known() 
 #[test]
 fn adopted_vip_is_refreshed_in_place_and_announced() {
     let mut world = World::new();
-    world.order = DesiredVipState::first(VipTarget::Kept);
+    world.desired = DesiredVipState::first(VipTarget::Kept);
     world.ours_until = Some(world.now + ms(2000));
     world.settle();
     world.hold(strict());
@@ -90,8 +90,8 @@ fn adopted_vip_is_refreshed_in_place_and_announced() {
 #[test]
 fn vip_without_kernel_lease_is_permanent_until_daemon_removes_it() {
     let mut world = World::new();
-    let terms = strict().without_kernel_lease();
-    let lease = world.hold(terms);
+    let lease_params = strict().without_kernel_lease();
+    let lease = world.hold(lease_params);
     let add = Step::Add {
         prefix: 32,
         lifetime: KernelLifetime::Unlimited,
@@ -99,13 +99,13 @@ fn vip_without_kernel_lease_is_permanent_until_daemon_removes_it() {
     assert_eq!(world.steps, [add, Step::Announce]);
     world.steps.clear();
     for _ in 0..4 {
-        world.pass(ms(500));
-        world.hold(terms);
+        world.advance(ms(500));
+        world.hold(lease_params);
     }
     let quiet = |step: &Step| *step == Step::Announce;
     assert!(world.steps.iter().all(quiet), "{:?}", world.steps);
     assert!(world.now < lease.end());
-    world.pass(ms(3000));
+    world.advance(ms(3000));
     assert_eq!(world.steps.last(), Some(&Step::Remove { prefix: 32 }));
 }
 
@@ -114,7 +114,7 @@ fn each_lease_extension_refreshes_short_vip_lifetime() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
-    world.pass(ms(333));
+    world.advance(ms(333));
     world.hold(strict());
     assert_eq!(
         world.steps,
@@ -129,17 +129,17 @@ fn each_lease_extension_refreshes_short_vip_lifetime() {
 #[test]
 fn long_vip_lifetime_is_not_refreshed_on_every_lease_extension() {
     let mut world = World::new();
-    let terms = LeaseParams::managed(ms(10_000), ms(10_000));
-    world.hold(terms);
+    let lease_params = LeaseParams::managed(ms(10_000), ms(10_000));
+    world.hold(lease_params);
     world.steps.clear();
     for _ in 0..8 {
-        world.pass(ms(2500));
-        world.hold(terms);
+        world.advance(ms(2500));
+        world.hold(lease_params);
         assert!(world.report().held);
     }
     let steps = world.steps.iter();
-    let prolonged = steps.filter(|step| matches!(step, Step::Refresh { .. }));
-    assert!((3..=5).contains(&prolonged.count()), "{:?}", world.steps);
+    let refreshed = steps.filter(|step| matches!(step, Step::Refresh { .. }));
+    assert!((3..=5).contains(&refreshed.count()), "{:?}", world.steps);
 }
 
 #[test]
@@ -147,17 +147,17 @@ fn vip_stays_up_until_end_of_long_lease_when_nftables_fence_works() {
     for (lock_delay, lacks_fence) in [(2500, false), (3000, false), (10_000, false), (3000, true)] {
         let mut world = World::new();
         world.lacks_fence = lacks_fence;
-        let terms = LeaseParams::managed(ms(lock_delay), ms(10_000)).with_fence();
-        let end = world.hold(terms).end();
+        let lease_params = LeaseParams::managed(ms(lock_delay), ms(10_000)).with_fence();
+        let end = world.hold(lease_params).end();
         let fenced = Step::Refresh {
             prefix: 32,
             lifetime: KernelLifetime::MutedAt(end),
         };
-        world.pass(end.since(world.now) - ms(1700));
+        world.advance(end.since(world.now) - ms(1700));
         assert!(!world.steps.contains(&fenced));
-        world.pass(ms(300));
+        world.advance(ms(300));
         assert_eq!(world.steps.contains(&fenced), !lacks_fence, "{lock_delay}");
-        let next = world.hold(terms);
+        let next = world.hold(lease_params);
         assert!(
             world.ours_until <= Some(next.end()),
             "the kernel removes it in time again"
@@ -175,7 +175,7 @@ fn vip_lifetime_gets_a_last_refresh_as_late_as_expiring_lease_allows() {
             world.late = ms(late);
             let start = world.now;
             world.hold(LeaseParams::managed(ms(lock_delay), ms(10_000)));
-            world.pass(ms(last_refresh + late));
+            world.advance(ms(last_refresh + late));
             let until = start + ms(last_refresh + late + 1000) + KERNEL_LATENESS;
             assert_eq!(
                 world.ours_until,
@@ -191,10 +191,10 @@ fn last_refresh_of_vip_lifetime_before_lease_ends_happens_only_once() {
     let mut world = World::new();
     world.hold(strict());
     world.steps.clear();
-    world.pass(ms(570));
+    world.advance(ms(570));
     // Run the reconciler repeatedly, as each notification from the kernel would.
     for _ in 0..50 {
-        world.pass(ms(1));
+        world.advance(ms(1));
     }
     let refreshes = world
         .steps
@@ -207,12 +207,12 @@ fn last_refresh_of_vip_lifetime_before_lease_ends_happens_only_once() {
 fn daemon_removes_vip_at_lease_end_with_short_lock_delay() {
     let mut world = World::new();
     let lease = world.hold(LeaseParams::managed(ms(1000), ms(10_000)));
-    world.pass(lease.end().since(world.now) - ms(1));
+    world.advance(lease.end().since(world.now) - ms(1));
     assert!(world.ours_until.is_some());
-    world.pass(ms(1));
+    world.advance(ms(1));
     assert!(world.ours_until.is_none());
     assert!(
-        matches!(world.order.target, VipTarget::HeldUntil(_)),
+        matches!(world.desired.target, VipTarget::HeldUntil(_)),
         "nobody had to say so"
     );
 }
@@ -223,7 +223,7 @@ fn externally_removed_vip_is_added_again_and_announced() {
     world.hold(LeaseParams::managed(ms(10_000), ms(10_000)));
     world.steps.clear();
     world.ours_until = None;
-    world.pass(ms(10));
+    world.advance(ms(10));
     assert_eq!(
         world.steps,
         [
@@ -239,8 +239,8 @@ fn externally_removed_vip_is_added_again_and_announced() {
 #[test]
 fn repairs_of_repeated_external_vip_changes_are_rate_limited() {
     let mut world = World::new();
-    let terms = LeaseParams::managed(ms(10_000), ms(10_000));
-    world.hold(terms);
+    let lease_params = LeaseParams::managed(ms(10_000), ms(10_000));
+    world.hold(lease_params);
     // Each case is a change that another program makes every millisecond for ten seconds, and the
     // expected number of steps in response.
     type Fight = fn(&mut World);
@@ -252,10 +252,10 @@ fn repairs_of_repeated_external_vip_changes_are_rate_limited() {
         world.steps.clear();
         for millis in 0..10_000 {
             if millis % 1000 == 0 {
-                world.hold(terms);
+                world.hold(lease_params);
             }
             fight(&mut world);
-            world.pass(ms(1));
+            world.advance(ms(1));
         }
         let steps = world.steps.len();
         assert!(answers.contains(&steps), "{number}: {steps}");
@@ -305,7 +305,7 @@ fn disabled_ipv6_is_reported_before_host_leads() {
     assert_eq!(world.report().blocker, Some(Blocker::Ipv6Disabled));
     // The kernel sends no notification for this setting, so the reconciler must poll.
     world.lacks_ipv6 = false;
-    world.pass(ms(1100));
+    world.advance(ms(1100));
     assert_eq!(world.report().blocker, None);
 }
 
@@ -318,7 +318,7 @@ fn vip_added_by_another_program_disqualifies_host_only_while_it_is_not_leader() 
     assert!(world.report().held && world.report().blocker.is_none());
     // Another program replaces the daemon's VIP with its own copy.
     world.ours_until = None;
-    world.pass(ms(100));
+    world.advance(ms(100));
     assert_eq!(world.report().blocker, None);
     world.let_go();
     assert_eq!(
@@ -334,7 +334,7 @@ fn host_is_temporarily_unfit_after_adding_vip_fails_three_times() {
     world.refuses = true;
     world.hold(strict());
     assert_eq!(world.report().blocker, None);
-    world.pass(ms(200));
+    world.advance(ms(200));
     assert_eq!(
         world.steps,
         [Step::Add {
@@ -347,7 +347,7 @@ fn host_is_temporarily_unfit_after_adding_vip_fails_three_times() {
         Some(Blocker::Refused("no".to_owned()))
     );
     world.let_go();
-    world.pass(ms(5000));
+    world.advance(ms(5000));
     assert_eq!(world.report().blocker, None);
 }
 
@@ -355,7 +355,7 @@ fn host_is_temporarily_unfit_after_adding_vip_fails_three_times() {
 fn mac_address_change_triggers_announcement() {
     let mut world = World::new();
     world.hold(LeaseParams::managed(ms(60_000), ms(60_000)));
-    world.pass(ms(10_000));
+    world.advance(ms(10_000));
     world.steps.clear();
     world.link = Some(ObservedLink {
         up: true,
@@ -370,12 +370,12 @@ fn mac_address_change_triggers_announcement() {
 fn network_path_change_triggers_announcement_burst() {
     let mut world = World::new();
     world.hold(LeaseParams::managed(ms(60_000), ms(60_000)));
-    world.pass(ms(10_000));
+    world.advance(ms(10_000));
     world.steps.clear();
     world.link = UP.map(|link| ObservedLink { moves: 1, ..link });
     world.settle();
     assert_eq!(world.steps, [Step::Announce]);
-    world.pass(ms(4400));
+    world.advance(ms(4400));
     assert_eq!(world.steps, [Step::Announce; 5]);
 }
 
@@ -385,7 +385,7 @@ fn tentative_vip_is_announced_after_duplicate_address_detection() {
     world.detects = true;
     world.state = VipState::Tentative;
     world.hold(LeaseParams::managed(ms(10_000), ms(10_000)));
-    world.pass(ms(1500));
+    world.advance(ms(1500));
     assert!(
         matches!(world.steps[..], [Step::Add { .. }]),
         "{:?}",
@@ -406,7 +406,7 @@ fn host_is_temporarily_unfit_after_duplicate_address_is_detected() {
         assert!(why.contains("another machine has the VIP"), "{why}");
         assert!(!world.report().held);
         world.let_go();
-        world.pass(ms(5000));
+        world.advance(ms(5000));
         assert_eq!(world.report().blocker, None);
     };
     // On a duplicate, the kernel removes a VIP that has a limited lifetime, and flags a permanent
@@ -435,8 +435,8 @@ fn host_is_temporarily_unfit_after_duplicate_address_is_detected() {
 #[test]
 fn lease_is_checked_again_between_probe_and_add() {
     let mut world = World::new();
-    world.asks = true;
-    world.asking_takes = ms(200);
+    world.probes = true;
+    world.probe_duration = ms(200);
     world.hold(strict());
     let expected = Step::Add {
         prefix: 32,
@@ -451,8 +451,8 @@ fn lease_is_checked_again_between_probe_and_add() {
 
     // If the probe takes longer than the lease, the VIP is not added.
     let mut world = World::new();
-    world.asks = true;
-    world.asking_takes = ms(4000);
+    world.probes = true;
+    world.probe_duration = ms(4000);
     world.hold(strict());
     assert_eq!(world.steps, [Step::Probe]);
     assert!(!world.report().held);
@@ -461,7 +461,7 @@ fn lease_is_checked_again_between_probe_and_add() {
 #[test]
 fn vip_is_not_added_if_another_machine_answers_the_probe() {
     let mut world = World::new();
-    world.asks = true;
+    world.probes = true;
     world.answered = true;
     world.hold(strict());
     assert_eq!(world.steps, [Step::Probe]);
@@ -471,7 +471,7 @@ fn vip_is_not_added_if_another_machine_answers_the_probe() {
         Some(Blocker::Refused("somebody has it".to_owned()))
     );
     world.let_go();
-    world.pass(ms(5000));
+    world.advance(ms(5000));
     assert_eq!(world.report().blocker, None);
     world.answered = false;
     world.hold(strict());
@@ -482,19 +482,19 @@ fn vip_is_not_added_if_another_machine_answers_the_probe() {
 fn kernel_state_is_reread_after_removing_vip_and_not_before_first_add() {
     let mut world = World::new();
     world.settle();
-    world.looks = 0;
+    world.reads = 0;
     world.hold(strict());
-    assert_eq!((world.steps.len(), world.looks), (2, 0));
+    assert_eq!((world.steps.len(), world.reads), (2, 0));
     world.let_go();
-    assert_eq!((world.steps.len(), world.looks), (3, 1));
+    assert_eq!((world.steps.len(), world.reads), (3, 1));
     // Reporting that nothing has changed needs a fresh read of the kernel, and so does refreshing a
     // VIP that may be gone.
     world.settle();
-    assert_eq!(world.looks, 2);
+    assert_eq!(world.reads, 2);
     world.hold(strict());
     world.now = world.now + ms(333);
     world.hold(strict());
-    assert_eq!(world.looks, 3);
+    assert_eq!(world.reads, 3);
 }
 
 #[test]
@@ -557,7 +557,7 @@ fn vip_made_permanent_gets_limited_lifetime_again_immediately() {
 fn vip_made_permanent_is_removed_near_end_of_lease() {
     let mut world = World::new();
     let lease = world.hold(strict());
-    world.pass(lease.last_refresh().since(world.now) + ms(200));
+    world.advance(lease.last_refresh().since(world.now) + ms(200));
     assert!(world.report().held);
     assert_eq!(lease.kernel_lifetime(world.now), None);
     world.steps.clear();
@@ -573,7 +573,7 @@ fn vip_made_permanent_is_removed_near_end_of_lease() {
 fn vip_made_permanent_is_removed_if_host_has_no_lease() {
     for target in [VipTarget::Absent, VipTarget::Kept] {
         let mut world = World::new();
-        world.order = DesiredVipState::first(target);
+        world.desired = DesiredVipState::first(target);
         world.ours_until = Some(world.now + ms(2000));
         world.last_for_ever();
         world.settle();
@@ -596,7 +596,7 @@ fn misplaced_vip_is_removed_and_added_again() {
     assert_eq!(world.steps, expected);
     assert!(world.report().held);
     // A misplaced VIP is not removed if too little of the lease is left to add it again.
-    world.pass(lease.last_refresh().since(world.now) + ms(200));
+    world.advance(lease.last_refresh().since(world.now) + ms(200));
     world.steps.clear();
     world.state = VipState::Misplaced;
     world.settle();
@@ -646,16 +646,16 @@ fn vip_is_reported_as_fenced_only_while_fence_exists() {
 
 #[test]
 fn adding_vip_late_in_lease_requires_working_fence() {
-    for (terms, lacks_fence, is_added) in [
+    for (lease_params, lacks_fence, is_added) in [
         (strict().with_fence(), false, true),
         (strict().with_fence(), true, false),
         (strict(), false, false),
     ] {
         let mut world = World::new();
-        let lease = Lease::new(terms, world.now.before(ms(1000)));
+        let lease = Lease::new(lease_params, world.now.before(ms(1000)));
         world.lacks_fence = lacks_fence;
         world.settle();
-        (world.order.version, world.order.target) = (1, VipTarget::HeldUntil(lease));
+        (world.desired.version, world.desired.target) = (1, VipTarget::HeldUntil(lease));
         world.settle();
         let (prefix, lifetime) = (32, KernelLifetime::MutedAt(lease.end()));
         let add = Step::Add { prefix, lifetime };

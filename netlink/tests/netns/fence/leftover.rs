@@ -11,7 +11,7 @@ use vip_netlink::{Fence, Netlink};
 use super::beside::nft;
 use super::traffic::{Lease, Traffic, millis};
 use super::{ADDRESSES, take};
-use crate::world::{Anything, Outcome, PATIENCE, World, host, link};
+use crate::world::{Anything, Outcome, WAIT_TIMEOUT, World, host, link};
 
 /// A time in milliseconds that exceeds every timeout in the nftables set `held`.
 const ALL_TIMEOUTS: u64 = 6500;
@@ -95,13 +95,13 @@ pub(crate) async fn clients(world: World) -> Outcome {
         sleep(millis(50));
         assert!(Ruleset::open()?.muted()?.contains(&vip.address()));
         let server = world.peer.enter(|| UdpSocket::bind((address, 0)))??;
-        server.set_read_timeout(Some(PATIENCE))?;
+        server.set_read_timeout(Some(WAIT_TIMEOUT))?;
         for (on, own) in [
             (&world.host, router.to_owned()),
             (&guest, format!("{inside}2")),
         ] {
             let client = on.enter(|| UdpSocket::bind((own, 0)))??;
-            client.set_read_timeout(Some(PATIENCE))?;
+            client.set_read_timeout(Some(WAIT_TIMEOUT))?;
             client.send_to(b"?", server.local_addr()?)?;
             server.send_to(b"!", server.recv_from(&mut [0])?.1)?;
             assert_eq!(client.recv(&mut [0])?, 1);

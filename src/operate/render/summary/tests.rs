@@ -76,11 +76,11 @@ fn host_unavailable_in_all_groups_is_reported_once() {
         let gone = "its daemon does not answer";
         group.hosts.push(host("web4", HostRole::Absent, gone));
     }
-    let note = Attribution {
+    let attribution = Attribution {
         by: "ada@desk".to_owned(),
         since: "2026-11-22T12:00:00Z".to_owned(),
     };
-    let drains = ["web3", "web5"].map(|host| (host.to_owned(), note.clone()));
+    let drains = ["web3", "web5"].map(|host| (host.to_owned(), attribution.clone()));
     insta::assert_snapshot!("out", summarize(&groups, &drains.into(), Style::Plain));
 }
 

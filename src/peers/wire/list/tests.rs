@@ -77,11 +77,11 @@ fn connection_list_wire_format_matches_documentation() {
 #[test]
 fn corrupted_or_truncated_connection_list_datagram_is_rejected() {
     let whole = sealed("192.0.2.9", vec![connection(80, "198.51.100.8:40001")]).remove(0);
-    for place in 0..8 * whole.len() {
+    for bit in 0..8 * whole.len() {
         let mut bytes = whole.clone();
-        bytes[place / 8] ^= 1 << (place % 8);
+        bytes[bit / 8] ^= 1 << (bit % 8);
         let read = Unverified::parse(&bytes).and_then(|sealed| sealed.open(&key()));
-        assert_eq!(read, None, "bit {place}");
+        assert_eq!(read, None, "bit {bit}");
     }
     for length in 0..whole.len() {
         let read = Unverified::parse(&whole[..length]).and_then(|sealed| sealed.open(&key()));
@@ -94,14 +94,14 @@ fn corrupted_or_truncated_connection_list_datagram_is_rejected() {
 fn malformed_connection_list_datagram_is_rejected_despite_valid_signature() {
     let good = sealed("192.0.2.9", vec![connection(80, "198.51.100.8:40001")]).remove(0);
     assert!(read(&signed(good.clone())).is_some());
-    for (place, value, why) in [
+    for (bit, value, why) in [
         (71, 1, "it is the second of one"),
         (77, 0, "a run of none"),
         (77, 2, "a client is missing"),
         (78, 224, "a client is a multicast group"),
     ] {
         let mut bytes = good.clone();
-        bytes[place] = value;
+        bytes[bit] = value;
         assert_eq!(read(&signed(bytes)), None, "{why}");
     }
     let mut long = good;
@@ -118,8 +118,8 @@ fn list_with_maximum_connections_round_trips() {
     };
     let parts = sealed("2001:db8::9", (0..MAX_CONNECTIONS).map(client).collect());
     let read = parts.iter().map(|part| read(part).unwrap());
-    let told: usize = read.map(|part| part.connections().count()).sum();
-    assert_eq!(told, MAX_CONNECTIONS);
+    let listed: usize = read.map(|part| part.connections().count()).sum();
+    assert_eq!(listed, MAX_CONNECTIONS);
 }
 
 fn some_connection(v6: bool) -> impl Strategy<Value = Connection> {
@@ -158,7 +158,7 @@ proptest! {
             prop_assert_eq!(usize::from(part.of), parts.len());
         }
         connections.sort();
-        let told: Vec<_> = parts.iter().flat_map(Part::connections).collect();
-        prop_assert_eq!(told, connections);
+        let listed: Vec<_> = parts.iter().flat_map(Part::connections).collect();
+        prop_assert_eq!(listed, connections);
     }
 }

@@ -10,7 +10,7 @@ use crate::status::verdict::{Kind, Verdict, check_line};
 fn with(settings: [Value; 3]) -> Verdict {
     after(|site| {
         for (host, settings) in ["a", "b", "c"].into_iter().zip(settings) {
-            site.says(host, "settings", settings);
+            site.set_reported(host, "settings", settings);
         }
     })
 }

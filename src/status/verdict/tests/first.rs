@@ -8,7 +8,7 @@ use vip_core::election::lock::LockState;
 use super::{AtRisk, Down, Site, Unknown};
 use crate::status::reported::Reported::{ForeignAddress, Keepalived, Prepared};
 use crate::status::reported::Statement;
-use crate::status::verdict::{Election, VerdictFacts, Verdict, evaluate};
+use crate::status::verdict::{Election, Verdict, VerdictFacts, evaluate};
 use crate::wording::PRIVATE_ETCD;
 
 /// Returns a site with a private etcd, in which the group has never run on `hosts`.
@@ -65,8 +65,11 @@ fn verdict_names_next_migration_step_while_keepalived_holds_vip() {
             site,
             Some(format!("{}; {}", state.phrase(), Keepalived.phrase())),
         );
-        let said = verdict.reasons[0].to_string();
-        assert!(verdict.state == AtRisk && said.contains(step), "{said}");
+        let message = verdict.reasons[0].to_string();
+        assert!(
+            verdict.state == AtRisk && message.contains(step),
+            "{message}"
+        );
     }
     // Without keepalived, the state is unknown, because the program that added the VIP may be
     // serving clients.
@@ -77,10 +80,10 @@ fn verdict_names_next_migration_step_while_keepalived_holds_vip() {
 #[test]
 fn verdict_lists_machines_not_yet_set_up_when_all_other_hosts_can_lead() {
     let verdict = before_first(without(&["a", "b"]), None);
-    let said = verdict.reasons[0].to_string();
+    let message = verdict.reasons[0].to_string();
     assert!(
-        verdict.state == Unknown && said.contains("on a and b, install"),
-        "{said}"
+        verdict.state == Unknown && message.contains("on a and b, install"),
+        "{message}"
     );
     let ill = before_first(without(&["b"]), Some("its check fails".to_owned()));
     assert_eq!(ill.state, Down);
@@ -91,8 +94,11 @@ fn verdict_lists_machines_not_yet_set_up_when_all_other_hosts_can_lead() {
     ] {
         let site = without(lacking);
         let verdict = site.verdict_on(&PRIVATE_ETCD, site.servers.clone().into());
-        let said = verdict.reasons[0].to_string();
-        assert!(verdict.state == AtRisk && said.contains(step), "{said}");
+        let message = verdict.reasons[0].to_string();
+        assert!(
+            verdict.state == AtRisk && message.contains(step),
+            "{message}"
+        );
     }
 }
 
@@ -101,10 +107,10 @@ fn remedy_suggests_join_for_down_machine_that_never_ran_group() {
     let mut site = without(&["c"]);
     site.servers.voters[2].is_up = Some(false);
     let verdict = site.verdict_on(&PRIVATE_ETCD, site.servers.clone().into());
-    let said = verdict.reasons[0].to_string();
+    let message = verdict.reasons[0].to_string();
     assert!(
-        said.contains("down on c") && said.contains("join FILE"),
-        "{said}"
+        message.contains("down on c") && message.contains("join FILE"),
+        "{message}"
     );
 }
 

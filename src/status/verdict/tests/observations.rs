@@ -86,7 +86,12 @@ fn leaderless_group_is_unknown_while_a_machine_has_the_vip() {
 #[test]
 fn verdict_is_unknown_if_leader_may_lack_vip() {
     let unseen = Unknown.because(Kind::NoAddress, "it is not seen there", "see vip-manager");
-    let verdict = after(|site| (site.stop("c"), site.says("a", "reasons", json!([unseen]))));
+    let verdict = after(|site| {
+        (
+            site.stop("c"),
+            site.set_reported("a", "reasons", json!([unseen])),
+        )
+    });
     assert_eq!((verdict.state, &verdict.reasons[0]), (Unknown, &unseen));
 }
 

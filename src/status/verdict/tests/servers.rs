@@ -5,7 +5,7 @@ use vip_store::servers::{Server, StoreHealth};
 
 use super::{AtRisk, Ready, Site, Unknown, assert_only};
 use crate::status::verdict::servers::{Running, ServerFaults};
-use crate::status::verdict::{VerdictFacts, Kind, Verdict, evaluate, shutdown, store};
+use crate::status::verdict::{Kind, Verdict, VerdictFacts, evaluate, shutdown, store};
 use crate::wording::{CONSUL, PRIVATE_ETCD, RETIMED_PRIVATE_ETCD};
 
 fn health(change: impl FnOnce(&mut StoreHealth)) -> StoreHealth {
@@ -41,7 +41,10 @@ fn slow_server_does_not_count_towards_quorum() {
 fn broken_link_puts_three_servers_at_risk_but_not_five() {
     let three = verdict(|health| health.disconnected = names("sa sc"));
     assert_only(&three, AtRisk, Kind::StoreQuorum, Some("sb"));
-    assert_eq!(verdict(|health| health.disconnected = names("sc")).state, AtRisk);
+    assert_eq!(
+        verdict(|health| health.disconnected = names("sc")).state,
+        AtRisk
+    );
     let five = verdict(|health| {
         let more = names("sd se").into_iter().map(|name| Server {
             name,
@@ -59,12 +62,12 @@ fn broken_link_puts_three_servers_at_risk_but_not_five() {
 
 #[test]
 fn status_command_reports_slow_server_after_daemon_confirms_it() {
-    let look = health(|health| {
+    let observed = health(|health| {
         (health.slow, health.links_unchecked) = (names("sb sc"), Some("one look".into()))
     });
     let daemon = ServerFaults::of(&health(|health| health.slow = names("sc")), None);
-    assert_eq!(ServerFaults::of(&look, Some(&daemon)).slow, ["sc"]);
-    let alone = Site::sound().verdict_on(&PRIVATE_ETCD, look);
+    assert_eq!(ServerFaults::of(&observed, Some(&daemon)).slow, ["sc"]);
+    let alone = Site::sound().verdict_on(&PRIVATE_ETCD, observed);
     assert_eq!(alone.unchecked, ["the links of etcd's servers: one look"]);
 }
 
@@ -82,8 +85,11 @@ fn down_machine_is_listed_before_its_symptoms() {
 
 #[test]
 fn remedy_never_suggests_switching_on_running_machine() {
-    let heard = verdict(switch_c_off).reasons.remove(0).remedy;
-    assert_eq!(heard, "sc is up, so run `sudo vip-elector doctor` there");
+    let remedy_text = verdict(switch_c_off).reasons.remove(0).remedy;
+    assert_eq!(
+        remedy_text,
+        "sc is up, so run `sudo vip-elector doctor` there"
+    );
     let (_, own) = store::outage_cause(&VerdictFacts {
         own: Some("sc"),
         servers: Some(&Ok(health(|health| {
@@ -132,7 +138,7 @@ fn private_etcd_failover_estimate_ignores_raft_leader_location() {
         (verdict.within_ms.unwrap(), verdict.unchecked.len())
     };
     assert_eq!(time(&site, &PRIVATE_ETCD), (2150, 0));
-    site.says("a", "beside-raft-leader", json!(true));
+    site.set_reported("a", "beside-raft-leader", json!(true));
     assert_eq!(time(&site, &PRIVATE_ETCD), (2150, 0));
     assert_eq!(time(&site, &RETIMED_PRIVATE_ETCD), (10_000, 1));
     site.keys.insert(
@@ -156,7 +162,7 @@ fn host_may_shut_down_only_if_store_keeps_quorum() {
         )
     };
     assert_eq!(without_b(Ok(health(|_| ())), false), Ok(vec!["a", "c"]));
-    for (health, is_c_drained, words) in [
+    for (health, is_c_drained, fragments) in [
         (Ok(health(switch_c_off)), false, "sc is up, so"),
         (
             Ok(health(|health| health.disconnected = names("sa sc"))),
@@ -172,7 +178,7 @@ fn host_may_shut_down_only_if_store_keeps_quorum() {
         (Err("denied".to_owned()), false, "cannot tell"),
     ] {
         let warning = without_b(health, is_c_drained).unwrap_err();
-        assert!(warning.contains(words), "{warning}");
+        assert!(warning.contains(fragments), "{warning}");
     }
     assert!(
         shutdown::relies_on(&CONSUL, &Ok(health(switch_c_off)), None, &entries, "c", &[]).is_ok()
@@ -214,14 +220,14 @@ fn last_running_machine_reports_down_servers_before_its_own_network_problems() {
 
 #[test]
 fn status_command_reports_slow_server_that_daemon_found_unreachable() {
-    let look = health(|health| health.slow = names("sc"));
+    let observed = health(|health| health.slow = names("sc"));
     let daemon = ServerFaults::of(&health(switch_c_off), None);
-    assert_eq!(ServerFaults::of(&look, Some(&daemon)).slow, ["sc"]);
+    assert_eq!(ServerFaults::of(&observed, Some(&daemon)).slow, ["sc"]);
 }
 
 #[test]
 fn link_probes_of_daemons_take_precedence_over_etcd_report() {
-    for (from_a, from_c, etcd_misses_it, state, advice) in [
+    for (from_a, from_c, etcd_reports_down, state, advice) in [
         ("open", "open", true, Ready, ""),
         ("open", "", true, Ready, ""),
         ("closed", "open", false, AtRisk, "open the TCP port"),
@@ -235,21 +241,25 @@ fn link_probes_of_daemons_take_precedence_over_etcd_report() {
         let mut site = Site::sound();
         for (host, to, link) in [("a", "sc", from_a), ("c", "sa", from_c)] {
             if !link.is_empty() {
-                site.says(host, "links", json!({to: link}));
+                site.set_reported(host, "links", json!({to: link}));
             }
         }
-        let look = health(|health| {
+        let observed = health(|health| {
             (health.raft_leader, health.links_unchecked) =
                 (Some("sb".into()), Some("nobody has tried".into()));
-            health.disconnected.extend(etcd_misses_it.then(|| "sa".to_owned()));
+            health
+                .disconnected
+                .extend(etcd_reports_down.then(|| "sa".to_owned()));
         });
-        let verdict = site.verdict_on(&PRIVATE_ETCD, look);
-        let said = verdict
+        let verdict = site.verdict_on(&PRIVATE_ETCD, observed);
+        let message = verdict
             .reasons
             .first()
             .map_or(verdict.unchecked.concat(), |reason| reason.remedy.clone());
         assert!(
-            verdict.state == state && said.contains(advice) && said.is_empty() == advice.is_empty(),
+            verdict.state == state
+                && message.contains(advice)
+                && message.is_empty() == advice.is_empty(),
             "{from_a}, {from_c}: {verdict:?}"
         );
     }
@@ -272,7 +282,7 @@ fn remedy_for_leaderless_local_server_mentions_neither_doctor_nor_disk() {
 #[test]
 fn link_is_broken_despite_open_port_if_both_servers_report_it() {
     let mut site = Site::sound();
-    site.says("a", "links", json!({"sb": "open", "sc": "open"}));
-    let look = health(|health| health.disconnected = names("sa sc"));
-    assert_eq!(site.verdict_on(&PRIVATE_ETCD, look).state, AtRisk);
+    site.set_reported("a", "links", json!({"sb": "open", "sc": "open"}));
+    let observed = health(|health| health.disconnected = names("sa sc"));
+    assert_eq!(site.verdict_on(&PRIVATE_ETCD, observed).state, AtRisk);
 }

@@ -6,10 +6,10 @@ use crate::status::verdict::stray_vip::reason;
 /// Returns the verdict at second 1000 if `host` has reported a stray VIP at `reported_at`.
 fn verdict(host: &str, has_entry: bool, reported_at: u64) -> Verdict {
     after(|site| {
-        site.says("b", "server", Value::Null);
-        site.says(host, "reasons", json!([reason([192, 0, 2, 10].into())]));
-        site.says(host, "leads", json!(false));
-        site.says(host, "at", json!(reported_at));
+        site.set_reported("b", "server", Value::Null);
+        site.set_reported(host, "reasons", json!([reason([192, 0, 2, 10].into())]));
+        site.set_reported(host, "leads", json!(false));
+        site.set_reported(host, "at", json!(reported_at));
         if !has_entry {
             site.stop(host);
         }

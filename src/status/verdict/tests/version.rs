@@ -54,12 +54,12 @@ const B_IS_OLD: &str = "b runs vip-elector 0.7.0, which is too old to run alongs
 
 #[test]
 fn unsupported_version_on_any_host_puts_group_at_risk() {
-    for (host, folder) in [("a", "candidates"), ("b", "candidates"), ("c", "witnesses")] {
+    for (host, prefix) in [("a", "candidates"), ("b", "candidates"), ("c", "witnesses")] {
         for version in ["0.1.0", "0.7.12", "0.7.0-rc.1"] {
             let verdict = after(|site| {
                 site.set_version(host, json!(version));
                 let entry = site.stop(host);
-                site.keys.insert(format!("{folder}/{host}"), entry);
+                site.keys.insert(format!("{prefix}/{host}"), entry);
             });
             assert_only(&verdict, AtRisk, Kind::UnsupportedVersion, None);
             assert!(verdict.summary().starts_with(&format!("{host} runs")));

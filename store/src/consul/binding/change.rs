@@ -15,7 +15,7 @@ use crate::explanation::unavailable;
 ///
 /// # Errors
 /// Each result has its own [`Failure`].
-pub(in crate::consul) async fn carry_out(
+pub(in crate::consul) async fn execute(
     client: &Client,
     changes: &[(&ConsulGroup, &Change)],
     timeout: Duration,
@@ -34,9 +34,9 @@ pub(in crate::consul) async fn carry_out(
         results.push(match change {
             Ok(change) => {
                 let lost = || {
-                    let doing = change.part().doing;
+                    let activity = change.part().activity;
                     Err(unavailable(
-                        doing,
+                        activity,
                         "Consul returned no result for this change",
                     ))
                 };

@@ -76,12 +76,12 @@ struct Registered {
 
 impl Liveness {
     /// Prepares the service of a group; `None` if the group has no liveness check.
-    pub(super) fn of(terms: &BindingSettings) -> Option<Self> {
-        let service = service_id(&terms.key, &terms.value, 1);
+    pub(super) fn of(settings: &BindingSettings) -> Option<Self> {
+        let service = service_id(&settings.key, &settings.value, 1);
         Some(Self {
             check: format!("service:{service}"),
             service,
-            ttl: terms.liveness_ttl?,
+            ttl: settings.liveness_ttl?,
             agent: Mutex::new(None),
             since: Mutex::new(None),
             reason_sources: Mutex::default(),
@@ -93,24 +93,26 @@ impl Liveness {
     }
 
     /// Renames the service, before it is registered.
-    pub(super) fn rename(&mut self, terms: &BindingSettings, number: usize) {
-        self.service = service_id(&terms.key, &terms.value, number);
+    pub(super) fn rename(&mut self, settings: &BindingSettings, number: usize) {
+        self.service = service_id(&settings.key, &settings.value, number);
         self.check = format!("service:{}", self.service);
     }
 
     /// Adds a callback that returns why this host cannot lead. The service publishes the first
     /// reason that any callback returns.
-    pub(super) fn add_reason_source(&self, word: ReasonSource) {
-        lock(&self.reason_sources).push(word);
+    pub(super) fn add_reason_source(&self, source: ReasonSource) {
+        lock(&self.reason_sources).push(source);
     }
 
     /// Removes a callback that was added with `add_reason_source`.
-    pub(super) fn remove_reason_source(&self, word: &ReasonSource) {
-        lock(&self.reason_sources).retain(|known| !Arc::ptr_eq(known, word));
+    pub(super) fn remove_reason_source(&self, source: &ReasonSource) {
+        lock(&self.reason_sources).retain(|known| !Arc::ptr_eq(known, source));
     }
 
     fn reason(&self) -> Option<NotLeadingReason> {
-        lock(&self.reason_sources).iter().find_map(|word| word())
+        lock(&self.reason_sources)
+            .iter()
+            .find_map(|source| source())
     }
 
     /// Records the latency of a request to the Consul servers. Above a quarter of the check's TTL,
@@ -179,8 +181,8 @@ impl Liveness {
             }
         }
         Err(first_failure.unwrap_or_else(|| {
-            let doing = format!("register service '{}'", self.service);
-            unavailable(&doing, "no Consul agent is available")
+            let activity = format!("register service '{}'", self.service);
+            unavailable(&activity, "no Consul agent is available")
         }))
     }
 
@@ -262,13 +264,13 @@ impl Liveness {
         let Some(agent) = self.agent() else { return };
         let present = self.reason();
         let is_due = lock(&self.registered).as_ref().is_none_or(|registered| {
-            let has_news = Some(registered.leads) != self.leads()
+            let has_changed = Some(registered.leads) != self.leads()
                 || reason::is_due(
                     registered.reason.as_ref(),
                     registered.at.elapsed(),
                     present.as_ref(),
                 );
-            registered.token != agent.token() || has_news && !self.is_slow()
+            registered.token != agent.token() || has_changed && !self.is_slow()
         });
         if is_due {
             self.register_again(&agent, deadline).await;
@@ -406,11 +408,11 @@ impl Liveness {
         leads: bool,
         deadline: Deadline,
     ) -> Result<(), Failure> {
-        let word = self.reason();
+        let source = self.reason();
         let updated = Registered {
             leads,
             token: agent.token(),
-            reason: word.clone(),
+            reason: source.clone(),
             at: Instant::now(),
         };
         for (service, check) in self.services() {
@@ -419,7 +421,7 @@ impl Liveness {
                 name: LIVENESS_SERVICE,
                 tag: if leads { LEADER } else { "standby" },
                 since: &self.since(leads),
-                not_leading: word.as_ref(),
+                not_leading: source.as_ref(),
                 check: &check,
                 notes: NOTES,
                 ttl: self.ttl,

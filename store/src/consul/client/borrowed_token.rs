@@ -44,24 +44,24 @@ pub(super) struct Trials {
 impl Client {
     /// Returns whether vip-manager's token is left out, because only requests without it work.
     pub fn goes_without_token(&self) -> bool {
-        let way = self.transport();
-        way.borrowed().is_some() && way.token().is_none()
+        let transport = self.transport();
+        transport.borrowed().is_some() && transport.token().is_none()
     }
 
-    /// Chooses between vip-manager's token and no token, waiting at most `patience` for the result.
+    /// Chooses between vip-manager's token and no token, waiting at most `max_wait` for the result.
     /// `refused` is the key or node of a request that Consul has just denied, if any.
     pub(super) fn choose_token(
         &self,
         refused: Option<&str>,
-        patience: Duration,
+        max_wait: Duration,
     ) -> BoxFuture<'static, ()> {
-        let (client, refused, asked_at) =
+        let (client, refused, requested_at) =
             (self.clone(), refused.map(str::to_owned), Instant::now());
         // Use a separate task, so that the choice completes even if Consul is slower than any
         // request's timeout.
         let choice = self.spawn(async move {
             let mut trials = client.shared.token_trials.lock().await;
-            if trials.last_ended > Some(asked_at) {
+            if trials.last_ended > Some(requested_at) {
                 return;
             }
             client.try_both(refused).await;
@@ -71,14 +71,15 @@ impl Client {
                 warn!("{what}; {remedy}");
             }
         });
-        timeout(patience, choice).map(drop).boxed()
+        timeout(max_wait, choice).map(drop).boxed()
     }
 
     /// Switches between vip-manager's token and no token if Consul denies the current option, and
     /// grants the other one all required permissions.
     async fn try_both(&self, refused: Option<String>) {
-        let way = self.transport();
-        let (Some(borrowed), Some(may_elect)) = (way.borrowed(), self.shared.may_elect) else {
+        let transport = self.transport();
+        let (Some(borrowed), Some(may_elect)) = (transport.borrowed(), self.shared.may_elect)
+        else {
             return;
         };
         // Test only one batch of keys, so that thousands of groups do not delay startup. Other keys
@@ -86,21 +87,23 @@ impl Client {
         let refused = refused.filter(|key| borrowed.keys.contains(key));
         let some = refused.into_iter().chain(borrowed.keys.iter().cloned());
         let some: Vec<String> = some.take(KEYS).collect();
-        let present = way.token().cloned();
+        let present = transport.token().cloned();
         let other = present.is_none().then(|| borrowed.token.clone());
-        let chosen = match may_elect(way.only_with(present.clone()), &some).await {
+        let chosen = match may_elect(transport.only_with(present.clone()), &some).await {
             Some(true) => present,
-            Some(false) => match may_elect(way.only_with(other.clone()), &borrowed.keys).await {
-                Some(true) => other,
-                Some(false) => present,
-                None => return,
-            },
+            Some(false) => {
+                match may_elect(transport.only_with(other.clone()), &borrowed.keys).await {
+                    Some(true) => other,
+                    Some(false) => present,
+                    None => return,
+                }
+            }
             None => return,
         };
         let mut now = self.writing();
         // A reload may have brought another token meanwhile.
-        if Arc::ptr_eq(&now, &way) {
-            *now = Arc::new(way.with_choice(chosen));
+        if Arc::ptr_eq(&now, &transport) {
+            *now = Arc::new(transport.with_choice(chosen));
         }
     }
 }

@@ -8,7 +8,7 @@ fn consul_errors_are_classified_by_status_and_text() {
         CreateSession, DeposeSession, DestroySession, PassCheck, ReadAgent, ReadGroup, ReadKey,
         ReadSession, RemoveService, RenewSession, Transact, TransactGroup, WriteService,
     };
-    for (operation, status, words, expected) in [
+    for (operation, status, body, expected) in [
         (CreateSession, 200, r#"{"ID":"x"}"#, None),
         (
             CreateSession,
@@ -150,9 +150,9 @@ fn consul_errors_are_classified_by_status_and_text() {
     ] {
         let status = StatusCode::from_u16(status).unwrap();
         assert_eq!(
-            kind_of(operation, status, words.as_bytes()),
+            kind_of(operation, status, body.as_bytes()),
             expected,
-            "{operation:?} {status} {words}"
+            "{operation:?} {status} {body}"
         );
     }
 }
@@ -217,12 +217,12 @@ fn key_name_does_not_affect_rollback_classification() {
 
 #[test]
 fn error_messages_contain_action_response_and_advice() {
-    let message = |operation, doing: &str, status, words: &str| {
+    let message = |operation, activity: &str, status, body: &str| {
         let status = StatusCode::from_u16(status).unwrap();
         classify(
-            &request(operation, doing),
+            &request(operation, activity),
             status,
-            words.as_bytes(),
+            body.as_bytes(),
             &"http://127.0.0.1:8500",
         )
         .unwrap_err()
@@ -284,15 +284,15 @@ fn error_messages_contain_action_response_and_advice() {
     );
 }
 
-fn request(operation: Operation, doing: &str) -> Request {
-    Request::get(operation, "x", doing.to_owned())
+fn request(operation: Operation, activity: &str) -> Request {
+    Request::get(operation, "x", activity.to_owned())
 }
 
 #[test]
 fn failure_cause_is_parsed_only_from_consuls_response_text() {
     let long = "x".repeat(2000);
     let missing_long = format!("Missing check '{long}' registration");
-    for (words, expected) in [
+    for (body, expected) in [
         ("No cluster leader", None),
         ("Permission denied", Some(Cause::NoPermission)),
         (
@@ -319,19 +319,19 @@ fn failure_cause_is_parsed_only_from_consuls_response_text() {
             Some(Cause::TlsSuspected),
         ),
     ] {
-        let doing = "create session 'TLS: ACL not found'".to_owned();
-        let request = Request::put(Operation::CreateSession, "session/create", None, doing);
+        let activity = "create session 'TLS: ACL not found'".to_owned();
+        let request = Request::put(Operation::CreateSession, "session/create", None, activity);
         let status = StatusCode::INTERNAL_SERVER_ERROR;
-        let failure = classify(&request, status, words.as_bytes(), &"http://h").unwrap_err();
+        let failure = classify(&request, status, body.as_bytes(), &"http://h").unwrap_err();
         let mut causes = failure.causes;
         causes.retain(|cause| !matches!(cause, Cause::RefusedCheck { .. }));
-        assert_eq!(causes, Vec::from_iter(expected), "{words}");
+        assert_eq!(causes, Vec::from_iter(expected), "{body}");
     }
 }
 
 #[test]
 fn summary_of_refused_session_names_the_failing_check() {
-    for (words, expected) in [
+    for (body, expected) in [
         (
             "rpc error making call: Check 'db' is in critical state",
             "check 'db' is critical",
@@ -348,7 +348,7 @@ fn summary_of_refused_session_names_the_failing_check() {
             "create".to_owned(),
         );
         let status = StatusCode::INTERNAL_SERVER_ERROR;
-        let failure = classify(&request, status, words.as_bytes(), &"http://h").unwrap_err();
+        let failure = classify(&request, status, body.as_bytes(), &"http://h").unwrap_err();
         assert_eq!(
             Explanation::summary_of(&failure.message, &failure.causes).text,
             expected

@@ -43,8 +43,8 @@ impl SharedChecks {
             waiting.push((key.to_owned(), answer));
         }
         answered.await.unwrap_or_else(|_| {
-            let doing = format!("read the keys next to '{key}'");
-            Err(unavailable(&doing, "the daemon is shutting down"))
+            let activity = format!("read the keys next to '{key}'");
+            Err(unavailable(&activity, "the daemon is shutting down"))
         })
     }
 

@@ -18,10 +18,10 @@ fn denied(file: &Path) -> (Server, Client) {
 }
 
 /// Sends one read, which is denied, while the token file is being polled.
-async fn ask(client: &Client) {
-    let asking = client.read("k", Consistency::Default, GENEROUS);
+async fn send_read(client: &Client) {
+    let pending_read = client.read("k", Consistency::Default, GENEROUS);
     tokio::select! {
-        answer = asking => assert!(answer.is_err()),
+        answer = pending_read => assert!(answer.is_err()),
         () = follow(client.clone()) => {}
     }
 }
@@ -32,12 +32,12 @@ async fn denied_request_is_retried_once_with_reloaded_token() {
     let file = directory.path().join("token");
     std::fs::write(&file, "second\n").unwrap();
     let (server, client) = denied(&file);
-    ask(&client).await;
+    send_read(&client).await;
     assert_eq!(server.requests(), 2);
     let head = server.last_head();
     assert!(head.contains("x-consul-token: second\r\n"), "{head}");
 
-    ask(&client).await;
+    send_read(&client).await;
     assert_eq!(server.requests(), 3, "there is no other token to try");
 }
 
@@ -51,7 +51,7 @@ async fn unusable_token_file_keeps_current_token() {
             std::fs::write(&file, content).unwrap();
         }
         let before = server.requests();
-        ask(&client).await;
+        send_read(&client).await;
         assert_eq!(server.requests(), before + 1, "{content:?}");
         let head = server.last_head();
         assert!(head.contains("x-consul-token: first\r\n"), "{head}");
@@ -66,7 +66,7 @@ async fn truncated_token_does_not_replace_complete_token() {
     let whole = "0a1b2c3d-0000-4000-8000-00000000000a";
     for content in [whole, "9f8e7d6c-00"] {
         std::fs::write(&file, content).unwrap();
-        ask(&client).await;
+        send_read(&client).await;
         assert!(server.last_head().contains(whole), "{content}");
     }
 }
@@ -79,9 +79,9 @@ fn token_file_is_reread_only_if_metadata_changed() {
     let (stamp, _) = read(&file, None).unwrap().unwrap();
     assert!(read(&file, Some(stamp.clone())).unwrap().is_none());
     // Replace the file by an atomic rename, as a careful writer would.
-    let beside = directory.path().join("new");
-    std::fs::write(&beside, "other").unwrap();
-    std::fs::rename(&beside, &file).unwrap();
+    let sibling = directory.path().join("new");
+    std::fs::write(&sibling, "other").unwrap();
+    std::fs::rename(&sibling, &file).unwrap();
     let (_, token) = read(&file, Some(stamp)).unwrap().unwrap();
     assert_eq!(token.expose_secret(), "other");
 }

@@ -67,7 +67,7 @@ impl<'a> Transaction<'a> {
                 Operation::Transact
             },
             key: self.writer.key,
-            doing: &self.texts.doing,
+            activity: &self.texts.activity,
             operations: self.operations(),
         }
     }
@@ -84,7 +84,7 @@ impl<'a> Transaction<'a> {
         let list = self.texts.voters_key.as_str();
         // Maps a `VotersChange` to the lock's new flags and the operation on the voter list, if
         // any.
-        let beside = |voters: &VotersChange| match voters {
+        let voter_operations = |voters: &VotersChange| match voters {
             VotersChange::Ignored => (LOCK_FLAG, None),
             VotersChange::Missing => (LOCK_FLAG, Some(Op::CheckNotExists(list))),
             VotersChange::Deleted => (LOCK_FLAG, Some(Op::Delete(list))),
@@ -97,7 +97,7 @@ impl<'a> Transaction<'a> {
         let ours = self.writer.value.as_bytes();
         match self.change {
             Change::MarkAbandoned { index, voters } => {
-                let (flags, list) = beside(voters);
+                let (flags, list) = voter_operations(voters);
                 let unchanged = match index {
                     Some(index) => Op::CheckIndex(key, *index),
                     None => Op::CheckNotExists(key),
@@ -114,7 +114,7 @@ impl<'a> Transaction<'a> {
                 index,
                 voters,
             } => {
-                let (flags, list) = beside(voters);
+                let (flags, list) = voter_operations(voters);
                 let ours = Write {
                     flags,
                     ..trigger(ours)
@@ -277,7 +277,7 @@ impl<'a> Transaction<'a> {
                 Ok(())
             } else {
                 let why = "Consul's response does not show this host as the lock holder";
-                Err(unavailable(&self.texts.doing, why))
+                Err(unavailable(&self.texts.activity, why))
             }
         };
         match (self.change, answer) {

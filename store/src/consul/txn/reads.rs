@@ -112,7 +112,9 @@ impl Client {
         let operations: Vec<Op<'_>> = both
             .flat_map(|(key, prefix)| [Op::Get(key), Op::GetTree(prefix)])
             .collect();
-        let mut found = self.look_up(&operations, keys.len(), EXTRA_CAPACITY, timeout).await?;
+        let mut found = self
+            .look_up(&operations, keys.len(), EXTRA_CAPACITY, timeout)
+            .await?;
         let mut groups = Vec::new();
         for (key, prefix) in keys.iter().zip(&prefixes) {
             let below = found.below(prefix);
@@ -126,18 +128,18 @@ impl Client {
     }
 
     /// Sends a read-only transaction. `count` is the number of trigger keys, for error messages.
-    /// `room` raises the response size limit by that many bytes.
+    /// `capacity` raises the response size limit by that many bytes.
     async fn look_up<'a>(
         &self,
         operations: &[Op<'a>],
         count: usize,
-        room: usize,
+        capacity: usize,
         timeout: Duration,
     ) -> Result<Found<'a>, Failure> {
         let deadline = Deadline::within(timeout);
         let mut missing: BTreeSet<&str> = BTreeSet::new();
         let plural = if count == 1 { "" } else { "s" };
-        let doing = format!("read {count} trigger key{plural}");
+        let activity = format!("read {count} trigger key{plural}");
         // Reading a missing key fails the whole transaction, so retry once without the missing
         // keys.
         for _ in 0..2 {
@@ -148,10 +150,10 @@ impl Client {
                 return Ok(Found { entries, missing });
             }
             let body = body(&wanted, &self.tenancy());
-            let request = Request::put(Operation::Transact, "txn", Some(body), doing.clone())
+            let request = Request::put(Operation::Transact, "txn", Some(body), activity.clone())
                 .about(operations.first().map(Op::key))
                 .query("consistent", "")
-                .with_capacity(room);
+                .with_capacity(capacity);
             let reply = self.send(&request, deadline).await?;
             let outcome: WireOutcome<'_> = reply.json()?;
             if reply.status != StatusCode::CONFLICT {
@@ -174,7 +176,7 @@ impl Client {
             missing.extend(named);
         }
         Err(unavailable(
-            &doing,
+            &activity,
             "keys were created or deleted during the read",
         ))
     }

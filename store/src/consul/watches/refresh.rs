@@ -77,21 +77,21 @@ impl PrefixWatch {
         self.list_up_to(client, last).await
     }
 
-    async fn list_up_to(self: &Arc<Self>, client: &Client, place: u64) -> Result<(), Failure> {
+    async fn list_up_to(self: &Arc<Self>, client: &Client, ticket: u64) -> Result<(), Failure> {
         let mut progress = self.refresh.progress.subscribe();
         let (served, failed) = {
             let now = progress.borrow();
             (now.served, now.failed)
         };
-        if served < place && self.refresh.begins() {
+        if served < ticket && self.refresh.begins() {
             client.spawn(Arc::clone(self).list_for_all(client.clone()));
         }
         // This cannot fail, because `self` owns the channel's sender.
         let done = progress
-            .wait_for(|now| now.served >= place || now.failed != failed)
+            .wait_for(|now| now.served >= ticket || now.failed != failed)
             .await;
         let now = done.map(|now| now.clone()).unwrap_or_default();
-        let failure = now.failure.filter(|_| now.served < place);
+        let failure = now.failure.filter(|_| now.served < ticket);
         failure.map_or(Ok(()), Err)
     }
 
@@ -146,12 +146,12 @@ impl Refresh {
         let next = queue.last_position + 1;
         let new = (next, Instant::now());
         let known = queue.places.get(key).copied();
-        let (place, since) = known
+        let (ticket, since) = known
             .filter(|(_, since)| since.elapsed() < POSITION_LIFETIME)
             .unwrap_or(new);
-        queue.places.insert(key.to_owned(), (place, since));
-        queue.last_position = queue.last_position.max(place);
-        place
+        queue.places.insert(key.to_owned(), (ticket, since));
+        queue.last_position = queue.last_position.max(ticket);
+        ticket
     }
 
     /// Marks the listing task as running. Returns true if it was not running, so that the caller

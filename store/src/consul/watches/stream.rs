@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use vip_base::lock::lock;
 use vip_core::election::call::{Failure, FailureKind};
 
-use super::{PrefixWatch, POLL_PAUSE};
+use super::{POLL_PAUSE, PrefixWatch};
 use crate::consul::blocking::WATCH_TIMEOUT;
 use crate::consul::client::Client;
 use crate::consul::kv::Consistency;
@@ -51,10 +51,10 @@ pub(super) struct Stream {
     pub(super) polls: Arc<Semaphore>,
 }
 
-/// The permit for one read: `room` allows a blocking query, whereas `turn_permit` allows only a poll.
+/// The permit for one read: `room` allows a blocking query, whereas `poll_permit` allows only a poll.
 struct ReadPermit {
     capacity_permit: Option<OwnedSemaphorePermit>,
-    turn_permit: Option<OwnedSemaphorePermit>,
+    poll_permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Stream {
@@ -101,16 +101,20 @@ impl Stream {
             // A blocking query that times out still returns the full listing. So wait on the key
             // names, which are much shorter.
             let (name, capacity_permit) = (&self.prefix_watch.name, self.prefix_watch.capacity());
-            let names =
-                self.client
-                    .watch_names(name, waits_on, Consistency::Stale, capacity_permit, WATCH_TIMEOUT);
+            let names = self.client.watch_names(
+                name,
+                waits_on,
+                Consistency::Stale,
+                capacity_permit,
+                WATCH_TIMEOUT,
+            );
             let newest = names.await?;
             if newest == waits_on {
                 return Ok(MIN_INTERVAL.saturating_sub(begun.elapsed()));
             }
             is_answered_at_once = newest > waits_on;
         }
-        let asked = Instant::now();
+        let requested_at = Instant::now();
         let listing = self
             .client
             .watch_shared_prefix(
@@ -121,22 +125,22 @@ impl Stream {
                 WATCH_TIMEOUT,
             )
             .await?;
-        drop(read_permit.turn_permit);
+        drop(read_permit.poll_permit);
         let answered = Instant::now();
         *index = listing.index;
         let length = listing.length();
         let update = self.prefix_watch.take(listing, Source::Any).await?;
-        let took = is_answered_at_once.then(|| answered - asked);
+        let took = is_answered_at_once.then(|| answered - requested_at);
         let hosts = lock(&self.prefix_watch.keys).hosts();
         // Many groups make a listing large. Scale the pause with its cost, so that listings take
         // only a fraction of this process's time and of Consul's.
-        let gives_way = PAUSE_AFTER_CHANGE
+        let yields = PAUSE_AFTER_CHANGE
             .max(answered.elapsed() * 2)
             .max(pause_after(length, hosts, took.unwrap_or_default()));
-        *lock(&self.prefix_watch.pause) = gives_way;
+        *lock(&self.prefix_watch.pause) = yields;
         Ok(match (read_permit.capacity_permit, update) {
-            (Some(_), true) => gives_way,
-            (Some(_), false) => gives_way.max(MIN_INTERVAL.saturating_sub(begun.elapsed())),
+            (Some(_), true) => yields,
+            (Some(_), false) => yields.max(MIN_INTERVAL.saturating_sub(begun.elapsed())),
             (None, _) => POLL_PAUSE,
         })
     }
@@ -157,18 +161,26 @@ impl Stream {
                 WATCH_TIMEOUT,
             )
             .await?;
-        drop(read_permit.turn_permit);
+        drop(read_permit.poll_permit);
         let fell = said < std::mem::replace(index, said);
         if fell || !self.prefix_watch.shows(said).await {
             let listing = self
                 .client
-                .watch_shared_prefix(name, 0, Consistency::Default, capacity_permit, WATCH_TIMEOUT)
+                .watch_shared_prefix(
+                    name,
+                    0,
+                    Consistency::Default,
+                    capacity_permit,
+                    WATCH_TIMEOUT,
+                )
                 .await?;
             self.prefix_watch.take(listing, Source::Leader).await?;
         }
-        let pace = MIN_INTERVAL.max(*lock(&self.prefix_watch.pause));
+        let interval = MIN_INTERVAL.max(*lock(&self.prefix_watch.pause));
         Ok(match read_permit.capacity_permit {
-            Some(_) => pace.saturating_sub(begun.elapsed()).max(PAUSE_AFTER_CHANGE),
+            Some(_) => interval
+                .saturating_sub(begun.elapsed())
+                .max(PAUSE_AFTER_CHANGE),
             None => POLL_PAUSE,
         })
     }
@@ -177,11 +189,11 @@ impl Stream {
         match Arc::clone(&self.open).try_acquire_owned() {
             Ok(capacity_permit) => ReadPermit {
                 capacity_permit: Some(capacity_permit),
-                turn_permit: None,
+                poll_permit: None,
             },
             Err(_) => ReadPermit {
                 capacity_permit: None,
-                turn_permit: Arc::clone(&self.polls).acquire_owned().await.ok(),
+                poll_permit: Arc::clone(&self.polls).acquire_owned().await.ok(),
             },
         }
     }
@@ -190,9 +202,9 @@ impl Stream {
 impl PrefixWatch {
     /// Raises the pause between listings to at least the value for a listing of `length` bytes.
     pub(super) fn lengthen_pause(&self, length: usize) {
-        let least = pause_after(length, lock(&self.keys).hosts(), Duration::ZERO);
+        let min = pause_after(length, lock(&self.keys).hosts(), Duration::ZERO);
         let mut pause = lock(&self.pause);
-        *pause = least.max(*pause);
+        *pause = min.max(*pause);
     }
 }
 

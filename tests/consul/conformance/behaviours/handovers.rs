@@ -47,11 +47,11 @@ async fn hand_over<C: Consul>(
 
 pub(super) async fn handover_transaction_is_atomic<C: Consul>(consul: &mut C) -> Verdict {
     let (giver, successor) = stage(consul).await?;
-    let stranger = consul.session(LONG).await;
+    let outsider = consul.session(LONG).await;
     let request = consul.changed(REQUEST).await;
     for (what, giver, successor, request) in [
-        ("another giver", &stranger, &successor, request),
-        ("another successor", &giver, &stranger, request),
+        ("another giver", &outsider, &successor, request),
+        ("another successor", &giver, &outsider, request),
         ("another request", &giver, &successor, request - 1),
     ] {
         let before = everything(consul).await;
@@ -146,8 +146,8 @@ pub(super) async fn handover_requires_successor_to_be_candidate<C: Consul>(
     let (giver, successor) = stage(consul).await?;
     let request = consul.changed(REQUEST).await;
     let changed = Err(FailureKind::Changed);
-    let stranger = consul.session(LONG).await;
-    let refused = hand_over(consul, &giver, &stranger, request).await;
+    let outsider = consul.session(LONG).await;
+    let refused = hand_over(consul, &giver, &outsider, request).await;
     same("another's entry", refused, changed)?;
     same("left", consul.unlock(SUCCESSOR, &successor).await, Ok(()))?;
     let refused = hand_over(consul, &giver, &successor, request).await;

@@ -97,15 +97,19 @@ pub(super) async fn recreating_identical_key_changes_modify_index<C: Consul>(
     let mut last = consul.changed("k").await;
     let before = consul.read("k").await.entry;
     for again in ["once", "twice"] {
-        let anew = [
+        let recreated = [
             Op::CheckIndex("k".to_owned(), last),
             Op::Delete("k".to_owned()),
             Op::Set(write("k", "x")),
         ];
-        same("written anew", consul.txn(&anew).await.is_ok(), true)?;
+        same("written anew", consul.txn(&recreated).await.is_ok(), true)?;
         let changed = consul.changed("k").await;
         same(again, changed > last, true)?;
-        same("at the old index", consul.txn(&anew).await.is_err(), true)?;
+        same(
+            "at the old index",
+            consul.txn(&recreated).await.is_err(),
+            true,
+        )?;
         last = changed;
     }
     let value = |entry: Option<Entry>| entry.and_then(|entry| entry.value);

@@ -1,6 +1,6 @@
 //! Bad certificates, keys, names and passwords.
 
-use super::super::{FILE, Host, PEM_CERTIFICATE, PEM_KEY, PEM_STRANGER, PEM_STRANGERS_KEY};
+use super::super::{FILE, Host, PEM_CERTIFICATE, PEM_KEY, PEM_UNRELATED, PEM_UNRELATED_KEY};
 
 pub(super) fn cases() -> Vec<(&'static str, Host)> {
     let mut cases = trust();
@@ -19,8 +19,8 @@ fn trust() -> Vec<(&'static str, Host)> {
     vec![
         ("ca_file_missing", with("CONSUL_CACERT", "/etc/none.pem")),
         ("ca_file_not_pem", with("CONSUL_CACERT", FILE)),
-        ("ca_file_broken_pem", ca(&PEM_STRANGER.replace('M', "*"))),
-        ("ca_file_cut_off", ca(&PEM_STRANGER[..500])),
+        ("ca_file_broken_pem", ca(&PEM_UNRELATED.replace('M', "*"))),
+        ("ca_file_cut_off", ca(&PEM_UNRELATED[..500])),
         ("ca_file_no_certificate", ca(&not_der("CERTIFICATE"))),
         ("ca_file_is_a_key", ca(PEM_KEY)),
         (
@@ -77,7 +77,7 @@ fn identities() -> Vec<(&'static str, Host)> {
         ),
         (
             "client_key_of_another",
-            both(PEM_CERTIFICATE, PEM_STRANGERS_KEY),
+            both(PEM_CERTIFICATE, PEM_UNRELATED_KEY),
         ),
     ]
 }
@@ -98,7 +98,7 @@ fn keys() -> Vec<(&'static str, Host)> {
         ("client_key_not_pem", key("s3cret")),
         (
             "client_key_broken_pem",
-            key(&PEM_STRANGERS_KEY.replace('M', "*")),
+            key(&PEM_UNRELATED_KEY.replace('M', "*")),
         ),
         ("client_key_no_key", key(&not_der("PRIVATE KEY"))),
         ("client_key_encrypted", key(encrypted)),

@@ -66,7 +66,8 @@ impl Deck {
 
     /// Removes the kinds of faults that cannot be injected on `store`.
     pub fn on(mut self, store: Store) -> Self {
-        self.kinds.retain(|kind| kind.skip_reason_on(store).is_none());
+        self.kinds
+            .retain(|kind| kind.skip_reason_on(store).is_none());
         self
     }
 

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::deck::{Fault, Target};
 use super::action::{FaultAction, LockChange};
+use super::deck::{Fault, Target};
 use super::kind::Kind;
 use crate::cluster::{Cluster, Error, Host, SETTLE_LIMIT};
 use crate::drill::CLIENTS;

@@ -44,7 +44,11 @@ struct State {
 }
 
 impl Unit {
-    pub(super) fn new(name: &'static str, program: Option<Program>, place: &Arc<HostEnvironment>) -> Self {
+    pub(super) fn new(
+        name: &'static str,
+        program: Option<Program>,
+        place: &Arc<HostEnvironment>,
+    ) -> Self {
         Self(Arc::new(Inner {
             name,
             place: Arc::clone(place),

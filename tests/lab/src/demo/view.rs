@@ -162,7 +162,10 @@ impl Seen {
             }
             self.answering = Some(answer);
         }
-        if let Some(last) = self.answering.take_if(|last| last.at.elapsed() > OUTAGE_THRESHOLD) {
+        if let Some(last) = self
+            .answering
+            .take_if(|last| last.at.elapsed() > OUTAGE_THRESHOLD)
+        {
             lines.push((last.at, "client   gets no reply".to_owned()));
         }
         lines

@@ -263,7 +263,10 @@ fn add_gateway(name: &str, network: &Network) -> anyhow::Result<Namespace> {
 }
 
 /// Retries `look` until it succeeds, for up to `SETTLE_LIMIT`.
-pub(crate) fn retry_until<T>(what: &str, look: impl Fn() -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(crate) fn retry_until<T>(
+    what: &str,
+    look: impl Fn() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     let look = || look().inspect_err(|_| std::thread::sleep(POLL_PAUSE));
     Ok(until(what, SETTLE_LIMIT, || {
         look().map_err(|error| format!("{error:#}"))

@@ -174,7 +174,8 @@ mod tests {
 
     #[test]
     fn outage_must_not_exceed_shortest_predicted_failover_time() {
-        let promised = predicted_time(&[5000, 900].map(|time| says("ready", Some(time), None))).unwrap();
+        let promised =
+            predicted_time(&[5000, 900].map(|time| says("ready", Some(time), None))).unwrap();
         for (outage, is_served, is_kept) in
             [(900, true, true), (901, true, false), (200, false, false)]
         {

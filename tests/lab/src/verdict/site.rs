@@ -51,7 +51,11 @@ pub(super) struct Site<'a> {
 impl<'a> Site<'a> {
     /// Assigns the roles so that the store's current Raft leader gets the role `raft`. The roles
     /// must adapt, because Consul's leader cannot be chosen.
-    pub(super) fn assign_roles(cluster: &'a mut Cluster, raft: Role, program: Program) -> Done<Self> {
+    pub(super) fn assign_roles(
+        cluster: &'a mut Cluster,
+        raft: Role,
+        program: Program,
+    ) -> Done<Self> {
         let elected = cluster.raft_leader()?;
         let others: Vec<&str> = cluster.others(&elected).map(Host::name).collect();
         // Take the last two hosts, which are those without a store server if there are any.

@@ -11,7 +11,7 @@ use super::Expected::{self, AtRisk, Down, Ready, Unknown};
 use super::site::Role::{self, Leader, Standby, Third};
 use super::site::{Done, Shape, Site};
 use super::tokens::{BASE_RULES, READ_CHECKS, enable_acls};
-use crate::cluster::{Setup, Store, ProxyFault, VIP};
+use crate::cluster::{ProxyFault, Setup, Store, VIP};
 
 /// A test case: a cluster state, the expected verdict, and the machine to power off afterwards.
 #[derive(Clone, Copy, Debug)]
@@ -284,7 +284,11 @@ pub const STATES: &[State] = &[
     State {
         name: "standby-locked-out",
         prepare: |site| site.use_proxy(),
-        change: |site| Ok(site.cluster.set_proxy_fault(&site.standby, ProxyFault::Refused(403))?),
+        change: |site| {
+            Ok(site
+                .cluster
+                .set_proxy_fault(&site.standby, ProxyFault::Refused(403))?)
+        },
         expected: AtRisk(&["no-standby", "store-trouble", "store-silent"]),
         ..WITNESSED
     },
@@ -322,7 +326,11 @@ pub const STATES: &[State] = &[
             }
             site.use_proxy()
         },
-        change: |site| Ok(site.cluster.set_proxy_fault(&site.leader, ProxyFault::Silence)?),
+        change: |site| {
+            Ok(site
+                .cluster
+                .set_proxy_fault(&site.leader, ProxyFault::Silence)?)
+        },
         expected: AtRisk(&["store-silent"]),
         notice_limit: Some(Duration::from_secs(13)),
         is_hurried: true,
@@ -338,7 +346,8 @@ pub const STATES: &[State] = &[
         change: |site| {
             site.cluster.stop_daemon(&site.standby)?;
             sleep(Duration::from_secs(5));
-            site.cluster.set_proxy_fault(&site.leader, ProxyFault::Silence)?;
+            site.cluster
+                .set_proxy_fault(&site.leader, ProxyFault::Silence)?;
             sleep(Duration::from_secs(22));
             Ok(site.cluster.start_daemon(&site.standby)?)
         },

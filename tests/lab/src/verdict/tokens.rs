@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::reading::{NOTICE_LIMIT, query_daemon, group};
+use super::reading::{NOTICE_LIMIT, group, query_daemon};
 use super::site::{Done, Site};
 use crate::cluster::Setup;
 use crate::time::until;

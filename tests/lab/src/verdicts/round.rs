@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use vip_lab::observer::measure::{self, NOTICED, Span};
 use vip_lab::time::since_start;
 
-use super::query::{self, Source};
 use super::defect::DefectInjector;
 use super::judge::{EVIDENT, Record, Statement};
 use super::plan::{Defect, Plan};
+use super::query::{self, Source};
 use super::tally::Outcome;
 use crate::private::{Role, Site};
 

@@ -41,7 +41,8 @@ pub(super) fn run(arguments: &Arguments, daemon: &Path) -> anyhow::Result<bool> 
     let (next, (finished, outcomes)) = (AtomicUsize::new(0), mpsc::channel());
     let work = || {
         while let Some(&number) = numbers.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let mut outcome = run_in_subprocess(seed, number, daemon).unwrap_or_else(Outcome::unplayed);
+            let mut outcome =
+                run_in_subprocess(seed, number, daemon).unwrap_or_else(Outcome::unplayed);
             if !outcome.has_failed() && arguments.round.is_empty() {
                 outcome
                     .logs

@@ -27,8 +27,8 @@ use vip_lab::{parts, runner, sandbox};
 
 use self::judge::{Played, Record};
 use self::plan::{Event, LOSS_PERCENT};
-use super::query::{self, Source};
 use super::judge::Statement;
+use super::query::{self, Source};
 use crate::logs;
 use crate::private::{Host, Layout, Service, Site, Software, flush_firewall, retry_until};
 use crate::screen::Screen;

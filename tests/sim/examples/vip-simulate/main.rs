@@ -19,7 +19,7 @@ use vip_sim::trace::Trace;
 use vip_sim::{StoreKind, companion, follow, world};
 
 /// How many failing seeds each thread collects before it stops.
-const PATIENCE: usize = 5;
+const MAX_FAILED_SEEDS: usize = 5;
 
 /// Run the election on simulated hosts, with faults drawn from a seed, and check that its safety
 /// guarantee holds
@@ -166,7 +166,7 @@ fn one<S: Simulation>(arguments: &Arguments, simulation: S, seed: u64) -> anyhow
 fn all<S: Simulation>(arguments: &Arguments, simulation: S) -> anyhow::Result<bool> {
     let begun = Instant::now();
     let seeds = arguments.from..arguments.from.saturating_add(arguments.seeds);
-    let Swept { tally, failures } = sweep(seeds, simulation, PATIENCE);
+    let Swept { tally, failures } = sweep(seeds, simulation, MAX_FAILED_SEEDS);
     let seconds = begun.elapsed().as_secs_f64();
     let mut out = io::stdout().lock();
     write!(out, "{tally}")?;

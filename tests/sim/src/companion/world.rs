@@ -8,12 +8,12 @@ use vip_core::election::health::Health;
 use vip_core::election::lease::LeaseParams;
 use vip_core::election::lock::LockState;
 use vip_core::election::machine::{Action, Event as Input, Machine, Options, Params};
-use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
+use vip_core::election::session_record::{PreviousSession, SessionRecord};
 use vip_core::election::status::Phase;
-use vip_core::election::time::Timestamp;
 use vip_core::election::store_nouns::StoreNouns;
+use vip_core::election::time::Timestamp;
 use vip_store::access::StoreKind;
 use vip_store::{Outcome, entries};
 
@@ -182,7 +182,7 @@ impl World<'_> {
     fn strike(&mut self, fault: Fault) {
         let (now, number) = (self.now, self.last_holder);
         self.trace
-            .say(now, Who::Fate, || format!("host{number}: {fault:?}"));
+            .log(now, Who::Fate, || format!("host{number}: {fault:?}"));
         let host = &mut self.hosts[number];
         if matches!(fault, Fault::CheckFails | Fault::Restart) && self.holder == Some(number) {
             host.forced_at = host.forced_at.or(host.machine.as_ref().map(|_| now));
@@ -373,7 +373,7 @@ impl World<'_> {
             Call::Watch { index }
             | Call::WatchThroughLeader { index }
             | Call::WatchGroup { index }
-                if !reads::has_news(&self.store, KEY, &request.call, *index) =>
+                if !reads::has_changed(&self.store, KEY, &request.call, *index) =>
             {
                 self.watches.push((request.clone(), *index));
                 let ends = Event::WatchEnds(request.clone());
@@ -388,7 +388,7 @@ impl World<'_> {
             | Call::PassLivenessCheck
             | Call::DeregisterLivenessCheck => unreachable!("these hosts have no liveness check"),
             Call::Change(change) => {
-                self.trace.say(self.now, Who::Fate, || {
+                self.trace.log(self.now, Who::Fate, || {
                     format!("host{}: {change}", request.host)
                 });
                 let sender = Sender {
@@ -412,7 +412,7 @@ impl World<'_> {
         self.store.admit(self.now, command)?;
         let reply = self.store.apply(self.now, command);
         self.answer_watches(|request, seen, store| {
-            reads::has_news(store, KEY, &request.call, seen)
+            reads::has_changed(store, KEY, &request.call, seen)
         });
         reply
     }

@@ -160,7 +160,7 @@ impl Cluster {
         schedule: &Schedule,
     ) {
         let says_yes = |other: usize| other != host && now < self.members[other].leads_until;
-        let has_rival =
+        let has_other_primary =
             schedule.source == Source::Patroni && schedule.failsafe && (0..HOSTS).any(says_yes);
         let member = &mut self.members[host];
         member.lacks_store = !reach.store;
@@ -206,7 +206,7 @@ impl Cluster {
                     .map_or(member.is_primary || !member.is_paused, |(who, _)| {
                         who == host
                     });
-                if is_wanted && !has_rival {
+                if is_wanted && !has_other_primary {
                     self.index += 1;
                     let (index, expires) = (self.index, now + schedule.ttl);
                     (self.key, self.leader) = (

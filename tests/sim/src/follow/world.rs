@@ -47,7 +47,7 @@ const SLOW_RETURN: Duration = Duration::from_secs(10);
 
 /// For how long after a change of the leader key a stale read may return the old state. This is
 /// longer than most waits.
-const OLD_LOOKS: Duration = Duration::from_secs(5);
+const STALE_READ_WINDOW: Duration = Duration::from_secs(5);
 
 /// Returns how soon the new leader must have the VIP after its Patroni returns 200, absent other
 /// faults. If followers poll Patroni, the old holder needs one more read to notice.
@@ -77,9 +77,9 @@ enum Event {
     Task(usize, u64),
     Expire(usize, u64),
     Check(Violation),
-    /// `Look` starts a follower's read of the member list, if one is due. `Listed` delivers the
+    /// `ReadList` starts a follower's read of the member list, if one is due. `Listed` delivers the
     /// result to the process with this number.
-    Look(usize),
+    ReadList(usize),
     Listed(usize, u64, Option<List>),
 }
 
@@ -202,8 +202,8 @@ impl World<'_> {
             Event::Strike(_) | Event::Heal(..) | Event::Loop { .. }
         );
         match event {
-            Event::Look(host) => self.look(host),
-            Event::Listed(host, process, list) => self.end_look(host, process, list),
+            Event::ReadList(host) => self.read_list(host),
+            Event::Listed(host, process, list) => self.finish_list_read(host, process, list),
             Event::Strike(number) => self.strike(number),
             Event::Heal(fault, host) => self.heal(fault, host),
             Event::Loop { host, repeats } => self.run_loop(host, repeats),
@@ -223,10 +223,10 @@ impl World<'_> {
             }
         }
         if may_be_cause {
-            self.note_causes();
+            self.record_causes();
         }
         if key.map(|key| key.host) != self.cluster.key.map(|key| key.host) {
-            (self.cluster.old_key, self.cluster.old_until) = (key, self.now + OLD_LOOKS);
+            (self.cluster.old_key, self.cluster.old_until) = (key, self.now + STALE_READ_WINDOW);
             self.key_changed();
         }
         None
@@ -260,7 +260,7 @@ impl World<'_> {
                 });
             };
             self.trace
-                .say(self.now, Who::Fate, || format!("excused: {excuse:?}"));
+                .log(self.now, Who::Fate, || format!("excused: {excuse:?}"));
             *self.tally.excused.entry(excuse).or_default() += 1;
         }
         self.excused_until = self.now + LATELY;
@@ -294,7 +294,7 @@ impl World<'_> {
         let (fault, leader) = (strike.fault, self.cluster.leader);
         let members = self.schedule.members;
         let host = (leader * usize::from(strike.is_relative) + strike.victim) % members;
-        self.trace.say(self.now, Who::Fate, || {
+        self.trace.log(self.now, Who::Fate, || {
             format!("{}, host{host}", fault.name())
         });
         self.tally.fault(fault.name());
@@ -346,11 +346,11 @@ impl World<'_> {
         if fault == Fault::FollowerStopped {
             self.deliver(host, None, follow::Event::Stop);
         }
-        self.tell_settings(host);
+        self.send_settings(host);
     }
 
     fn heal(&mut self, fault: Fault, host: usize) {
-        self.trace.say(self.now, Who::Fate, || {
+        self.trace.log(self.now, Who::Fate, || {
             format!("over: {}, host{host}", fault.name())
         });
         self.hosts[host].faults[fault as usize] -= 1;
@@ -368,7 +368,7 @@ impl World<'_> {
             self.thaw(host);
         }
         self.start(host);
-        self.tell_settings(host);
+        self.send_settings(host);
     }
 
     fn run_loop(&mut self, host: usize, repeats: bool) {
@@ -414,7 +414,7 @@ impl World<'_> {
     /// Wakes the Patronis and followers that watch the leader key. Each notification may be lost.
     fn key_changed(&mut self) {
         let key = self.cluster.key;
-        self.trace.say(self.now, Who::Store, || format!("{key:?}"));
+        self.trace.log(self.now, Who::Store, || format!("{key:?}"));
         self.tally.saw("changes of the key");
         let is_calm = self.schedule.only().is_some() || self.schedule.goal.is_some();
         for host in 0..self.schedule.members {

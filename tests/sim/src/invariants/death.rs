@@ -10,7 +10,7 @@ pub enum Cause {
     /// heartbeats.
     Silence {
         /// When the last message that arrived from the daemon was sent.
-        last_word: Duration,
+        last_sent_at: Duration,
         /// When a healthy daemon would have sent the next message, at the latest.
         missed: Duration,
     },
@@ -19,12 +19,12 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Returns the cause for a daemon that sent its last message at `last_word`. `well` is the
+    /// Returns the cause for a daemon that sent its last message at `last_sent_at`. `well` is the
     /// longest gap between the messages of a healthy daemon.
-    pub fn silence(last_word: Duration, well: Duration) -> Self {
+    pub fn silence(last_sent_at: Duration, well: Duration) -> Self {
         Self::Silence {
-            last_word,
-            missed: last_word + well,
+            last_sent_at,
+            missed: last_sent_at + well,
         }
     }
 }
@@ -42,9 +42,10 @@ impl Death {
     /// the daemon was already silent before `gone`, or if the session had ended by then.
     pub(super) fn is_of_the_daemon(&self, gone: Duration) -> bool {
         match self.cause {
-            Cause::Silence { last_word, missed } => {
-                last_word <= gone && gone <= missed.min(self.at)
-            }
+            Cause::Silence {
+                last_sent_at,
+                missed,
+            } => last_sent_at <= gone && gone <= missed.min(self.at),
             Cause::Other => false,
         }
     }

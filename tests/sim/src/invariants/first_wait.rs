@@ -22,7 +22,7 @@ pub(crate) struct FirstWait {
     /// Whether the daemon has led, or has read a lock that has had a leader.
     pub(crate) knows_of_leader: bool,
     /// The target of a switchover that was requested before the daemon knew of any leader.
-    pub(crate) heir: Option<String>,
+    pub(crate) switchover_target: Option<String>,
     /// When the wait last had a reason to restart, for example because the host was unfit or
     /// another program had the VIP.
     pub(crate) hindered_at: Duration,
@@ -30,7 +30,7 @@ pub(crate) struct FirstWait {
     /// writes.
     pub(crate) failover_time: Duration,
     /// The times of the first and the last reply from a machine that has the VIP.
-    heard: Option<(Duration, Duration)>,
+    reply_times: Option<(Duration, Duration)>,
     /// The send times of the first and the last unanswered probe since the last reply.
     silence: Option<(Duration, Duration)>,
     /// If a switchover let the daemon skip the wait: when the wait would have ended.
@@ -47,19 +47,19 @@ impl FirstWait {
         }
     }
 
-    pub(crate) fn hear_machine(&mut self, now: Duration) {
-        self.heard.get_or_insert((now, now)).1 = now;
+    pub(crate) fn record_reply(&mut self, now: Duration) {
+        self.reply_times.get_or_insert((now, now)).1 = now;
         self.silence = None;
     }
 
-    pub(crate) fn hear_nobody(&mut self, asked: Duration) {
-        self.silence.get_or_insert((asked, asked)).1 = asked;
+    pub(crate) fn record_no_reply(&mut self, probed_at: Duration) {
+        self.silence.get_or_insert((probed_at, probed_at)).1 = probed_at;
     }
 
     /// Records that another program has removed the VIP from the host with the trigger value
     /// `value`. A switchover target skips the wait; any other host restarts it.
     pub(crate) fn see_address_go(&mut self, now: Duration, value: &str) {
-        if self.heir.as_deref() == Some(value) && !self.knows_of_leader {
+        if self.switchover_target.as_deref() == Some(value) && !self.knows_of_leader {
             self.skipped_until = Some(now + self.needed().mul_f64(FAST_CLOCK));
         } else {
             self.silence = None;
@@ -71,14 +71,15 @@ impl FirstWait {
     }
 
     pub(crate) const fn has_heard_machine(&self) -> bool {
-        self.heard.is_some()
+        self.reply_times.is_some()
     }
 
     /// Returns the total time for which probes must go unanswered.
     pub(crate) fn needed(&self) -> Duration {
-        self.heard.map_or(self.failover_time, |(first, last)| {
-            SILENCE_AFTER_ANSWER + (last - first)
-        })
+        self.reply_times
+            .map_or(self.failover_time, |(first, last)| {
+                SILENCE_AFTER_ANSWER + (last - first)
+            })
     }
 
     /// Returns how much longer probes must go unanswered.

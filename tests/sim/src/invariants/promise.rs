@@ -14,11 +14,11 @@ pub enum Promise {
     IllLetsGo,
     /// A leader that cannot read its health check, because its Consul agent is down, steps down for
     /// a healthy host.
-    StaleGivesWay,
+    StaleStepsDown,
     /// A Consul agent restart does not move the VIP if the health check passes again within 15 s.
     RestartIsFree,
     /// A fit host takes a free lock if any daemon on the voter list can reach the store.
-    SomebodyLeads,
+    FitHostLeads,
     /// If no daemon on the voter list can reach the store, the status of a fit host shows its long
     /// wait, so that an operator can force a failover.
     LongWaitShows,
@@ -33,7 +33,7 @@ pub enum Promise {
     FailingHandsOverAtOnce,
     /// A first leader that skipped its wait steps down if another machine announces the VIP, or
     /// would reply to a probe for it.
-    PreparedGivesWay,
+    PreparedStepsDown,
     /// Absent other faults, a first leader that steps down for a conflict deletes the switchover
     /// request, and leaves the key as if it had never had a leader.
     TenureIsTakenBack,
@@ -45,7 +45,7 @@ pub enum Promise {
     RebootIsFree,
     /// A leader that can reach the store replaces its leader-only voter list once the quorum
     /// warning has ended.
-    LoneListGoes,
+    LeaderOnlyListIsReplaced,
     /// While the store responds within a second, a host with a fence becomes a stable leader soon
     /// after a crash or a pause.
     SlowStoreHasLeader,
@@ -70,20 +70,20 @@ impl Promise {
     pub const fn bound(self) -> Duration {
         match self {
             Self::IllLetsGo => Duration::from_secs(5),
-            Self::StaleGivesWay => Duration::from_secs(20),
+            Self::StaleStepsDown => Duration::from_secs(20),
             Self::RestartIsFree
             | Self::RebootIsFree
             | Self::SlowStoreHasLeader
             | Self::StaysWithoutStore => Duration::ZERO,
             Self::PredecessorGoes | Self::TenureIsTakenBack => Duration::from_secs(1),
-            Self::PreparedGivesWay => Duration::from_secs(2),
+            Self::PreparedStepsDown => Duration::from_secs(2),
             Self::FailingHandsOverAtOnce | Self::ServedAddressIsKnown => Duration::from_secs(3),
             Self::DeadPortWithdraws | Self::FreeAddressIsAdded => Duration::from_secs(10),
             Self::PreferredHostReclaims => Duration::from_secs(30),
-            Self::SomebodyLeads
+            Self::FitHostLeads
             | Self::FailingHandsOver
             | Self::LongWaitShows
-            | Self::LoneListGoes
+            | Self::LeaderOnlyListIsReplaced
             | Self::EveryDaemonVotes
             | Self::EveryVoterExists => CATCHING_UP,
         }
@@ -93,7 +93,7 @@ impl Promise {
     pub const fn breach(self) -> &'static str {
         match self {
             Self::IllLetsGo => "an ill host with the address",
-            Self::StaleGivesWay => "a leader without its agent",
+            Self::StaleStepsDown => "a leader without its agent",
             Self::RestartIsFree => "address lost to a restart",
             Self::RebootIsFree => "address lost to a reboot",
             Self::SlowStoreHasLeader => "no steady leader beside a slow store",
@@ -102,13 +102,13 @@ impl Promise {
             Self::FreeAddressIsAdded => "a free address stays off",
             Self::PreferredHostReclaims => "a preferred host waits in vain",
             Self::ServedAddressIsKnown => "a wait for a served address",
-            Self::LoneListGoes => "a lone list stays",
-            Self::SomebodyLeads => "a fit host waits in vain",
+            Self::LeaderOnlyListIsReplaced => "a lone list stays",
+            Self::FitHostLeads => "a fit host waits in vain",
             Self::LongWaitShows => "a long wait without a word",
             Self::EveryDaemonVotes => "a daemon that is no voter",
             Self::EveryVoterExists => "a voter that does not exist",
             Self::FailingHandsOver | Self::FailingHandsOverAtOnce => "a failing leader stays",
-            Self::PreparedGivesWay => "a first leader beside a rival",
+            Self::PreparedStepsDown => "a first leader beside a rival",
             Self::TenureIsTakenBack => "a tenure not taken back",
             Self::PredecessorGoes => "a predecessor's entry stays",
         }

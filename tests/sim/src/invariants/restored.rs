@@ -72,7 +72,7 @@ impl Restored {
 
     /// Records that the store has confirmed the lock of `host`, possibly through a read sent before
     /// the restore.
-    pub fn proven(&mut self, host: usize, knew: bool) {
+    pub fn record_confirmation(&mut self, host: usize, knew: bool) {
         self.believed |= self.shows == Shows::LockOf(host) && !knew;
     }
 
@@ -80,7 +80,7 @@ impl Restored {
     /// host, so this counts as if the host had become leader itself.
     pub(crate) fn passed_on(&mut self, host: usize, sent: Duration, knew: bool) {
         self.acquired(knew && !(self.shows == Shows::Free && self.came_after(sent)));
-        self.proven(host, knew);
+        self.record_confirmation(host, knew);
     }
 
     /// Returns whether the restore excuses a leader that has the VIP at the same time as another

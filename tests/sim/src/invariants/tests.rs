@@ -11,7 +11,7 @@ fn off() -> Seen {
         known_lock_delay: Duration::ZERO,
         kernel_lease: true,
         has_fence: false,
-        forsaken_since: None,
+        unfenced_since: None,
         gone_by: None,
         is_overdue: false,
         is_moved: false,
@@ -27,17 +27,17 @@ fn up(since: Duration) -> Seen {
 }
 
 /// Returns the invariants for two hosts whose locks were last confirmed by requests sent at 10 s.
-fn proven(lock_delays: [Duration; 2]) -> Invariants {
+fn confirmed(lock_delays: [Duration; 2]) -> Invariants {
     let mut invariants = Invariants::new(2, crate::schedule::UNLISTED_WAIT);
     for (host, lock_delay) in lock_delays.into_iter().enumerate() {
-        invariants.proven(host, 10 * SECOND, lock_delay);
+        invariants.record_confirmation(host, 10 * SECOND, lock_delay);
     }
     invariants
 }
 
 #[test]
 fn invariant_check_fails_when_two_hosts_have_the_vip() {
-    let (invariants, now) = (proven([3 * SECOND; 2]), 11 * SECOND);
+    let (invariants, now) = (confirmed([3 * SECOND; 2]), 11 * SECOND);
     let check = |hosts: [Seen; 2]| invariants.check(now, &hosts, CountedViolations::All);
     assert_eq!(check([off(), up(10 * SECOND)]), Ok(Excused::Nothing));
     assert_eq!(
@@ -48,7 +48,7 @@ fn invariant_check_fails_when_two_hosts_have_the_vip() {
 
 #[test]
 fn invariant_check_fails_when_vip_outlives_lease_of_one_lock_delay() {
-    let invariants = proven([3 * SECOND; 2]);
+    let invariants = confirmed([3 * SECOND; 2]);
     let hosts = [up(10 * SECOND), off()];
     let check = |now| invariants.check(now, &hosts, CountedViolations::All);
     assert_eq!(check(13 * SECOND), Ok(Excused::Nothing));
@@ -64,7 +64,7 @@ fn invariant_check_tolerates_late_vip_expiry_of_dead_daemon_with_short_lock_dela
     };
     let after = |lock_delay: Duration| 10 * SECOND + lock_delay + SECOND;
     let check = |lock_delay: Duration, seen| {
-        let invariants = proven([lock_delay; 2]);
+        let invariants = confirmed([lock_delay; 2]);
         let hosts = [seen, up(after(lock_delay))];
         invariants
             .check(after(lock_delay), &hosts, CountedViolations::Overlap)
@@ -85,7 +85,7 @@ fn invariant_check_rejects_late_vip_expiry_if_daemons_death_ended_its_session() 
         ..up(10 * SECOND)
     };
     let check = |cause: Option<Cause>| {
-        let mut invariants = proven([lock_delay; 2]);
+        let mut invariants = confirmed([lock_delay; 2]);
         if let Some(cause) = cause {
             invariants.died(now - lock_delay, 0, cause);
         }
@@ -103,7 +103,7 @@ fn invariant_check_rejects_late_vip_expiry_if_daemons_death_ended_its_session() 
 
 #[test]
 fn invariant_check_tolerates_split_brain_if_key_deletion_hid_leaders_lock_delay() {
-    let mut invariants = proven([10 * SECOND, 3 * SECOND]);
+    let mut invariants = confirmed([10 * SECOND, 3 * SECOND]);
     let younger = |told| Seen {
         known_lock_delay: told,
         ..up(12 * SECOND)
@@ -128,7 +128,7 @@ fn invariant_check_tolerates_split_brain_if_key_deletion_hid_leaders_lock_delay(
 fn invariant_check_tolerates_split_brain_after_undetectable_restore() {
     let (restored, early, late) = (11 * SECOND, 10 * SECOND, 12 * SECOND);
     let check = |shows, gets: &dyn Fn(&mut Restored)| {
-        let mut invariants = proven([3 * SECOND; 2]);
+        let mut invariants = confirmed([3 * SECOND; 2]);
         gets(invariants.restored.insert(Restored::new(restored, shows)));
         let hosts = [early, late].map(|since| Seen {
             known_lock_delay: 3 * SECOND,
@@ -146,7 +146,8 @@ fn invariant_check_tolerates_split_brain_after_undetectable_restore() {
         excused
     );
     assert_eq!(
-        check(Shows::LockOf(1), &|restored| restored.proven(1, false)),
+        check(Shows::LockOf(1), &|restored| restored
+            .record_confirmation(1, false)),
         excused
     );
     for (shows, knew) in [
@@ -156,7 +157,7 @@ fn invariant_check_tolerates_split_brain_after_undetectable_restore() {
     ] {
         let gets = |restored: &mut Restored| {
             restored.acquired(knew);
-            restored.proven(1, knew);
+            restored.record_confirmation(1, knew);
         };
         assert!(check(shows, &gets).is_err(), "{shows:?} {knew}");
     }
@@ -166,9 +167,9 @@ fn invariant_check_tolerates_split_brain_after_undetectable_restore() {
 fn invariant_check_tolerates_split_brain_after_data_loss_if_peers_extended_lease() {
     let lost = 11 * SECOND;
     let check = |now, knew| {
-        let mut invariants = proven([3 * SECOND; 2]);
+        let mut invariants = confirmed([3 * SECOND; 2]);
         invariants.vouched(0, 12 * SECOND);
-        invariants.proven(1, 12 * SECOND, 3 * SECOND);
+        invariants.record_confirmation(1, 12 * SECOND, 3 * SECOND);
         let restored = invariants
             .restored
             .insert(Restored::new(lost, Shows::NoData));
@@ -190,7 +191,7 @@ fn invariant_check_tolerates_split_brain_after_data_loss_if_peers_extended_lease
 #[test]
 fn invariant_check_tolerates_split_brain_if_leader_missed_index_reuse_or_list_deletion() {
     let check = |happen: fn(&mut Invariants, Duration), at: u32, now: u32| {
-        let mut invariants = proven([3 * SECOND; 2]);
+        let mut invariants = confirmed([3 * SECOND; 2]);
         happen(&mut invariants, at * SECOND);
         let hosts = [10, now].map(|since| Seen {
             known_lock_delay: 3 * SECOND,
@@ -210,9 +211,9 @@ fn invariant_check_tolerates_split_brain_if_leader_missed_index_reuse_or_list_de
 #[test]
 fn invariant_check_tolerates_split_brain_until_voter_notices_deleted_voter_list() {
     let check = |added: u32, read: u32| {
-        let mut invariants = proven([3 * SECOND; 2]);
+        let mut invariants = confirmed([3 * SECOND; 2]);
         invariants.list_deleted(11 * SECOND);
-        invariants.proven(1, 15 * SECOND, 3 * SECOND);
+        invariants.record_confirmation(1, 15 * SECOND, 3 * SECOND);
         invariants.vouches_after(0, read * SECOND);
         let hosts = [added, 15].map(|since| Seen {
             known_lock_delay: 3 * SECOND,
@@ -228,13 +229,13 @@ fn invariant_check_tolerates_split_brain_until_voter_notices_deleted_voter_list(
 
 #[test]
 fn invariant_check_tolerates_split_brain_briefly_after_nftables_rules_are_removed() {
-    let invariants = proven([SECOND; 2]);
+    let invariants = confirmed([SECOND; 2]);
     let end = 11 * SECOND;
-    let check = |now, forsaken_since| {
+    let check = |now, unfenced_since| {
         let elder = Seen {
             running_since: None,
             has_fence: true,
-            forsaken_since,
+            unfenced_since,
             ..up(10 * SECOND)
         };
         let younger = Seen {
@@ -259,7 +260,7 @@ fn invariant_check_tolerates_split_brain_between_hosts_using_different_stores() 
             is_moved,
             ..up(10 * SECOND)
         });
-        proven([3 * SECOND; 2]).check(11 * SECOND, &hosts, CountedViolations::All)
+        confirmed([3 * SECOND; 2]).check(11 * SECOND, &hosts, CountedViolations::All)
     };
     assert_eq!(check([false, true]), Ok(Excused::TwoStores));
     assert_eq!(check([true, true]), Err(Violation::TwoHolders(0, 1)));

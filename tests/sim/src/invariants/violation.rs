@@ -39,9 +39,9 @@ pub enum Violation {
     /// The probe may have coincided with a handover between other hosts.
     TooSoon(usize, Duration),
     /// No host answered for the VIP for this long, although this host could have led.
-    NobodyAnswers(usize, Duration),
+    VipUnanswered(usize, Duration),
     /// This host's lease ends this much later than its lock confirmations and its voters allow.
-    BeyondProof(usize, Duration),
+    BeyondConfirmation(usize, Duration),
     /// This host leads with a session that has already sent a release or a handover, which may
     /// still take effect.
     SpentSessionLeads(usize),
@@ -50,7 +50,7 @@ pub enum Violation {
     /// This session is alive, but no group uses it.
     Idle(String),
     /// This key is locked by a session that its group does not use.
-    LockedForNobody(String),
+    LockedByUnusedSession(String),
     /// This host's process has this many store requests in flight, which exceeds the limit.
     TooManyRequests(usize, usize),
     /// This healthy leader lost the VIP or its leadership because the kernel's rtnl or nftables
@@ -59,15 +59,15 @@ pub enum Violation {
     /// This host sent a release or a handover while it still had the VIP, or could still add it.
     EarlyRelease(usize),
     /// This host sent a handover although another program has the VIP on the same host.
-    HandoverBesideCopy(usize),
+    HandoverDespiteCopy(usize),
     /// This host requested the lock as the key's first leader, with this much of its probing period
     /// left.
     FirstWaitCutShort(usize, Duration),
     /// This host added the VIP although another program had already been using it for a while.
-    BesideStranger(usize),
+    AddedDespiteUnknownHost(usize),
     /// This leader stepped down for another program that has the VIP. That is allowed only during a
     /// first leader's skipped wait.
-    LostToStranger(usize),
+    LostToUnknownHost(usize),
     /// This switchover target had time to prepare, but did not add the VIP as soon as another
     /// program removed it.
     SlowMigration(usize),
@@ -76,9 +76,9 @@ pub enum Violation {
     /// This host made a second handover for a health check failure that affects all hosts.
     SecondMoveForSharedFailure(usize),
     /// This leader wrote a leader-only voter list without a current quorum warning.
-    UnwarnedLoneList(usize),
+    UnwarnedLeaderOnlyList(usize),
     /// This leader wrote a leader-only voter list that permits a fast takeover.
-    DirectLoneList(usize),
+    DirectLeaderOnlyList(usize),
     /// This leader deleted a quorum warning before it was able to keep the VIP without the store.
     EarlyAnswer(usize),
     /// This leader added a VIP without probing it, or although an unknown host replied to the
@@ -103,27 +103,27 @@ impl Violation {
         match self {
             Self::TwoHolders(..) | Self::Unasked(..) => Self::TWO_HOLDERS,
             Self::TooSoon(..) => "too soon after an answer",
-            Self::NobodyAnswers(..) => "nobody answers",
-            Self::BeyondProof(..) => "lease beyond its proof",
+            Self::VipUnanswered(..) => "nobody answers",
+            Self::BeyondConfirmation(..) => "lease beyond its proof",
             Self::SpentSessionLeads(_) => "a spent session leads",
             Self::EndsAnother(_) => "another group's tenure ended",
             Self::LostToBusyKernel(_) => "address lost to a busy kernel",
             Self::EarlyRelease(_) => "a release beside the address",
-            Self::HandoverBesideCopy(_) => "a handover beside a foreign address",
+            Self::HandoverDespiteCopy(_) => "a handover beside a foreign address",
             Self::FirstWaitCutShort(..) => "a first wait cut short",
-            Self::BesideStranger(_) => "address added beside a stranger",
-            Self::LostToStranger(_) => "address lost to a stranger",
+            Self::AddedDespiteUnknownHost(_) => "address added beside a stranger",
+            Self::LostToUnknownHost(_) => "address lost to a stranger",
             Self::SlowMigration(_) => "an outage in a migration",
             Self::FailingSuccessor(_) => "a handover to a failing host",
             Self::SecondMoveForSharedFailure(_) => "a second move for a shared failure",
-            Self::UnwarnedLoneList(_) => "a lone list without a warning",
-            Self::DirectLoneList(_) => "a direct lone list",
+            Self::UnwarnedLeaderOnlyList(_) => "a lone list without a warning",
+            Self::DirectLeaderOnlyList(_) => "a direct lone list",
             Self::EarlyAnswer(_) => "a warning answered too early",
             Self::TakenAddressAdded(_) => "a taken address added",
             Self::EarlyReclaim(_) => "a reclaim without a rest",
             Self::LastLeaderOvertaken(_) => "the last leader overtaken",
             Self::Idle(_) => "a session that nobody uses",
-            Self::LockedForNobody(_) => "a key locked for nobody",
+            Self::LockedByUnusedSession(_) => "a key locked for nobody",
             Self::TooManyRequests(..) => "too many requests under way",
             Self::InGroup(_, violation) => violation.kind(),
             Self::NoLease(..) => "address without a lease",
@@ -180,12 +180,12 @@ impl fmt::Display for Violation {
                 "host{host} leads {:.3} s after another host has answered it",
                 since.as_secs_f64()
             ),
-            Self::NobodyAnswers(host, since) => write!(
+            Self::VipUnanswered(host, since) => write!(
                 f,
                 "nobody has answered for {:.1} s, although host{host} could",
                 since.as_secs_f64()
             ),
-            Self::BeyondProof(host, by) => write!(
+            Self::BeyondConfirmation(host, by) => write!(
                 f,
                 "the lease of host{host} ends {:.4} s after its proof has run out",
                 by.as_secs_f64()
@@ -203,12 +203,12 @@ impl fmt::Display for Violation {
             | Self::EarlyReclaim(host)
             | Self::LastLeaderOvertaken(host)
             | Self::EarlyRelease(host)
-            | Self::HandoverBesideCopy(host)
-            | Self::BesideStranger(host)
-            | Self::LostToStranger(host)
+            | Self::HandoverDespiteCopy(host)
+            | Self::AddedDespiteUnknownHost(host)
+            | Self::LostToUnknownHost(host)
             | Self::SlowMigration(host)
-            | Self::UnwarnedLoneList(host)
-            | Self::DirectLoneList(host)
+            | Self::UnwarnedLeaderOnlyList(host)
+            | Self::DirectLeaderOnlyList(host)
             | Self::EarlyAnswer(host)
             | Self::SecondMoveForSharedFailure(host)
             | Self::FailingSuccessor(host) => {
@@ -220,7 +220,7 @@ impl fmt::Display for Violation {
                 early.as_secs_f64()
             ),
             Self::Idle(session) => write!(f, "session {session} lives, and nobody uses it"),
-            Self::LockedForNobody(key) => write!(
+            Self::LockedByUnusedSession(key) => write!(
                 f,
                 "'{key}' is locked by a session that its group does not use"
             ),

@@ -17,9 +17,9 @@ const fn ms(millis: u64) -> Duration {
 }
 
 /// Returns a desired VIP state whose lease ends 2,920 ms after `at`.
-fn order(at: u64) -> DesiredVipState {
-    let terms = LeaseParams::managed(ms(3_000), ms(10_000));
-    DesiredVipState::first(VipTarget::HeldUntil(Lease::new(terms, CLOCK.read(ms(at)))))
+fn desired_state(at: u64) -> DesiredVipState {
+    let params = LeaseParams::managed(ms(3_000), ms(10_000));
+    DesiredVipState::first(VipTarget::HeldUntil(Lease::new(params, CLOCK.read(ms(at)))))
 }
 
 fn leased(address_lifetime: u64) -> Kernel {
@@ -33,12 +33,14 @@ fn leased(address_lifetime: u64) -> Kernel {
         setup,
         ..Kernel::default()
     };
-    kernel.follow(ms(0), &order(0), &CLOCK);
+    kernel.follow(ms(0), &desired_state(0), &CLOCK);
     kernel
 }
 
 fn take(kernel: &mut Kernel, at: u64, step: Step) -> Result<Option<Expiry>, String> {
-    let request = kernel.prepare(ms(at), step, &order(0), &CLOCK).unwrap();
+    let request = kernel
+        .prepare(ms(at), step, &desired_state(0), &CLOCK)
+        .unwrap();
     kernel.carry_out(ms(at), request, &CLOCK, &mut Rng::with_seed(1))
 }
 
@@ -69,15 +71,15 @@ fn expired_vip_answers_again_while_nftables_fence_is_removed() {
     assert!(answers(&kernel, 2_919) && !answers(&kernel, 2_920));
     kernel.fence.remove();
     assert!(answers(&kernel, 2_920));
-    assert_eq!(kernel.forsaken_since(), None, "its daemon runs");
+    assert_eq!(kernel.unfenced_since(), None, "its daemon runs");
     kernel.fence.restore(ms(300));
     assert!(!answers(&kernel, 2_920));
     kernel.fence.forsake();
-    assert_eq!(kernel.forsaken_since(), None, "the fence is there");
+    assert_eq!(kernel.unfenced_since(), None, "the fence is there");
 
     kernel.fence.remove();
     kernel.fence.join();
-    assert_eq!(kernel.forsaken_since(), Some(ms(2_920)));
+    assert_eq!(kernel.unfenced_since(), Some(ms(2_920)));
     kernel.fence.restore(ms(300));
     assert!(!answers(&kernel, 300), "another daemon does not know it");
 }
@@ -88,7 +90,7 @@ fn removed_fence_is_not_recorded_as_hazard_if_vip_expires_within_lease() {
     take(&mut kernel, 0, ADD).unwrap();
     kernel.fence.remove();
     kernel.fence.forsake();
-    assert_eq!(kernel.forsaken_since(), None);
+    assert_eq!(kernel.unfenced_since(), None);
 }
 
 #[test]
@@ -98,7 +100,7 @@ fn fence_silences_vip_while_rtnl_lock_keeps_kernel_from_expiring_it() {
     kernel.hold_rtnl();
     assert!(!kernel.expire(expiry.token));
     assert!(!answers(&kernel, 60_000) && !kernel.is_overdue(ms(60_000)));
-    kernel.follow(ms(60_000), &order(60_000), &CLOCK);
+    kernel.follow(ms(60_000), &desired_state(60_000), &CLOCK);
     kernel.fence.remove();
     assert!(!kernel.is_overdue(ms(61_000)) && kernel.is_overdue(ms(63_000)));
     assert_eq!(kernel.free_rtnl(ms(63_000)), Some(expiry.token));

@@ -5,34 +5,34 @@ use vip_core::follow::Rule;
 /// All rules of a follower, which is a daemon in Patroni mode.
 pub const ALL: [Rule; 31] = [
     Rule::LeaseCountsFromRequest,
-    Rule::OnlyLiveLeaseIsProlonged,
-    Rule::UnlockedProlongsNothing,
+    Rule::OnlyLiveLeaseIsExtended,
+    Rule::UnlockedExtendsNothing,
     Rule::WaitCountsFromAnswer,
-    Rule::WaitEndsWithLaterProof,
+    Rule::WaitEndsWithLaterConfirmation,
     Rule::WaitNeedsSameIndex,
     Rule::WaitNeedsOwnPatroni,
     Rule::WaitIsLongestLockDelay,
     Rule::EveryMemberDenies,
-    Rule::HandoverAfterAddressOff,
-    Rule::HandoverToOneQuestion,
-    Rule::HandoverCountsFromEarlierProof,
-    Rule::AnswerRepeatsQuestion,
-    Rule::InheritanceAfterProof,
+    Rule::HandoverAfterVipRemoved,
+    Rule::HandoverToOneRequest,
+    Rule::HandoverCountsFromEarlierConfirmation,
+    Rule::ReplyEchoesRequest,
+    Rule::InheritanceAfterConfirmation,
     Rule::WaitHasNoGap,
     Rule::WaitOutlastsPromise,
     Rule::StartIsAPromise,
     Rule::EveryMemberPromises,
     Rule::LeaseEndsWithinPromise,
     Rule::PromiseNeedsOwnPatroni,
-    Rule::PausedAloneProvesNothing,
+    Rule::PausedAloneConfirmsNothing,
     Rule::ShortLeaseAsAnnounced,
     Rule::StartIsAnAnnouncement,
     Rule::ShortWaitNeedsAnnouncement,
-    Rule::IdleAfterAddressOff,
+    Rule::IdleAfterVipRemoved,
     Rule::IdleCountsUntilEcho,
     Rule::NoKeyNeedsEveryFollower,
-    Rule::NetworkIsAsked,
-    Rule::RivalEndsWord,
+    Rule::VipIsProbed,
+    Rule::OtherLeaderEndsPromises,
     Rule::ResumeNeedsSameIndex,
     Rule::SilenceMayHideAMember,
 ];
@@ -41,21 +41,23 @@ pub const ALL: [Rule; 31] = [
 pub const fn text(rule: Rule) -> &'static str {
     match rule {
         Rule::LeaseCountsFromRequest => "a lease counts from the request, not the answer",
-        Rule::OnlyLiveLeaseIsProlonged => "a lease that has ended is not prolonged or handed over",
-        Rule::UnlockedProlongsNothing => "a patroni that knows of no leader prolongs nothing",
+        Rule::OnlyLiveLeaseIsExtended => "a lease that has ended is not prolonged or handed over",
+        Rule::UnlockedExtendsNothing => "a patroni that knows of no leader prolongs nothing",
         Rule::WaitCountsFromAnswer => "a wait counts from the answer, not the request",
-        Rule::WaitEndsWithLaterProof => "a wait ends with a proof that was sent after it",
+        Rule::WaitEndsWithLaterConfirmation => "a wait ends with a proof that was sent after it",
         Rule::WaitNeedsSameIndex => "another index begins the wait anew",
         Rule::WaitNeedsOwnPatroni => "no wait runs while this host's patroni says 503",
         Rule::WaitIsLongestLockDelay => "a wait is as long as the longest lock-delay",
         Rule::EveryMemberDenies => "all other members say 503, or none counts",
-        Rule::HandoverAfterAddressOff => "hand over after the address is off",
-        Rule::HandoverToOneQuestion => "a lease is handed to one question",
-        Rule::HandoverCountsFromEarlierProof => {
+        Rule::HandoverAfterVipRemoved => "hand over after the address is off",
+        Rule::HandoverToOneRequest => "a lease is handed to one question",
+        Rule::HandoverCountsFromEarlierConfirmation => {
             "a handover counts from a proof before the question"
         }
-        Rule::AnswerRepeatsQuestion => "only the answer to this wait's question counts",
-        Rule::InheritanceAfterProof => "an address is inherited if it is there after a proof",
+        Rule::ReplyEchoesRequest => "only the answer to this wait's question counts",
+        Rule::InheritanceAfterConfirmation => {
+            "an address is inherited if it is there after a proof"
+        }
         Rule::WaitHasNoGap => "a time without proofs begins the wait anew",
         Rule::WaitOutlastsPromise => "a wait lasts until this host's promises are over",
         Rule::StartIsAPromise => "a new process keeps the promises that the last one may have made",
@@ -64,7 +66,7 @@ pub const fn text(rule: Rule) -> &'static str {
         Rule::PromiseNeedsOwnPatroni => {
             "a promise prolongs nothing while this host's patroni does not lead"
         }
-        Rule::PausedAloneProvesNothing => {
+        Rule::PausedAloneConfirmsNothing => {
             "a patroni in pause proves nothing without the store or another member"
         }
         Rule::ShortLeaseAsAnnounced => "a lease is as short as was announced",
@@ -74,13 +76,15 @@ pub const fn text(rule: Rule) -> &'static str {
         Rule::ShortWaitNeedsAnnouncement => {
             "a wait is short only while the others have announced that"
         }
-        Rule::IdleAfterAddressOff => "a follower is idle only after its address is off",
+        Rule::IdleAfterVipRemoved => "a follower is idle only after its address is off",
         Rule::IdleCountsUntilEcho => {
             "a follower is known to be idle only until the stamp that it repeats"
         }
         Rule::NoKeyNeedsEveryFollower => "without a key, every follower must say that it is idle",
-        Rule::NetworkIsAsked => "a wait ends only if nobody answers for the address",
-        Rule::RivalEndsWord => "a lease on the members' word ends when another patroni says 200",
+        Rule::VipIsProbed => "a wait ends only if nobody answers for the address",
+        Rule::OtherLeaderEndsPromises => {
+            "a lease on the members' word ends when another patroni says 200"
+        }
         Rule::ResumeNeedsSameIndex => "a lease that has run out goes on only with the same index",
         Rule::SilenceMayHideAMember => {
             "no wait ends within the lock-delay after a time without reads"

@@ -32,7 +32,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
         ways,
     };
     let late = |by| {
-        Fault::Weather(NetworkConditions {
+        Fault::BadNetwork(NetworkConditions {
             late: 1.0,
             by: ms(by),
             ..NetworkConditions::default()

@@ -94,7 +94,7 @@ fn fault(draw: &mut Rng, hosts: usize, lock_delay: Duration) -> Fault {
         6..=8 => Fault::CutPeers { whom, with, ways },
         9 | 10 => Fault::CutAgent { whom, ways },
         11 => Fault::Isolate { whom, ways },
-        12..=14 => Fault::Weather(NetworkConditions {
+        12..=14 => Fault::BadNetwork(NetworkConditions {
             late: 0.3 + draw.f64() * 0.7,
             by: lock_delay.mul_f64(0.3 + draw.f64() * 2.0),
             ..NetworkConditions::default()

@@ -40,14 +40,14 @@ pub(super) fn draw(seed: u64) -> Schedule {
     };
     match story.draw.u8(..4) {
         // Another server already uses the new VIP.
-        0 => story.beside_server(NEW, |story| story.edit(&all, NEW)),
+        0 => story.with_other_server(NEW, |story| story.edit(&all, NEW)),
         // One host keeps its old config file, and becomes the target of a switchover.
         1 => {
             story.edit(&all[1..], NEW);
             story.at += SETTLING;
             story.step(Fault::Retire { address: OLD });
             story.step(Fault::Switchover { to: Some(all[1]) });
-            story.beside_server(OLD, |story| {
+            story.with_other_server(OLD, |story| {
                 story.step(Fault::Switchover { to: Some(all[0]) })
             });
             story.edit(&all[..1], NEW);
@@ -57,7 +57,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
             story.edit(&all, NEW);
             story.at += SETTLING;
             story.draw.shuffle(&mut all);
-            story.beside_server(OLD, |story| story.edit(&all, OLD));
+            story.with_other_server(OLD, |story| story.edit(&all, OLD));
         }
     }
     let mut faults = story.faults;
@@ -96,7 +96,7 @@ impl Story<'_> {
         }
     }
 
-    fn beside_server(&mut self, address: u8, steps: impl FnOnce(&mut Self)) {
+    fn with_other_server(&mut self, address: u8, steps: impl FnOnce(&mut Self)) {
         let from = self.at;
         self.at += millis(self.draw, 1_000, 3_000);
         steps(self);

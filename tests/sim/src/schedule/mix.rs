@@ -85,7 +85,7 @@ fn lost_while_answers_are_slow(draw: &mut Rng, lock_delay: Duration) -> [Timed; 
     let ways = Ways::Both;
     let timed = |at, until, fault| Timed { at, until, fault };
     [
-        timed(begins, dies + lock_delay / 4, Fault::Weather(slow)),
+        timed(begins, dies + lock_delay / 4, Fault::BadNetwork(slow)),
         timed(dies, dies, Fault::DestroySession),
         timed(
             dies + millis(draw, 10, 1_000),
@@ -110,7 +110,11 @@ fn given_up_while_requests_are_late(draw: &mut Rng) -> [Timed; 2] {
     let flushes = false;
     let timed = |at, until, fault| Timed { at, until, fault };
     [
-        timed(begins, flaps + millis(draw, 0, 2_000), Fault::Weather(late)),
+        timed(
+            begins,
+            flaps + millis(draw, 0, 2_000),
+            Fault::BadNetwork(late),
+        ),
         timed(
             flaps,
             flaps + millis(draw, 10, 500),
@@ -136,7 +140,7 @@ fn lost_again_while_an_acquire_is_late(draw: &mut Rng, lock_delay: Duration) -> 
         timed(
             free - Duration::from_millis(200),
             free + Duration::from_secs(1),
-            Fault::Weather(late),
+            Fault::BadNetwork(late),
         ),
         timed(again, again, Fault::DeleteKey),
     ]
@@ -230,7 +234,7 @@ fn fault(draw: &mut Rng, hosts: usize) -> (Fault, f64, f64) {
             let with = draw.usize(..hosts.max(3));
             (Fault::CutPair { whom, with, ways }, outage)
         }
-        30..=35 => (Fault::Weather(weather(draw)), (1_000.0, 25_000.0)),
+        30..=35 => (Fault::BadNetwork(set_conditions(draw)), (1_000.0, 25_000.0)),
         36..=38 => {
             let leave = draw.bool();
             let forgets = draw.bool();
@@ -281,7 +285,7 @@ pub(super) fn ways(draw: &mut Rng) -> Ways {
     [Ways::Both, Ways::Both, Ways::Out, Ways::In][draw.usize(..4)]
 }
 
-pub(super) fn weather(draw: &mut Rng) -> NetworkConditions {
+pub(super) fn set_conditions(draw: &mut Rng) -> NetworkConditions {
     let mut share = |most: f64| if draw.bool() { draw.f64() * most } else { 0.0 };
     NetworkConditions {
         loss: share(0.4),

@@ -22,7 +22,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let count = [2, 2, 3, 3, 3, 4][draw.usize(..6)];
     let mut hosts = plan::shipped_hosts(draw, count);
     let mut surroundings = Surroundings {
-        asks_leader: true,
+        probes_leader: true,
         ..Surroundings::default()
     };
     let mut faults = match draw.u8(..3) {

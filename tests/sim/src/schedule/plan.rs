@@ -21,7 +21,7 @@ const DRIFT_PPM: i64 = 5_000;
 pub(super) const LIVENESS_TTL: Duration = Duration::from_secs(3);
 
 /// The shortest TTL of the liveness check that can be configured, unless the kernel needs more.
-const LEAST_LIVENESS_TTL: Duration = Duration::from_secs(1);
+const MIN_LIVENESS_TTL: Duration = Duration::from_secs(1);
 
 /// The interval between heartbeats: twice the default, which halves the number of simulated
 /// heartbeats.
@@ -105,7 +105,7 @@ fn common(draw: &mut Rng) -> Common {
     let mixed = draw.u8(..4) == 0;
     let kernel_lease = draw.u8(..8) > 0;
     let candidates = draw.u8(..4) > 0;
-    let (least, shipped) = (Some(LEAST_LIVENESS_TTL), Some(LIVENESS_TTL));
+    let (least, shipped) = (Some(MIN_LIVENESS_TTL), Some(LIVENESS_TTL));
     let liveness_ttl = [None, shipped, shipped, least];
     let ranked = draw.bool();
     Common {
@@ -145,12 +145,12 @@ impl HostPlan {
 
     /// Returns the TTL of the liveness check for a daemon with these lease parameters. TTLs below
     /// the default are used only below `STRICT_LOCK_DELAY`, because only there do they matter.
-    pub(crate) fn liveness(&self, terms: &LeaseParams) -> Option<Duration> {
+    pub(crate) fn liveness(&self, params: &LeaseParams) -> Option<Duration> {
         let strict = self.lock_delay >= STRICT_LOCK_DELAY;
         let least = if strict {
             LIVENESS_TTL
         } else {
-            terms.least_liveness_ttl()
+            params.min_liveness_ttl()
         };
         self.liveness_ttl.map(|ttl| ttl.max(least))
     }

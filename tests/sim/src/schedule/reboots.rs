@@ -68,7 +68,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let reboot = lasting(at, downtime(), Fault::Reboot { whom });
     let mut faults = vec![loss, reboot];
     for _ in 0..[0, 0, 1, 1, 1, 2, 3][draw.usize(..7)] {
-        faults.extend(trouble(draw, &schedule, roles, reboot, long));
+        faults.extend(draw_faults(draw, &schedule, roles, reboot, long));
     }
     faults.sort_by_key(|timed| timed.at);
     schedule.faults = faults;
@@ -118,7 +118,7 @@ fn hosts(draw: &mut Rng, roles: Roles, is_shipped: bool) -> Vec<HostPlan> {
 }
 
 /// Draws what goes wrong during a reboot.
-fn trouble(
+fn draw_faults(
     draw: &mut Rng,
     schedule: &Schedule,
     roles: Roles,

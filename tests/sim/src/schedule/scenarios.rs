@@ -23,7 +23,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
     let mut hosts = plan::shipped_hosts(draw, count);
     let mut surroundings = Surroundings::default();
     let (mut faults, has_probes) = match draw.u8(..16) {
-        0..2 => (vec![restart_without_note(draw)], false),
+        0..2 => (vec![restart_without_record(draw)], false),
         2..5 => (failing_checks(draw, &mut hosts), false),
         5 => {
             let check = SlowCheck {
@@ -35,7 +35,7 @@ pub(super) fn draw(seed: u64) -> Schedule {
         }
         6..9 => (other_group(draw), true),
         9..14 => (migration(draw, &mut hosts), true),
-        _ => (by_hand(draw, &hosts), false),
+        _ => (manual_changes(draw, &hosts), false),
     };
     if draw.bool() {
         let others = (0..draw.usize(1..=3)).map(|_| disturbance(draw, &hosts, &faults));
@@ -54,7 +54,7 @@ pub(super) fn lasting(at: Duration, time: Duration, fault: Fault) -> Timed {
     Timed { at, until, fault }
 }
 
-fn restart_without_note(draw: &mut Rng) -> Timed {
+fn restart_without_record(draw: &mut Rng) -> Timed {
     let whom = [Target::Leader, Target::Standby, Target::Standby][draw.usize(..3)];
     let (at, record) = (CALM + millis(draw, 0, 3_000), Record::Lost);
     lasting(at, millis(draw, 10, 500), Fault::Kill { whom, record })
@@ -119,7 +119,7 @@ fn other_group(draw: &mut Rng) -> Vec<Timed> {
     let mut faults = Vec::new();
     for _ in 0..draw.usize(1..=2) {
         let time = millis(draw, 1_000, 12_000);
-        faults.push(lasting(at, time, Fault::Stranger { announces: true }));
+        faults.push(lasting(at, time, Fault::UnknownHost { announces: true }));
         at += time + spread(draw, 1_000.0, 35_000.0);
     }
     faults
@@ -153,10 +153,10 @@ fn migration(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
     if to.is_some() {
         faults.push(lasting(named_at, Duration::ZERO, Fault::Switchover { to }));
     }
-    let rival = match draw.u8(..4) {
+    let conflicting = match draw.u8(..4) {
         0 => return faults,
         1 => keepalived(backup),
-        kind => Fault::Stranger {
+        kind => Fault::UnknownHost {
             announces: kind == 2,
         },
     };
@@ -167,14 +167,14 @@ fn migration(draw: &mut Rng, hosts: &mut [HostPlan]) -> Vec<Timed> {
     faults.push(lasting(
         stopped_at + delay,
         millis(draw, 1_000, 12_000),
-        rival,
+        conflicting,
     ));
     faults
 }
 
 /// Draws a VIP that an operator adds manually on the leader, and a reason for that host to step
 /// down meanwhile.
-fn by_hand(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
+fn manual_changes(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
     let (whom, at) = (Target::Leader, CALM + millis(draw, 0, 3_000));
     let copy = lasting(
         at,

@@ -39,7 +39,7 @@ fn storm(draw: &mut Rng, hosts: &[HostPlan]) -> Vec<Timed> {
         by: millis(draw, 300, 3_000),
         ..NetworkConditions::default()
     };
-    let lasting = [Fault::Weather(late), Fault::SlowWrites];
+    let lasting = [Fault::BadNetwork(late), Fault::SlowWrites];
     let lasting = &lasting[[0..1, 1..2, 0..2][draw.usize(..3)].clone()];
     let mut faults: Vec<_> = lasting
         .iter()
@@ -107,7 +107,7 @@ pub(super) fn fault(draw: &mut Rng, hosts: &[HostPlan]) -> Fault {
         14 | 15 => Fault::Replace { whom },
         16 | 17 => Fault::Rename { whom },
         18 | 19 => Fault::SlowWrites,
-        20 | 21 => Fault::Weather(mix::weather(draw)),
+        20 | 21 => Fault::BadNetwork(mix::set_conditions(draw)),
         22 | 23 => Fault::CutPeers { whom, with, ways },
         24 => Fault::CutAgent { whom, ways },
         25 => Fault::Isolate { whom, ways },

@@ -17,7 +17,7 @@ use crate::store::{self, Health};
 
 /// The longest time between two refreshes of a healthy daemon's liveness check, for settings in
 /// which the kernel alone would remove the VIP too late.
-const FEED_INTERVAL: Duration = Duration::from_millis(400);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(400);
 
 /// How late a healthy daemon may act if its messages are not delayed.
 const PROMPT: Duration = Duration::from_millis(50);
@@ -37,8 +37,8 @@ impl World<'_> {
                     // Blame the daemon only if its last renewal arrived, as for Consul's liveness
                     // check below.
                     let last = self.sessions.ran_out(holder, self.now);
-                    let last = last.filter(|last| *last == self.hosts[host].fed);
-                    last.map_or(Cause::Other, |last| self.unfed(host, last))
+                    let last = last.filter(|last| *last == self.hosts[host].refreshed_at);
+                    last.map_or(Cause::Other, |last| self.missed_refresh_cause(host, last))
                 }
                 Some(_) | None => self.sessions.forgotten(holder, self.now),
             },
@@ -62,8 +62,8 @@ impl World<'_> {
                 match self.nodes[host].service {
                     // The daemon's last refresh arrived, so the check did not expire through packet
                     // loss.
-                    Some(service) if service.passed == self.hosts[host].fed => {
-                        self.unfed(host, service.passed)
+                    Some(service) if service.passed == self.hosts[host].refreshed_at => {
+                        self.missed_refresh_cause(host, service.passed)
                     }
                     Some(_) | None => Cause::Other,
                 }
@@ -74,16 +74,16 @@ impl World<'_> {
 
     /// Returns the cause for a session that ended because the host's liveness check, last refreshed
     /// at `last`, expired.
-    fn unfed(&self, host: usize, last: Duration) -> Cause {
-        let terms = LeaseParams::managed(self.hosts[host].plan.lock_delay, TTL);
-        Cause::silence(last, FEED_INTERVAL + terms.confirm_interval() + PROMPT)
+    fn missed_refresh_cause(&self, host: usize, last: Duration) -> Cause {
+        let params = LeaseParams::managed(self.hosts[host].plan.lock_delay, TTL);
+        Cause::silence(last, REFRESH_INTERVAL + params.confirm_interval() + PROMPT)
     }
 
     /// Updates the statistics and checks for a committed request. `done` is whether it succeeded,
     /// and `ended` whether it ended a live session.
     pub(super) fn count(&mut self, request: &Request, part: &Part, done: bool, ended: bool) {
         if done {
-            self.look_for_reuse(part);
+            self.detect_index_reuse(part);
         }
         if done
             && matches!(
@@ -105,7 +105,7 @@ impl World<'_> {
                 true,
             ) => {
                 self.handed_over(part.seat, &successor.session);
-                self.look_at_successor(part.seat, &successor.session, *requested);
+                self.check_successor(part.seat, &successor.session, *requested);
                 self.tally.saw("handovers");
                 if *requested {
                     self.tally.saw("switchovers");
@@ -117,7 +117,7 @@ impl World<'_> {
                     self.tally.saw("locks taken again by their leader");
                 }
                 self.acquired(request, part);
-                self.look_at_acquire(request, part);
+                self.check_acquire(request, part);
             }
             (Call::Change(Change::SetVoters { voters, .. }), true) => {
                 self.tally.saw(match voters {
@@ -158,7 +158,7 @@ impl World<'_> {
                 });
                 self.count_depose(holder);
                 self.took_over(request, part);
-                self.look_at_takeover(part.seat, holder);
+                self.check_takeover(part.seat, holder);
             }
             _ => {}
         }
@@ -180,7 +180,7 @@ impl World<'_> {
 
     /// Retries a session creation, as the real client does, if Consul's catalog does not yet show
     /// the liveness check as passing. Returns whether a retry was scheduled.
-    pub(super) fn asks_again(&mut self, leader: usize, request: &Rc<Request>) -> bool {
+    pub(super) fn retries_creation(&mut self, leader: usize, request: &Rc<Request>) -> bool {
         let Call::CreateSession { liveness: true, .. } = request.call() else {
             return false;
         };

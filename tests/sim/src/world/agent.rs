@@ -15,9 +15,9 @@ use crate::request::{Request, failure};
 use crate::trace::Who;
 
 /// How long a check must be critical before the agent deregisters its service. The agent may notice
-/// that up to `REAPER_PACE` later.
+/// that up to `REAPER_INTERVAL` later.
 const ABANDONED: Duration = Duration::from_secs(60);
-const REAPER_PACE: Duration = Duration::from_secs(30);
+const REAPER_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A service with a TTL check.
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +70,7 @@ impl World<'_> {
         } else {
             if let Call::DeregisterLivenessCheck = request.call() {
                 self.nodes[node].service = None;
-                self.tell_soon(node);
+                self.schedule_sync(node);
             } else {
                 self.pass(request);
             }
@@ -94,7 +94,7 @@ impl World<'_> {
                 if std::mem::replace(&mut service.critical, false) {
                     let number = service.number;
                     self.at(due, Event::LivenessOver { node, number });
-                    self.tell_soon(node);
+                    self.schedule_sync(node);
                 }
             }
             None => {
@@ -107,7 +107,7 @@ impl World<'_> {
                     critical: false,
                 });
                 self.at(due, Event::LivenessOver { node, number });
-                self.tell_soon(node);
+                self.schedule_sync(node);
             }
         }
     }
@@ -131,11 +131,11 @@ impl World<'_> {
         }
         service.critical = true;
         self.tally.saw("liveness checks that ran out");
-        self.trace.say(self.now, Who::Host(node), || {
+        self.trace.log(self.now, Who::Host(node), || {
             "agent: the liveness check is critical".to_owned()
         });
-        self.tell_soon(node);
-        let reaped = ABANDONED + REAPER_PACE.mul_f64(self.draw.f64());
+        self.schedule_sync(node);
+        let reaped = ABANDONED + REAPER_INTERVAL.mul_f64(self.draw.f64());
         self.after(reaped, Event::Reap { node, number });
     }
 
@@ -145,13 +145,13 @@ impl World<'_> {
         if service.is_some_and(|service| service.number == number && service.critical) {
             self.tally.saw("services that were given up");
             self.nodes[node].service = None;
-            self.tell_soon(node);
+            self.schedule_sync(node);
         }
     }
 
     /// Schedules a TTL check for an agent that was frozen or restarted, so that an overdue liveness
     /// check expires.
-    pub(super) fn mind_service(&mut self, node: usize) {
+    pub(super) fn schedule_service_ttl(&mut self, node: usize) {
         if let Some(service) = self.nodes[node].service {
             let pause = self.nap();
             let number = service.number;
@@ -175,11 +175,11 @@ impl World<'_> {
             service.critical = true;
         }
         self.nodes[node].service = Some(service);
-        self.mind_service(node);
+        self.schedule_service_ttl(node);
     }
 
     /// Schedules a report of the agent's checks to the catalog, within 20 ms.
-    fn tell_soon(&mut self, node: usize) {
+    fn schedule_sync(&mut self, node: usize) {
         let pause = self.millis(0, 20);
         self.after(pause, Event::AntiEntropy { node });
     }

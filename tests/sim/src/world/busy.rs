@@ -60,11 +60,11 @@ impl World<'_> {
         if rtnl {
             self.free_rtnl(host);
         }
-        self.mind_fence(host);
+        self.schedule_fence_check(host);
         for seat in self.seats_on(host) {
             self.hosts[seat].has_tried = false;
             let pause = self.nap();
-            self.plan_turn(seat, pause);
+            self.schedule_vip_task(seat, pause);
         }
         if std::mem::take(&mut self.hosts[host].locks.is_start_due) {
             self.start(host);
@@ -112,7 +112,7 @@ impl World<'_> {
     }
 
     /// Passes the newest desired VIP state to the fence and to the watchdog, as the daemon does.
-    pub(super) fn follow_order(&mut self, seat: Seat) {
+    pub(super) fn apply_desired_state(&mut self, seat: Seat) {
         let clock = self.hosts[seat.host].clock;
         let watches = !self.is_large(&self.hosts[seat.host].plan)
             && KernelRule::Watchdog.is_kept(self.game.broken_kernel_rule());
@@ -121,33 +121,33 @@ impl World<'_> {
             return;
         };
         let task = &mut election.task;
-        seat_state.kernel.follow(self.now, &task.order, &clock);
+        seat_state.kernel.follow(self.now, &task.desired, &clock);
         let (local, is_adding) = (clock.read(self.now), task.stage.is_adding());
         if watches
             && let Some(report) =
                 task.watchdog
-                    .check(local, &task.order, task.said.as_ref(), is_adding)
+                    .check(local, &task.desired, task.last_report.as_ref(), is_adding)
         {
             self.tally.saw("reports of the watchdog");
-            task.said = Some(report.clone());
+            task.last_report = Some(report.clone());
             election.report = Some(report);
         }
     }
 
     /// Records the leaders on `host` as having to keep their VIPs, if `fault` is a held kernel lock
     /// and the first fault of the schedule.
-    pub(super) fn note_who_stays(&mut self, number: usize, host: usize, fault: &Fault) {
+    pub(super) fn record_staying_leaders(&mut self, number: usize, host: usize, fault: &Fault) {
         let is_all = number == 0
             && matches!(fault, Fault::HoldRtnl { .. } | Fault::HoldNftables { .. })
             && self.schedule.has_calm_network()
             && self.hosts[host].plan.preempt_after.is_none()
             && !(0..self.hosts.len()).any(|host| self.has_twin(host));
         let is_up = |seat: &Seat| {
-            let said = self.hosts[*seat]
+            let output = self.hosts[*seat]
                 .election
                 .as_ref()
-                .and_then(|election| election.task.said.as_ref());
-            self.has_address(*seat) && said.is_some_and(|report| report.held)
+                .and_then(|election| election.task.last_report.as_ref());
+            self.has_address(*seat) && output.is_some_and(|report| report.held)
         };
         self.staying = self
             .seats_on(host)
@@ -160,11 +160,11 @@ impl World<'_> {
 
     /// Checks that the leaders in `staying` still lead. Once rtnl is released, the VIP may expire
     /// just before its refresh, so a brief gap is then allowed.
-    pub(super) fn look_at_who_stays(&mut self) {
+    pub(super) fn check_staying_leaders(&mut self) {
         let stays = |seat: Seat| {
             let election = self.hosts[seat].election.as_ref();
             election.is_some_and(|election| {
-                matches!(election.task.order.target, VipTarget::HeldUntil(_))
+                matches!(election.task.desired.target, VipTarget::HeldUntil(_))
                     && !election.task.stage.is_removing()
             }) && (self.has_address(seat) || !self.hosts[seat.host].locks.are_held())
         };
@@ -175,7 +175,7 @@ impl World<'_> {
 
     /// Checks that a host that gives up the lock neither has the VIP, even muted, nor is still
     /// adding it.
-    pub(super) fn look_at_release(&mut self, seat: Seat) {
+    pub(super) fn check_release(&mut self, seat: Seat) {
         let (seat_state, blocked) = (&self.hosts[seat], self.hosts[seat.host].locks.blocked);
         let is_adding = seat_state
             .election

@@ -16,25 +16,25 @@ use super::World;
 use crate::election::{Election, Wait};
 use crate::group::Seat;
 use crate::invariants::Violation;
-use crate::request::{Asker, Request, failure};
+use crate::request::{Request, Requester, failure};
 use crate::trace::Who;
 
 /// The maximum number of requests, other than watches, that a process may have in flight. The
 /// second summand allows for overdue requests.
-const MOST_REQUESTS: usize = 15 + 16;
+const MAX_REQUESTS: usize = 15 + 16;
 
 impl World<'_> {
     /// Starts a store call that a state machine has requested.
     pub(super) fn call(&mut self, seat: Seat, op: OpId, call: Call, timeout: Duration) {
-        self.note_call(seat, op, &call);
-        self.look_at_head_start(seat, &call);
+        self.record_call(seat, op, &call);
+        self.check_head_start(seat, &call);
         if let Call::Change(Change::Acquire { .. }) = call {
-            self.look_at_first_wait(seat);
+            self.check_first_wait(seat);
         } else if let Call::Change(Change::MarkAbandoned {
             index: Some(index), ..
         }) = call
         {
-            self.look_at_retraction(seat, index);
+            self.check_retraction(seat, index);
         }
         let host_state = &mut self.hosts[seat.host];
         let (Some(process), Some(election)) = (
@@ -50,9 +50,14 @@ impl World<'_> {
         }
         let (id, local) = (election.id, host_state.clock.read(self.now));
         if call.is_watch() {
-            self.send(seat.host, Asker::Driver(id, op), vec![(id, call)], timeout);
+            self.send(
+                seat.host,
+                Requester::Driver(id, op),
+                vec![(id, call)],
+                timeout,
+            );
         } else if let Some(result) = process.sharing.known(local, id, &call, timeout) {
-            self.trace.say(self.now, Who::Seat(seat), || {
+            self.trace.log(self.now, Who::Seat(seat), || {
                 format!("knows {call:?}: {result:?}")
             });
             election.inbox.push_back((op, result, None));
@@ -75,14 +80,14 @@ impl World<'_> {
         while let Some(process) = &mut self.hosts[host].process
             && let Some(batch) = process.sharing.next_batch()
         {
-            let under_way = process
+            let in_flight = process
                 .pending
                 .iter()
                 .filter(|request| !request.call().is_watch())
                 .count()
                 + 1;
-            if under_way > MOST_REQUESTS {
-                self.violation = Some(Violation::TooManyRequests(host, under_way));
+            if in_flight > MAX_REQUESTS {
+                self.violation = Some(Violation::TooManyRequests(host, in_flight));
             }
             let calls = match batch.kind {
                 BatchKind::Read(ids) => ids.into_iter().map(|id| (id, Call::Read)).collect(),
@@ -97,7 +102,7 @@ impl World<'_> {
                 Some(_) => self.tally.saw("changes of several groups"),
                 None => {}
             }
-            self.send(host, Asker::Sharing(batch.id), calls, batch.timeout);
+            self.send(host, Requester::Sharing(batch.id), calls, batch.timeout);
         }
     }
 
@@ -106,12 +111,12 @@ impl World<'_> {
         while let Some(process) = &mut self.hosts[host].process
             && let Some((request, mut results)) = process.inbox.pop_front()
         {
-            match request.asker {
-                Asker::Sharing(batch) => {
+            match request.requester {
+                Requester::Sharing(batch) => {
                     process.sharing.done(local, batch, results);
                     self.hand_out_answers(host, Some(&request));
                 }
-                Asker::Driver(id, op) => {
+                Requester::Driver(id, op) => {
                     let election = self.hosts[request.parts[0].seat].election.as_mut();
                     if let Some(election) = election.filter(|election| election.id == id) {
                         election
@@ -167,7 +172,7 @@ impl World<'_> {
         match (&result, request) {
             (Ok(Answer::Lock(read)), Some(request)) => election.show(&request, &read.state),
             (Ok(Answer::LockDelay(Some(lock_delay))), _) if listens(election, op) => {
-                seat_state.told = seat_state.told.max(*lock_delay)
+                seat_state.known_lock_delay = seat_state.known_lock_delay.max(*lock_delay)
             }
             (Ok(Answer::Group(read)), Some(request)) => {
                 let is_news =
@@ -181,13 +186,13 @@ impl World<'_> {
             (_, _) => {}
         }
         if let Ok(answer) = &result {
-            self.note_key_history(seat, answer);
+            self.record_key_history(seat, answer);
         }
         Some(Input::Completed { op, result })
     }
 
     /// Records what a daemon knows of the lock and of lock-delays when it makes a call.
-    fn note_call(&mut self, seat: Seat, op: OpId, call: &Call) {
+    fn record_call(&mut self, seat: Seat, op: OpId, call: &Call) {
         let is_etcd = self.is_etcd();
         let seat_state = &mut self.hosts[seat];
         let Some(election) = &mut seat_state.election else {
@@ -199,20 +204,20 @@ impl World<'_> {
         {
             election.shown_at_change = election.shown_index();
         } else if let Call::Change(Change::SetVoters { .. }) = call {
-            election.proof_at_list = election.proof_handled;
+            election.confirmation_at_list = election.confirmation_handled;
         }
         let asked = || Some((op, election.machine.status().session));
         if let Call::SessionLockDelay(_) = call {
-            election.asking = asked();
+            election.lock_delay_query = asked();
         } else if matches!(call, Call::DestroySession(session) if election.machine.status().predecessor.as_ref() == Some(session))
         {
             self.tally.saw("sessions of a predecessor ended");
         } else if is_etcd && matches!(call, Call::WatchGroup { .. }) {
             election.reading_group = asked();
         } else if let Call::Change(Change::Acquire { .. } | Change::TakeOver { .. }) = call {
-            seat_state.told = seat_state.told.max(election.longest_entry);
+            seat_state.known_lock_delay = seat_state.known_lock_delay.max(election.longest_entry);
             let is_abandoned = matches!(election.shown, Some((LockState::Abandoned { .. }, _)));
-            if is_abandoned && election.task.order.target == VipTarget::Absent {
+            if is_abandoned && election.task.desired.target == VipTarget::Absent {
                 self.tally.saw("unclean endings waited out");
             }
         }
@@ -222,7 +227,8 @@ impl World<'_> {
 /// Returns whether the standby is still waiting for the response to its lock-delay query `op`.
 fn listens(election: &Election, op: OpId) -> bool {
     let status = election.machine.status();
-    status.phase == Phase::Standby && election.asking.as_ref() == Some(&(op, status.session))
+    status.phase == Phase::Standby
+        && election.lock_delay_query.as_ref() == Some(&(op, status.session))
 }
 
 /// Returns whether the daemon is still waiting for the response to its group watch `op`, on etcd.

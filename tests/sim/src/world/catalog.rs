@@ -86,7 +86,7 @@ impl World<'_> {
                     Some(Symptom::Deregistered) => deregister_check(node, CHECK),
                 };
                 self.propose(leader, command, None);
-                self.tell_of_service(leader, node);
+                self.sync_service(leader, node);
             }
             None => self.after(Duration::from_secs(1), Event::AntiEntropy { node }),
         }
@@ -100,10 +100,10 @@ impl World<'_> {
         }
     }
 
-    fn tell_of_service(&mut self, leader: usize, node: usize) {
+    fn sync_service(&mut self, leader: usize, node: usize) {
         let known = self.check_at(leader, node, LIVE).is_some();
         let told = self.nodes[node].service.is_some();
-        let was_told = std::mem::replace(&mut self.nodes[node].told, told);
+        let was_told = std::mem::replace(&mut self.nodes[node].known_lock_delay, told);
         match self.nodes[node].service {
             Some(service) => {
                 let health = if service.critical {

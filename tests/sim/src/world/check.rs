@@ -66,7 +66,7 @@ impl World<'_> {
         self.anti_entropy(host);
     }
 
-    pub(super) fn mend_check(&mut self, host: usize, symptom: Symptom) {
+    pub(super) fn restore_check(&mut self, host: usize, symptom: Symptom) {
         let symptoms = &mut self.hosts[host].check.symptoms;
         if let Some(place) = symptoms.iter().position(|known| *known == symptom) {
             symptoms.remove(place);
@@ -88,28 +88,30 @@ impl World<'_> {
     /// Returns whether the agent of a host answers its daemon. With etcd, there is none that could
     /// fail.
     pub(super) fn agent_answers(&self, host: usize) -> bool {
-        (self.is_etcd() || self.serves(host)) && self.network.asks(host) && self.network.hears(host)
+        (self.is_etcd() || self.serves(host))
+            && self.network.reaches_agent(host)
+            && self.network.receives_from_agent(host)
     }
 
     pub(super) fn poll(&mut self) {
         for host in 0..self.hosts.len() {
-            self.ask_agent(host);
+            self.query_agent(host);
             let host_state = &mut self.hosts[host];
             host_state.knows_neighbours |=
                 host_state.process.is_some() && self.network.has_clients(host);
         }
         if self.schedule.has_probes {
-            self.note_hindered_hosts();
+            self.record_hindered_hosts();
         }
-        self.note_waiting_hosts();
-        self.look_at_promises();
-        self.look_for_answers();
+        self.record_waiting_hosts();
+        self.check_promises();
+        self.check_availability();
         self.after(POLL_INTERVAL, Event::Poll);
     }
 
     /// Makes a daemon with `--check-id` query its Consul agent, and notifies its state machine if
     /// the health has changed.
-    pub(super) fn ask_agent(&mut self, host: usize) {
+    pub(super) fn query_agent(&mut self, host: usize) {
         if !self.hosts[host].plan.has_check_id || !self.runs(host) {
             return;
         }
@@ -119,8 +121,10 @@ impl World<'_> {
             return;
         };
         let now = host_state.clock.read(self.now);
-        let is_first = process.judge.is_none();
-        let judge = process.judge.get_or_insert_with(|| CheckTracker::new(now));
+        let is_first = process.check_tracker.is_none();
+        let judge = process
+            .check_tracker
+            .get_or_insert_with(|| CheckTracker::new(now));
         if is_refused {
             judge.interrupted(now);
             host_state.check.interrupted = Some(self.now);
@@ -146,7 +150,7 @@ impl World<'_> {
             Verdict::Critical { .. } | Verdict::Dropped => Health::Bad("check".into()),
         };
         if is_first || health != process.checked {
-            self.trace.say(self.now, Who::Host(host), || {
+            self.trace.log(self.now, Who::Host(host), || {
                 format!("by its check: {health:?}")
             });
             process.checked = health;
@@ -155,12 +159,12 @@ impl World<'_> {
     }
 
     /// Breaks the connection over which a daemon queries its agent about the health check.
-    pub(super) fn interrupt_judge(&mut self, host: usize) {
+    pub(super) fn interrupt_check_query(&mut self, host: usize) {
         let host_state = &mut self.hosts[host];
         if let Some(judge) = host_state
             .process
             .as_mut()
-            .and_then(|process| process.judge.as_mut())
+            .and_then(|process| process.check_tracker.as_mut())
         {
             judge.interrupted(host_state.clock.read(self.now));
             host_state.check.interrupted = Some(self.now);

@@ -33,14 +33,14 @@ impl World<'_> {
 
     /// Checks that the VIP does not stay down for too long while some host is able to lead,
     /// whatever faults persist.
-    pub(super) fn look_for_answers(&mut self) {
+    pub(super) fn check_availability(&mut self) {
         for group in 0..self.groups.len() {
             let is_owed = !self.seats_of(group).any(|seat| {
                 self.answers(seat) || self.has_address(seat) && !self.schedule.notices_cut_ports()
             });
             for seat in self.seats_of(group) {
                 match is_owed && self.could_answer(seat) {
-                    true => self.prolong_outage(seat),
+                    true => self.check_outage_length(seat),
                     false => self.hosts[seat].outage = None,
                 }
             }
@@ -83,7 +83,7 @@ impl World<'_> {
 
     /// Checks how long an outage has lasted. If it is too long but was excused, it is counted, and
     /// its timer restarts from when the excuse last applied.
-    fn prolong_outage(&mut self, seat: Seat) {
+    fn check_outage_length(&mut self, seat: Seat) {
         let (now, excuse) = (self.now, self.excuse_for_outage(seat));
         let outage = self.hosts[seat].outage.get_or_insert(Outage {
             since: now,
@@ -99,7 +99,7 @@ impl World<'_> {
                 outage.since = at;
                 self.tally.saw(excuse);
             }
-            None => self.violate(seat.group, Violation::NobodyAnswers(seat.host, lasts)),
+            None => self.violate(seat.group, Violation::VipUnanswered(seat.host, lasts)),
         }
     }
 
@@ -129,12 +129,13 @@ impl World<'_> {
         }
         // Without a third machine, the standby cannot tell whose port is dead, and the leader still
         // hears the standby on the heartbeat network.
-        let is_unproven = |host| {
+        let is_unconfirmed = |host| {
             let found = self.neighbours_of(seat.host, Some(host));
             !self.network.has_clients(host)
                 && matches!(found, Neighbours::NoReplies | Neighbours::Alone)
         };
-        if self.network.has_heartbeat_network && self.holder(seat.group).is_some_and(is_unproven) {
+        if self.network.has_heartbeat_network && self.holder(seat.group).is_some_and(is_unconfirmed)
+        {
             return Some("outages: a dead port and no third machine");
         }
         let restored = self.groups[seat.group].invariants.restored.as_ref()?;
@@ -148,8 +149,8 @@ impl World<'_> {
         let is_one_way =
             |leader| self.network.passes(host, leader) && !self.network.passes(leader, host);
         self.runs(host)
-            && self.network.asks(host)
-            && (!self.network.hears(host)
+            && self.network.reaches_agent(host)
+            && (!self.network.receives_from_agent(host)
                 || self.is_stranded(host)
                 || self.cluster.leader.is_some_and(is_one_way))
     }
@@ -182,7 +183,7 @@ impl World<'_> {
 
     /// Checks that a probe could not have prevented a split brain that `exception` excuses, and
     /// counts the split brain once.
-    pub(super) fn judge_overlap(
+    pub(super) fn check_overlap(
         &mut self,
         mut pair: [Seat; 2],
         exception: Excused,

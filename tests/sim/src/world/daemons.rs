@@ -26,15 +26,15 @@ impl World<'_> {
             return;
         }
         if let Some(record) = self.hosts[host].restart.take() {
-            self.spoil_note(host, record);
+            self.spoil_record(host, record);
         }
-        if self.proves_first(host) {
+        if self.reads_lock_first(host) {
             return;
         }
         let number = self.number();
         let mut plan = self.hosts[host].plan;
-        plan.liveness_ttl = plan.liveness(&self.terms(&plan));
-        self.trace.say(self.now, Who::Host(host), || {
+        plan.liveness_ttl = plan.liveness(&self.lease_params(&plan));
+        self.trace.log(self.now, Who::Host(host), || {
             format!("daemon p{number} starts")
         });
         let host_state = &mut self.hosts[host];
@@ -51,14 +51,14 @@ impl World<'_> {
         };
         host_state.process = Some(Process::new(number, secret, plan, sharing));
         self.reload(host);
-        self.ask_agent(host);
+        self.query_agent(host);
     }
 
     /// With `looks_ahead`, reads the lock and postpones the start, as a process with many groups
     /// does. Returns whether the start was postponed.
-    fn proves_first(&mut self, host: usize) -> bool {
+    fn reads_lock_first(&mut self, host: usize) -> bool {
         let seat = Seat::first(host);
-        if self.hosts[seat].proven.is_some() || !self.game.looks_ahead {
+        if self.hosts[seat].confirmed_lock.is_some() || !self.game.looks_ahead {
             return false;
         }
         let leader = self.cluster.leader.filter(|leader| {
@@ -69,7 +69,7 @@ impl World<'_> {
         let read = self.cluster.servers[leader].store.lock(self.key(seat));
         let read = request::seen_by(&host_state.plan, read);
         let answered = host_state.clock.read(self.now);
-        self.hosts[seat].proven = Some((ConfirmedLock { read, answered }, host_state.boot));
+        self.hosts[seat].confirmed_lock = Some((ConfirmedLock { read, answered }, host_state.boot));
         let pause = self.millis(0, LONGEST_START);
         self.after(pause, Event::Start { host });
         true
@@ -89,14 +89,14 @@ impl World<'_> {
             seat.kernel.fence.forsake();
         }
         self.trace
-            .say(self.now, Who::Host(host), || "daemon gone".to_owned());
+            .log(self.now, Who::Host(host), || "daemon gone".to_owned());
         if host_state.restart.is_some() {
             let pause = self.millis(10, 500);
             self.after(pause, Event::Start { host });
         }
     }
 
-    pub(super) fn ask_to_stop(&mut self, host: usize) {
+    pub(super) fn request_stop(&mut self, host: usize) {
         let Some(process) = &mut self.hosts[host].process else {
             return;
         };
@@ -166,8 +166,8 @@ impl World<'_> {
                 election.running_since = now;
             }
             let pause = self.nap();
-            self.plan_turn(seat, pause);
+            self.schedule_vip_task(seat, pause);
         }
-        self.mind_fence(host);
+        self.schedule_fence_check(host);
     }
 }

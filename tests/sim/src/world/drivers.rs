@@ -66,7 +66,7 @@ impl World<'_> {
             let election = host_state.seats[seat.group]
                 .election
                 .as_mut()
-                .filter(|election| !election.task.ending)?;
+                .filter(|election| !election.task.is_ending)?;
             let input = input.or_else(|| match election.wake_at() {
                 Some(at) if at <= local => Some(Input::DeadlineReached),
                 // `Permit` has the lowest priority, so that a state machine that cannot wait for it
@@ -84,7 +84,7 @@ impl World<'_> {
                     .min();
                 // Only a state machine without a deadline can have stopped.
                 if deadline.is_none() {
-                    self.see_whether_stopped(seat);
+                    self.check_stopped(seat);
                 }
                 return next;
             };
@@ -113,8 +113,10 @@ impl World<'_> {
             let actions = election.machine.step(at, input);
             election.deadline = election.machine.deadline().map(|(at, _)| at);
             if is_answer {
-                election.note_known_holder();
-                election.proof_handled = self.groups[seat.group].invariants.last_proof(seat.host);
+                election.record_known_holder();
+                election.confirmation_handled = self.groups[seat.group]
+                    .invariants
+                    .last_confirmation(seat.host);
             }
             self.do_all(seat, actions);
         }
@@ -127,14 +129,14 @@ impl World<'_> {
             .stop_notice;
         let election = self.hosts[seat].election.as_mut()?;
         Some(
-            if let Some((came, from, datagram)) = election.heard.pop_front() {
-                election.has_heard[from] |= is_heartbeat(&datagram);
+            if let Some((came, from, datagram)) = election.datagrams.pop_front() {
+                election.has_heartbeat_from[from] |= is_heartbeat(&datagram);
                 Input::Received {
                     at: came.unwrap_or(local),
                     from: self.hosts[from].running_plan().udp_address(from),
                     received: Rc::unwrap_or_clone(datagram),
                 }
-            } else if let Some((by, question, voter)) = election.vouched.pop_front() {
+            } else if let Some((by, vouch_request, voter)) = election.vouched.pop_front() {
                 Input::Vouched(vec![VoterAnswer {
                     by,
                     vouch_request,
@@ -143,7 +145,10 @@ impl World<'_> {
             } else if let Some(found) = election.answered.take() {
                 Input::Neighbours(found)
             } else if let Some((asked_at, found)) = election.holder_answer.take() {
-                Input::HolderAnswer { requested_at: asked_at, found }
+                Input::HolderAnswer {
+                    requested_at: asked_at,
+                    found,
+                }
             } else if let Some((op, kept)) = election.remembered.pop_front() {
                 Input::Remembered { op, kept }
             } else if let Some(input) = election.next_stop_input(local, notice) {
@@ -190,25 +195,28 @@ impl World<'_> {
     /// task.
     pub(super) fn do_all(&mut self, seat: Seat, actions: Vec<Action>) {
         if let Some(election) = &self.hosts[seat].election {
-            let (order, deadline) = (election.machine.desired_vip_state(), election.deadline);
+            let (desired, deadline) = (election.machine.desired_vip_state(), election.deadline);
             let digest = &mut self.tally.digest;
-            digest.election_step(self.now, seat, &actions, order, deadline);
+            digest.election_step(self.now, seat, &actions, desired, deadline);
         }
         self.vouch_for_itself(seat);
         for action in actions {
             match action {
                 Action::Call { op, call, timeout } => self.call(seat, op, call, timeout),
-                Action::Send { contact, datagram } => self.say(seat, &contact, datagram),
-                Action::Vouch { to, vouch_request: question } => self.vouch(seat, to, question),
+                Action::Send { contact, datagram } => self.send_datagram(seat, &contact, datagram),
+                Action::Vouch {
+                    to,
+                    vouch_request: question,
+                } => self.vouch(seat, to, question),
                 Action::ProbeNewAddresses { is_urgent, .. } => {
                     self.probe_new_addresses(seat, is_urgent)
                 }
                 Action::Probe { .. } => self.send_probe(seat),
                 Action::CheckAddress => unreachable!("no simulated host runs vip-manager"),
                 Action::ProbeNeighbours { leader, within } => {
-                    self.ask_neighbours(seat, leader, within)
+                    self.probe_neighbours(seat, leader, within)
                 }
-                Action::ProbeForHolder { hosts, .. } => self.ask_for_holder(seat, hosts),
+                Action::ProbeForHolder { hosts, .. } => self.probe_for_holder(seat, hosts),
                 Action::Remember { op, record: note } => {
                     let kept = self.remember(seat, note);
                     if let Some(election) = &mut self.hosts[seat].election {
@@ -220,33 +228,34 @@ impl World<'_> {
         if self.hosts[seat]
             .election
             .as_mut()
-            .is_some_and(Election::note_marks)
+            .is_some_and(Election::share_tombstones)
         {
             self.kernel_changed(seat);
         }
         let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
-        let order = election.machine.desired_vip_state();
-        if let Some(order) = order.filter(|order| *order != election.task.order) {
-            let leads = |order: DesiredVipState| matches!(order.target, VipTarget::HeldUntil(_));
-            let before = std::mem::replace(&mut election.task.order, order);
-            election.task.news = true;
-            match (leads(before), leads(order)) {
+        let desired = election.machine.desired_vip_state();
+        if let Some(desired) = desired.filter(|desired| *desired != election.task.desired) {
+            let leads =
+                |desired: DesiredVipState| matches!(desired.target, VipTarget::HeldUntil(_));
+            let before = std::mem::replace(&mut election.task.desired, desired);
+            election.task.has_update = true;
+            match (leads(before), leads(desired)) {
                 (false, true) => self.begin_tenure(seat),
                 (true, false) => self.end_tenure(seat),
                 (_, _) => {}
             }
-            self.follow_order(seat);
+            self.apply_desired_state(seat);
             self.wake_vip_task(seat);
-            self.look_at_lease(seat);
+            self.check_lease(seat);
         }
     }
 
     fn begin_tenure(&mut self, seat: Seat) {
         self.tally.saw("leaderships");
         self.trace
-            .say(self.now, Who::Seat(seat), || "LEADS".to_owned());
+            .log(self.now, Who::Seat(seat), || "LEADS".to_owned());
         let session = self.session(seat);
         self.hosts[seat].is_moved = self.hosts[seat.host].running_plan().is_moved;
         self.hosts[seat].address = self.hosts[seat.host]
@@ -254,7 +263,7 @@ impl World<'_> {
             .shared_address
             .map(group::virtual_ip);
         self.allow_one_try(seat);
-        self.note_tenure(seat);
+        self.record_tenure(seat);
         self.take_address(seat, session.as_ref());
         let adopts = self.hosts[seat]
             .election
@@ -270,11 +279,11 @@ impl World<'_> {
 
     fn end_tenure(&mut self, seat: Seat) {
         self.trace
-            .say(self.now, Who::Seat(seat), || "leads no longer".to_owned());
+            .log(self.now, Who::Seat(seat), || "leads no longer".to_owned());
         self.hosts[seat].led_until = self.now;
-        self.note_ending(seat);
-        self.end_lone_tenure(seat);
-        self.look_at_end_of_tenure(seat);
+        self.record_step_down(seat);
+        self.end_leader_only_tenure(seat);
+        self.check_end_of_tenure(seat);
         if self
             .schedule
             .only_group
@@ -284,24 +293,24 @@ impl World<'_> {
         }
     }
 
-    fn see_whether_stopped(&mut self, seat: Seat) {
+    fn check_stopped(&mut self, seat: Seat) {
         let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
         let Phase::Stopped(outcome) = election.machine.status().phase else {
             return;
         };
-        self.trace.say(self.now, Who::Seat(seat), || {
+        self.trace.log(self.now, Who::Seat(seat), || {
             format!("stopped: {outcome:?}")
         });
 
-        election.task.ending = true;
-        election.task.order = DesiredVipState {
-            version: election.task.order.version + 1,
+        election.task.is_ending = true;
+        election.task.desired = DesiredVipState {
+            version: election.task.desired.version + 1,
             target: VipTarget::Absent,
         };
-        election.task.news = true;
-        self.follow_order(seat);
+        election.task.has_update = true;
+        self.apply_desired_state(seat);
         self.wake_vip_task(seat);
         match outcome {
             Outcome::NotALock { .. } => {

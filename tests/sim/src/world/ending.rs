@@ -89,7 +89,7 @@ impl World<'_> {
             let mut locked = store.held_by(id).into_iter();
             locked
                 .find(|key| !keys.contains(key))
-                .map(Violation::LockedForNobody)
+                .map(Violation::LockedByUnusedSession)
         })
     }
 }

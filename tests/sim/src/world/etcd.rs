@@ -45,7 +45,7 @@ impl World<'_> {
     }
 
     /// Switches a daemon to the next etcd member, because `request` got no usable response.
-    pub(super) fn turn_away(&mut self, request: &Request) {
+    pub(super) fn switch_member(&mut self, request: &Request) {
         let member = &mut self.hosts[request.host].member;
         if *member == request.via {
             *member = (*member + 1) % SERVERS;
@@ -99,7 +99,8 @@ impl World<'_> {
     /// the raft leader.
     pub(super) fn read_after_watch(&mut self, member: usize, request: &Rc<Request>) {
         let is_reached = |other: &usize| self.quorum(*other) && self.network.joined(member, *other);
-        let asks = self.network.asks(request.host) && self.network.passes(request.host, member);
+        let asks =
+            self.network.reaches_agent(request.host) && self.network.passes(request.host, member);
         match self
             .cluster
             .leader
@@ -158,20 +159,20 @@ impl World<'_> {
         for session in over {
             if self.cluster.newest().has_session(&session) {
                 self.tally.saw("live leases revoked after a stall");
-                self.by_hand(Command::EndSession(session));
+                self.submit_manually(Command::EndSession(session));
             }
         }
     }
 
     pub(super) fn let_others_write(&mut self) {
-        self.by_hand(Command::Etcd(etcd::Command::Elsewhere(100_000)));
+        self.submit_manually(Command::Etcd(etcd::Command::Elsewhere(100_000)));
     }
 
     /// Simulates an operator who overwrites one key of the lock, which detaches it from its etcd
     /// lease.
     pub(super) fn overwrite_key(&mut self, group: usize, key: LockKey) {
         self.groups[group].invariants.deleted(self.now);
-        self.by_hand(Command::Put(
+        self.submit_manually(Command::Put(
             name(self.key_in_use(group), key),
             "by hand".to_owned(),
         ));
@@ -182,7 +183,7 @@ impl World<'_> {
         let trigger = self.key_in_use(group);
         self.groups[group].invariants.deleted(self.now);
         let all = |prefix| Command::Etcd(etcd::Command::DeletePrefix(prefix));
-        self.by_hand(match keys {
+        self.submit_manually(match keys {
             Keys::One(key) => Command::Delete(name(trigger, key)),
             Keys::Below => all(entries::prefix(trigger)),
             Keys::All => all(trigger.to_owned()),

@@ -45,18 +45,18 @@ pub(super) enum Event {
     /// An agent may deregister a service whose check has been critical for a long time.
     Reap { node: usize, number: u64 },
     /// A datagram reaches a host.
-    Hear {
+    Receive {
         seat: Seat,
         from: usize,
         secret: u64,
         sent: Duration,
         datagram: Rc<Datagram>,
     },
-    /// A leader receives a voter's reply to the heartbeat with the vouch request id `question`.
+    /// A leader receives a voter's reply to the heartbeat with the vouch request id `request_id`.
     Vouched {
         seat: Seat,
         by: Secret,
-        question: u64,
+        request_id: u64,
         voter: VoterKind,
     },
     /// A daemon learns which neighbours reply on the VIP's network.
@@ -69,19 +69,19 @@ pub(super) enum Event {
     HolderAnswer {
         seat: Seat,
         asked: Duration,
-        question: HolderProbeParams,
+        request_id: HolderProbeParams,
         replies: Vec<(IpAddr, Reply)>,
     },
     /// A leader probes whether other machines use any of its VIPs.
-    Survey {
+    ProbeDuplicates {
         seat: Seat,
         id: LocalGroupId,
         number: u64,
         addresses: Vec<IpAddr>,
     },
-    /// A leader receives the replies to its `Survey` probe. `is_taken` is whether an unknown host
+    /// A leader receives the replies to its `ProbeDuplicates` probe. `is_taken` is whether an unknown host
     /// replied for the second VIP, if that VIP was probed.
-    Surveyed {
+    DuplicatesProbed {
         seat: Seat,
         id: LocalGroupId,
         number: u64,
@@ -102,7 +102,7 @@ pub(super) enum Event {
     /// A driver may have something to do.
     Drive { host: usize, process: u64 },
     /// A VIP task may have something to do.
-    Look {
+    WakeVipTask {
         seat: Seat,
         id: LocalGroupId,
         turn: u64,
@@ -123,7 +123,7 @@ pub(super) enum Event {
     /// A fault begins.
     Strike(usize),
     /// A fault ends.
-    Mend(usize),
+    EndFault(usize),
     /// All faults have ended.
     Healed,
     /// An operator deletes trigger keys that contain no valid lock, and cleans up after the faults.

@@ -28,11 +28,11 @@ impl World<'_> {
         if goes_on {
             host_state.nftables_busy_until = self.now + OTHERS_CHANGE;
         }
-        self.mind_fence(host);
+        self.schedule_fence_check(host);
     }
 
     /// If the fence is missing, schedules the event by which the running daemon notices that.
-    pub(super) fn mind_fence(&mut self, host: usize) {
+    pub(super) fn schedule_fence_check(&mut self, host: usize) {
         let host_state = &self.hosts[host];
         if let Some(process) = &host_state.process
             && host_state
@@ -78,7 +78,7 @@ impl World<'_> {
                     .as_ref()
                     .is_some_and(|election| matches!(election.task.stage, Stage::Fencing(_)))
                 {
-                    self.plan_turn(seat, Duration::ZERO);
+                    self.schedule_vip_task(seat, Duration::ZERO);
                 }
                 if was_lost {
                     self.kernel_changed(seat);
@@ -86,7 +86,7 @@ impl World<'_> {
             }
             self.tally.saw("fences put back");
             self.trace
-                .say(self.now, Who::Host(host), || "the fence is back".to_owned());
+                .log(self.now, Who::Host(host), || "the fence is back".to_owned());
         }
     }
 

@@ -7,7 +7,7 @@ use vip_core::election::call::Answer;
 use vip_store::entries;
 
 use super::World;
-use super::questions::Hidden;
+use super::holder_probes::Hidden;
 use crate::fault::Fault;
 use crate::group::Seat;
 use crate::invariants::{FirstWait, Promise, Violation, is_unused};
@@ -32,7 +32,7 @@ pub(super) struct FirstTenure {
     migrating: Option<(Seat, Duration)>,
     /// The first leader that must step down because it detected a conflicting host during its
     /// skipped wait. Cleared when a host next becomes leader.
-    giving_way: Option<usize>,
+    stepping_down: Option<usize>,
     /// Whether the last leader succeeded a first leader that stepped down for a conflict, without
     /// having seen the switchover request that named that first leader.
     has_missed_request: bool,
@@ -43,7 +43,7 @@ pub(super) struct FirstTenure {
 impl World<'_> {
     /// Records what a store response reveals to a daemon: whether its key has had a leader, and the
     /// target of a switchover request.
-    pub(super) fn note_key_history(&mut self, seat: Seat, answer: &Answer) {
+    pub(super) fn record_key_history(&mut self, seat: Seat, answer: &Answer) {
         let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
@@ -53,12 +53,12 @@ impl World<'_> {
         } else if let Answer::Group(read) = answer
             && let Some(request) = read.request.as_ref().filter(|_| !wait.knows_of_leader)
         {
-            wait.heir.clone_from(&request.to);
+            wait.switchover_target.clone_from(&request.to);
         }
     }
 
     /// Records that another program has removed the VIP from a host.
-    pub(super) fn note_migration(&mut self, seat: Seat) {
+    pub(super) fn record_migration(&mut self, seat: Seat) {
         let value = self.identity(seat.host).value();
         let Some(election) = &mut self.hosts[seat].election else {
             return;
@@ -81,30 +81,31 @@ impl World<'_> {
 
     /// Records that a daemon has detected another machine with the VIP. This matters only during a
     /// skipped wait, and then increments the counter `counted_as`.
-    pub(super) fn note_rival(&mut self, seat: Seat, counted_as: &'static str) {
+    pub(super) fn record_conflicting_host(&mut self, seat: Seat, counted_as: &'static str) {
         if !self.skips_wait(seat) {
             return;
         }
         self.tally.saw(counted_as);
         if self.has_address(seat) {
-            self.first_tenure.giving_way = Some(seat.host);
+            self.first_tenure.stepping_down = Some(seat.host);
         }
         if let Some(election) = &mut self.hosts[seat].election {
-            election.first_wait.hear_machine(self.now);
+            election.first_wait.record_reply(self.now);
             election.first_wait.skipped_until = None;
         }
     }
 
     /// Checks that a host that requests the lock as the key's first leader has probed the VIP for
     /// long enough.
-    pub(super) fn look_at_first_wait(&mut self, seat: Seat) {
+    pub(super) fn check_first_wait(&mut self, seat: Seat) {
         let Some(wait) = self.first_wait(seat) else {
             return;
         };
         // By hazard H7, a standby that never saw the switchover request does not know that the
         // first leader marked the lock vacant again.
-        let waits_anew =
-            self.first_tenure.giving_way.is_some() && self.is_key_unused() && wait.heir.is_some();
+        let waits_anew = self.first_tenure.stepping_down.is_some()
+            && self.is_key_unused()
+            && wait.switchover_target.is_some();
         let counted_as = match (wait.knows_of_leader, wait.has_heard_machine()) {
             (true, _) if waits_anew => "first waits after a retraction",
             (true, _) => return,
@@ -119,7 +120,7 @@ impl World<'_> {
 
     /// Checks that a leader that marks its own lock as vacant meets the same conditions as for a
     /// release.
-    pub(super) fn look_at_retraction(&mut self, seat: Seat, index: u64) {
+    pub(super) fn check_retraction(&mut self, seat: Seat, index: u64) {
         if !self.schedule.has_probes {
             return;
         }
@@ -131,17 +132,18 @@ impl World<'_> {
             self.tally.saw("tenures taken back");
             // A leader with a slow clock may step down slightly after its skipped wait would have
             // ended.
-            self.first_tenure.giving_way = Some(seat.host);
+            self.first_tenure.stepping_down = Some(seat.host);
             self.groups[seat.group].spent.push(session);
-            self.look_at_release(seat);
+            self.check_release(seat);
         }
     }
 
     /// Records that a host has become leader, which ends the skipped wait of any other host.
-    pub(super) fn note_tenure(&mut self, leader: Seat) {
-        let knows_no_heir = |wait: &FirstWait| wait.knows_of_leader && wait.heir.is_none();
-        self.first_tenure.has_missed_request = self.first_tenure.giving_way.take().is_some()
-            && self.first_wait(leader).is_some_and(knows_no_heir);
+    pub(super) fn record_tenure(&mut self, leader: Seat) {
+        let knows_no_target =
+            |wait: &FirstWait| wait.knows_of_leader && wait.switchover_target.is_none();
+        self.first_tenure.has_missed_request = self.first_tenure.stepping_down.take().is_some()
+            && self.first_wait(leader).is_some_and(knows_no_target);
         for seat in self.seats_of(leader.group) {
             match &mut self.hosts[seat].election {
                 Some(election) if seat == leader => election.first_wait.knows_of_leader = true,
@@ -153,19 +155,19 @@ impl World<'_> {
 
     /// Checks that a leader steps down for another program's use of the VIP only during its skipped
     /// wait.
-    pub(super) fn look_at_end_of_tenure(&mut self, seat: Seat) {
+    pub(super) fn check_end_of_tenure(&mut self, seat: Seat) {
         let Some(wait) = self.first_wait(seat) else {
             return;
         };
-        if self.first_tenure.giving_way == Some(seat.host) {
+        if self.first_tenure.stepping_down == Some(seat.host) {
             self.tally.saw("first leaders that gave way");
         } else if !wait.is_skipped(self.now.saturating_sub(REACTION)) && self.is_undisturbed() {
-            self.violation = Some(Violation::LostToStranger(seat.host));
+            self.violation = Some(Violation::LostToUnknownHost(seat.host));
         }
     }
 
     /// Checks that a prepared switchover target adds the VIP promptly, absent other faults.
-    pub(super) fn look_at_migration(&mut self) {
+    pub(super) fn check_migration(&mut self) {
         let Some((seat, since)) = self.first_tenure.migrating.take() else {
             return;
         };
@@ -183,13 +185,13 @@ impl World<'_> {
 
     /// Counts a host that has the VIP at the same time as another program (hazard H7). Reports a
     /// violation if there is no known excuse.
-    pub(super) fn look_at_foreign_overlap(&mut self) {
+    pub(super) fn check_foreign_overlap(&mut self) {
         let holder = self
             .foreign
             .first()
             .and_then(|_| self.holder(0))
             .map(Seat::first);
-        let overlap = holder.and_then(|seat| Some((seat, self.rival_of(seat)?)));
+        let overlap = holder.and_then(|seat| Some((seat, self.conflicting_copy(seat)?)));
         let is_counted =
             std::mem::replace(&mut self.first_tenure.is_overlapping, overlap.is_some());
         let Some((seat, rival)) = overlap.filter(|_| !is_counted) else {
@@ -205,7 +207,7 @@ impl World<'_> {
         } else if !self.is_undisturbed() {
             "another fault"
         } else {
-            self.violation = Some(Violation::BesideStranger(seat.host));
+            self.violation = Some(Violation::AddedDespiteUnknownHost(seat.host));
             return;
         };
         *self
@@ -216,29 +218,29 @@ impl World<'_> {
     }
 
     pub(super) fn owed_by_first_leader(&self) -> Option<(Promise, usize)> {
-        if let Some(host) = self.first_tenure.giving_way {
+        if let Some(host) = self.first_tenure.stepping_down {
             let seat = Seat::first(host);
             if self.has_address(seat)
                 && self.runs(host)
                 && !self.hosts[seat].kernel.is_overdue(self.now)
             {
-                return Some((Promise::PreparedGivesWay, host));
+                return Some((Promise::PreparedStepsDown, host));
             }
             let has_request = self.cluster.newest().has_key(&entries::request_key(KEY));
             let is_owed = self.is_undisturbed() && (has_request || !self.is_key_unused());
             return is_owed.then_some((Promise::TenureIsTakenBack, host));
         }
         let seat = Seat::first(self.holder(0)?);
-        let can_find_rival = self.skips_wait(seat)
-            && self.rival_of(seat).is_some()
+        let can_detect_conflict = self.skips_wait(seat)
+            && self.conflicting_copy(seat).is_some()
             && self.network.is_calm()
             && !self.drops_questions()
             && !self.hosts[seat].kernel.is_overdue(self.now);
-        can_find_rival.then_some((Promise::PreparedGivesWay, seat.host))
+        can_detect_conflict.then_some((Promise::PreparedStepsDown, seat.host))
     }
 
     /// Records which daemons currently have a reason to restart their wait as a first leader.
-    pub(super) fn note_hindered_hosts(&mut self) {
+    pub(super) fn record_hindered_hosts(&mut self) {
         for seat in self.seats_of(0) {
             if (!self.is_fit(seat) || !self.foreign.is_empty() || !self.is_key_unused())
                 && let Some(election) = &mut self.hosts[seat].election

@@ -7,17 +7,17 @@ use vip_core::election::health::Health;
 use vip_core::election::lease::LeaseParams;
 use vip_core::election::lock::{ConfirmedLock, LockState};
 use vip_core::election::machine::{Machine, Options, Params};
-use vip_core::election::session_record::PreviousSession;
 use vip_core::election::pacing::Pacing;
 use vip_core::election::peer::GroupId;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
+use vip_core::election::session_record::PreviousSession;
 use vip_core::election::store_nouns::StoreNouns;
 use vip_core::sharing::{LocalGroupId, SessionClass};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::Reconciler;
 
-use super::lone_leader::LoneLeader;
+use super::lone_leader::LeaderOnlyState;
 use super::{Event, World};
 use crate::election::{Election, Stop};
 use crate::group::{self, Seat};
@@ -50,7 +50,7 @@ impl World<'_> {
             let is_wanted = host_state.seats[seat.group].removed == 0 && !process.is_stopping;
             match &mut host_state.seats[seat.group].election {
                 Some(election) if !is_wanted && election.stop == Stop::No => {
-                    election.stop = Stop::Asked;
+                    election.stop = Stop::Requested;
                     let id = election.id;
                     self.after(STOP_TIMEOUT, Event::GroupTooLong { seat, id });
                 }
@@ -73,15 +73,15 @@ impl World<'_> {
     }
 
     /// Returns the lease parameters of a daemon with this configuration.
-    pub(super) fn terms(&self, plan: &HostPlan) -> LeaseParams {
-        let terms = plan
-            .terms()
+    pub(super) fn lease_params(&self, plan: &HostPlan) -> LeaseParams {
+        let lease_params = plan
+            .lease_params()
             .with_unlisted_wait(self.schedule.unlisted_wait());
         // An elector that ignores voters does not repair a lock that an operator has overwritten.
         let missing = plan.ignores_voters.then_some(Rule::GuardIsRestored);
         missing
             .or(self.game.broken)
-            .map_or(terms, |rule| terms.breaking(rule))
+            .map_or(lease_params, |rule| lease_params.breaking(rule))
     }
 
     fn start_group(&mut self, seat: Seat, id: LocalGroupId, before: PreviousSession) {
@@ -94,11 +94,11 @@ impl World<'_> {
             let pause = self.millis(20, 800);
             self.after(pause, Event::Probe { host, process });
         }
-        self.trace.say(self.now, Who::Seat(seat), || {
+        self.trace.log(self.now, Who::Seat(seat), || {
             format!("the group starts, before it: {before:?}")
         });
         let params = Params {
-            lease_params: self.terms(&plan),
+            lease_params: self.lease_params(&plan),
             value: plan.identity.value(),
             session_name: format!("p{}", id.0),
             group: GroupId(seat.group as u64 + 1),
@@ -111,8 +111,11 @@ impl World<'_> {
         let knows_of_leader = params
             .confirmed_lock
             .as_ref()
-            .is_some_and(|proof| !is_unused(&proof.read.state));
-        let (first, local) = (params.first_desired_state(), self.hosts[host].clock.read(self.now));
+            .is_some_and(|confirmation| !is_unused(&confirmation.read.state));
+        let (first, local) = (
+            params.first_desired_state(),
+            self.hosts[host].clock.read(self.now),
+        );
         let (machine, actions) = Machine::start(params, local, self.draw.u64(..));
 
         let reconciler = Reconciler::new(Announcing::of(ADDRESS));
@@ -135,9 +138,9 @@ impl World<'_> {
             }
         }
         let seat_state = &mut self.hosts[seat];
-        seat_state.question = None;
-        seat_state.lone = LoneLeader::default();
-        seat_state.told = plan.lock_delay;
+        seat_state.holder_probe = None;
+        seat_state.lone = LeaderOnlyState::default();
+        seat_state.known_lock_delay = plan.lock_delay;
         seat_state.kernel.fence.join();
         seat_state.kernel.setup = Setup {
             has_fence: plan.has_fence,
@@ -146,10 +149,10 @@ impl World<'_> {
             hides_copy: self.game.broken_in_model == Some(ModelRule::NoHandoverBesideCopy),
         };
         seat_state.election = Some(election);
-        self.follow_order(seat);
+        self.apply_desired_state(seat);
         self.do_all(seat, actions);
-        self.plan_turn(seat, Duration::ZERO);
-        if self.schedule.surroundings.asks_leader || plan.shared_address.is_some() {
+        self.schedule_vip_task(seat, Duration::ZERO);
+        if self.schedule.surroundings.probes_leader || plan.shared_address.is_some() {
             let pause = self.millis(0, 1_000);
             self.after(pause, Event::Second { seat, id });
         }
@@ -197,14 +200,14 @@ impl World<'_> {
     }
 
     fn proven(&mut self, seat: Seat) -> Option<ConfirmedLock> {
-        let (proof, boot) = self.hosts[seat].proven.take()?;
+        let (confirmation, boot) = self.hosts[seat].confirmed_lock.take()?;
         let is_valid = boot == self.hosts[seat.host].boot
-            && matches!(proof.read.state, LockState::Abandoned { .. });
+            && matches!(confirmation.read.state, LockState::Abandoned { .. });
         if is_valid {
             self.tally
                 .saw("locks that were proven abandoned before the group ran");
         }
-        is_valid.then_some(proof)
+        is_valid.then_some(confirmation)
     }
 
     pub(super) fn group_too_long(&mut self, seat: Seat, id: LocalGroupId) {

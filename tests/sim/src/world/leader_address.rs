@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use vip_core::election::machine::Event as Input;
 use vip_core::election::peer::Neighbours;
-use vip_core::vip::leader_watch::{ProbeRecord, LeaderReport};
+use vip_core::vip::leader_watch::{LeaderReport, ProbeRecord};
 
-use super::strangers::occupant;
+use super::unknown_hosts::occupant;
 use super::{Event, World};
 use crate::fault::{Fault, Target};
 use crate::group::Seat;
@@ -21,9 +21,9 @@ const ANSWER_TIME: Duration = Duration::from_millis(300);
 
 impl World<'_> {
     /// Probes the VIP of the leader that the standby's state machine names.
-    pub(super) fn ask_for_leader(&mut self, seat: Seat) {
+    pub(super) fn probe_leader(&mut self, seat: Seat) {
         let plan = *self.hosts[seat.host].running_plan();
-        let asks = self.schedule.surroundings.asks_leader
+        let asks = self.schedule.surroundings.probes_leader
             && self.game.broken_in_model != Some(ModelRule::StandbyAsksForAddress)
             && plan.peer_interval.is_some()
             && !plan.witness
@@ -46,7 +46,7 @@ impl World<'_> {
         let machines = self.machines_with_address(seat);
         let machines = machines
             .into_iter()
-            .filter(|machine| self.hears(seat, *machine, ANSWER_TIME));
+            .filter(|machine| self.receives_frame(seat, *machine, ANSWER_TIME));
         let asked = Box::new(ProbeRecord {
             leader,
             number: 0,
@@ -147,10 +147,10 @@ impl World<'_> {
             reaches_neighbour: Some(self.is_reached(leader)),
         };
         if let Some(election) = &mut self.hosts[seat].election {
-            election.leader_watch.hear_report(report);
+            election.leader_watch.record_report(report);
             election
                 .others
-                .hear_reports(duplicates.as_deref(), std::iter::empty());
+                .record_leader_reports(duplicates.as_deref(), std::iter::empty());
         }
     }
 }

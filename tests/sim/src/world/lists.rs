@@ -39,7 +39,7 @@ pub(super) struct SentList {
 impl World<'_> {
     /// Records a request if it writes a voter list.
     pub(super) fn record_list(&mut self, request: &Request, part: &Part) {
-        self.look_at_lone_request(part);
+        self.check_leader_only_request(part);
         let Call::Change(Change::SetVoters { index, voters, .. }) = &part.call else {
             return;
         };
@@ -49,13 +49,13 @@ impl World<'_> {
         // Until it handles its next lock confirmation, a leader relies on an index that the
         // restored store has forgotten and may reuse (hazard H12).
         let restored = &group.invariants.restored;
-        let proof = match &self.hosts[part.seat].election {
-            Some(election) => election.proof_at_list,
-            None => group.invariants.last_proof(request.host),
+        let confirmation = match &self.hosts[part.seat].election {
+            Some(election) => election.confirmation_at_list,
+            None => group.invariants.last_confirmation(request.host),
         };
         if restored
             .as_ref()
-            .is_some_and(|restored| restored.came_after(proof))
+            .is_some_and(|restored| restored.came_after(confirmation))
         {
             return;
         }
@@ -69,11 +69,11 @@ impl World<'_> {
                 .as_ref()
                 .map_or(request.plan.lock_delay, |list| list.lock_delay),
         });
-        self.look_at_lease(part.seat);
+        self.check_lease(part.seat);
     }
 
     /// Checks the lease that a host's state machine has set, if the host leads.
-    pub(super) fn look_at_lease(&mut self, seat: Seat) {
+    pub(super) fn check_lease(&mut self, seat: Seat) {
         let Some(lease) = self.lease(seat) else {
             return;
         };
@@ -83,18 +83,23 @@ impl World<'_> {
         // A leader that is its own only voter vouches for itself in the same step in which a new
         // lock confirmation revives its lease.
         let granted = self.hosts[seat].granted;
-        let is_proven = self.hosts[seat].lone.is_confirmed
+        let has_confirmation = self.hosts[seat].lone.is_confirmed
             && granted > last_from
             && self.now < granted + end.saturating_sub(from);
         // Voters must not revive an expired lease: a voter may have sent its takeover when the
         // lease ended, and still vouch.
-        if self.now > last_end + ROUNDING && from > last_from.max(granted) + ROUNDING && !is_proven
+        if self.now > last_end + ROUNDING
+            && from > last_from.max(granted) + ROUNDING
+            && !has_confirmation
         {
             self.violate(seat.group, Violation::NoLease(host, self.now - last_end));
         }
         let latest = self.groups[seat.group].invariants.lease_end(host);
         if end > latest {
-            self.violate(seat.group, Violation::BeyondProof(host, end - latest));
+            self.violate(
+                seat.group,
+                Violation::BeyondConfirmation(host, end - latest),
+            );
         }
         if self.beyond_list(seat, end).is_none() {
             return;
@@ -104,8 +109,8 @@ impl World<'_> {
         let store = self.cluster.newest();
         self.groups[seat.group].lists.retain(|list| {
             let lock = store.lock(list.key).state;
-            let is_in_force = |voters: &Voters| Some(voters.number) == lock.list();
-            Some(list.index) == lock.index() || list.voters.as_ref().is_some_and(is_in_force)
+            let is_active = |voters: &Voters| Some(voters.number) == lock.list();
+            Some(list.index) == lock.index() || list.voters.as_ref().is_some_and(is_active)
         });
         if let Some(violation) = self.beyond_list(seat, end) {
             self.violate(seat.group, violation);
@@ -134,15 +139,15 @@ impl World<'_> {
             .filter(|other| other.host == seat.host && other.key == self.key(seat));
         own.find_map(|list| {
             let voters = list.voters.as_ref();
-            let proof = match voters.is_some_and(|list| list.is_direct) {
+            let confirmation = match voters.is_some_and(|list| list.is_direct) {
                 true => self.hosts[seat].granted,
-                false => group.invariants.last_proof(seat.host),
+                false => group.invariants.last_confirmation(seat.host),
             };
             self.seats_of(seat.group)
                 .filter(|other| *other != seat)
                 .find_map(|other| {
-                    let leads =
-                        proof.max(list.sent).max(self.hosts[other].vouched) + list.lock_delay;
+                    let leads = confirmation.max(list.sent).max(self.hosts[other].vouched)
+                        + list.lock_delay;
                     (end > leads && voters.is_none_or(|list| self.is_listed(other.host, list)))
                         .then(|| Violation::BeyondList(seat.host, other.host, end - leads))
                 })
@@ -151,7 +156,7 @@ impl World<'_> {
 
     /// Checks that a committed acquire did not ignore a voter list. A host that has waited out a
     /// list deletes it, and the leader that wrote the list keeps the lock's reference to it.
-    pub(super) fn look_at_acquire(&mut self, request: &Request, part: &Part) {
+    pub(super) fn check_acquire(&mut self, request: &Request, part: &Part) {
         let store = self.cluster.newest();
         let is_guarded = store.lock(part.key).state.list().is_some();
         let list = store
@@ -163,7 +168,7 @@ impl World<'_> {
     }
 
     /// Checks that the previous holder's lease had ended when a fast takeover was committed.
-    pub(super) fn look_at_takeover(&mut self, taker: Seat, holder: &SessionId) {
+    pub(super) fn check_takeover(&mut self, taker: Seat, holder: &SessionId) {
         let Some(seat) = self.sessions.owner(holder).map(|host| taker.on(host)) else {
             return;
         };
@@ -191,7 +196,7 @@ impl World<'_> {
     /// Returns the first group's active voter list, if it permits a fast takeover and was sent no
     /// later than `sent_by`.
     pub(super) fn direct_list(&self, sent_by: Duration) -> Option<&Voters> {
-        let in_force = self
+        let active_list = self
             .cluster
             .newest()
             .lock(self.key_in_use(0))
@@ -202,7 +207,7 @@ impl World<'_> {
             .iter()
             .filter(|list| list.sent <= sent_by);
         old.filter_map(|list| list.voters.as_ref())
-            .find(|voters| voters.number == in_force && voters.is_direct)
+            .find(|voters| voters.number == active_list && voters.is_direct)
     }
 
     /// Returns whether a host recognises itself on the voter list `voters`.

@@ -34,7 +34,7 @@ const RETURN_MARGIN: Duration = Duration::from_secs(20);
 
 /// What one run of a group has learnt about quorum warnings and leader-only voter lists.
 #[derive(Debug, Default)]
-pub(super) struct LoneLeader {
+pub(super) struct LeaderOnlyState {
     /// Whether the last read of the group contained a quorum warning.
     sees_warning: bool,
     /// When a read first showed that the last quorum warning had been deleted.
@@ -48,18 +48,18 @@ pub(super) struct LoneLeader {
     pub(super) is_confirmed: bool,
 }
 
-impl LoneLeader {
-    pub(super) fn hear_voter(&mut self, asked_at: Duration) {
-        self.vouches += u32::from(self.warned_at.is_some_and(|at| at < asked_at));
+impl LeaderOnlyState {
+    pub(super) fn record_vouch(&mut self, requested_at: Duration) {
+        self.vouches += u32::from(self.warned_at.is_some_and(|at| at < requested_at));
     }
 }
 
 impl World<'_> {
     /// Checks a request if it writes a leader-only voter list, or deletes a quorum warning.
-    pub(super) fn look_at_lone_request(&mut self, part: &Part) {
+    pub(super) fn check_leader_only_request(&mut self, part: &Part) {
         let seat = part.seat;
         if let Call::Change(Change::DropSwitchover { .. }) = part.call {
-            return self.look_at_answered_warning(seat);
+            return self.check_answered_warning(seat);
         }
         let Call::Change(Change::SetVoters { voters, .. }) = &part.call else {
             return;
@@ -71,14 +71,14 @@ impl World<'_> {
         self.tally.saw("lone lists");
         self.hosts[seat].lone.lists.push(list.number);
         if list.is_direct {
-            self.violate(seat.group, Violation::DirectLoneList(seat.host));
+            self.violate(seat.group, Violation::DirectLeaderOnlyList(seat.host));
         } else if !self.is_warned(seat) {
-            self.violate(seat.group, Violation::UnwarnedLoneList(seat.host));
+            self.violate(seat.group, Violation::UnwarnedLeaderOnlyList(seat.host));
         }
     }
 
     /// Records a store response if it shows a quorum warning, or confirms a leader-only voter list.
-    pub(super) fn record_lone_answer(&mut self, part: &Part, answer: &Answer) {
+    pub(super) fn record_leader_only_response(&mut self, part: &Part, answer: &Answer) {
         let lone = &mut self.hosts[part.seat].lone;
         let confirmed = match (&part.call, answer) {
             (Call::Change(Change::SetVoters { voters, .. }), _) => {
@@ -110,14 +110,16 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn end_lone_tenure(&mut self, seat: Seat) {
+    pub(super) fn end_leader_only_tenure(&mut self, seat: Seat) {
         if !std::mem::take(&mut self.hosts[seat].lone.is_confirmed) {
             return;
         }
-        let proof = self.groups[seat.group].invariants.last_proof(seat.host);
+        let confirmation = self.groups[seat.group]
+            .invariants
+            .last_confirmation(seat.host);
         if self.hosts[seat].unfit > 0 {
             self.tally.saw("lone leaders that fell ill");
-        } else if self.hosts[seat].lease.1 > proof + self.schedule.unlisted_wait() * 9 / 10 {
+        } else if self.hosts[seat].lease.1 > confirmation + self.schedule.unlisted_wait() * 9 / 10 {
             let has_quorum = self
                 .cluster
                 .leader
@@ -129,13 +131,13 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn owed_by_lone_leader(
+    pub(super) fn owed_by_sole_voter(
         &self,
         leader: usize,
         list: Option<&Voters>,
     ) -> Option<(Promise, usize)> {
         (list?.hosts.len() == 1 && !self.is_warned(Seat::first(leader)))
-            .then_some((Promise::LoneListGoes, leader))
+            .then_some((Promise::LeaderOnlyListIsReplaced, leader))
     }
 
     /// Returns the unmet guarantee if a clean reboot moved or interrupted the VIP, other than by a
@@ -166,7 +168,7 @@ impl World<'_> {
         is_undisturbed.then_some(reboot)
     }
 
-    fn look_at_answered_warning(&mut self, seat: Seat) {
+    fn check_answered_warning(&mut self, seat: Seat) {
         let lone = &self.hosts[seat].lone;
         if self.undisturbed_reboot().is_none() {
             return;

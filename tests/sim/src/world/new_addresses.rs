@@ -13,7 +13,7 @@ use vip_core::election::status::Occupant;
 use vip_store::entries::{held_key, removed_key};
 
 use super::World;
-use super::strangers::{STRANGER, occupant};
+use super::unknown_hosts::{UNKNOWN_HOST, occupant};
 use crate::election::Election;
 use crate::fault::Record;
 use crate::group::{self, Seat};
@@ -32,7 +32,7 @@ impl World<'_> {
 
     pub(super) fn retire(&mut self, address: u8) {
         let key = removed_key(KEY, group::virtual_ip(address));
-        self.by_hand(Command::Put(key, String::new()));
+        self.submit_manually(Command::Put(key, String::new()));
     }
 
     pub(super) const fn new_address_check(&self) -> NewAddressCheck {
@@ -65,20 +65,20 @@ impl World<'_> {
         let contested = election.machine.new_addresses().contested.clone();
         for address in contested {
             self.tally.saw("empty records of contested addresses");
-            self.by_hand(Command::Put(held_key(KEY, address), String::new()));
+            self.submit_manually(Command::Put(held_key(KEY, address), String::new()));
         }
         if let Some(address) = served {
-            self.by_hand(Command::Put(held_key(KEY, address), "held".to_owned()));
+            self.submit_manually(Command::Put(held_key(KEY, address), "held".to_owned()));
         }
         for address in unserved {
             self.tally.saw("records taken back");
-            self.by_hand(Command::Put(held_key(KEY, address), String::new()));
+            self.submit_manually(Command::Put(held_key(KEY, address), String::new()));
         }
     }
 
     /// Records which daemons have not begun their wait for a new VIP, or have a reason to restart
     /// it.
-    pub(super) fn note_waiting_hosts(&mut self) {
+    pub(super) fn record_waiting_hosts(&mut self) {
         if self.schedule.hosts[0].shared_address.is_none() {
             return;
         }
@@ -133,7 +133,7 @@ impl World<'_> {
         if is_urgent {
             self.tally.saw("single probes of new addresses");
         }
-        let probe = self.ask_by_arp(seat);
+        let probe = self.probe_by_arp(seat);
         if let Some(election) = &mut self.hosts[seat].election {
             election.new_probe = Some(probe);
         }
@@ -145,7 +145,7 @@ impl World<'_> {
         let probe = election.new_probe.take_if(|probe| probe.ends <= self.now)?;
         let address = election.machine.new_addresses().all.first().copied();
         let found = probe.found.zip(address).map(|(machine, address)| {
-            election.new_wait.hear_machine(self.now);
+            election.new_wait.record_reply(self.now);
             self.tally.saw("new addresses that were taken");
             ProbeReply {
                 occupant: Occupant {
@@ -154,7 +154,7 @@ impl World<'_> {
                 },
                 // In the model, a host answers only for a VIP that it has added as leader.
                 source: match machine {
-                    STRANGER => ReplySource::Unknown,
+                    UNKNOWN_HOST => ReplySource::Unknown,
                     _ => ReplySource::Leader,
                 },
             }
@@ -166,7 +166,7 @@ impl World<'_> {
 impl Election {
     /// Passes the state machine's tombstones and new VIPs to `others`, as the driver does after
     /// each step. Returns whether anything changed.
-    pub(super) fn note_marks(&mut self) -> bool {
+    pub(super) fn share_tombstones(&mut self) -> bool {
         self.has_shared_file
             && self.others.record_removed(removed_addresses(&self.machine))
                 | self.others.record_new(self.machine.new_addresses())

@@ -11,27 +11,27 @@ use crate::network::NODES;
 
 /// How long a drained host may keep the VIP. In this time the committed drain reaches the host's
 /// server and then the host, and the kernel removes the VIP.
-const HEEDED: Duration = Duration::from_secs(1);
+const DRAIN_DEADLINE: Duration = Duration::from_secs(1);
 
 impl World<'_> {
     /// Checks the invariants on the current state of the kernels.
-    pub(super) fn look(&mut self) {
+    pub(super) fn check_invariants(&mut self) {
         if self.schedule.is_alone() {
-            self.look_at_drains();
+            self.check_drains();
         }
-        self.look_at_who_stays();
+        self.check_staying_leaders();
         if self.schedule.has_probes {
-            self.look_at_migration();
+            self.check_migration();
         }
-        self.look_at_foreign_overlap();
+        self.check_foreign_overlap();
         for group in 0..self.groups.len() {
-            if let Err(violation) = self.look_at_group(group) {
+            if let Err(violation) = self.check_group(group) {
                 self.violate(group, violation);
             }
         }
     }
 
-    fn look_at_group(&mut self, group: usize) -> Result<(), Violation> {
+    fn check_group(&mut self, group: usize) -> Result<(), Violation> {
         let (first, second) = {
             let mut holders = self.seats_of(group).filter(|seat| self.has_address(*seat));
             (holders.next(), holders.next())
@@ -48,7 +48,7 @@ impl World<'_> {
         for (place, one) in holders.iter().enumerate() {
             for other in &holders[place + 1..] {
                 let exception = self.check_pair([*one, *other])?;
-                self.judge_overlap([*one, *other], exception)?;
+                self.check_overlap([*one, *other], exception)?;
             }
         }
         Ok(())
@@ -74,7 +74,7 @@ impl World<'_> {
             invariants.cut_short(elder.host);
             // On etcd, every host can read the voter list, which states how long to wait. So time
             // that voters added to the lease is not excused.
-            if invariants.is_past_its_proof(self.now, elder.host) {
+            if invariants.is_confirmation_expired(self.now, elder.host) {
                 return Err(Violation::TwoHolders(elder.host, younger.host));
             }
         }
@@ -102,10 +102,10 @@ impl World<'_> {
                 .unwrap_or(self.now),
             running_since: running.map(|election| election.running_since),
             gone: host.gone,
-            known_lock_delay: seat_state.told,
+            known_lock_delay: seat_state.known_lock_delay,
             kernel_lease: host.plan.kernel_lease,
             has_fence: host.plan.has_fence,
-            forsaken_since: seat_state.kernel.forsaken_since(),
+            unfenced_since: seat_state.kernel.unfenced_since(),
             gone_by: seat_state.kernel.gone_by(),
             is_overdue: seat_state.kernel.is_overdue(self.now),
             is_moved: seat_state.is_moved,
@@ -114,7 +114,7 @@ impl World<'_> {
 
     /// Checks that a drained host gives up the VIP and does not get it again. This holds only
     /// absent other faults.
-    fn look_at_drains(&mut self) {
+    fn check_drains(&mut self) {
         for (number, host) in self.hosts.iter().enumerate() {
             let heeds = host.plan.candidates && host.plan.denied != Some(Feature::Candidates);
             let seat = Seat::first(number);
@@ -122,7 +122,7 @@ impl World<'_> {
                 continue;
             };
             let over = self.now.saturating_sub(since);
-            if self.has_address(seat) && over > HEEDED {
+            if self.has_address(seat) && over > DRAIN_DEADLINE {
                 self.violation = Some(Violation::DrainedLeads(number, over));
             }
         }

@@ -23,26 +23,26 @@ impl World<'_> {
     /// Stops a daemon, and starts another one when it has ended.
     pub(super) fn restart(&mut self, host: usize, record: Record) {
         self.hosts[host].restart = Some(record);
-        self.ask_to_stop(host);
+        self.request_stop(host);
     }
 
     /// Restarts a daemon on the second store.
     pub(super) fn move_host(&mut self, host: usize, record: Record) {
         self.hosts[host].plan.is_moved = true;
-        self.hosts[Seat::first(host)].proven = None;
+        self.hosts[Seat::first(host)].confirmed_lock = None;
         self.restart(host, record);
     }
 
     pub(super) fn resume(&mut self, seat: Seat) {
         self.hosts[seat].drained = None;
-        self.by_hand(Command::Delete(self.drain_key(seat)));
+        self.submit_manually(Command::Delete(self.drain_key(seat)));
     }
 
     /// Handles the end of the last fault: starts the daemons that are not running, and completes a
     /// migration to the second store.
     pub(super) fn healed(&mut self) {
         self.trace
-            .say(self.now, Who::Fate, || "all faults are over".to_owned());
+            .log(self.now, Who::Fate, || "all faults are over".to_owned());
         // With several groups, leftover sessions are checked at the end, and a delayed request
         // would create more.
         if self.groups.len() > 1 {
@@ -82,7 +82,7 @@ impl World<'_> {
             }
             let key = self.key_in_use(group);
             if let LockState::NotALock { .. } = self.cluster.newest().lock(key).state {
-                self.by_hand(Command::Delete(key.to_owned()));
+                self.submit_manually(Command::Delete(key.to_owned()));
             }
         }
     }

@@ -19,7 +19,7 @@ const NOTICED: Duration = Duration::from_millis(500);
 pub(super) struct LastLeader {
     /// When the last leader most recently registered as a candidate.
     stands_since: Duration,
-    has_asked_for_lock: bool,
+    has_requested_lock: bool,
 }
 
 impl World<'_> {
@@ -39,7 +39,7 @@ impl World<'_> {
 
     /// Checks that no host requests the lock before the last leader does. Applies if a total
     /// network outage was the only fault, and the last leader is a candidate again.
-    pub(super) fn look_at_head_start(&mut self, seat: Seat, call: &Call) {
+    pub(super) fn check_head_start(&mut self, seat: Seat, call: &Call) {
         let is_last = self.groups[0].last_holder == Some(seat.host);
         if is_last && matches!(call, Call::Change(Change::RegisterCandidate(_))) {
             self.last_leader.stands_since = self.now;
@@ -51,7 +51,7 @@ impl World<'_> {
             return;
         };
         if is_last {
-            self.last_leader.has_asked_for_lock = true;
+            self.last_leader.has_requested_lock = true;
             self.tally.saw("leaders that went first after an outage");
         } else if self.is_on_time(last) {
             self.violation = Some(Violation::LastLeaderOvertaken(seat.host));
@@ -64,12 +64,12 @@ impl World<'_> {
     fn is_on_time(&self, last: Seat) -> bool {
         let LastLeader {
             stands_since,
-            has_asked_for_lock,
+            has_requested_lock,
         } = self.last_leader;
         let waits = self.hosts[last].election.as_ref().is_some_and(|election| {
             election.last_read <= stands_since && election.machine.status().lock_delay.is_some()
         });
-        waits && !has_asked_for_lock && self.now > stands_since + NOTICED
+        waits && !has_requested_lock && self.now > stands_since + NOTICED
     }
 
     fn returned_leader(&self) -> Option<Seat> {

@@ -31,13 +31,13 @@ const LINGERS: Duration = Duration::from_millis(180);
 
 impl World<'_> {
     /// Sends a datagram to another daemon.
-    pub(super) fn say(&mut self, sender: Seat, contact: &Contact, datagram: Datagram) {
+    pub(super) fn send_datagram(&mut self, sender: Seat, contact: &Contact, datagram: Datagram) {
         let (host, secret) = group::addressee(contact);
         let (from, seat) = (sender.host, sender.on(host));
         let (sent, beats) = (self.now, is_heartbeat(&datagram));
         if !beats {
             self.tally.saw("questions and answers about a leader");
-            self.trace.say(self.now, Who::Seat(sender), || {
+            self.trace.log(self.now, Who::Seat(sender), || {
                 format!("says to host{host}: {:?}", datagram.message)
             });
         }
@@ -50,7 +50,7 @@ impl World<'_> {
             return;
         }
         let datagram = Rc::new(datagram);
-        let event = |datagram: &Rc<Datagram>| Event::Hear {
+        let event = |datagram: &Rc<Datagram>| Event::Receive {
             seat,
             from,
             secret,
@@ -69,7 +69,7 @@ impl World<'_> {
         }
         match self.network.transit(&mut self.draw) {
             Some(transit) if beats && transit < AT_ONCE => {
-                self.hear(from, seat, secret, sent, datagram);
+                self.receive_datagram(from, seat, secret, sent, datagram);
             }
             Some(transit) => self.after(transit, event(&datagram)),
             None => {}
@@ -96,9 +96,9 @@ impl World<'_> {
         let event = Event::Vouched {
             seat: voter.on(host),
             by: group::contact(from, process.secret).secret,
-            question,
+            request_id: question,
             voter: match self.cluster.leader == Some(from) {
-                _ if matches!(election.stop, Stop::Withdrawn(_)) => VoterKind::Seldom,
+                _ if matches!(election.stop, Stop::Withdrawn(_)) => VoterKind::Sparse,
                 true => VoterKind::RunsStoreLeader,
                 false => VoterKind::Prompt,
             },
@@ -117,12 +117,15 @@ impl World<'_> {
         let Some(election) = &mut host_state.seats[seat.group].election else {
             return;
         };
-        let asked_at = host_state.clock.when(Timestamp::from_sequence(question));
-        if self.groups[seat.group].invariants.vouched(host, asked_at) {
+        let requested_at = host_state.clock.when(Timestamp::from_sequence(question));
+        if self.groups[seat.group]
+            .invariants
+            .vouched(host, requested_at)
+        {
             self.tally.saw("answers that a leader stood on");
         }
         election.vouched.push_back((by, question, voter));
-        self.hosts[seat].lone.hear_voter(asked_at);
+        self.hosts[seat].lone.record_vouch(requested_at);
         self.pump(host);
     }
 
@@ -150,7 +153,12 @@ impl World<'_> {
     }
 
     /// Probes a host's neighbours for its state machine, and schedules the result after `within`.
-    pub(super) fn ask_neighbours(&mut self, seat: Seat, leader: Option<IpAddr>, within: Duration) {
+    pub(super) fn probe_neighbours(
+        &mut self,
+        seat: Seat,
+        leader: Option<IpAddr>,
+        within: Duration,
+    ) {
         let found = self.neighbours_of(seat.host, leader.and_then(group::host_at));
         let Some(election) = &self.hosts[seat].election else {
             return;
@@ -175,7 +183,7 @@ impl World<'_> {
     }
 
     /// Handles a datagram that has reached its host.
-    pub(super) fn hear(
+    pub(super) fn receive_datagram(
         &mut self,
         from: usize,
         seat: Seat,
@@ -192,17 +200,17 @@ impl World<'_> {
         ) else {
             return;
         };
-        if process.secret != secret || election.task.ending {
+        if process.secret != secret || election.task.is_ending {
             return;
         }
         if process.frozen > 0 {
-            if election.heard.len() < BUFFER {
-                election.heard.push_back((None, from, datagram));
+            if election.datagrams.len() < BUFFER {
+                election.datagrams.push_back((None, from, datagram));
             }
             return;
         }
         if !is_heartbeat(&datagram) {
-            election.heard.push_back((Some(local), from, datagram));
+            election.datagrams.push_back((Some(local), from, datagram));
             self.pump(host);
             return;
         }
@@ -221,13 +229,13 @@ impl World<'_> {
         };
         // A newer heartbeat supersedes the one queued directly before it.
         if election
-            .heard
+            .datagrams
             .back()
             .is_some_and(|(_, _, last)| is_heartbeat(last) && is_older(last, &datagram))
         {
-            election.heard.pop_back();
+            election.datagrams.pop_back();
         }
-        election.heard.push_back((Some(local), from, datagram));
+        election.datagrams.push_back((Some(local), from, datagram));
         match self.hosts[from].plan.direct {
             Some(_) => self.pump(host),
             None => self.wake_driver(host, self.now + LINGERS),

@@ -63,7 +63,7 @@ impl World<'_> {
 
     /// Checks that, absent other faults, a host whose `prefer` check fails gets the lock only by a
     /// switchover from another failing host.
-    pub(super) fn look_at_successor(
+    pub(super) fn check_successor(
         &mut self,
         giver: Seat,
         successor: &SessionId,

@@ -25,7 +25,7 @@ const QUICK_RESTART: Duration = Duration::from_secs(15);
 pub(super) type Overdue = BTreeMap<(Promise, usize), Duration>;
 
 impl World<'_> {
-    pub(super) fn look_at_promises(&mut self) {
+    pub(super) fn check_promises(&mut self) {
         if !self.schedule.is_shipped {
             return;
         }
@@ -39,10 +39,10 @@ impl World<'_> {
         };
         open.extend(self.owed_after_restart());
         open.extend(self.owed_by_first_leader());
-        open.extend(self.owed_after_lost_note());
+        open.extend(self.owed_after_lost_record());
         open.extend(self.owed_after_reboot());
         open.extend(self.owed_without_store());
-        open.extend(self.owed_beside_slow_store());
+        open.extend(self.owed_with_slow_store());
         self.overdue.retain(|owed, _| open.contains(owed));
         for (promise, host) in open {
             let since = *self.overdue.entry((promise, host)).or_insert(self.now);
@@ -72,7 +72,7 @@ impl World<'_> {
     /// Simulates an operator who finds the VIP down, and runs `failover --force`.
     fn force_failover(&mut self) {
         self.tally.saw("failovers forced");
-        self.by_hand(self.cluster.newest().force(KEY));
+        self.submit_manually(self.cluster.newest().force(KEY));
     }
 
     fn owed_by_leader(&self, leader: usize, list: Option<&Voters>) -> Vec<(Promise, usize)> {
@@ -104,7 +104,7 @@ impl World<'_> {
             && !self.agent_answers(leader)
             && in_touch.clone().any(is_known_well)
         {
-            open.push((Promise::StaleGivesWay, leader));
+            open.push((Promise::StaleStepsDown, leader));
         }
         // A Consul client agent may forward every watch to a frozen server, so that its daemon sees
         // no changes.
@@ -114,7 +114,7 @@ impl World<'_> {
             return open;
         }
         open.extend(self.owed_to_passing_hosts(leader, in_touch.clone()));
-        open.extend(self.owed_by_lone_leader(leader, list));
+        open.extend(self.owed_by_sole_voter(leader, list));
         for host in in_touch {
             let is_wanted = self.cluster.leader != Some(host) && !self.has_twin(host);
             if is_wanted && !list.is_some_and(|list| self.is_listed(host, list)) {
@@ -140,7 +140,7 @@ impl World<'_> {
                 && list.is_none_or(|list| self.is_listed(host, list))
         };
         let promise = match hosts.clone().any(can_free) {
-            true => Promise::SomebodyLeads,
+            true => Promise::FitHostLeads,
             false => Promise::LongWaitShows,
         };
         hosts
@@ -169,7 +169,7 @@ impl World<'_> {
 
     /// Returns the unmet guarantee if a running host still has its previous process's candidate
     /// entry. Applies if the only fault so far is a kill that lost the runtime directory.
-    fn owed_after_lost_note(&self) -> Option<(Promise, usize)> {
+    fn owed_after_lost_record(&self) -> Option<(Promise, usize)> {
         let mut faults = self.disturbances();
         let (
             Some(Fault::Kill {

@@ -150,7 +150,7 @@ impl World<'_> {
         if let Some((request, part)) = asked {
             self.count(request, part, reply.is_ok(), ended);
         }
-        self.trace.say(self.now, Who::Store, || {
+        self.trace.log(self.now, Who::Store, || {
             format!(
                 "{} {command}: {}",
                 self.cluster.servers[leader].store.count(),
@@ -167,7 +167,7 @@ impl World<'_> {
             let _ = server_state
                 .store
                 .renew(&mut server_state.timers, local, id, &mut self.draw);
-            self.mind_ttl(leader);
+            self.schedule_ttl_check(leader);
             self.made(leader, id, request);
         }
         self.wake_watches(leader, false);
@@ -178,25 +178,25 @@ impl World<'_> {
         if goes_back && self.is_etcd() {
             for (group, key) in self.groups.iter_mut().zip(KEYS) {
                 let index = self.cluster.servers[leader].store.lock(key).state.index();
-                group.setbacks.push((self.now, index));
+                group.data_losses.push((self.now, index));
             }
             self.cluster.id = self.cluster.next_id;
             // An etcd restore stops every member, and restarts it with other data.
             (0..SERVERS).for_each(|member| self.break_watches(member));
-            self.cluster.begin_anew(self.now);
+            self.cluster.restart_from_log(self.now);
         } else if let Command::LoseData = command {
-            self.cluster.begin_anew(self.now);
+            self.cluster.restart_from_log(self.now);
         }
         if goes_back {
             // After a restore, the raft leader begins a new term.
             self.lead(leader);
         }
         if let Some(request) = request {
-            if reply.is_err() && self.asks_again(leader, &request) {
+            if reply.is_err() && self.retries_creation(leader, &request) {
                 return;
             }
             request.carried_out.set(true);
-            let reply = reply.map_err(|kind| self.told_kind(leader, request.host, kind));
+            let reply = reply.map_err(|kind| self.refine_failure_kind(leader, request.host, kind));
             let result = match self.lacks_space(&command) {
                 true => Err(failure(FailureKind::Unavailable)),
                 false => request::answer(&request, &request.parts[results.len()], &command, reply),
@@ -217,7 +217,7 @@ impl World<'_> {
     /// Refines the failure `kind` as the real client does. A critical or missing check means an
     /// unhealthy service only if it is the service's own check, and it fails with output or was
     /// deregistered.
-    fn told_kind(&self, server: usize, host: usize, kind: FailureKind) -> FailureKind {
+    fn refine_failure_kind(&self, server: usize, host: usize, kind: FailureKind) -> FailureKind {
         let symptom = self.hosts[host].check.symptom(self.now);
         let is_ill = self.check_at(server, host, CHECK) == Some(Health::Critical)
             && matches!(symptom, Some(Symptom::Loud | Symptom::Deregistered));
@@ -250,7 +250,7 @@ impl World<'_> {
             .store
             .renew(&mut server_state.timers, local, id, &mut self.draw)?;
         if leads {
-            self.mind_ttl(server);
+            self.schedule_ttl_check(server);
             let store = &self.cluster.servers[server].store;
             let live = |id: &SessionId| store.has_session(id);
             self.sessions.taken_up(id, request.process, live);
@@ -263,7 +263,7 @@ impl World<'_> {
     }
 
     /// Schedules the next check of the TTLs, for when the first of them is over.
-    pub(super) fn mind_ttl(&mut self, server: usize) {
+    pub(super) fn schedule_ttl_check(&mut self, server: usize) {
         let server_state = &mut self.cluster.servers[server];
         let Some(next) = server_state.timers.next() else {
             return;
@@ -295,7 +295,7 @@ impl World<'_> {
                 self.propose(server, Command::EndSession(id), None);
             }
         }
-        self.mind_ttl(server);
+        self.schedule_ttl_check(server);
     }
 
     /// Sends a server the commands that are committed, if the leader reaches it.
@@ -335,7 +335,7 @@ impl World<'_> {
     pub(super) fn reachability_changed(&mut self) {
         match self.cluster.leader {
             Some(leader) if self.quorum(leader) => {
-                self.settle_limbo();
+                self.resolve_unreplicated();
                 for server in 0..SERVERS {
                     if server != leader && self.serves(server) {
                         self.replicate(leader, server);
@@ -386,7 +386,7 @@ impl World<'_> {
             self.cluster.servers[old].believes_until = self.now + doubt;
         }
         self.tally.saw("raft leader changes");
-        self.trace.say(self.now, Who::Store, || {
+        self.trace.log(self.now, Who::Store, || {
             format!("server{server} is the new raft leader")
         });
         self.cluster.leader = Some(server);
@@ -400,7 +400,7 @@ impl World<'_> {
         server_state.ttl_wake = None;
         self.allow_another_ttl();
         self.wake_watches(server, false);
-        self.mind_ttl(server);
+        self.schedule_ttl_check(server);
         self.reachability_changed();
         for node in 0..self.hosts.len() {
             let pause = self.millis(100, 1_000);
@@ -414,7 +414,7 @@ impl World<'_> {
 
     /// Decides on the commands that a leader accepted but could not replicate: each is carried out
     /// now or never.
-    fn settle_limbo(&mut self) {
+    fn resolve_unreplicated(&mut self) {
         for proposal in std::mem::take(&mut self.cluster.unreplicated) {
             // Commands that no daemon requested, such as TTL expiries, are never dropped.
             if proposal.request.is_none() || self.draw.bool() {
@@ -434,7 +434,7 @@ impl World<'_> {
 
     /// Sends a command to the raft leader from outside the simulated request path, as an operator
     /// would. Does nothing if the store has no quorum.
-    pub(super) fn by_hand(&mut self, command: Command) {
+    pub(super) fn submit_manually(&mut self, command: Command) {
         if let Some(leader) = self.cluster.leader.filter(|leader| self.quorum(*leader)) {
             self.propose(leader, command, None);
         }

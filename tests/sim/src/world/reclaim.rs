@@ -53,7 +53,7 @@ impl World<'_> {
     /// Records whether a host stopped leading because its lease expired, or by a switchover to a
     /// host of higher priority. Only such a switchover is allowed for a leader that must otherwise
     /// keep the VIP.
-    pub(super) fn note_ending(&mut self, seat: Seat) {
+    pub(super) fn record_step_down(&mut self, seat: Seat) {
         let reclaims = self.schedule.surroundings.reclaim_after.is_some();
         let Some(election) = self.hosts[seat].election.as_mut().filter(|_| reclaims) else {
             return;
@@ -112,7 +112,7 @@ impl World<'_> {
         });
         let request = entries::request_key(key);
         if self.is_fit(seat) && !self.cluster.newest().has_key(&request) {
-            self.by_hand(Command::Put(request, plan.identity.value()));
+            self.submit_manually(Command::Put(request, plan.identity.value()));
         }
     }
 

@@ -29,7 +29,7 @@ impl World<'_> {
     ) {
         let (node, via) = (request.host, request.via);
         let passes = self.network.passes(server, via) && self.network.passes(via, node);
-        if !passes || !self.network.hears(node) {
+        if !passes || !self.network.receives_from_agent(node) {
             self.schedule_timeout(request);
             return;
         }
@@ -64,14 +64,14 @@ impl World<'_> {
     /// Delivers a response to the daemon, if the daemon is still waiting for it.
     pub(super) fn reply(&mut self, request: &Rc<Request>, results: Vec<Outcome>) {
         if matches!(&results[0], Err(failure) if failure.kind == FailureKind::Unavailable) {
-            self.turn_away(request);
+            self.switch_member(request);
         }
         let process = self.hosts[request.host].process.as_mut();
         if !process.is_some_and(|process| process.settle(request)) {
             return self.tally.saw("late or doubled answers");
         }
         for (part, result) in request.parts.iter().zip(&results) {
-            self.trace.say(self.now, Who::Seat(part.seat), || {
+            self.trace.log(self.now, Who::Seat(part.seat), || {
                 let sent = request.sent.as_secs_f64();
                 format!(
                     "answer to {:?} (sent {sent:.4}): {}",
@@ -86,8 +86,8 @@ impl World<'_> {
                         .taken_up(id, request.process, |id| store.has_session(id));
                 }
                 Ok(answer) => {
-                    self.record_lone_answer(part, answer);
-                    self.record_proof(request, part, answer);
+                    self.record_leader_only_response(part, answer);
+                    self.record_confirmation(request, part, answer);
                 }
                 Err(refused) if refused.kind == FailureKind::LockDelayed => {
                     self.tally.saw("acquires refused by lock-delay")
@@ -102,7 +102,7 @@ impl World<'_> {
     }
 
     /// Records a lock confirmation if the response shows that the requesting host holds the lock.
-    fn record_proof(&mut self, request: &Request, part: &Part, answer: &Answer) {
+    fn record_confirmation(&mut self, request: &Request, part: &Part, answer: &Answer) {
         let (seat_state, group) = (
             &mut self.hosts[part.seat],
             &mut self.groups[part.seat.group],
@@ -130,7 +130,7 @@ impl World<'_> {
         }
         group
             .invariants
-            .proven(request.host, request.sent, request.plan.lock_delay);
+            .record_confirmation(request.host, request.sent, request.plan.lock_delay);
         if let (
             Call::Read | Call::Change(Change::SetVoters { .. }),
             Some(restored),
@@ -140,7 +140,7 @@ impl World<'_> {
             &mut group.invariants.restored,
             &seat_state.election,
         ) {
-            restored.proven(request.host, election.knew);
+            restored.record_confirmation(request.host, election.knew);
         }
     }
 
@@ -154,14 +154,14 @@ impl World<'_> {
             return;
         }
         self.trace
-            .say(self.now, Who::Seat(request.parts[0].seat), || {
+            .log(self.now, Who::Seat(request.parts[0].seat), || {
                 format!("no answer to {:?}", request.call())
             });
         process
             .inbox
             .push_back((Rc::clone(request), request.failed(FailureKind::Unavailable)));
         if !request.call().is_watch() {
-            self.turn_away(request);
+            self.switch_member(request);
         }
         self.pump(request.host);
     }

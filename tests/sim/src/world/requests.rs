@@ -13,7 +13,7 @@ use super::{Event, World};
 use crate::group::Seat;
 use crate::network::LATEST;
 use crate::raft::SERVERS;
-use crate::request::{self, Asker, Part, Request, failure};
+use crate::request::{self, Part, Request, Requester, failure};
 use crate::trace::Who;
 
 impl World<'_> {
@@ -21,17 +21,17 @@ impl World<'_> {
     pub(super) fn send(
         &mut self,
         host: usize,
-        asker: Asker,
+        requester: Requester,
         calls: Vec<(LocalGroupId, Call)>,
         timeout: Duration,
     ) {
         let call = &calls[0].1;
-        let feeds = matches!(
+        let refreshes = matches!(
             call,
             Call::RegisterLivenessCheck { .. } | Call::PassLivenessCheck
         );
-        if feeds || self.is_etcd() && matches!(call, Call::RenewSession(_)) {
-            self.hosts[host].fed = self.now;
+        if refreshes || self.is_etcd() && matches!(call, Call::RenewSession(_)) {
+            self.hosts[host].refreshed_at = self.now;
         }
         let via = self.node_for(host, call);
         let Some(process) = &self.hosts[host].process else {
@@ -46,15 +46,15 @@ impl World<'_> {
                 call,
             )
         };
-        let fed = self.seats_on(host).filter(|_| feeds && self.is_etcd());
+        let refreshed_at = self.seats_on(host).filter(|_| refreshes && self.is_etcd());
         let request = Rc::new(Request {
             host,
             via,
-            sessions: fed.filter_map(|seat| self.session(seat)).collect(),
+            sessions: refreshed_at.filter_map(|seat| self.session(seat)).collect(),
             process: process.number,
             secret: process.secret,
             plan: process.plan,
-            asker,
+            requester,
             parts: calls.into_iter().map(part).collect(),
             sent: self.now,
             times_out: self.now + self.hosts[host].clock.lasts(timeout),
@@ -65,7 +65,7 @@ impl World<'_> {
             process.pending.push(Rc::clone(&request));
         }
         for part in &request.parts {
-            self.trace.say(self.now, Who::Seat(part.seat), || {
+            self.trace.log(self.now, Who::Seat(part.seat), || {
                 format!("asks {:?}", part.call)
             });
             self.record_list(&request, part);
@@ -74,9 +74,9 @@ impl World<'_> {
             ) = &part.call
             {
                 self.groups[part.seat.group].spent.push(session.clone());
-                self.look_at_release(part.seat);
+                self.check_release(part.seat);
                 let is_handover = matches!(part.call, Call::Change(Change::HandOver { .. }));
-                self.look_at_copy(part.seat, is_handover);
+                self.check_copy(part.seat, is_handover);
             }
         }
         self.travel(request);
@@ -85,7 +85,7 @@ impl World<'_> {
     fn part(&self, seat: Seat, call: Call) -> Part {
         let election = self.hosts[seat].election.as_ref();
         let last_heartbeat_sent = match (&call, election) {
-            (Call::Depose(leader), Some(election)) => election.last_word_of(leader),
+            (Call::Depose(leader), Some(election)) => election.last_heartbeat_of(leader),
             (_, _) => None,
         };
         Part {
@@ -103,7 +103,7 @@ impl World<'_> {
             self.after(pause, Event::Reply(request, vec![Ok(answer)]));
             return;
         }
-        if !self.network.asks(request.host) {
+        if !self.network.reaches_agent(request.host) {
             self.schedule_timeout(&request);
             return;
         }

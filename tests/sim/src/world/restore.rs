@@ -38,7 +38,7 @@ impl World<'_> {
         let led = self.record_who_knows(leader, group);
         let state = snapshot.lock(self.key_in_use(group)).state;
         if self.is_etcd() {
-            self.record_who_can_tell(leader, group, &state);
+            self.record_who_can_detect(leader, group, &state);
         }
         let shows = match state.holder().map(|session| self.sessions.owner(session)) {
             None if state == LockState::Missing => Shows::Nothing,
@@ -89,7 +89,7 @@ impl World<'_> {
     /// Adjusts each daemon's `knew` flag for etcd, where knowing the holder is not enough: the
     /// daemon must have seen a newer lock state than the restored one. Having seen the lock
     /// abandoned, or held since the snapshot, is equivalent to knowing the holder.
-    fn record_who_can_tell(&mut self, leader: usize, group: usize, restored: &LockState) {
+    fn record_who_can_detect(&mut self, leader: usize, group: usize, restored: &LockState) {
         let state = self.cluster.servers[leader]
             .store
             .lock(self.key_in_use(group))
@@ -129,7 +129,7 @@ impl World<'_> {
 
     /// Records a change that succeeded only because etcd reused a lock index. The host had seen
     /// that index before the restore, and no other state since.
-    pub(super) fn look_for_reuse(&mut self, part: &Part) {
+    pub(super) fn detect_index_reuse(&mut self, part: &Part) {
         let group = part.seat.group;
         let (
             Call::Change(
@@ -143,7 +143,7 @@ impl World<'_> {
             return;
         };
         let is_passed_again = |(at, then): &(_, _)| since <= *at && *then < Some(shown);
-        if *index == shown && self.groups[group].setbacks.iter().any(is_passed_again) {
+        if *index == shown && self.groups[group].data_losses.iter().any(is_passed_again) {
             self.tally.saw("indexes that came a second time");
             self.groups[group].invariants.index_reused(self.now);
         }

@@ -12,7 +12,7 @@ use vip_core::vip::duplicates::{REPEATS, Reply};
 use vip_core::vip::other_machines::leads;
 
 use super::groups::ADDRESS;
-use super::strangers::STRANGER;
+use super::unknown_hosts::UNKNOWN_HOST;
 use super::{Event, World};
 use crate::group::Seat;
 use crate::invariants::{Promise, Violation};
@@ -42,9 +42,11 @@ impl World<'_> {
         let hosts = self
             .seats_of(seat.group)
             .filter(|other| self.has_second_address(*other));
-        let stranger = (self.second_address_taken > 0).then_some(STRANGER);
-        let mut machines = Vec::from_iter(hosts.map(|holder| holder.host).chain(stranger));
-        machines.retain(|machine| !self.drops_questions() && self.hears(seat, *machine, within));
+        let outsider = (self.second_address_taken > 0).then_some(UNKNOWN_HOST);
+        let mut machines = Vec::from_iter(hosts.map(|holder| holder.host).chain(outsider));
+        machines.retain(|machine| {
+            !self.drops_questions() && self.receives_frame(seat, *machine, within)
+        });
         machines
     }
 
@@ -60,18 +62,21 @@ impl World<'_> {
         else {
             return;
         };
-        if !leads(&election.task.order) {
+        if !leads(&election.task.desired) {
             election.others.end_tenure();
-            (election.task.survey, seat_state.second_address.is_taken) = (None, None);
-        } else if election.task.survey.is_none()
+            (
+                election.task.duplicate_probe,
+                seat_state.second_address.is_taken,
+            ) = (None, None);
+        } else if election.task.duplicate_probe.is_none()
             && let Some((addresses, is_repetition)) = election.others.next_probe()
         {
             let pause = lock_delay / REPEATS * u32::from(is_repetition);
-            (election.task.survey, self.numbers) = (Some(number), number);
+            (election.task.duplicate_probe, self.numbers) = (Some(number), number);
             let id = election.id;
             self.after(
                 pause,
-                Event::Survey {
+                Event::ProbeDuplicates {
                     seat,
                     id,
                     number,
@@ -82,7 +87,7 @@ impl World<'_> {
     }
 
     /// Sends a leader's probe for duplicates of `addresses`.
-    pub(super) fn survey_as_leader(
+    pub(super) fn probe_for_duplicates(
         &mut self,
         seat: Seat,
         id: LocalGroupId,
@@ -93,20 +98,20 @@ impl World<'_> {
             true => (*address, self.ping_first_address(seat)),
             false => (
                 *address,
-                self.ping_second_address(seat, super::questions::ROUND),
+                self.ping_second_address(seat, super::holder_probes::ROUND),
             ),
         }));
-        let (mut replies, took) = self.survey(seat, &heard, &[]);
+        let (mut replies, took) = self.run_holder_probe(seat, &heard, &[]);
         if self.game.broken_in_model == Some(ModelRule::TakenAddressStaysOff) {
             replies
                 .iter_mut()
                 .for_each(|(_, reply)| *reply = Reply::Silence);
         }
         let second = heard.iter().find(|(address, _)| *address == SECOND_ADDRESS);
-        let is_taken = second.map(|(_, machines)| machines.contains(&STRANGER));
+        let is_taken = second.map(|(_, machines)| machines.contains(&UNKNOWN_HOST));
         self.after(
             took,
-            Event::Surveyed {
+            Event::DuplicatesProbed {
                 seat,
                 id,
                 number,
@@ -118,7 +123,7 @@ impl World<'_> {
 
     /// Records the replies to a leader's probe for duplicates, unless the host has stopped leading
     /// since.
-    pub(super) fn surveyed(
+    pub(super) fn record_duplicate_replies(
         &mut self,
         seat: Seat,
         number: u64,
@@ -129,11 +134,11 @@ impl World<'_> {
         let Some(election) = seat_state
             .election
             .as_mut()
-            .filter(|election| election.task.survey == Some(number))
+            .filter(|election| election.task.duplicate_probe == Some(number))
         else {
             return;
         };
-        election.task.survey = None;
+        election.task.duplicate_probe = None;
         // An unknown host that uses all of the VIPs prevents no failover, just as in a group with
         // one VIP.
         let has_all =
@@ -162,8 +167,10 @@ impl World<'_> {
             return;
         };
         let (task, second) = (&mut election.task, &mut seat_state.second_address);
-        let order = election.others.desired_state_for(1, &task.order, &task.reports);
-        let is_new = first.held && leads(&order) && !second.is_added;
+        let desired = election
+            .others
+            .desired_state_for(1, &task.desired, &task.reports);
+        let is_new = first.held && leads(&desired) && !second.is_added;
         second.is_added = first.held && second.is_added || is_new;
         task.reports[1] = Some(VipReport {
             held: second.is_added,

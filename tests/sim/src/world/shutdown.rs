@@ -31,7 +31,7 @@ impl World<'_> {
     pub(super) fn begin_shutdown(&mut self, host: usize) {
         self.end_shutdown(host);
         self.hosts[host].shutdown = Some(Shutdown::Daemon);
-        self.ask_to_stop(host);
+        self.request_stop(host);
         let pause = self.millis(5, 100);
         self.after(pause, Event::ShutDown { host });
     }
@@ -50,7 +50,7 @@ impl World<'_> {
     pub(super) fn end_shutdown(&mut self, host: usize) {
         if self.hosts[host].shutdown.take().is_some() {
             self.trace
-                .say(self.now, Who::Host(host), || "is off".to_owned());
+                .log(self.now, Who::Host(host), || "is off".to_owned());
             self.switch_off(host, true);
             self.reachability_changed();
         }
@@ -62,7 +62,7 @@ impl World<'_> {
         let request = entries::request_key(key);
         let is_free = !self.cluster.newest().has_key(&request);
         if is_free {
-            self.by_hand(Command::Put(request, QUORUM_ENDS.to_owned()));
+            self.submit_manually(Command::Put(request, QUORUM_ENDS.to_owned()));
         }
         is_free
     }

@@ -18,7 +18,7 @@ impl World<'_> {
     /// Returns the unmet guarantee if the VIP does not stay on one host while the store is slow.
     /// Applies only with at most one other fault, and if all hosts have a fence and the long
     /// lock-delay.
-    pub(super) fn owed_beside_slow_store(&mut self) -> Option<(Promise, usize)> {
+    pub(super) fn owed_with_slow_store(&mut self) -> Option<(Promise, usize)> {
         self.network.slow_store.as_ref()?;
         let is_slow = |timed: &&Timed| matches!(timed.fault, Fault::SlowStore { .. });
         let (slow, others): (Vec<&Timed>, Vec<&Timed>) =

@@ -59,14 +59,20 @@ impl World<'_> {
     ) -> bool {
         let local = self.hosts[seat.host].clock.read(self.now);
         let interval = self.hosts[seat.host].running_plan().peer_interval;
-        let (Some(election), Some(interval), Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question }) =
-            (&mut self.hosts[seat].election, interval, datagram.message)
+        let (
+            Some(election),
+            Some(interval),
+            Message::Heartbeat {
+                heartbeat_timeout: patience,
+                vouch_request: question,
+            },
+        ) = (&mut self.hosts[seat].election, interval, datagram.message)
         else {
             return false;
         };
         let is_delegated = self.schedule.surroundings.delegates_vouching
             && election.stop == Stop::No
-            && election.heard.is_empty()
+            && election.datagrams.is_empty()
             && election.machine.only_vouches()
             && election.machine.listens_to() == Some(&datagram.leader)
             && question != 0;
@@ -111,16 +117,20 @@ impl World<'_> {
             return;
         };
         election.delegation.silent_at = None;
-        election.has_heard[from] = true;
-        let mut said = Rc::unwrap_or_clone(datagram);
+        election.has_heartbeat_from[from] = true;
+        let mut output = Rc::unwrap_or_clone(datagram);
         // The socket has already vouched for this heartbeat. Vouching again would delay a takeover.
-        if let Message::Heartbeat { vouch_request: question, .. } = &mut said.message {
+        if let Message::Heartbeat {
+            vouch_request: question,
+            ..
+        } = &mut output.message
+        {
             *question = 0;
         }
         let heard = Input::Received {
             at,
             from: group::address(from),
-            received: said,
+            received: output,
         };
         let actions = election.machine.step(local, heard);
         election.deadline = election.machine.deadline().map(|(at, _)| at);

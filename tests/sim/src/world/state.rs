@@ -6,18 +6,18 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use vip_core::election::lock::ConfirmedLock;
-use vip_core::election::session_record::SessionRecord;
 use vip_core::election::session::SessionId;
+use vip_core::election::session_record::SessionRecord;
 use vip_core::election::voters::ListNumber;
 
 use super::agent::Service;
 use super::busy::Locks;
 use super::check::Check;
 use super::clients::Outage;
+use super::holder_probes::Sight;
 use super::lists::SentList;
-use super::lone_leader::LoneLeader;
+use super::lone_leader::LeaderOnlyState;
 use super::preference::PreferredCheck;
-use super::questions::Sight;
 use super::second_address::SecondAddress;
 use super::shutdown::Shutdown;
 use crate::clock::Clock;
@@ -57,7 +57,7 @@ pub(super) struct Host {
     /// When the host's daemon was last killed or frozen.
     pub(super) gone: Duration,
     /// When the daemon last sent a request that refreshes its liveness check.
-    pub(super) fed: Duration,
+    pub(super) refreshed_at: Duration,
     /// The etcd member to which the daemon sends its requests.
     pub(super) member: usize,
     /// Whether the daemon has ever been connected to the VIP's network, and so knows neighbours
@@ -81,10 +81,10 @@ pub(super) struct Node {
     pub(super) alive: Option<bool>,
     pub(super) gossip: u64,
     pub(super) gossiping: bool,
-    /// The liveness service that the host's daemon has registered. `told` is whether the agent has
+    /// The liveness service that the host's daemon has registered. `known_lock_delay` is whether the agent has
     /// reported it to the catalog.
     pub(super) service: Option<Service>,
-    pub(super) told: bool,
+    pub(super) known_lock_delay: bool,
 }
 
 /// The state of one group on one host.
@@ -105,24 +105,24 @@ pub(super) struct SeatState {
     /// When the host last took the VIP, and which other holders its probe could have detected.
     pub(super) taking: Sight,
     /// The host's last probe for the VIP's holder. Cleared when the host becomes leader.
-    pub(super) question: Option<Sight>,
+    pub(super) holder_probe: Option<Sight>,
     /// When the host last stopped leading.
     pub(super) led_until: Duration,
     /// The session record in the runtime directory, with the host's boot number and settings at the
     /// time of writing.
-    pub(super) note: Option<(SessionRecord, u32, HostPlan)>,
+    pub(super) saved_record: Option<(SessionRecord, u32, HostPlan)>,
     /// The lock state that a starting process has read in advance, and the boot in which it did so.
-    pub(super) proven: Option<(ConfirmedLock, u32)>,
+    pub(super) confirmed_lock: Option<(ConfirmedLock, u32)>,
     /// When the host, as a voter, last promised a leader not to take the lock.
     pub(super) vouched: Duration,
-    pub(super) lone: LoneLeader,
+    pub(super) lone: LeaderOnlyState,
     /// The send time of the last request whose response granted the host a lease.
     pub(super) granted: Duration,
     /// The start and the end of the host's last lease.
     pub(super) lease: (Duration, Duration),
     /// The longest lock-delay that the host's last daemon knew of: its own, or one of another host
     /// that it read from the store.
-    pub(super) told: Duration,
+    pub(super) known_lock_delay: Duration,
     /// How many active faults make the host unfit to lead.
     pub(super) unfit: u32,
     pub(super) preferred_check: PreferredCheck,
@@ -142,7 +142,7 @@ pub(super) struct Group {
     pub(super) overlaps: Vec<(usize, usize)>,
     /// The times at which etcd was restored or lost its data, each with the lock's index
     /// afterwards.
-    pub(super) setbacks: Vec<(Duration, Option<u64>)>,
+    pub(super) data_losses: Vec<(Duration, Option<u64>)>,
     /// The hosts on the last list of voters that was deleted together with the lock.
     pub(super) lost_voters: Vec<usize>,
     /// The host that most recently added the VIP.
@@ -173,7 +173,7 @@ impl Host {
             off: 0,
             shutdown: None,
             gone: Duration::ZERO,
-            fed: Duration::ZERO,
+            refreshed_at: Duration::ZERO,
             member: (schedule.seed as usize).wrapping_mul(host + 1) % SERVERS,
             restart: None,
             knows_neighbours: false,
@@ -202,7 +202,7 @@ impl Group {
             spent: Vec::new(),
             successors: Vec::new(),
             overlaps: Vec::new(),
-            setbacks: Vec::new(),
+            data_losses: Vec::new(),
             lost_voters: Vec::new(),
             last_holder: None,
             lists: Vec::new(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use vip_store::entries;
 
 use super::groups::ADDRESS;
-use super::strangers::STRANGER;
+use super::unknown_hosts::UNKNOWN_HOST;
 use super::{Event, World};
 use crate::fault::{Fault, Record, Symptom, Target, Ways};
 use crate::group::{self, Seat};
@@ -41,11 +41,11 @@ impl World<'_> {
         };
         self.victims[number] = host;
         self.tally.fault(fault.kind());
-        self.trace.say(self.now, Who::Fate, || {
+        self.trace.log(self.now, Who::Fate, || {
             format!("{number}: {fault} (host{host})")
         });
         self.vacate(host, &fault);
-        self.note_who_stays(number, host, &fault);
+        self.record_staying_leaders(number, host, &fault);
         let (seat, key) = (Seat { host, group }, self.key_in_use(group));
         match fault {
             Fault::Kill { .. } => self.die(host),
@@ -61,16 +61,16 @@ impl World<'_> {
                 self.warn(key);
             }
             Fault::Stop { .. } | Fault::Rename { .. } | Fault::Reconfigure { .. } => {
-                self.ask_to_stop(host)
+                self.request_stop(host)
             }
             Fault::CutAgent { ways, .. } => self.network.cut_local(host, ways, false),
             Fault::Isolate { ways, .. } => self.network.isolate(host, ways, false),
             Fault::CutPair { with, ways, .. } => self.network.cut(host, with, ways, false),
-            Fault::Weather(weather) => self.network.weather(number, Some(weather)),
+            Fault::BadNetwork(weather) => self.network.set_conditions(number, Some(weather)),
             Fault::RestartAgent { leave, .. } => {
                 if leave && !self.is_etcd() {
                     let leave = store::Command::DeregisterNode(request::node(host));
-                    self.by_hand(Command::Consul(leave));
+                    self.submit_manually(Command::Consul(leave));
                     self.nodes[host].alive = None;
                 }
                 self.take_down(host, true);
@@ -102,13 +102,13 @@ impl World<'_> {
             }
             Fault::DeleteKey => {
                 self.groups[group].invariants.deleted(self.now);
-                self.by_hand(Command::Delete(key.to_owned()));
+                self.submit_manually(Command::Delete(key.to_owned()));
             }
             Fault::DestroySession => {
                 if let Some(leader) = self.cluster.leader
                     && let Some(session) = self.cluster.servers[leader].store.holder(key)
                 {
-                    self.by_hand(Command::EndSession(session));
+                    self.submit_manually(Command::EndSession(session));
                 }
             }
             Fault::Overwrite => {
@@ -117,12 +117,12 @@ impl World<'_> {
                 if self.is_etcd() {
                     self.groups[group].invariants.deleted(self.now);
                 }
-                self.by_hand(Command::Put(key.to_owned(), "by hand".to_owned()));
+                self.submit_manually(Command::Put(key.to_owned(), "by hand".to_owned()));
             }
             Fault::WriteValue => {
                 self.groups[group].invariants.deleted(self.now);
-                for command in self.cluster.newest().abandon_by_hand(key) {
-                    self.by_hand(command);
+                for command in self.cluster.newest().abandon_manually(key) {
+                    self.submit_manually(command);
                 }
             }
             Fault::DeleteKeys(keys) => self.delete_keys(group, keys),
@@ -147,7 +147,7 @@ impl World<'_> {
             }
             Fault::Switchover { to } => {
                 let to = to.map_or(String::new(), request::value);
-                self.by_hand(Command::Put(entries::request_key(key), to));
+                self.submit_manually(Command::Put(entries::request_key(key), to));
             }
             Fault::Drain { .. } => {
                 if self.holder(group) == Some(host) {
@@ -156,7 +156,7 @@ impl World<'_> {
                 self.hosts[seat].drained.get_or_insert(self.now);
                 let drain =
                     entries::drain_key(self.key(seat), &self.hosts[host].plan.identity.value());
-                self.by_hand(Command::Put(drain, String::new()));
+                self.submit_manually(Command::Put(drain, String::new()));
             }
             Fault::CutPeers { with, ways, .. } => self.network.cut_peers(host, with, ways, false),
             Fault::CutPort { .. } => self.network.cut_port(host, false),
@@ -167,7 +167,7 @@ impl World<'_> {
                     self.snapshots.insert(number, Box::new(store));
                 }
             }
-            Fault::CopyKeys => self.by_hand(self.cluster.newest().copy(key, MOVED_KEY)),
+            Fault::CopyKeys => self.submit_manually(self.cluster.newest().copy(key, MOVED_KEY)),
             Fault::Restart { record, .. } => self.restart(host, record),
             Fault::Move { record, .. } => self.move_host(host, record),
             Fault::StopGroup { .. } => {
@@ -175,15 +175,17 @@ impl World<'_> {
                 self.reload(host);
             }
             Fault::Silence => self.silence(false),
-            Fault::LoseData => self.by_hand(Command::LoseData),
+            Fault::LoseData => self.submit_manually(Command::LoseData),
             Fault::RemoveFence { goes_on, .. } => self.remove_fence(host, goes_on),
             Fault::HoldRtnl { .. } => self.hold_rtnl(host, timed.until),
             Fault::HoldNftables { .. } => self.hold_nftables(host, timed.until),
             Fault::FailPreferredCheck { .. } => self.fail_preferred_check(seat, false),
             Fault::ForeignAddress { .. } => self.add_foreign_address(host, ADDRESS, true),
-            Fault::Stranger { announces } => self.add_foreign_address(STRANGER, ADDRESS, announces),
+            Fault::UnknownHost { announces } => {
+                self.add_foreign_address(UNKNOWN_HOST, ADDRESS, announces)
+            }
             Fault::OtherServer { address } => {
-                self.add_foreign_address(STRANGER, group::virtual_ip(address), false)
+                self.add_foreign_address(UNKNOWN_HOST, group::virtual_ip(address), false)
             }
             Fault::Edit { address, .. } => self.edit(host, address),
             Fault::Retire { address } => self.retire(address),
@@ -192,7 +194,7 @@ impl World<'_> {
             Fault::Replay => self.network.replays += 1,
             Fault::DeleteEntry { .. } => {
                 let entry = entries::candidate_key(key, &self.hosts[host].plan.identity.value());
-                self.by_hand(Command::Delete(entry));
+                self.submit_manually(Command::Delete(entry));
             }
             Fault::NoMemory { full, .. } => {
                 self.hosts[host].full += 1;
@@ -200,21 +202,21 @@ impl World<'_> {
             }
         }
         self.reachability_changed();
-        self.look_at_promises();
+        self.check_promises();
     }
 
     /// Ends a fault.
-    pub(super) fn mend(&mut self, number: usize) {
+    pub(super) fn end_fault(&mut self, number: usize) {
         let host = self.victims[number];
         let timed = &self.schedule.faults[number];
         let (fault, group) = (timed.fault, self.schedule.group_of(timed));
-        self.trace.say(self.now, Who::Fate, || {
+        self.trace.log(self.now, Who::Fate, || {
             format!("{number}: over (host{host})")
         });
         let seat = Seat { host, group };
         match fault {
             Fault::Kill { record, .. } => {
-                self.spoil_note(host, record);
+                self.spoil_record(host, record);
                 self.start(host);
             }
             Fault::Stop { .. } => self.start(host),
@@ -237,7 +239,7 @@ impl World<'_> {
                 if let Fault::Replace { .. } = fault {
                     self.hosts[host].plan.identity.machine =
                         group::machine(self.hosts.len() + number);
-                    self.spoil_note(host, Record::Lost);
+                    self.spoil_record(host, Record::Lost);
                 }
                 self.hosts[host].off -= 1;
                 if self.hosts[host].off == 0 {
@@ -246,7 +248,7 @@ impl World<'_> {
                     host_state.boot += 1;
                     // The runtime directory may or may not survive the boot.
                     if self.draw.bool() {
-                        self.spoil_note(host, Record::Lost);
+                        self.spoil_record(host, Record::Lost);
                     }
                 }
                 let forgets = self.draw.bool();
@@ -258,13 +260,13 @@ impl World<'_> {
             Fault::CutAgent { ways, .. } => self.network.cut_local(host, ways, true),
             Fault::Isolate { ways, .. } => self.network.isolate(host, ways, true),
             Fault::CutPair { with, ways, .. } => self.network.cut(host, with, ways, true),
-            Fault::Weather(_) => self.network.weather(number, None),
+            Fault::BadNetwork(_) => self.network.set_conditions(number, None),
             Fault::RestartAgent { forgets, .. } => {
                 self.service_restarts(host, forgets);
                 self.bring_up(host);
             }
-            Fault::FlapCheck { .. } => self.mend_check(host, Symptom::Loud),
-            Fault::ServiceDown { symptom, .. } => self.mend_check(host, symptom),
+            Fault::FlapCheck { .. } => self.restore_check(host, Symptom::Loud),
+            Fault::ServiceDown { symptom, .. } => self.restore_check(host, symptom),
             Fault::SlowWrites => self.network.slow_writes -= 1,
             Fault::SlowStore { .. } => self.network.slow_store = None,
             Fault::NoSpace => self.cluster.no_space -= 1,
@@ -287,14 +289,14 @@ impl World<'_> {
             Fault::Restore | Fault::RestoreAsNewCluster => {
                 if let Some(snapshot) = self.snapshots.remove(&number) {
                     self.cluster.next_id += u64::from(fault == Fault::RestoreAsNewCluster);
-                    self.by_hand(Command::Restore(snapshot));
+                    self.submit_manually(Command::Restore(snapshot));
                 }
             }
             Fault::HoldRtnl { .. } | Fault::HoldNftables { .. } => self.free_locks(host, self.now),
             Fault::FailPreferredCheck { .. } => self.fail_preferred_check(seat, true),
             Fault::ForeignAddress { .. } => self.remove_foreign_address(host),
-            Fault::Stranger { .. } | Fault::OtherServer { .. } => {
-                self.remove_foreign_address(STRANGER)
+            Fault::UnknownHost { .. } | Fault::OtherServer { .. } => {
+                self.remove_foreign_address(UNKNOWN_HOST)
             }
             Fault::Outage { splits_store } => self.cut_all(splits_store, true),
             Fault::SecondAddressTaken => self.second_address_taken -= 1,
@@ -362,7 +364,7 @@ impl World<'_> {
         }
         self.nodes[node].down += 1;
         self.nodes[node].held.clear();
-        self.interrupt_judge(node);
+        self.interrupt_check_query(node);
     }
 
     fn bring_up(&mut self, node: usize) {
@@ -400,11 +402,11 @@ impl World<'_> {
             let pause = self.nap();
             self.after(pause, Event::Arrive(Rc::clone(&request)));
         }
-        self.mind_service(node);
+        self.schedule_service_ttl(node);
         if node < SERVERS {
             self.wake_watches(node, true);
             if self.cluster.leader == Some(node) {
-                self.mind_ttl(node);
+                self.schedule_ttl_check(node);
             }
         }
     }

@@ -39,8 +39,8 @@ impl World<'_> {
         if !deadly || !self.schedule.is_alone() || self.holder(0) != Some(host) {
             return;
         }
-        if let Some(lock_delay) = self.law_for(host) {
-            return self.hold_to_law(host, lock_delay);
+        if let Some(lock_delay) = self.fast_takeover_delay(host) {
+            return self.expect_fast_takeover(host, lock_delay);
         }
         let longest = self.schedule.longest_lock_delay();
         // Not every host has received the heartbeats of a leader that has only just come up.
@@ -71,21 +71,21 @@ impl World<'_> {
 
     /// Returns the lock-delay of the leader's voter list if a fast takeover is certain: the list
     /// has permitted one for a while, and names another host that can lead.
-    fn law_for(&self, leader: usize) -> Option<Duration> {
+    fn fast_takeover_delay(&self, leader: usize) -> Option<Duration> {
         let list = self.direct_list(self.now.saturating_sub(KNOWN))?;
         let can_lead = |host: usize| host != leader && !self.hosts[host].plan.witness;
         let has_successor =
             (0..self.hosts.len()).any(|host| can_lead(host) && self.is_listed(host, list));
         // If the session expires before the takeover, the voters restart their wait.
         let plan = &self.hosts[leader].plan;
-        let liveness = plan.liveness(&plan.terms());
+        let liveness = plan.liveness(&plan.lease_params());
         let lasts = liveness.is_none_or(|ttl| ttl >= list.lock_delay + KNOWN);
         (has_successor && lasts).then_some(list.lock_delay)
     }
 
     /// Sets the expectations for a fast takeover: a short pause must not move the VIP, and a longer
     /// failure must move it shortly after the lock-delay.
-    fn hold_to_law(&mut self, host: usize, lock_delay: Duration) {
+    fn expect_fast_takeover(&mut self, host: usize, lock_delay: Duration) {
         let alone = &self.schedule.faults[0];
         let lasts = alone.until - alone.at;
         let margin = self.hosts[host].plan.peer_interval.unwrap_or_default() * RIDE_OUT_BEATS;
@@ -125,7 +125,7 @@ impl World<'_> {
     }
 
     /// Checks whether another host has taken over, and whether it takes too long.
-    pub(super) fn see_whether_taken_over(&mut self) {
+    pub(super) fn check_taken_over(&mut self) {
         if self
             .rides_out
             .is_some_and(|was| self.holder(0).is_some_and(|is| was != is))

@@ -31,7 +31,7 @@ impl World<'_> {
             && matches!(election.task.stage, Stage::Idle)
         {
             let pause = self.nap();
-            self.plan_turn(seat, pause);
+            self.schedule_vip_task(seat, pause);
         }
     }
 
@@ -44,25 +44,27 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn plan_turn(&mut self, seat: Seat, pause: Duration) {
+    pub(super) fn schedule_vip_task(&mut self, seat: Seat, pause: Duration) {
         let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
-        election.task.turn += 1;
-        let event = Event::Look {
+        election.task.wake_id += 1;
+        let event = Event::WakeVipTask {
             seat,
             id: election.id,
-            turn: election.task.turn,
+            turn: election.task.wake_id,
         };
         self.after(pause, event);
     }
 
     /// Runs one iteration of the VIP task, unless a later wake-up has superseded `turn`.
-    pub(super) fn turn(&mut self, seat: Seat, id: LocalGroupId, turn: u64) {
+    pub(super) fn run_vip_task(&mut self, seat: Seat, id: LocalGroupId, run_vip_task: u64) {
         let host = &self.hosts[seat.host];
         let local = host.clock.read(self.now);
         let runs = host.is_awake() && host.locks.blocked.is_none();
-        let is_due = |election: &Election| election.id == id && election.task.turn == turn && runs;
+        let is_due = |election: &Election| {
+            election.id == id && election.task.wake_id == run_vip_task && runs
+        };
         let Some(election) = self.hosts[seat]
             .election
             .as_ref()
@@ -78,15 +80,20 @@ impl World<'_> {
             return;
         };
         let task = &mut election.task;
-        let newest = election.others.desired_state_for(0, &task.order, &task.reports);
+        let newest = election
+            .others
+            .desired_state_for(0, &task.desired, &task.reports);
         match std::mem::replace(&mut task.stage, Stage::Idle) {
             Stage::Idle => {
                 task.using = newest;
-                (task.news, task.changed) = (false, false);
-                task.turns = 0;
+                (task.has_update, task.changed) = (false, false);
+                task.steps = 0;
                 task.reconciler.begin();
             }
-            Stage::Looking(seen) => task.reconciler.record_observed(local, seen, OwnAddress::default()),
+            Stage::Reading(seen) => {
+                task.reconciler
+                    .record_observed(local, seen, OwnAddress::default())
+            }
             Stage::Acting(step, result) => {
                 task.reconciler.done(local, &task.using, step, result);
             }
@@ -95,15 +102,15 @@ impl World<'_> {
         if KernelRule::NewestOrder.is_kept(self.game.broken_kernel_rule()) {
             task.using = newest;
         }
-        task.turns += 1;
-        if task.turns > STEPS_PER_PASS {
-            let again = task.news || task.changed;
+        task.steps += 1;
+        if task.steps > STEPS_PER_PASS {
+            let again = task.has_update || task.changed;
             self.tally.saw("passes of the vip task cut short");
-            self.plan_turn(seat, if again { Duration::ZERO } else { BLIND_PAUSE });
+            self.schedule_vip_task(seat, if again { Duration::ZERO } else { BLIND_PAUSE });
             return;
         }
         match task.reconciler.next(local, &task.using) {
-            Next::Read => task.stage = Stage::Looking(seat_state.kernel.observe()),
+            Next::Read => task.stage = Stage::Reading(seat_state.kernel.observe()),
             Next::Do(step) => return self.act(seat, step, false),
             Next::Idle { report, wake_at } => {
                 self.rest(seat, report, wake_at);
@@ -111,7 +118,7 @@ impl World<'_> {
             }
         }
         let pause = self.nap();
-        self.plan_turn(seat, pause);
+        self.schedule_vip_task(seat, pause);
     }
 
     /// Makes the VIP task report the VIP's state, and go idle.
@@ -121,43 +128,43 @@ impl World<'_> {
             return;
         };
         let task = &mut election.task;
-        let again = task.news || task.changed;
-        let off = task.using.version == task.order.version && !report.held;
-        if task.ending && off {
+        let again = task.has_update || task.changed;
+        let off = task.using.version == task.desired.version && !report.held;
+        if task.is_ending && off {
             self.depart(seat);
             return;
         }
         task.reports[0] = Some(report);
-        let report = election.others.report(&task.order, &task.reports);
-        if report.is_some() && task.said != report {
-            task.said.clone_from(&report);
+        let report = election.others.report(&task.desired, &task.reports);
+        if report.is_some() && task.last_report != report {
+            task.last_report.clone_from(&report);
             election.report = report;
             self.wake_driver(seat.host, self.now);
         }
         if again {
-            self.plan_turn(seat, Duration::ZERO);
+            self.schedule_vip_task(seat, Duration::ZERO);
         } else if let Some(at) = wake_at {
             let at = self.hosts[seat.host].clock.when(at) + self.nap();
-            self.plan_turn(seat, at.saturating_sub(self.now));
+            self.schedule_vip_task(seat, at.saturating_sub(self.now));
         }
     }
 
     /// Carries out a step of the VIP task, or blocks the task on a kernel lock.
     fn act(&mut self, seat: Seat, step: Step, has_waited: bool) {
-        let stage = self.ask_kernel(seat, step, has_waited);
+        let stage = self.call_kernel(seat, step, has_waited);
         if matches!(stage, Stage::Acting(..)) {
             let pause = self.nap();
-            self.plan_turn(seat, pause);
+            self.schedule_vip_task(seat, pause);
         } else {
             self.trace
-                .say(self.now, Who::Seat(seat), || format!("kernel: {stage:?}"));
+                .log(self.now, Who::Seat(seat), || format!("kernel: {stage:?}"));
         }
         if let Some(election) = &mut self.hosts[seat].election {
             election.task.stage = stage;
         }
     }
 
-    fn ask_kernel(&mut self, seat: Seat, step: Step, has_waited: bool) -> Stage {
+    fn call_kernel(&mut self, seat: Seat, step: Step, has_waited: bool) -> Stage {
         let host = &mut self.hosts[seat.host];
         let seat_state = &mut host.seats[seat.group];
         if seat_state.kernel.needs_nftables(step)
@@ -165,14 +172,14 @@ impl World<'_> {
         {
             return Stage::Fencing(step);
         }
-        let order = seat_state
+        let desired = seat_state
             .election
             .as_ref()
             .map(|election| &election.task.using);
-        let Some(mut request) = order.and_then(|order| {
+        let Some(mut request) = desired.and_then(|desired| {
             seat_state
                 .kernel
-                .prepare(self.now, step, order, &host.clock)
+                .prepare(self.now, step, desired, &host.clock)
         }) else {
             return Stage::Acting(step, Ok(()));
         };
@@ -200,7 +207,7 @@ impl World<'_> {
             }
         }
         self.trace
-            .say(now, Who::Seat(seat), || format!("kernel: {step:?}"));
+            .log(now, Who::Seat(seat), || format!("kernel: {step:?}"));
         if let Some(expiry) = expiry {
             let token = expiry.token;
             self.at(expiry.at, Event::Expire { seat, token });
@@ -212,7 +219,7 @@ impl World<'_> {
     pub(super) fn expire(&mut self, seat: Seat, token: u64) {
         if self.hosts[seat].kernel.expire(token) {
             self.tally.saw("addresses ended by the kernel");
-            self.trace.say(self.now, Who::Seat(seat), || {
+            self.trace.log(self.now, Who::Seat(seat), || {
                 "kernel: the address's lifetime is over".to_owned()
             });
             self.kernel_changed(seat);

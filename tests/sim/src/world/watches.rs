@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{Event, World};
 use crate::raft::{SERVERS, Watch};
-use crate::reads::{self, WATCH_WAIT, has_news};
+use crate::reads::{self, WATCH_WAIT, has_changed};
 use crate::request::{Request, read};
 
 impl World<'_> {
@@ -32,10 +32,10 @@ impl World<'_> {
         let is_news = match self.is_etcd() {
             // The etcd client begins with a read, and treats a lower index as a change too.
             true => reads::index(self.cluster.newest(), request.key(), request.call()) != index,
-            false => has_news(store, request.key(), request.call(), index),
+            false => has_changed(store, request.key(), request.call(), index),
         };
         if is_news {
-            self.tell(server, &request);
+            self.answer_watch(server, &request);
             return;
         }
         self.schedule_timeout(&request);
@@ -74,7 +74,7 @@ impl World<'_> {
         let (news, waiting): (Vec<Watch>, Vec<Watch>) = std::mem::take(&mut server_state.watches)
             .into_iter()
             .partition(|watch| {
-                all || has_news(
+                all || has_changed(
                     &server_state.store,
                     watch.request.key(),
                     watch.request.call(),
@@ -83,11 +83,11 @@ impl World<'_> {
             });
         server_state.watches = waiting;
         for watch in news {
-            self.tell(server, &watch.request);
+            self.answer_watch(server, &watch.request);
         }
     }
 
-    fn tell(&mut self, server: usize, request: &Rc<Request>) {
+    fn answer_watch(&mut self, server: usize, request: &Rc<Request>) {
         if self.is_etcd() {
             return self.read_after_watch(server, request);
         }

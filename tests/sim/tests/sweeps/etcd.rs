@@ -88,17 +88,17 @@ fn groups_sharing_sessions_and_requests_violate_no_invariant() {
 /// search starts. `cargo lab simulate --store etcd --rules` prints the first failing schedule for
 /// each.
 const NOTICED_LATE: [(Rule, u64); 11] = [
-    (Rule::ReleaseAfterAddressOff, 179),
-    (Rule::CutOffDeposesNobody, 443),
+    (Rule::ReleaseAfterVipRemoved, 179),
+    (Rule::CutOffHostNeverDeposes, 443),
     (Rule::RestoredStateIsWaitedOut, 256),
     (Rule::LeaseWithinUnlistedWait, 187),
     (Rule::TakeoverWaitsForIndex, 507),
-    (Rule::PatienceOutlastsKernel, 420),
-    (Rule::OvertakenProofIsIgnored, 89),
+    (Rule::HeartbeatTimeoutOutlastsKernel, 420),
+    (Rule::StaleConfirmationIsIgnored, 89),
     (Rule::ShortListFollowsList, 433),
     (Rule::VouchNeedsLiveLease, 699),
     (Rule::SecretHasOneHost, 593),
-    (Rule::IllLeaderLetsGo, 1_179),
+    (Rule::UnhealthyLeaderStepsDown, 1_179),
 ];
 
 fn is_caught(simulation: impl Simulation) -> bool {

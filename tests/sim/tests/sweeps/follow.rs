@@ -31,11 +31,11 @@ fn patroni_mode_never_has_overlapping_leases() {
 /// Rules that only few schedules detect when they are disabled, each with the seed at which the
 /// search starts. `cargo lab simulate --follow --rules` prints the first failing schedule for each.
 const NOTICED_LATE: [(Rule, u64); 7] = [
-    (Rule::WaitEndsWithLaterProof, 2_100),
+    (Rule::WaitEndsWithLaterConfirmation, 2_100),
     (Rule::WaitNeedsOwnPatroni, 10_000),
     (Rule::WaitHasNoGap, 900),
     (Rule::StartIsAnAnnouncement, 1_000),
-    (Rule::IdleAfterAddressOff, 1_900),
+    (Rule::IdleAfterVipRemoved, 1_900),
     (Rule::IdleCountsUntilEcho, 6_900),
     (Rule::NoKeyNeedsEveryFollower, 11_000),
 ];
@@ -63,7 +63,7 @@ fn simulation_finds_violation_when_any_patroni_mode_safety_rule_is_disabled() {
     // `handed_over_lease_is_counted_from_last_store_read_before_the_request` covers it instead.
     let rules = rules::follower::ALL
         .into_iter()
-        .filter(|rule| *rule != Rule::HandoverCountsFromEarlierProof);
+        .filter(|rule| *rule != Rule::HandoverCountsFromEarlierConfirmation);
     assert_eq!(Vec::from_iter(rules.filter(is_missed)), []);
 }
 

@@ -26,11 +26,14 @@ const MUST_BE_SEEN: [(&str, u64); 6] = [
 
 /// For each rule, the kind of violation that must occur when the rule is disabled.
 pub(crate) const NOTICED_AS: [(Rule, &str); 8] = [
-    (Rule::WarningIsHeeded, "a warning answered too early"),
+    (Rule::WarningIsHandled, "a warning answered too early"),
     (Rule::WarnedLeaderListsItself, "address lost to a reboot"),
-    (Rule::LoneListNeedsWarning, "a lone list without a warning"),
-    (Rule::LoneListIsNotDirect, "a direct lone list"),
-    (Rule::LoneListIsConfirmed, "lease beyond its proof"),
+    (
+        Rule::LeaderOnlyListNeedsWarning,
+        "a lone list without a warning",
+    ),
+    (Rule::LeaderOnlyListIsNotFast, "a direct lone list"),
+    (Rule::LeaderOnlyListIsConfirmed, "lease beyond its proof"),
     (Rule::WarningWaitsForList, "a warning answered too early"),
     (Rule::WarningExpires, "a lone list stays"),
     (Rule::VoterEndsWarning, "a lone list without a warning"),

@@ -46,7 +46,7 @@ const NOTICED_AS: [(Rule, &str); 10] = [
     (Rule::NamedHostPrepares, "an outage in a migration"),
     (Rule::OnlyNamedHostPrepares, "a first wait cut short"),
     (
-        Rule::PreparedLeaderGivesWay,
+        Rule::PreparedLeaderStepsDown,
         "a first leader beside a rival",
     ),
     (Rule::TenureIsRetracted, "a tenure not taken back"),

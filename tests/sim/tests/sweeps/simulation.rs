@@ -112,24 +112,24 @@ fn no_split_brain_occurs_when_locks_are_prefetched_at_startup() {
 /// Rules that only few schedules detect when they are disabled, each with the seed at which the
 /// search starts. `cargo lab simulate --rules` prints the first failing schedule for each.
 const NOTICED_LATE: [(Rule, u64); 19] = [
-    (Rule::ReleaseAfterAddressOff, 179),
-    (Rule::CutOffDeposesNobody, 443),
+    (Rule::ReleaseAfterVipRemoved, 179),
+    (Rule::CutOffHostNeverDeposes, 443),
     (Rule::RestoredStateIsWaitedOut, 256),
     (Rule::LeaseWithinUnlistedWait, 187),
     (Rule::TakeoverWaitsForIndex, 507),
     (Rule::AcquireChecksIndex, 15_441),
     (Rule::LongestLockDelayWaited, 498),
     (Rule::LivenessOutlastsKernel, 3_059),
-    (Rule::PatienceOutlastsKernel, 236),
-    (Rule::EveryListCounts, 292),
+    (Rule::HeartbeatTimeoutOutlastsKernel, 236),
+    (Rule::EveryListApplies, 292),
     (Rule::UnlistedWaitsLonger, 208),
-    (Rule::OvertakenProofIsIgnored, 617),
+    (Rule::StaleConfirmationIsIgnored, 617),
     (Rule::ShortListFollowsList, 3_169),
     (Rule::VouchNeedsLiveLease, 379),
-    (Rule::TakeoverNeedsDirectList, 361),
+    (Rule::TakeoverNeedsFastList, 361),
     (Rule::SecretHasOneHost, 1_777),
-    (Rule::IllLeaderLetsGo, 345),
-    (Rule::StaleLeaderGivesWay, 481),
+    (Rule::UnhealthyLeaderStepsDown, 345),
+    (Rule::StaleLeaderStepsDown, 481),
     (Rule::SilenceFollowsAnswer, 150),
 ];
 

@@ -54,11 +54,11 @@ impl MachineContext {
         // Ignore the candidate entry of the session that has ended. That entry may be visible for a
         // moment longer than the session's lock.
 
-        let mut anew = self
+        let mut again = self
             .group
             .fit()
             .filter(|entry| !self.vouching.is_in_tenure(&entry.session));
-        let back = anew.find(|entry| entry.value == left_by && !is_demoted(entry.priority));
+        let back = again.find(|entry| entry.value == left_by && !is_demoted(entry.priority));
         let Some(back) = back.filter(|_| left_by != self.params.value) else {
             return free_at;
         };
@@ -68,8 +68,8 @@ impl MachineContext {
         }
         let may_be_late = has_paused || self.listener.has_lost_store();
         let since = self.group.since_of(&back.session).filter(|_| may_be_late);
-        let its_turn = since.map(|since| since.min(free_at) + self.wait_for(list));
-        free_at.max(its_turn.unwrap_or(free_at)) + AFTER_ALL_RANKS / 2
+        let ranked_at = since.map(|since| since.min(free_at) + self.wait_for(list));
+        free_at.max(ranked_at.unwrap_or(free_at)) + AFTER_ALL_RANKS / 2
     }
 
     /// Returns when this host, given its rank among the candidates, should try to acquire a lock
@@ -89,11 +89,18 @@ impl MachineContext {
             true => DELAY_AFTER_FLAP,
             false => Duration::ZERO,
         };
-        self.acquire_at_among_equals(own, free_at, is_vacant) + RANK_PAUSE * rank.min(MAX_RANK) + last
+        self.acquire_at_among_equals(own, free_at, is_vacant)
+            + RANK_PAUSE * rank.min(MAX_RANK)
+            + last
     }
 
     /// Returns `free_at` plus this host's delay among the candidates of equal priority.
-    fn acquire_at_among_equals(&self, own: &SessionId, free_at: Timestamp, is_vacant: bool) -> Timestamp {
+    fn acquire_at_among_equals(
+        &self,
+        own: &SessionId,
+        free_at: Timestamp,
+        is_vacant: bool,
+    ) -> Timestamp {
         let Params { value, group, .. } = &self.params;
         let Some(pause) = self.params.pacing.equal_candidate_pause else {
             return free_at;

@@ -74,7 +74,8 @@ impl MachineContext {
     /// The successor must have reported the VIP as unreachable itself. It then knows why the VIP
     /// has moved, and does not pass the VIP on for the same reason.
     pub(crate) fn reached_elsewhere(&self, now: Timestamp, own: &SessionId) -> Option<String> {
-        if !self.params.options.hands_over_if_unreachable || !self.reachability.should_give_up(now) {
+        if !self.params.options.hands_over_if_unreachable || !self.reachability.should_give_up(now)
+        {
             return None;
         }
         let knows = |session: &SessionId| self.reachability.has_report_from(session);

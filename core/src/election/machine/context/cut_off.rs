@@ -76,10 +76,10 @@ impl MachineContext {
         // Depose only after a consistent read has shown that the store is responding. A delayed
         // request could end the session of a leader that has recovered.
         let reached_at = self.connectivity.reached_others_at();
-        let is_proven = reached_at.is_some_and(|at| self.listener.is_confirmed_since(at));
+        let is_confirmed = reached_at.is_some_and(|at| self.listener.is_confirmed_since(at));
         if !is_better_off {
             self.connectivity.forget_reply();
-        } else if is_proven && !self.listener.is_deposing() {
+        } else if is_confirmed && !self.listener.is_deposing() {
             self.connectivity.forget_reply();
             self.listener.depose(now, &mut self.outbox);
         }
@@ -100,7 +100,8 @@ impl MachineContext {
     }
 
     pub(crate) fn neighbours_due(&self) -> Option<Timestamp> {
-        let is_unheard = self.listener.leader().is_some() && self.listener.last_heartbeat_at().is_none();
+        let is_unheard =
+            self.listener.leader().is_some() && self.listener.last_heartbeat_at().is_none();
         self.connectivity
             .standby_deadline(self.may_be_better_off(), is_unheard)
     }
@@ -110,18 +111,18 @@ impl MachineContext {
     }
 
     fn may_step_down(&self) -> bool {
-        let terms = &self.params.lease_params;
-        terms.is_managed()
+        let lease_params = &self.params.lease_params;
+        lease_params.is_managed()
             && self.identity.contact().is_some()
-            && terms.keeps(Rule::CutOffLeaderGivesWay)
+            && lease_params.keeps(Rule::CutOffLeaderStepsDown)
     }
 
     /// Returns whether there are standbys, and none of them seems to reach this leader. A standby's
     /// report about the VIP takes precedence over its replies to heartbeats, which may use another
     /// network.
     fn misses_standbys(&self, now: Timestamp, since: Timestamp) -> bool {
-        let lately = now.before(VOTER_TIMEOUT * self.params.pacing.voter_time_factor);
-        let is_heard = || since > lately || self.standby_replied_at() > Some(lately);
+        let recently = now.before(VOTER_TIMEOUT * self.params.pacing.voter_time_factor);
+        let is_heard = || since > recently || self.standby_replied_at() > Some(recently);
         !self
             .reachability
             .is_reported_reachable(now)
@@ -151,9 +152,9 @@ impl MachineContext {
     /// Returns whether this host could replace a leader that has withdrawn its candidacy, and whose
     /// heartbeats or VIP this host does not reach.
     fn may_be_better_off(&self) -> bool {
-        let hearing = self.leader_as_member().and(self.listener.monitor());
-        hearing.is_some_and(|hearing| {
-            hearing.is_missed() || self.reachability.misses_address(hearing.leader())
+        let monitor = self.leader_as_member().and(self.listener.monitor());
+        monitor.is_some_and(|monitor| {
+            monitor.is_missed() || self.reachability.misses_address(monitor.leader())
         }) && self.may_lead()
             && self.problems.allows(Feature::PeerWatch)
     }

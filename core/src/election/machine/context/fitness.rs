@@ -3,7 +3,7 @@
 use super::MachineContext;
 use crate::election::health::Health;
 use crate::election::rules::Rule;
-use crate::election::status::{StepDownReason, Feature};
+use crate::election::status::{Feature, StepDownReason};
 use crate::election::target::Blocker;
 
 impl MachineContext {
@@ -44,7 +44,7 @@ impl MachineContext {
     pub(crate) fn should_step_down(&self) -> bool {
         (*self.health.checks() == Health::Stale
             || self.is_drained() && !self.departure.wants_permit())
-            && self.params.lease_params.keeps(Rule::StaleLeaderGivesWay)
+            && self.params.lease_params.keeps(Rule::StaleLeaderStepsDown)
     }
 
     /// Returns this host's health, including whether it is drained.
@@ -90,14 +90,14 @@ impl MachineContext {
         self.params.options.probes && !self.params.lease_params.is_managed()
     }
 
-    /// Returns whether a leader refuses to step down for `ending` if vip-manager does not remove
+    /// Returns whether a leader refuses to step down for `reason` if vip-manager does not remove
     /// the VIP from this host. Only a drain, a switchover or a preemption can be refused.
     ///
     /// A leader whose health check fails never refuses, even if it is also drained or asked to
     /// switch over.
-    pub(crate) fn may_refuse(&self, ending: &StepDownReason) -> bool {
+    pub(crate) fn may_refuse(&self, reason: &StepDownReason) -> bool {
         let is_planned = matches!(
-            ending,
+            reason,
             StepDownReason::Drained | StepDownReason::Switchover(_) | StepDownReason::Preempted(_)
         );
         let is_healthy = match self.health.checks() {

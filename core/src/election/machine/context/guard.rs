@@ -47,16 +47,20 @@ impl MachineContext {
     /// Returns `None` if the lock is not guarded by a voter list, or if this host was one of the
     /// last leader's voters.
     pub(crate) fn unlisted_wait(&self, list: Option<ListNumber>) -> Option<Duration> {
-        let terms = &self.params.lease_params;
+        let lease_params = &self.params.lease_params;
         let list_index = self.group.voters().map(|read| read.index);
         let is_unlisted = match self.voters_of(list) {
             Some(_) => {
                 !self.history.was_held_under(list) && self.history.was_led_without_us(list_index)
             }
-            None => list.is_some() && terms.keeps(Rule::UnlistedWaitsLonger),
+            None => list.is_some() && lease_params.keeps(Rule::UnlistedWaitsLonger),
         };
         let listed_wait = self.group.voters().map(|read| read.voters.unlisted_wait);
-        is_unlisted.then(|| terms.unlisted_wait().max(listed_wait.unwrap_or_default()))
+        is_unlisted.then(|| {
+            lease_params
+                .unlisted_wait()
+                .max(listed_wait.unwrap_or_default())
+        })
     }
 
     /// Returns the voter list with this number, if it is the list that was last read and it names

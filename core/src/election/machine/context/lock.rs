@@ -15,18 +15,18 @@ impl MachineContext {
         }
     }
 
-    /// Records a consistent read of the lock that was sent at `asked_at`. Returns whether the read
+    /// Records a consistent read of the lock that was sent at `requested_at`. Returns whether the read
     /// shows that the store has gone back in time, as after a restore from a snapshot.
     pub(crate) fn record_confirmation(
         &mut self,
         now: Timestamp,
-        asked_at: Timestamp,
+        requested_at: Timestamp,
         own: Option<&SessionId>,
         read: &LockRead,
     ) -> bool {
         let sighting = self
             .history
-            .record_confirmation(now, asked_at, read, self.wait_basis());
+            .record_confirmation(now, requested_at, read, self.wait_basis());
         if sighting != Sighting::Ignored {
             self.recognise_lock();
         }
@@ -52,7 +52,8 @@ impl MachineContext {
             .record_read(&read, self.params.addresses_to_hold());
         self.group.update(now, read);
         self.review_group();
-        self.voter_support.meet_voters(now, &self.group, &self.params);
+        self.voter_support
+            .meet_voters(now, &self.group, &self.params);
         self.health
             .record_drain(self.group.is_drained(&self.params.value));
     }

@@ -21,10 +21,27 @@ use crate::election::time::Timestamp;
 impl MachineContext {
     /// Sends a heartbeat without a vouch request, so that the voters promise nothing. Returns the
     /// time until the next heartbeat.
-    pub(crate) fn beat_without_vouch_request(&mut self, now: Timestamp, own: &SessionId) -> Duration {
-        let interval = self.params.options.peer_interval.unwrap_or(CUT_OFF_INTERVAL);
-        let (heartbeat_timeout, question) = (self.tenure_params().heartbeat_timeout(interval), 0);
-        self.send_to_all(now, own, own, Message::Heartbeat { heartbeat_timeout, vouch_request: question });
+    pub(crate) fn beat_without_vouch_request(
+        &mut self,
+        now: Timestamp,
+        own: &SessionId,
+    ) -> Duration {
+        let interval = self
+            .params
+            .options
+            .peer_interval
+            .unwrap_or(CUT_OFF_INTERVAL);
+        let (heartbeat_timeout, vouch_request_id) =
+            (self.tenure_params().heartbeat_timeout(interval), 0);
+        self.send_to_all(
+            now,
+            own,
+            own,
+            Message::Heartbeat {
+                heartbeat_timeout,
+                vouch_request: vouch_request_id,
+            },
+        );
         interval
     }
 
@@ -74,10 +91,18 @@ impl MachineContext {
             return;
         };
         let heartbeat_timeout = self.tenure_params().heartbeat_timeout(interval);
-        let question = self.params.options.machine.map_or(0, |_| now.sequence());
-        self.send_to_all(now, own, own, Message::Heartbeat { heartbeat_timeout, vouch_request: question });
+        let vouch_request_id = self.params.options.machine.map_or(0, |_| now.sequence());
+        self.send_to_all(
+            now,
+            own,
+            own,
+            Message::Heartbeat {
+                heartbeat_timeout,
+                vouch_request: vouch_request_id,
+            },
+        );
         self.voter_support.record_heartbeat(now);
-        if self.should_step_down() && question != 0 {
+        if self.should_step_down() && vouch_request_id != 0 {
             self.announce_step_down(now);
         }
     }
@@ -135,10 +160,10 @@ impl MachineContext {
         }
         let is_listed = self.last_list_with_us().is_some();
         let has_entry = self.group.by_session(own).is_some();
-        let terms = &self.params.lease_params;
+        let lease_params = &self.params.lease_params;
         match self
             .listener
-            .evaluate(now, interval, is_listed, has_entry, terms)
+            .evaluate(now, interval, is_listed, has_entry, lease_params)
         {
             Verdict::Wait(_) => {}
             Verdict::Query { first } => {
@@ -151,7 +176,10 @@ impl MachineContext {
                 }
                 self.send_to_all(now, own, &session, Message::LeaderQuery);
             }
-            Verdict::TimedOut { queried_at: asked_at, .. } => {
+            Verdict::TimedOut {
+                queried_at: asked_at,
+                ..
+            } => {
                 if self.may_depose() && self.listener.is_ready_to_depose(now, asked_at) {
                     self.listener.depose(now, &mut self.outbox);
                 }
@@ -200,8 +228,9 @@ impl MachineContext {
             Message::ProbeReport { group, silence } => {
                 // Ignore the report of a standby that is configured with other VIPs, because it has
                 // probed those.
-                let asker = self.group.by_session(&received.from);
-                let differs = asker.is_some_and(|asker| self.params.has_other_addresses(asker));
+                let requester = self.group.by_session(&received.from);
+                let differs =
+                    requester.is_some_and(|requester| self.params.has_other_addresses(requester));
                 if is_about_us && group == self.params.group && !differs {
                     self.reachability.record_report(now, received, silence);
                 }
@@ -217,9 +246,12 @@ impl MachineContext {
                     self.outbox.send(contact, reply);
                 }
             }
-            Message::LeaderHeard { vouch_request: question, ago } => {
-                if let Some(monitor) = self.listener.hearing_of(&received.leader) {
-                    monitor.answered(now, question, ago, interval);
+            Message::LeaderHeard {
+                vouch_request: vouch_request_id,
+                ago,
+            } => {
+                if let Some(monitor) = self.listener.monitor_of(&received.leader) {
+                    monitor.answered(now, vouch_request_id, ago, interval);
                 }
             }
         }
@@ -244,7 +276,11 @@ impl MachineContext {
     /// The sender's session never leads again, so a replayed notification is ignored once another
     /// leader is seen. A process with many groups accepts the notification from any candidate,
     /// because its view of the leader may be seconds old.
-    pub(crate) fn accept_handover_notification(&mut self, own: Option<&SessionId>, received: &Datagram) -> bool {
+    pub(crate) fn accept_handover_notification(
+        &mut self,
+        own: Option<&SessionId>,
+        received: &Datagram,
+    ) -> bool {
         if !own.is_some_and(|own| self.is_handover_notification(received, own)) {
             return false;
         }
@@ -262,8 +298,8 @@ impl MachineContext {
         let has_address = self.vip.desired().is_none() || self.vip.is_held();
         if has_address && let Some(contact) = self.heartbeats.take_acknowledgement() {
             let group = self.params.group;
-            let receipt = Datagram::new(now, own, own, Message::HandedOver { group });
-            self.outbox.send(contact, receipt);
+            let acknowledgement = Datagram::new(now, own, own, Message::HandedOver { group });
+            self.outbox.send(contact, acknowledgement);
         }
     }
 

@@ -61,27 +61,27 @@ impl MachineContext {
         {
             self.history.forget_switchover_target();
         }
-        let is_beside = self.would_lead_first() && self.blocker() == Some(&Blocker::Foreign);
+        let has_foreign_vip = self.would_lead_first() && self.blocker() == Some(&Blocker::Foreign);
         let is_first = self.would_lead_first() || self.history.has_only_target_led();
         self.first_leader
-            .update(now, times, is_beside, self.is_named(), is_first);
+            .update(now, times, has_foreign_vip, self.is_named(), is_first);
     }
 
     /// Records that another machine has the VIP. Does nothing unless this host has skipped the
     /// first leader's wait.
-    pub(crate) fn record_conflicting_host(&mut self, now: Timestamp, rival: Occupant) {
+    pub(crate) fn record_conflicting_host(&mut self, now: Timestamp, conflicting_host: Occupant) {
         self.update_skipped_wait(now);
-        if !self.first_leader.skips_wait() || !self.keeps(Rule::PreparedLeaderGivesWay) {
+        if !self.first_leader.skips_wait() || !self.keeps(Rule::PreparedLeaderStepsDown) {
             return;
         }
-        let target = self.vip.desired().map(|order| order.target);
+        let target = self.vip.desired().map(|desired| desired.target);
         if self.history.has_trace_of_leader() || target != Some(VipTarget::Absent) {
-            self.first_leader.record_conflicting_host(rival);
+            self.first_leader.record_conflicting_host(conflicting_host);
         }
         // Marking the lock as vacant again may fail, and the first leader's wait would then not
         // apply. So make the probe before the next acquire wait for unknown machines too.
         self.old_holder.include_unknown_hosts();
-        self.first_leader.record_occupant(now, rival);
+        self.first_leader.record_occupant(now, conflicting_host);
         self.drop_missed_switchover(now);
     }
 
@@ -137,7 +137,7 @@ impl MachineContext {
     /// leader does not, because it has a longer wait of its own, unless it skips that wait.
     pub(crate) fn probes_for_old_holder(&self) -> bool {
         self.params.options.probes_before_adding
-            && self.params.lease_params.keeps(Rule::NetworkIsAsked)
+            && self.params.lease_params.keeps(Rule::VipIsProbed)
             && (!self.would_lead_first() || self.first_leader.skips_wait())
     }
 
@@ -181,7 +181,9 @@ impl MachineContext {
         // The driver runs only one probe at a time, so this probe replaces the first leader's.
         self.first_leader.cancel_probe();
         let here = self.identity.address().map(|address| address.ip());
-        let probe = self.old_holder.start_probe(now, here, self.may_have_conflicting_host());
+        let probe = self
+            .old_holder
+            .start_probe(now, here, self.may_have_conflicting_host());
         self.outbox.push(probe);
     }
 

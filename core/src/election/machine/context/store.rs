@@ -33,17 +33,17 @@ impl MachineContext {
     /// is a limit too.
     pub(crate) fn renewal_interval(&self) -> Duration {
         let third = self.params.lease_params.ttl() / 3;
-        let feeding = self
+        let refresh_interval = self
             .liveness_ttl()
             .map(|ttl| self.params.lease_params.refresh_interval(ttl));
-        feeding.map_or(third, |feeding| third.min(feeding))
+        refresh_interval.map_or(third, |refresh_interval| third.min(refresh_interval))
     }
 
     /// Refreshes the liveness check if that is due.
     pub(crate) fn refresh_liveness(&mut self, now: Timestamp, leads: bool) {
-        let (ttl, terms) = (self.liveness_ttl(), &self.params.lease_params);
+        let (ttl, lease_params) = (self.liveness_ttl(), &self.params.lease_params);
         self.liveness
-            .refresh(now, leads, ttl, terms, &mut self.outbox);
+            .refresh(now, leads, ttl, lease_params, &mut self.outbox);
     }
 
     /// Destroys the lock holder's session `by` if it is an earlier session of this host that a

@@ -8,7 +8,7 @@ use crate::election::machine::probes::first_leader::conflict_reason;
 use crate::election::machine::voters::support::ListBasis;
 use crate::election::machine::voters::tenure::Tenure;
 use crate::election::session::SessionId;
-use crate::election::status::{StepDownReason, Feature, NoVotersReason};
+use crate::election::status::{Feature, NoVotersReason, StepDownReason};
 use crate::election::time::Timestamp;
 
 /// A sessionless leader. Its session has ended, but it keeps the VIP while its voters extend its
@@ -20,7 +20,7 @@ pub(crate) struct SessionlessLeader {
     pub(crate) tenure: Tenure,
     /// Whether the voters are replying. If not, the leader does not acquire the lock again, because
     /// the voters may have ended its session after finding the VIP unreachable.
-    pub(crate) is_backed: bool,
+    pub(crate) is_vouched: bool,
 }
 
 impl MachineContext {
@@ -50,9 +50,9 @@ impl MachineContext {
 
     /// Returns the instant from which the voters' promises extend this leader's lease: the send
     /// time of the newest vouch request that all voters have answered.
-    pub(crate) fn backed(&self) -> Option<Timestamp> {
+    pub(crate) fn vouched_at(&self) -> Option<Timestamp> {
         self.voter_support
-            .backed(&self.params.lease_params, self.identity.address())
+            .vouched_at(&self.params.lease_params, self.identity.address())
     }
 
     /// Returns the lease parameters of this host while it leads.
@@ -63,37 +63,51 @@ impl MachineContext {
     /// Returns whether this candidate has replied to heartbeats and then stopped, and so is
     /// probably dead.
     pub(crate) fn has_stopped_replying(&self, candidate: &Candidate) -> bool {
-        self.voter_support
-            .has_stopped_replying(candidate, &self.group, &self.params, self.should_step_down())
+        self.voter_support.has_stopped_replying(
+            candidate,
+            &self.group,
+            &self.params,
+            self.should_step_down(),
+        )
     }
 
     /// Extends the leader's lease by its voters' newest promises. If `leading` is `None`, extends
     /// the lease of a sessionless leader.
     pub(crate) fn extend_by_voters(&mut self, now: Timestamp, leading: Option<&mut Tenure>) {
-        let Some(backed) = self.backed() else { return };
-        let carried = self.sessionless.as_mut().map(|carried| &mut carried.tenure);
-        if let Some(tenure) = leading.or(carried) {
-            tenure.vouch(now, backed);
+        let Some(vouched_at) = self.vouched_at() else {
+            return;
+        };
+        let sessionless = self
+            .sessionless
+            .as_mut()
+            .map(|sessionless| &mut sessionless.tenure);
+        if let Some(tenure) = leading.or(sessionless) {
+            tenure.vouch(now, vouched_at);
             self.liveness.record_sign_of_life();
         }
     }
 
     /// Makes this host a sessionless leader, which keeps its tenure until it has acquired the lock
     /// again with a new session.
-    pub(crate) fn carry(&mut self, now: Timestamp, session: &SessionId, tenure: Tenure) {
+    pub(crate) fn begin_sessionless_tenure(
+        &mut self,
+        now: Timestamp,
+        session: &SessionId,
+        tenure: Tenure,
+    ) {
         self.heartbeats
             .rely_on_voters(now, true, &self.params.pacing);
         self.sessionless = Some(SessionlessLeader {
             session: session.clone(),
             tenure,
-            is_backed: false,
+            is_vouched: false,
         });
     }
 
     /// Ends this host's tenure if it is a sessionless leader.
-    pub(crate) fn end_sessionless_tenure(&mut self, now: Timestamp, ending: StepDownReason) {
+    pub(crate) fn end_sessionless_tenure(&mut self, now: Timestamp, reason: StepDownReason) {
         if self.sessionless.take().is_some() {
-            self.departure.record_reason(ending);
+            self.departure.record_reason(reason);
             self.listener.hold_off(now);
         }
     }
@@ -101,21 +115,21 @@ impl MachineContext {
     /// Ends the tenure of a sessionless leader if its lease has expired, or if it has another
     /// reason to step down.
     pub(crate) fn check_sessionless_tenure(&mut self, now: Timestamp) {
-        let Some(carried) = &mut self.sessionless else {
+        let Some(sessionless) = &mut self.sessionless else {
             return;
         };
         let address = self.identity.address();
-        carried.is_backed = !self.voter_support.misses_voter(now, &self.params, address);
-        if !carried.tenure.lease().is_live(now) {
+        sessionless.is_vouched = !self.voter_support.misses_voter(now, &self.params, address);
+        if !sessionless.tenure.lease().is_live(now) {
             self.end_sessionless_tenure(now, StepDownReason::LeaseExpired);
-        } else if let Some(rival) = self.first_leader.conflicting_host() {
-            self.end_sessionless_tenure(now, conflict_reason(rival));
+        } else if let Some(conflicting_host) = self.first_leader.conflicting_host() {
+            self.end_sessionless_tenure(now, conflict_reason(conflicting_host));
         } else if self.departure.is_stopping() {
             self.end_sessionless_tenure(now, StepDownReason::Stopping);
         } else if let Some(blocker) = self.blocker().cloned() {
             self.end_sessionless_tenure(now, StepDownReason::Blocked(blocker));
-        } else if let Some(ending) = self.health.illness(&self.params.lease_params) {
-            self.end_sessionless_tenure(now, ending);
+        } else if let Some(reason) = self.health.illness(&self.params.lease_params) {
+            self.end_sessionless_tenure(now, reason);
         }
     }
 }

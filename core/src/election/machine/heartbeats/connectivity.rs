@@ -117,8 +117,12 @@ impl Connectivity {
         }
         // Behind a firewall, these probes are repeated for days. All groups probe at the same
         // instants, so that they share the frames.
-        let pace = if self.cut_off { CUT_OFF_INTERVAL } else { REPEAT };
-        let round = |at: Timestamp| at.since_boot().as_secs() / pace.as_secs();
+        let interval = if self.cut_off {
+            CUT_OFF_INTERVAL
+        } else {
+            REPEAT
+        };
+        let round = |at: Timestamp| at.since_boot().as_secs() / interval.as_secs();
         let is_due = round(self.probed_at + CUT_OFF_INTERVAL / 2) < round(now);
         let is_doubted =
             now >= self.probed_at + CUT_OFF_INTERVAL && core::mem::take(&mut self.is_doubted);

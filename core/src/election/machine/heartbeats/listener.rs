@@ -56,7 +56,7 @@ const DEPOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(crate) struct LeaderListener {
-    hearing: Option<HeartbeatMonitor>,
+    heartbeat_monitor: Option<HeartbeatMonitor>,
     /// The session of the last leader that this host has followed.
     followed: Option<SessionId>,
     /// Whether the last heartbeat carried no vouch request. If its sender has voters, that means
@@ -99,9 +99,9 @@ impl LeaderListener {
         // The outage that cut this host off from the store may also have blocked the leader's
         // heartbeats, and has only just ended. So ask the other candidates again.
         if core::mem::take(&mut self.lost_store)
-            && let Some(hearing) = &mut self.hearing
+            && let Some(heartbeat_monitor) = &mut self.heartbeat_monitor
         {
-            hearing.forget_answers();
+            heartbeat_monitor.forget_answers();
         }
     }
 
@@ -112,14 +112,14 @@ impl LeaderListener {
 
     /// Records that the leader has written to its lock, which shows that it is alive.
     pub(crate) fn saw_write(&mut self, now: Timestamp) {
-        if let Some(hearing) = &mut self.hearing {
-            hearing.saw_write(now);
+        if let Some(heartbeat_monitor) = &mut self.heartbeat_monitor {
+            heartbeat_monitor.saw_write(now);
         }
     }
 
     /// Returns when the current leader's last heartbeat arrived.
     pub(crate) fn last_heartbeat_at(&self) -> Option<Timestamp> {
-        self.hearing.as_ref()?.last_heartbeat_at()
+        self.heartbeat_monitor.as_ref()?.last_heartbeat_at()
     }
 
     /// Prevents this host from deposing any leader for the next `HOLD_OFF`.
@@ -144,24 +144,31 @@ impl LeaderListener {
         time: Duration,
         group: &Group,
     ) -> Option<String> {
-        let hearing = self.hearing.as_ref()?;
-        group.by_session(&hearing.leader().session)?.contact?;
+        let heartbeat_monitor = self.heartbeat_monitor.as_ref()?;
+        group
+            .by_session(&heartbeat_monitor.leader().session)?
+            .contact?;
         // `silence` alone is not enough: while the process's socket handles the heartbeats for this
         // group, they are not recorded here.
-        (hearing.is_missed() && hearing.silence(now) >= time)
-            .then(|| hearing.leader().value.clone())
+        (heartbeat_monitor.is_missed() && heartbeat_monitor.silence(now) >= time)
+            .then(|| heartbeat_monitor.leader().value.clone())
     }
 
     /// Returns whether the timeout in the leader's last heartbeat shows that its lease is shorter
     /// than usual. Returns `None` if no heartbeat is known.
     pub(crate) fn leader_has_short_lease(&self, params: &Params) -> Option<bool> {
-        let said = self.hearing.as_ref()?.heartbeat_timeout()?;
-        Some(said < params.lease_params.heartbeat_timeout(params.options.peer_interval?))
+        let announced = self.heartbeat_monitor.as_ref()?.heartbeat_timeout()?;
+        Some(
+            announced
+                < params
+                    .lease_params
+                    .heartbeat_timeout(params.options.peer_interval?),
+        )
     }
 
     pub(crate) fn listens_to(&self) -> Option<&SessionId> {
-        let hearing = self.hearing.as_ref();
-        hearing.map(|hearing| &hearing.leader().session)
+        let heartbeat_monitor = self.heartbeat_monitor.as_ref();
+        heartbeat_monitor.map(|heartbeat_monitor| &heartbeat_monitor.leader().session)
     }
 
     /// Returns the session of the last leader that this host has followed. That leader may still
@@ -172,11 +179,14 @@ impl LeaderListener {
 
     /// Asks the store to end the leader's session.
     pub(crate) fn depose(&mut self, now: Timestamp, outbox: &mut Outbox) {
-        let Some(hearing) = &self.hearing else {
+        let Some(heartbeat_monitor) = &self.heartbeat_monitor else {
             return;
         };
-        let (leader, silence) = (hearing.leader().clone(), hearing.silence(now));
-        self.misses_heartbeats |= hearing.is_missed();
+        let (leader, silence) = (
+            heartbeat_monitor.leader().clone(),
+            heartbeat_monitor.silence(now),
+        );
+        self.misses_heartbeats |= heartbeat_monitor.is_missed();
         let call = Call::Depose(leader.session.clone());
         let pending = outbox.call(now, DEPOSE_TIMEOUT, call);
         self.deposing = Some((pending, leader, silence));
@@ -190,7 +200,7 @@ impl LeaderListener {
 
     /// Stops monitoring heartbeats, because no other host leads.
     pub(crate) fn stop(&mut self) {
-        (self.hearing, self.due) = (None, None);
+        (self.heartbeat_monitor, self.due) = (None, None);
     }
 
     /// Suspends the evaluation of missing heartbeats while it is unknown who leads.
@@ -202,14 +212,19 @@ impl LeaderListener {
     /// arrived.
     pub(crate) fn listen_to(&mut self, now: Timestamp, leader: Holder) -> bool {
         self.followed = Some(leader.session.clone());
-        let hearing = self.hearing.insert(HeartbeatMonitor::new(leader, now));
-        if let Some((came, said)) = self.early.take()
-            && said.leader == hearing.leader().session
-            && let Message::Heartbeat { heartbeat_timeout: patience, .. } = said.message
+        let heartbeat_monitor = self
+            .heartbeat_monitor
+            .insert(HeartbeatMonitor::new(leader, now));
+        if let Some((came, announced)) = self.early.take()
+            && announced.leader == heartbeat_monitor.leader().session
+            && let Message::Heartbeat {
+                heartbeat_timeout: patience,
+                ..
+            } = announced.message
         {
-            hearing.heartbeat(came, said.sequence, patience);
+            heartbeat_monitor.heartbeat(came, announced.sequence, patience);
         }
-        hearing.last_heartbeat_at().is_some()
+        heartbeat_monitor.last_heartbeat_at().is_some()
     }
 
     /// Decides what to do about missing heartbeats. After [`Verdict::Query`], the caller must ask the
@@ -223,28 +238,30 @@ impl LeaderListener {
         interval: Duration,
         is_listed: bool,
         has_entry: bool,
-        terms: &LeaseParams,
+        lease_params: &LeaseParams,
     ) -> Verdict {
-        let Some(hearing) = &mut self.hearing else {
+        let Some(heartbeat_monitor) = &mut self.heartbeat_monitor else {
             return Verdict::Wait(None);
         };
-        hearing.saw_list(is_listed);
+        heartbeat_monitor.saw_list(is_listed);
         if self.due.is_some_and(|due| now > due + interval) {
-            hearing.restart(now);
+            heartbeat_monitor.restart(now);
         }
         // Without a candidate entry, this host may be unknown to the leader and get no heartbeats.
         if !has_entry {
-            hearing.require_new_heartbeat(now);
+            heartbeat_monitor.require_new_heartbeat(now);
         }
-        let verdict = hearing.verdict(now, interval);
+        let verdict = heartbeat_monitor.verdict(now, interval);
         match verdict {
             Verdict::Wait(_) => {}
             Verdict::Query { first } => {
-                hearing.record_query(now, now.sequence(), first);
+                heartbeat_monitor.record_query(now, now.sequence(), first);
                 self.needs_read |= first;
             }
-            Verdict::TimedOut { alone: true, .. } if terms.keeps(Rule::CutOffDeposesNobody) => {
-                hearing.restart(now);
+            Verdict::TimedOut { alone: true, .. }
+                if lease_params.keeps(Rule::CutOffHostNeverDeposes) =>
+            {
+                heartbeat_monitor.restart(now);
                 return Verdict::Wait(None);
             }
             Verdict::TimedOut { .. } => self.misses_heartbeats = true,
@@ -253,10 +270,10 @@ impl LeaderListener {
     }
 
     /// Returns whether the leader's session may be ended now. No hold-off may apply, and a
-    /// consistent read must have shown the leader since `asked_at`, when the other candidates were
+    /// consistent read must have shown the leader since `requested_at`, when the other candidates were
     /// asked. If only that read is missing, requests it.
-    pub(crate) fn is_ready_to_depose(&mut self, now: Timestamp, asked_at: Timestamp) -> bool {
-        if now >= self.not_before && !self.is_confirmed_since(asked_at) {
+    pub(crate) fn is_ready_to_depose(&mut self, now: Timestamp, requested_at: Timestamp) -> bool {
+        if now >= self.not_before && !self.is_confirmed_since(requested_at) {
             (self.needs_read, self.not_before) = (true, now + DEPOSE_PAUSE);
         }
         now >= self.not_before
@@ -296,7 +313,9 @@ impl LeaderListener {
 
     /// Schedules the next evaluation of missing heartbeats.
     pub(crate) fn schedule(&mut self, now: Timestamp, interval: Duration, may_depose: bool) {
-        let verdict = self.monitor().map(|hearing| hearing.verdict(now, interval));
+        let verdict = self
+            .monitor()
+            .map(|heartbeat_monitor| heartbeat_monitor.verdict(now, interval));
         self.due = verdict.and_then(|verdict| match verdict {
             Verdict::Wait(at) => at,
             Verdict::Query { .. } => Some(now),
@@ -318,23 +337,27 @@ impl LeaderListener {
     pub(crate) fn record_heartbeat(
         &mut self,
         came: (Timestamp, SocketAddr),
-        said: Datagram,
+        announced: Datagram,
     ) -> bool {
-        let Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question } = said.message else {
+        let Message::Heartbeat {
+            heartbeat_timeout: patience,
+            vouch_request: query_id,
+        } = announced.message
+        else {
             return false;
         };
         // The socket strips the vouch request from a heartbeat that it has already answered, so
         // such a heartbeat must not look as if it had carried none.
-        self.had_no_vouch_request = question == 0 && Some(came.0) > self.answered_by_socket_at;
+        self.had_no_vouch_request = query_id == 0 && Some(came.0) > self.answered_by_socket_at;
         self.misses_heartbeats = false;
-        if said.from != said.leader {
+        if announced.from != announced.leader {
             return false;
         }
-        let Some(hearing) = self.hearing_of(&said.leader) else {
-            self.early = Some((came, said));
+        let Some(heartbeat_monitor) = self.monitor_of(&announced.leader) else {
+            self.early = Some((came, announced));
             return false;
         };
-        hearing.heartbeat(came, said.sequence, patience);
+        heartbeat_monitor.heartbeat(came, announced.sequence, patience);
         true
     }
 
@@ -344,41 +367,54 @@ impl LeaderListener {
         now: Timestamp,
         from: SocketAddr,
         own: &SessionId,
-        said: Datagram,
+        announced: Datagram,
         group: &Group,
     ) -> Option<(Contact, Datagram)> {
-        let last_heartbeat_at = self.hearing_of(&said.leader)?.last_heartbeat_at()?;
-        let is_new = self.queries.get(&said.from) < Some(&said.sequence);
-        let mut contact = group.by_session(&said.from)?.contact.filter(|_| is_new)?;
+        let last_heartbeat_at = self.monitor_of(&announced.leader)?.last_heartbeat_at()?;
+        let is_new = self.queries.get(&announced.from) < Some(&announced.sequence);
+        let mut contact = group
+            .by_session(&announced.from)?
+            .contact
+            .filter(|_| is_new)?;
         // Reply to the datagram's source, because the sender's candidate entry may still have an
         // older address.
         contact.address = from;
         self.queries
             .retain(|session, _| group.by_session(session).is_some());
-        self.queries.insert(said.from, said.sequence);
-        let (question, ago) = (said.sequence, now.since(last_heartbeat_at));
-        let reply = Datagram::new(now, own, &said.leader, Message::LeaderHeard { vouch_request: question, ago });
+        self.queries.insert(announced.from, announced.sequence);
+        let (query_id, ago) = (announced.sequence, now.since(last_heartbeat_at));
+        let reply = Datagram::new(
+            now,
+            own,
+            &announced.leader,
+            Message::LeaderHeard {
+                vouch_request: query_id,
+                ago,
+            },
+        );
         Some((contact, reply))
     }
 
     /// Records which machines answer on the network of the VIP.
     pub(crate) fn record_neighbours(&mut self, now: Timestamp, neighbours: Neighbours) {
-        match (neighbours, &mut self.hearing) {
-            (Neighbours::Others(at), Some(hearing)) => hearing.connected(at.min(now)),
-            (Neighbours::LeaderHost, Some(hearing)) => hearing.host_answered(),
+        match (neighbours, &mut self.heartbeat_monitor) {
+            (Neighbours::Others(at), Some(heartbeat_monitor)) => {
+                heartbeat_monitor.connected(at.min(now))
+            }
+            (Neighbours::LeaderHost, Some(heartbeat_monitor)) => heartbeat_monitor.host_answered(),
             (Neighbours::NoReplies | Neighbours::Alone, _) | (_, None) => {}
         }
     }
 
     /// Ignores missing heartbeats until a new one has arrived from the leader.
     pub(crate) fn require_new_heartbeat(&mut self, now: Timestamp) {
-        if let Some(hearing) = &mut self.hearing {
-            hearing.require_new_heartbeat(now);
+        if let Some(heartbeat_monitor) = &mut self.heartbeat_monitor {
+            heartbeat_monitor.require_new_heartbeat(now);
         }
     }
 
     pub(crate) const fn monitor(&self) -> Option<&HeartbeatMonitor> {
-        self.hearing.as_ref()
+        self.heartbeat_monitor.as_ref()
     }
 
     pub(crate) fn leader(&self) -> Option<&Holder> {
@@ -386,7 +422,8 @@ impl LeaderListener {
     }
 
     pub(crate) fn receives_heartbeats(&self) -> bool {
-        self.monitor().is_some_and(|hearing| !hearing.is_missed())
+        self.monitor()
+            .is_some_and(|heartbeat_monitor| !heartbeat_monitor.is_missed())
     }
 
     pub(crate) const fn had_no_vouch_request(&self) -> bool {
@@ -402,10 +439,10 @@ impl LeaderListener {
     }
 
     /// Returns the heartbeat monitor, if `leader` is the leader that this host is monitoring.
-    pub(crate) fn hearing_of(&mut self, leader: &SessionId) -> Option<&mut HeartbeatMonitor> {
-        self.hearing
+    pub(crate) fn monitor_of(&mut self, leader: &SessionId) -> Option<&mut HeartbeatMonitor> {
+        self.heartbeat_monitor
             .as_mut()
-            .filter(|hearing| hearing.leader().session == *leader)
+            .filter(|heartbeat_monitor| heartbeat_monitor.leader().session == *leader)
     }
 }
 
@@ -414,19 +451,19 @@ mod tests {
     use super::*;
     use crate::election::machine::tests::fixtures::*;
 
-    fn hearing(interval: Duration) -> LeaderListener {
+    fn heartbeat_monitor(interval: Duration) -> LeaderListener {
         let (mut listener, session) = (LeaderListener::default(), SessionId::new("theirs"));
         let message = Message::Heartbeat {
             heartbeat_timeout: interval * 6,
             vouch_request: 1,
         };
-        let said = Datagram {
+        let announced = Datagram {
             from: session.clone(),
             leader: session.clone(),
             sequence: 1,
             message,
         };
-        listener.record_heartbeat((at(0), contact(2).address), said);
+        listener.record_heartbeat((at(0), contact(2).address), announced);
         assert!(listener.listen_to(
             at(0),
             Holder {
@@ -441,15 +478,22 @@ mod tests {
     #[test]
     fn process_pause_restarts_heartbeat_timeout() {
         let interval = Duration::from_millis(50);
-        let after =
-            |millis| hearing(interval).evaluate(at(millis), interval, false, true, &terms());
+        let after = |millis| {
+            heartbeat_monitor(interval).evaluate(
+                at(millis),
+                interval,
+                false,
+                true,
+                &default_lease_params(),
+            )
+        };
         assert_eq!(after(200), Verdict::Query { first: true });
         assert_eq!(after(5000), Verdict::Wait(Some(at(5200))));
     }
 
     #[test]
     fn standby_reads_lock_consistently_before_deposing_silent_leader() {
-        let mut listener = hearing(Duration::from_millis(50));
+        let mut listener = heartbeat_monitor(Duration::from_millis(50));
         assert!(!listener.is_ready_to_depose(at(300), at(200)) && listener.wants_confirmation());
         listener.confirmed(at(300));
         assert!(listener.is_ready_to_depose(at(550), at(200)));

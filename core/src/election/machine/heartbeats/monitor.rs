@@ -33,11 +33,19 @@ const ANSWERS_LAST: Duration = Duration::from_secs(1);
 
 /// Returns when to ask the other candidates about a leader whose last heartbeat arrived at
 /// `last_heartbeat_at`. `heartbeat_timeout` is the heartbeat timeout that the heartbeat stated.
-pub fn doubted_at(last_heartbeat_at: Timestamp, heartbeat_timeout: Duration, interval: Duration) -> Timestamp {
+pub fn doubted_at(
+    last_heartbeat_at: Timestamp,
+    heartbeat_timeout: Duration,
+    interval: Duration,
+) -> Timestamp {
     dead_at(last_heartbeat_at, heartbeat_timeout, interval).before(interval * ANSWERS)
 }
 
-fn dead_at(last_heartbeat_at: Timestamp, heartbeat_timeout: Duration, interval: Duration) -> Timestamp {
+fn dead_at(
+    last_heartbeat_at: Timestamp,
+    heartbeat_timeout: Duration,
+    interval: Duration,
+) -> Timestamp {
     last_heartbeat_at + heartbeat_timeout.max(interval * (ANSWERS + 1))
 }
 
@@ -117,12 +125,13 @@ impl HeartbeatMonitor {
         let Some(heartbeat) = self.heartbeat else {
             return Verdict::Wait(None);
         };
-        let (counts_from, heartbeat_timeout) = (heartbeat.at.max(self.since), heartbeat.heartbeat_timeout);
+        let (counts_from, heartbeat_timeout) =
+            (heartbeat.at.max(self.since), heartbeat.heartbeat_timeout);
         let dead_at = dead_at(counts_from, heartbeat_timeout, interval);
         let Some(doubt) = self.suspicion else {
-            let ask_at = doubted_at(counts_from, heartbeat_timeout, interval);
-            return match now < ask_at {
-                true => Verdict::Wait(Some(ask_at)),
+            let query_at = doubted_at(counts_from, heartbeat_timeout, interval);
+            return match now < query_at {
+                true => Verdict::Wait(Some(query_at)),
                 false => Verdict::Query { first: true },
             };
         };
@@ -133,7 +142,7 @@ impl HeartbeatMonitor {
             (false, Some(connected_at)) => answered_at.max(connected_at),
             (true, _) | (false, None) => answered_at,
         };
-        let ask_again_at = doubt.queried_at + interval;
+        let query_again_at = doubt.queried_at + interval;
         if now > decided_at + ANSWERS_LAST {
             return Verdict::Query { first: true };
         }
@@ -145,16 +154,19 @@ impl HeartbeatMonitor {
                 alone: is_well || !doubt.is_shared && doubt.connected_at.is_none(),
             };
         }
-        if now >= ask_again_at {
+        if now >= query_again_at {
             return Verdict::Query { first: false };
         }
-        Verdict::Wait(Some(decided_at.min(ask_again_at)))
+        Verdict::Wait(Some(decided_at.min(query_again_at)))
     }
 
     /// Returns the time since the leader's last heartbeat, or since monitoring began if none has
     /// arrived.
     pub(crate) fn silence(&self, now: Timestamp) -> Duration {
-        now.since(self.heartbeat.map_or(self.since, |heard| heard.at))
+        now.since(
+            self.heartbeat
+                .map_or(self.since, |last_heartbeat| last_heartbeat.at),
+        )
     }
 
     /// Returns whether the leader's heartbeats are missing: none has arrived since the timeout was
@@ -221,18 +233,18 @@ impl HeartbeatMonitor {
     }
 
     /// Records that the other candidates were asked whether they hear the leader.
-    pub(crate) fn record_query(&mut self, now: Timestamp, question: u64, first: bool) {
+    pub(crate) fn record_query(&mut self, now: Timestamp, query_id: u64, first: bool) {
         match &mut self.suspicion {
             Some(doubt) if !first => {
                 doubt.queried_at = now;
-                doubt.last = question;
+                doubt.last = query_id;
             }
             Some(_) | None => {
                 self.suspicion = Some(Suspicion {
                     since: now,
-                    first: question,
+                    first: query_id,
                     queried_at: now,
-                    last: question,
+                    last: query_id,
                     ..Suspicion::default()
                 });
             }
@@ -244,14 +256,14 @@ impl HeartbeatMonitor {
     pub(crate) fn answered(
         &mut self,
         now: Timestamp,
-        question: u64,
+        query_id: u64,
         ago: Duration,
         interval: Duration,
     ) {
         let (Some(heartbeat), Some(doubt)) = (self.heartbeat, &mut self.suspicion) else {
             return;
         };
-        if !(doubt.first..=doubt.last).contains(&question) {
+        if !(doubt.first..=doubt.last).contains(&query_id) {
             return;
         }
         // Only a heartbeat that is clearly later than our last one shows that the leader is alive.

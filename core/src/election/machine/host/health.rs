@@ -95,11 +95,11 @@ impl HostHealth {
 
     /// Returns the reason to step down if the health check has definitely failed. A leader then
     /// steps down even if no other host can take over.
-    pub(crate) fn illness(&self, terms: &LeaseParams) -> Option<StepDownReason> {
+    pub(crate) fn illness(&self, lease_params: &LeaseParams) -> Option<StepDownReason> {
         let Health::Bad(reason) = &self.checks else {
             return None;
         };
-        let keeps_rule = terms.keeps(Rule::IllLeaderLetsGo);
+        let keeps_rule = lease_params.keeps(Rule::UnhealthyLeaderStepsDown);
         keeps_rule.then(|| StepDownReason::Unhealthy(reason.clone()))
     }
 }

@@ -56,17 +56,19 @@ impl Vip {
 
     /// Sets the desired state. `Kept` only continues an initial `Kept`, and otherwise means `Absent`.
     pub(crate) fn set_target(&mut self, target: VipTarget) {
-        let Some(desired) = &mut self.desired else { return };
+        let Some(desired) = &mut self.desired else {
+            return;
+        };
         let target = match (target, &desired.target) {
             (VipTarget::Kept, VipTarget::Absent | VipTarget::HeldUntil(_)) => VipTarget::Absent,
             (target, _) => target,
         };
         let kind = |target: &VipTarget| {
-            let terms = match target {
+            let lease_params = match target {
                 VipTarget::HeldUntil(lease) => Some(*lease.params()),
                 VipTarget::Kept | VipTarget::Absent => None,
             };
-            (core::mem::discriminant(target), terms)
+            (core::mem::discriminant(target), lease_params)
         };
         desired.version += u64::from(kind(&target) != kind(&desired.target));
         desired.target = target;
@@ -94,9 +96,9 @@ impl Vip {
 
     /// Returns whether the VIP is held on a lease with these parameters, and the VIP task has
     /// confirmed that the kernel will mute the VIP when that lease ends.
-    pub(crate) fn is_fenced(&self, terms: &LeaseParams) -> bool {
+    pub(crate) fn is_fenced(&self, lease_params: &LeaseParams) -> bool {
         let target = self.desired.map(|desired| desired.target);
-        matches!(target, Some(VipTarget::HeldUntil(lease)) if lease.params() == terms)
+        matches!(target, Some(VipTarget::HeldUntil(lease)) if lease.params() == lease_params)
             && self
                 .current_report()
                 .is_some_and(|report| report.held && report.is_fenced)
@@ -114,10 +116,10 @@ impl Vip {
     /// default lock-delay allows for responses within 0.62 s. The nftables fence can mute the VIP
     /// at any instant, so a later response is accepted only while the fence works. Either way, the
     /// lease starts when the request was sent.
-    pub(crate) fn longest_answer(&self, terms: &LeaseParams) -> Duration {
+    pub(crate) fn longest_answer(&self, lease_params: &LeaseParams) -> Duration {
         match self.fence_works {
-            true => terms.longest_fenced_answer(),
-            false => terms.longest_answer(),
+            true => lease_params.longest_fenced_answer(),
+            false => lease_params.longest_answer(),
         }
     }
 
@@ -153,8 +155,14 @@ mod tests {
         let mut vip = Vip::new(Some(first));
         vip.record_report(off(first.version));
         assert!(vip.is_off());
-        vip.set_target(VipTarget::HeldUntil(Lease::new(terms(), at(0))));
-        vip.set_target(VipTarget::HeldUntil(Lease::new(terms(), at(100))));
+        vip.set_target(VipTarget::HeldUntil(Lease::new(
+            default_lease_params(),
+            at(0),
+        )));
+        vip.set_target(VipTarget::HeldUntil(Lease::new(
+            default_lease_params(),
+            at(100),
+        )));
         vip.set_target(VipTarget::Absent);
         assert!(!vip.is_off());
         vip.record_report(off(first.version + 2));

@@ -20,7 +20,7 @@ use alloc::format;
 
 use super::failover_times::{FailoverTimes, PROBES};
 use crate::election::machine::Action;
-use crate::election::status::{StepDownReason, Occupant};
+use crate::election::status::{Occupant, StepDownReason};
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
@@ -64,24 +64,24 @@ impl FirstLeader {
 
     /// Updates whether this host skips the wait.
     ///
-    /// `is_beside` means that another program has the VIP on this host, `is_named` that a
+    /// `has_foreign_vip` means that another program has the VIP on this host, `is_named` that a
     /// switchover names this host, and `is_first` that no other host has led.
     pub(crate) fn update(
         &mut self,
         now: Timestamp,
         times: FailoverTimes,
-        is_beside: bool,
+        has_foreign_vip: bool,
         is_named: bool,
         is_first: bool,
     ) {
-        if is_beside && !is_named {
+        if has_foreign_vip && !is_named {
             self.forget_silence();
         }
-        if core::mem::replace(&mut self.is_ahead, is_beside && is_named) {
+        if core::mem::replace(&mut self.is_ahead, has_foreign_vip && is_named) {
             self.skipped_until = Some(now + times.silence_after(self.answered));
         }
         self.skipped_until
-            .take_if(|until| is_beside || !is_first || now >= *until);
+            .take_if(|until| has_foreign_vip || !is_first || now >= *until);
     }
 
     pub(crate) const fn is_ahead(&self) -> bool {

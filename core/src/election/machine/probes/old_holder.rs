@@ -98,7 +98,11 @@ impl OldHolder {
     }
 
     pub(crate) fn answered(&mut self, probed_at: Timestamp, found: Option<Occupant>) {
-        if self.in_flight_since.take_if(|since| *since <= probed_at).is_none() {
+        if self
+            .in_flight_since
+            .take_if(|since| *since <= probed_at)
+            .is_none()
+        {
             return;
         }
         (self.probed_at, self.is_recent) = (probed_at, true);
@@ -218,7 +222,12 @@ impl OldHolder {
 
     /// Returns the next probe. `here` is this host's IP address. With `counts_all`, replies from
     /// unknown machines block this host too.
-    pub(crate) fn start_probe(&mut self, now: Timestamp, here: Option<IpAddr>, counts_all: bool) -> Action {
+    pub(crate) fn start_probe(
+        &mut self,
+        now: Timestamp,
+        here: Option<IpAddr>,
+        counts_all: bool,
+    ) -> Action {
         self.in_flight_since = Some(now);
         // If heartbeats are off, no host publishes its IP address, so the group's hosts cannot be
         // told from other machines.

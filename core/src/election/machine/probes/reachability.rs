@@ -20,9 +20,9 @@ use crate::election::candidate::Contact;
 use crate::election::machine::DeadlineReason;
 use crate::election::machine::outbox::Outbox;
 use crate::election::machine::store_state::group::Group;
-use crate::election::session_record::PreviousSession;
 use crate::election::peer::{Datagram, GroupId, Message, Reachability};
 use crate::election::session::SessionId;
+use crate::election::session_record::PreviousSession;
 use crate::election::status::{Holder, Unanswered};
 use crate::election::time::Timestamp;
 
@@ -41,7 +41,7 @@ const SETTLED: Duration = Duration::from_secs(10 * 60);
 
 /// How long a leader collects reports before it decides. By then, every standby that probes has
 /// reported, because the standbys probe a VIP in quick succession.
-const HEARING: Duration = Duration::from_secs(6);
+const REPORT_WINDOW: Duration = Duration::from_secs(6);
 
 /// The maximum number of standbys whose reports are stored.
 const MAX_STANDBYS: usize = 256;
@@ -119,8 +119,8 @@ impl AddressReachability {
         group_id: GroupId,
         outbox: &mut Outbox,
     ) {
-        let to_tell = leader.zip(self.finding_to_report(leader, group));
-        let Some((leader, (contact, found))) = to_tell.filter(|_| now >= self.report_at) else {
+        let to_report = leader.zip(self.finding_to_report(leader, group));
+        let Some((leader, (contact, found))) = to_report.filter(|_| now >= self.report_at) else {
             return;
         };
         self.report_at = now + REPEAT;
@@ -186,7 +186,8 @@ impl AddressReachability {
     /// Drops the reports that have expired. Allows another handover once the VIP has been reachable
     /// for `SETTLED`.
     pub(crate) fn forget_old_answers(&mut self, now: Timestamp) {
-        self.reported.retain(|_, reported| now < reported.at + ANSWER_LIFETIME);
+        self.reported
+            .retain(|_, reported| now < reported.at + ANSWER_LIFETIME);
         let answers_since = self.answers_since;
         self.may_give_up |= answers_since.is_some_and(|since| now >= since + SETTLED);
     }
@@ -209,7 +210,9 @@ impl AddressReachability {
     /// and `Some(false)` if all standbys report that they do not.
     pub(crate) fn is_reported_reachable(&self, now: Timestamp) -> Option<bool> {
         let mut reported = self.reported.values();
-        match reported.any(|reported| reported.silent_since.is_none() && now < reported.at + HEARING) {
+        match reported
+            .any(|reported| reported.silent_since.is_none() && now < reported.at + REPORT_WINDOW)
+        {
             true => Some(true),
             false => self.silent_since().map(|_| false),
         }
@@ -223,9 +226,14 @@ impl AddressReachability {
     /// Returns how many standbys cannot reach this leader's VIP, or `None` if there are none.
     pub(crate) fn unanswered(&self) -> Option<Unanswered> {
         let reported = &self.reported;
-        let silent = reported.values().filter(|reported| reported.silent_since.is_some());
+        let silent = reported
+            .values()
+            .filter(|reported| reported.silent_since.is_some());
         let (silent, asking) = (silent.count(), reported.len());
-        (silent > 0).then_some(Unanswered { silent, probing: asking })
+        (silent > 0).then_some(Unanswered {
+            silent,
+            probing: asking,
+        })
     }
 
     pub(crate) const fn confirm_miss(&mut self) {
@@ -249,14 +257,15 @@ impl AddressReachability {
     /// reading the lock again (`leader` is `None`), returns the last result.
     pub(crate) fn address_answers(&self, leader: Option<&Holder>) -> Option<bool> {
         let (of, found) = self.found.as_ref()?;
-        let is_it = leader.is_none_or(|leader| leader.session == *of);
-        is_it.then_some(*found == Reachability::Answers)
+        let is_same_leader = leader.is_none_or(|leader| leader.session == *of);
+        is_same_leader.then_some(*found == Reachability::Answers)
     }
 
     /// Returns whether no standby has reached this leader's VIP for so long that the leader should
     /// hand over.
     pub(crate) fn should_give_up(&self, now: Timestamp) -> bool {
-        let is_long = |since| now >= since + HAND_OVER_AFTER && now >= self.reported_since + HEARING;
+        let is_long =
+            |since| now >= since + HAND_OVER_AFTER && now >= self.reported_since + REPORT_WINDOW;
         self.may_give_up && self.silent_since().is_some_and(is_long)
     }
 
@@ -270,7 +279,7 @@ mod tests {
     use super::*;
     use crate::election::machine::tests::fixtures::*;
 
-    fn told_silent(mut reachability: AddressReachability) -> AddressReachability {
+    fn reported_silent(mut reachability: AddressReachability) -> AddressReachability {
         let (from, leader) = (voter(2).session, SessionId::new("ours"));
         let datagram = Datagram {
             from,
@@ -285,7 +294,7 @@ mod tests {
 
     #[test]
     fn leader_hands_over_if_no_standby_reaches_vip() {
-        let leader = told_silent(AddressReachability::after(&PreviousSession::Nothing));
+        let leader = reported_silent(AddressReachability::after(&PreviousSession::Nothing));
         assert!(!leader.should_give_up(at(6999)));
         assert!(leader.should_give_up(at(7000)));
     }
@@ -299,6 +308,6 @@ mod tests {
             Some(Reachability::SilentSince(at(0))),
             false,
         );
-        assert!(!told_silent(standby).should_give_up(at(7000)));
+        assert!(!reported_silent(standby).should_give_up(at(7000)));
     }
 }

@@ -42,13 +42,15 @@ impl Adopting {
         if core.departure.is_stopping() {
             return;
         }
-        let pace = self.backoff.attempt_timeout(core.params.lease_params.confirm_interval());
+        let interval = self
+            .backoff
+            .attempt_timeout(core.params.lease_params.confirm_interval());
         let find = || Call::FindSession {
             name: self.name.clone(),
             id: Some(self.session.clone()),
         };
         self.find
-            .send_if_due(&mut core.outbox, now, pace, CALL_TIMEOUT, find);
+            .send_if_due(&mut core.outbox, now, interval, CALL_TIMEOUT, find);
     }
 
     pub(crate) fn next_state(&self, core: &MachineContext) -> Option<State> {

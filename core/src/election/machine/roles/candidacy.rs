@@ -122,7 +122,8 @@ impl Candidacy {
         let is_listed = entry.is_some();
         let left_out = is_full && !is_listed;
         if core::mem::replace(&mut self.left_out, left_out) != left_out {
-            core.problems.record(StoreOperation::Standing, &self.check_capacity());
+            core.problems
+                .record(StoreOperation::Standing, &self.check_capacity());
         }
         if is_listed {
             self.entry_backoff.reset();
@@ -142,13 +143,13 @@ impl Candidacy {
     /// Returns an error for the status if the group has no capacity for another candidate. This
     /// host then deletes its entry, and registers again when another host has left.
     fn check_capacity(&self) -> Result<Answer, Failure> {
-        let most = GroupRead::MAX_CANDIDATES;
+        let max = GroupRead::MAX_CANDIDATES;
         match self.left_out {
             false => Ok(Answer::Done),
             true => Err(Failure::new(
                 FailureKind::Refused,
                 format!(
-                    "the group already has the maximum of {most} hosts; remove some hosts from \
+                    "the group already has the maximum of {max} hosts; remove some hosts from \
                      the group"
                 ),
             )),

@@ -118,8 +118,8 @@ impl GroupWatch {
     /// leader is a candidate again.
     fn restart_if_abandoned(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
         let is_abandoned = matches!(key, LockState::Abandoned { .. });
-        let is_news = !core::mem::replace(&mut self.is_abandoned, is_abandoned);
-        if is_abandoned && is_news && core.listener.has_lost_store() && self.index > 0 {
+        let is_new = !core::mem::replace(&mut self.is_abandoned, is_abandoned);
+        if is_abandoned && is_new && core.listener.has_lost_store() && self.index > 0 {
             (self.watch, self.index) = (Attempt::Due(now), 0);
         }
     }

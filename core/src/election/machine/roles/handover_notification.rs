@@ -72,6 +72,7 @@ impl HandoverNotification {
             sent: 0,
             due: now,
         };
-        (notice.repeat(core, now, own) && core.params.pacing.waits_for_acknowledgement).then_some(notice)
+        (notice.repeat(core, now, own) && core.params.pacing.waits_for_acknowledgement)
+            .then_some(notice)
     }
 }

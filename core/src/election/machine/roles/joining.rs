@@ -10,9 +10,9 @@ use crate::election::call::{Answer, Call, Failure, FailureKind, OpId};
 use crate::election::machine::attempt::Attempt;
 use crate::election::machine::store_state::sessions::Leftover;
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext, State};
-use crate::election::session_record::SessionRecord;
 use crate::election::session::SessionId;
-use crate::election::status::{StepDownReason, Feature, Outcome, StoreOperation};
+use crate::election::session_record::SessionRecord;
+use crate::election::status::{Feature, Outcome, StepDownReason, StoreOperation};
 use crate::election::time::Timestamp;
 
 /// The pause before another attempt to create the session if a health check is missing or critical.

@@ -21,7 +21,7 @@ use crate::election::machine::voters::tenure::Tenure;
 use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
-use crate::election::status::{StepDownReason, Holder, StoreOperation};
+use crate::election::status::{Holder, StepDownReason, StoreOperation};
 use crate::election::time::Timestamp;
 
 /// How outdated a new leader's view of the group may be.
@@ -101,10 +101,15 @@ impl Leading {
         into.push((self.tenure.lease().end(), DeadlineReason::LeaseEnd));
         let (at, reason) = self.confirm.deadline(DeadlineReason::Confirm);
         into.push((self.shared_confirm_time(core, at), reason));
-        let voter_due_at = core.voter_support.deadline(&core.params, core.identity.address());
+        let voter_due_at = core
+            .voter_support
+            .deadline(&core.params, core.identity.address());
         into.extend(voter_due_at.map(|at| (at, reason)));
         if self.relaxed {
-            into.extend(core.backed().map(|at| (self.missed_at(core, at), reason)));
+            into.extend(
+                core.vouched_at()
+                    .map(|at| (self.missed_at(core, at), reason)),
+            );
         }
         let restore = self.restore.as_ref();
         into.extend(restore.and_then(|restore| restore.deadline(DeadlineReason::Retry)));
@@ -113,7 +118,8 @@ impl Leading {
     pub(crate) fn send(&mut self, core: &mut MachineContext, now: Timestamp, own: &SessionId) {
         let request = self.new_request(core);
         let warning = request.and_then(|request| request.is_warning().then_some(request.index));
-        core.voter_support.heed_warning(now, warning, &core.params.lease_params);
+        core.voter_support
+            .heed_warning(now, warning, &core.params.lease_params);
         let basis = core.list_basis(own);
         core.voter_support
             .choose_params(now, &core.params, &basis, &self.tenure.lease());
@@ -121,9 +127,9 @@ impl Leading {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
-        let terms = *self.tenure.lease().params();
-        let often = terms.confirm_interval() * core.params.pacing.confirm_timeout_intervals;
-        let by_read = terms.keeps(Rule::ConfirmByConsistentRead);
+        let lease_params = *self.tenure.lease().params();
+        let often = lease_params.confirm_interval() * core.params.pacing.confirm_timeout_intervals;
+        let by_read = lease_params.keeps(Rule::ConfirmByConsistentRead);
         let (at, _) = self.confirm.deadline(DeadlineReason::Confirm);
         if self.shared_confirm_time(core, at) <= now {
             self.confirm.hurry(now);
@@ -135,24 +141,25 @@ impl Leading {
         if !core::mem::replace(&mut self.may_not_receive, may_not_receive) && may_not_receive {
             self.confirm.hurry(now);
         }
-        let backed = core.backed();
-        let misses_voter = backed.is_none_or(|at| now >= self.missed_at(core, at));
+        let vouched_at = core.vouched_at();
+        let misses_voter = vouched_at.is_none_or(|at| now >= self.missed_at(core, at));
         if self.relaxed && misses_voter {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
         // While all voters reply, the lease does not depend on confirmations, so a slow store gets
         // no more requests than a fast one.
-        let is_slow = core.voter_support.confirmation_took() > often || self.is_confirmation_old(now);
-        let pace = match self.relaxed && is_slow {
-            true => often.max(terms.relaxed_interval()),
+        let is_slow =
+            core.voter_support.confirmation_took() > often || self.is_confirmation_old(now);
+        let period = match self.relaxed && is_slow {
+            true => often.max(lease_params.relaxed_interval()),
             false => often,
         };
         // While the voters extend the lease, even a late confirmation is useful, because it
         // restarts the vouching limit.
-        let counts = match backed {
+        let counts = match vouched_at {
             Some(_) => CALL_TIMEOUT,
-            None => core.vip.longest_answer(&terms),
+            None => core.vip.longest_answer(&lease_params),
         };
         let confirm = || match by_read {
             true => Call::Read,
@@ -160,12 +167,12 @@ impl Leading {
         };
         if self
             .confirm
-            .send_if_due(&mut core.outbox, now, pace, counts, confirm)
+            .send_if_due(&mut core.outbox, now, period, counts, confirm)
         {
             // An overdue confirmation keeps the liveness check passing, just as a failed one does.
             core.liveness.record_sign_of_life();
         }
-        let is_late = now >= self.tenure.confirmed_at() + terms.confirm_interval() * 2;
+        let is_late = now >= self.tenure.confirmed_at() + lease_params.confirm_interval() * 2;
         core.heartbeats
             .rely_on_voters(now, is_late, &core.params.pacing);
         // Write no voter list while a rewrite of the trigger key is pending. If the store applied
@@ -273,7 +280,12 @@ impl Leading {
         let interval = self.tenure.lease().params().confirm_interval();
         let again = core::mem::take(&mut self.again);
         let Ok(Answer::Lock(read)) = result else {
-            if result.is_ok() && !core.params.lease_params.keeps(Rule::ConfirmByConsistentRead) {
+            if result.is_ok()
+                && !core
+                    .params
+                    .lease_params
+                    .keeps(Rule::ConfirmByConsistentRead)
+            {
                 self.extend_lease(core, sent, now, again, true);
                 return None;
             }
@@ -287,7 +299,10 @@ impl Leading {
         };
         core.record_lock_state(now, &read);
         let state = &read.state;
-        if core.voter_support.is_left_to_us(now, state, &core.params.value) {
+        if core
+            .voter_support
+            .is_left_to_us(now, state, &core.params.value)
+        {
             // Our session has ended, but no other host has held the lock since.
             return Some(Next::SessionGone);
         }
@@ -298,12 +313,21 @@ impl Leading {
         {
             // The store has applied a delayed voter list of the previous process. That list may
             // state a lock-delay that is shorter than our lease, so drop the lease.
-            if core.voter_support.is_foreign_list(*list, &core.params.lease_params) {
-                return Some(Next::StandBy(Standby::in_doubt(now), StepDownReason::LeaseExpired));
+            if core
+                .voter_support
+                .is_foreign_list(*list, &core.params.lease_params)
+            {
+                return Some(Next::StandBy(
+                    Standby::in_doubt(now),
+                    StepDownReason::LeaseExpired,
+                ));
             }
             core.voter_support.observe(now, *index, *list);
-            core.voter_support.record_confirmation_time(now.since(sent.issued_at));
-            let gives_lease = core.voter_support.read_gives_lease(*list, &core.params.lease_params);
+            core.voter_support
+                .record_confirmation_time(now.since(sent.issued_at));
+            let gives_lease = core
+                .voter_support
+                .read_gives_lease(*list, &core.params.lease_params);
             self.extend_lease(core, sent, now, again, gives_lease);
             core.liveness.record_sign_of_life();
             core.heartbeats.beat_now(now);
@@ -323,13 +347,13 @@ impl Leading {
             }
             return Some(Next::Seen(read.index));
         }
-        let ending = step_down_reason(state);
+        let step_down = step_down_reason(state);
         // Record that the lock is lost. Otherwise a later restore of the store to this tenure would
         // go undetected.
         core.record_confirmation(now, sent.issued_at, Some(own), &read);
         Some(Next::StandBy(
             Standby::seeing(core, now, read.state),
-            ending,
+            step_down,
         ))
     }
 
@@ -346,8 +370,9 @@ impl Leading {
     /// Returns whether only the voters' promises keep the lease alive: the store's next
     /// confirmation is overdue, and the lease from its last one has expired.
     pub(crate) fn stands_on_voters(&self, now: Timestamp) -> bool {
-        let terms = *self.tenure.lease().params();
-        self.is_confirmation_old(now) && !Lease::new(terms, self.tenure.confirmed_at()).is_live(now)
+        let lease_params = *self.tenure.lease().params();
+        self.is_confirmation_old(now)
+            && !Lease::new(lease_params, self.tenure.confirmed_at()).is_live(now)
     }
 
     /// Returns whether the store's next confirmation of the lock is overdue.
@@ -380,17 +405,19 @@ impl Leading {
             self.confirmed_since = now;
         }
         match gives_lease {
-            true => self.tenure.prove(core.tenure_params(), sent.issued_at, now),
+            true => self
+                .tenure
+                .confirm(core.tenure_params(), sent.issued_at, now),
             false => self.tenure.record_read(sent.issued_at),
         }
-        let terms = *self.tenure.lease().params();
-        let is_backed = core
-            .backed()
+        let lease_params = *self.tenure.lease().params();
+        let is_vouched = core
+            .vouched_at()
             .is_some_and(|at| now < self.missed_at(core, at));
-        self.relaxed = is_backed && core.params.pacing.relaxes_confirms;
+        self.relaxed = is_vouched && core.params.pacing.relaxes_confirms;
         let interval = match self.relaxed {
-            true => terms.relaxed_interval(),
-            false => terms.confirm_interval(),
+            true => lease_params.relaxed_interval(),
+            false => lease_params.confirm_interval(),
         };
         self.confirm.schedule_next(sent, sent.issued_at + interval);
         if again {

@@ -42,9 +42,9 @@ impl Member {
     pub(crate) fn new(core: &mut MachineContext, now: Timestamp) -> Self {
         let mut watches = Watches::new(core, now);
         let standby = match core.params.confirmed_lock.clone() {
-            Some(proven) => {
-                watches.confirmed(proven.read.index);
-                Standby::after(core, proven)
+            Some(confirmed) => {
+                watches.confirmed(confirmed.read.index);
+                Standby::after(core, confirmed)
             }
             None => Standby::unknown(now),
         };
@@ -150,7 +150,8 @@ impl Member {
                 core.acknowledge_handover(now, own);
                 leading.send(core, now, own);
                 core.probe_for_conflicting_host(now);
-                self.entry.delete_unreachable(core, now, leading.tenure.since());
+                self.entry
+                    .delete_unreachable(core, now, leading.tenure.since());
             }
             (Position::Leading(_), None) => {}
             (Position::Standby(standby), own) => {
@@ -195,15 +196,16 @@ impl Member {
         now: Timestamp,
         session: &Session,
     ) -> Option<State> {
-        if let Some(rival) = core.first_leader.take_conflicting_host() {
-            core.departure.record_reason(conflict_reason(rival));
+        if let Some(conflicting_host) = core.first_leader.take_conflicting_host() {
+            core.departure
+                .record_reason(conflict_reason(conflicting_host));
             return Some(State::Resigning(Resigning::retracting(session, now)));
         }
         if let Position::Standby(standby) = &mut self.position {
             standby.record_successor(&session.id);
         }
         let led_since = self.leading().map(|leading| leading.tenure.since());
-        let (ending, plan) = match &mut self.position {
+        let (reason, plan) = match &mut self.position {
             Position::Leading(leading) if !leading.tenure.lease().is_live(now) => {
                 // The lease has expired, but our session may well still hold the lock. This host
                 // leads again if the store confirms that.
@@ -219,18 +221,21 @@ impl Member {
             }
             Position::Leading(leading) => {
                 let cleared = leading.moves.take_cleared();
-                let (ending, plan) =
+                let (reason, plan) =
                     cleared.or_else(|| leading.resigns_now(core, now, &session.id))?;
-                if let StepDownReason::Blocked(blocker) = &ending {
+                if let StepDownReason::Blocked(blocker) = &reason {
                     core.flaps
                         .record_flap(now, leading.tenure.since(), blocker.clone());
                 }
                 // Let other hosts acquire the lock first. A drained or unhealthy host needs no such
                 // delay: by the time it is fit again, the other hosts have had their chance.
-                if !matches!(ending, StepDownReason::Drained | StepDownReason::Unhealthy(_)) {
+                if !matches!(
+                    reason,
+                    StepDownReason::Drained | StepDownReason::Unhealthy(_)
+                ) {
                     core.flaps.delay_next_acquire(now, &mut core.rng);
                 }
-                (ending, plan)
+                (reason, plan)
             }
             Position::Standby(standby)
                 if !core.departure.is_stopping()
@@ -257,7 +262,7 @@ impl Member {
             }
             Position::Standby(_) => return None,
         };
-        core.departure.record_reason(ending);
+        core.departure.record_reason(reason);
         let resigning = Resigning::holding_the_lock(session, plan, led_since, now);
         Some(State::Resigning(resigning))
     }
@@ -307,9 +312,9 @@ impl Member {
                 core.vouching.begin_tenure();
                 self.position = Position::Leading(leading);
             }
-            Next::StandBy(standby, ending) => {
+            Next::StandBy(standby, reason) => {
                 core.probe_after_lock_loss(now);
-                core.departure.record_reason(ending);
+                core.departure.record_reason(reason);
                 core.listener.hold_off(now);
                 self.position = Position::Standby(standby);
                 // The session may have ended together with the lock, so check it now.
@@ -344,7 +349,7 @@ impl Member {
                 if core.params.options.machine.is_some()
                     && (!core.connectivity.is_cut_off() || leading.is_confirmation_old(now)) =>
             {
-                core.carry(now, &session.id, leading.tenure);
+                core.begin_sessionless_tenure(now, &session.id, leading.tenure);
             }
             Position::Leading(_) => {
                 core.listener.hold_off(now);

@@ -19,8 +19,8 @@ use alloc::string::String;
 use core::time::Duration;
 
 use self::requests::Request;
-use super::joining::Joining;
 use super::handover_notification::HandoverNotification;
+use super::joining::Joining;
 use super::planned_move::HandoverPlan;
 use super::session::Session;
 use super::vacating::Vacating;
@@ -28,11 +28,11 @@ use crate::election::backoff::Backoff;
 use crate::election::call::OpId;
 use crate::election::machine::attempt::Attempt;
 use crate::election::machine::{DeadlineReason, MachineContext, State};
-use crate::election::session_record::SessionRecord;
 use crate::election::pacing::Pacing;
 use crate::election::peer::Datagram;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
+use crate::election::session_record::SessionRecord;
 use crate::election::status::StepDownReason;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
@@ -226,8 +226,14 @@ impl Resigning {
 
     /// Proceeds to destroy the session if `datagram` is the successor's acknowledgement of the
     /// handover.
-    pub(crate) fn handle_datagram(&mut self, core: &MachineContext, now: Timestamp, datagram: &Datagram) {
-        if matches!(&self.step, Step::Acknowledgement(notice) if notice.is_answered_by(core, datagram)) {
+    pub(crate) fn handle_datagram(
+        &mut self,
+        core: &MachineContext,
+        now: Timestamp,
+        datagram: &Datagram,
+    ) {
+        if matches!(&self.step, Step::Acknowledgement(notice) if notice.is_answered_by(core, datagram))
+        {
             self.step = Step::send(Request::Destroy, now);
         }
     }
@@ -237,11 +243,11 @@ impl Resigning {
         core: &mut MachineContext,
         now: Timestamp,
     ) -> Option<State> {
-        let terms = core.params.lease_params;
+        let lease_params = core.params.lease_params;
         if let Step::AddressOff(_) = self.step
-            && (core.vip.is_off() || !terms.keeps(Rule::ReleaseAfterAddressOff))
+            && (core.vip.is_off() || !lease_params.keeps(Rule::ReleaseAfterVipRemoved))
         {
-            self.step = if terms.keeps(Rule::SpentSessionNeverLeads) {
+            self.step = if lease_params.keeps(Rule::SpentSessionNeverLeads) {
                 Step::Spend(core.outbox.remember(SessionRecord::Spent {
                     name: self.name.clone(),
                     session: self.session.clone(),
@@ -304,8 +310,9 @@ impl Resigning {
             core.departure.reason(),
             Some(StepDownReason::Blocked(Blocker::Refused(_)))
         );
-        let has_had_it = !was_refused && (self.led_since.is_some() || !core.probes_for_old_holder());
-        let may_hand_over = has_had_it && !core.vip.has_foreign_copy();
+        let has_held_vip =
+            !was_refused && (self.led_since.is_some() || !core.probes_for_old_holder());
+        let may_hand_over = has_held_vip && !core.vip.has_foreign_copy();
         let successor =
             (core.has_candidates() && may_hand_over).then(|| core.successor(&self.session, to));
         match successor.flatten() {

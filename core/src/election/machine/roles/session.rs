@@ -145,13 +145,13 @@ impl Session {
     /// Renews the session if that is due. A renewal may take as long as a leader's confirmation, so
     /// a store that is fast enough for leading is also fast enough for keeping the session.
     pub(crate) fn renew(&mut self, core: &mut MachineContext, now: Timestamp) {
-        let terms = core.params.lease_params;
-        let pace = (terms.ttl() / 5).min(core.renewal_interval());
+        let lease_params = core.params.lease_params;
+        let period = (lease_params.ttl() / 5).min(core.renewal_interval());
         let renewal = || Call::RenewSession(self.id.clone());
-        let counts = core.vip.longest_answer(&terms);
+        let counts = core.vip.longest_answer(&lease_params);
         if self
             .renewal
-            .send_if_due(&mut core.outbox, now, pace, counts, renewal)
+            .send_if_due(&mut core.outbox, now, period, counts, renewal)
         {
             self.handle_late_renewal(core, now);
         }
@@ -170,9 +170,9 @@ impl Session {
 /// Returns the interval between two renewals. A leader renews less often if its lock confirmations
 /// are frequent enough to keep the liveness check passing.
 fn renewal_interval(core: &MachineContext, leads: bool) -> Duration {
-    let terms = &core.params.lease_params;
-    match leads && terms.confirm_interval() <= core.renewal_interval() {
-        true => terms.ttl() / 3,
+    let lease_params = &core.params.lease_params;
+    match leads && lease_params.confirm_interval() <= core.renewal_interval() {
+        true => lease_params.ttl() / 3,
         false => core.renewal_interval(),
     }
 }

@@ -1,8 +1,8 @@
 //! Pure: the standby's role. A standby watches the lock, and acquires it when that is safe.
 
-mod responses;
 mod lapse;
 mod requests;
+mod responses;
 mod takeover;
 mod voter;
 mod wait;
@@ -146,7 +146,7 @@ impl Standby {
     /// hold the lock.
     pub(crate) fn seeing(core: &mut MachineContext, now: Timestamp, state: LockState) -> Self {
         let mut standby = Self::in_doubt(now);
-        standby.prove(core, now, state);
+        standby.record_confirmed_state(core, now, state);
         standby
     }
 
@@ -158,7 +158,7 @@ impl Standby {
         ConfirmedLock { read, answered }: ConfirmedLock,
     ) -> Self {
         let mut standby = Self::unknown(answered);
-        standby.prove(core, answered, read.state);
+        standby.record_confirmed_state(core, answered, read.state);
         standby
     }
 
@@ -247,8 +247,16 @@ impl Standby {
 
     /// Records the lock's state from a consistent read. If the lock is newly abandoned, this starts
     /// the wait for the lock-delay.
-    fn prove(&mut self, core: &mut MachineContext, now: Timestamp, state: LockState) {
-        let each = core.params.lease_params.keeps(Rule::EachEndingWaitedOut);
+    fn record_confirmed_state(
+        &mut self,
+        core: &mut MachineContext,
+        now: Timestamp,
+        state: LockState,
+    ) {
+        let each = core
+            .params
+            .lease_params
+            .keeps(Rule::EachAbandonmentWaitedOut);
         if let LockState::Abandoned { .. } = state
             && (self.abandoned.is_none() || each && !self.waits_out(&state))
         {
@@ -308,13 +316,19 @@ impl Standby {
     ) -> Option<Next> {
         self.hint = read.index;
         let state = &read.state;
-        if core.sessionless.is_some() && !matches!(&self.view, View::Known(known) if known == state) {
+        if core.sessionless.is_some() && !matches!(&self.view, View::Known(known) if known == state)
+        {
             // Only a consistent read may decide whether a sessionless leader keeps leading.
             self.read_again(now);
             return None;
         }
         let ours = own.is_some() && state.holder() == own;
-        if ours && !core.params.lease_params.keeps(Rule::HandedOverLockIsConfirmed) {
+        if ours
+            && !core
+                .params
+                .lease_params
+                .keeps(Rule::HandedOverLockIsConfirmed)
+        {
             let lease = Lease::from_confirm(core.params.lease_params, now, now);
             return Some(Next::Lead(Leading::new(Tenure::new(lease, None))));
         }
@@ -393,8 +407,10 @@ impl Standby {
     /// Discards the running wait for an abandoned or held lock, because the lock has changed since.
     /// If a restore of the store brings the old state back, the wait must start over.
     fn discard_wait(&mut self, core: &MachineContext) {
-        let terms = &core.params.lease_params;
-        if terms.keeps(Rule::EachEndingWaitedOut) && terms.keeps(Rule::RestoredStateIsWaitedOut) {
+        let lease_params = &core.params.lease_params;
+        if lease_params.keeps(Rule::EachAbandonmentWaitedOut)
+            && lease_params.keeps(Rule::RestoredStateIsWaitedOut)
+        {
             self.abandoned = None;
             self.held = None;
         }

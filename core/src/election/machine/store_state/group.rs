@@ -253,9 +253,9 @@ impl Group {
     /// Returns how many other candidates with the same priority go before this host. The order is
     /// pseudo-random: it differs between groups, but all hosts compute the same one.
     pub(crate) fn ahead(&self, own: &SessionId, value: &str, priority: i32, group: GroupId) -> u32 {
-        let turn = draw(group, value);
+        let own_draw = draw(group, value);
         let ahead = self.fit_others(own).filter(|candidate| {
-            candidate.priority == priority && draw(group, &candidate.value) < turn
+            candidate.priority == priority && draw(group, &candidate.value) < own_draw
         });
         ahead.count().try_into().unwrap_or(u32::MAX)
     }

@@ -22,7 +22,7 @@ use core::time::Duration;
 use super::group::Group;
 use crate::election::candidate::GroupRead;
 use crate::election::lease::{LeaseParams, MAX_LOCK_DELAY};
-use crate::election::lock::{REUSES_INDEXES, FORCED, LockRead, LockState, VACANT};
+use crate::election::lock::{FORCED, LockRead, LockState, REUSES_INDEXES, VACANT};
 use crate::election::machine::times::WAIT_EXTRA;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
@@ -207,7 +207,8 @@ impl History {
             } if value == VACANT => self.has_trace &= self.switchover_target.is_none(),
             LockState::Held { value, .. } | LockState::Abandoned { value, .. } => {
                 self.has_trace = true;
-                self.switchover_target.take_if(|switchover_target| switchover_target != value && value != VACANT);
+                self.switchover_target
+                    .take_if(|switchover_target| switchover_target != value && value != VACANT);
             }
             LockState::Released { .. } => (self.has_trace, self.switchover_target) = (true, None),
             LockState::Missing | LockState::NotALock { .. } => {}
@@ -271,8 +272,8 @@ impl History {
         basis: WaitBasis,
     ) -> Sighting {
         let newest = self.newest.map(|(newest, _)| newest);
-        let is_news = |shown: &Version| newest != Some(*shown) && !self.is_old(read);
-        let Some(shown) = Version::of(read).filter(is_news) else {
+        let is_new = |shown: &Version| newest != Some(*shown) && !self.is_old(read);
+        let Some(shown) = Version::of(read).filter(is_new) else {
             return Sighting::Ignored;
         };
         let highest = self.remember_version(shown);
@@ -349,10 +350,7 @@ impl History {
     /// list.
     pub(crate) fn was_led_without_us(&self, list_index: Option<u64>) -> bool {
         let is_replaced = list_index > Some(self.held_at);
-        !is_replaced
-            && self
-                .held_under
-                .is_some_and(|list| !self.was_voter_on(list))
+        !is_replaced && self.held_under.is_some_and(|list| !self.was_voter_on(list))
     }
 
     fn was_voter_on(&self, list: ListNumber) -> bool {
@@ -386,17 +384,17 @@ impl History {
         self.lock.is_some() && lease_params.keeps(Rule::GuardIsRestored)
     }
 
-    /// Records a consistent read that was sent at `asked_at`. Only such a read can show
+    /// Records a consistent read that was sent at `requested_at`. Only such a read can show
     /// that the store has gone back in time.
     pub(crate) fn record_confirmation(
         &mut self,
         now: Timestamp,
-        asked_at: Timestamp,
+        requested_at: Timestamp,
         read: &LockRead,
         basis: WaitBasis,
     ) -> Sighting {
         let newest = self.newest;
-        let was_known = newest.is_some_and(|(_, known)| known <= asked_at);
+        let was_known = newest.is_some_and(|(_, known)| known <= requested_at);
         if was_known && read.state == LockState::Missing {
             self.record_deletion(read.index);
         }
@@ -601,7 +599,7 @@ mod tests {
 
     fn basis() -> WaitBasis {
         WaitBasis {
-            lease_params: terms(),
+            lease_params: default_lease_params(),
             longest_wait: Duration::from_secs(3),
             lacks_lock_delay: false,
             list_index: None,

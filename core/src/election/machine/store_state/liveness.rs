@@ -74,7 +74,7 @@ impl Liveness {
         now: Timestamp,
         leads: bool,
         ttl: Option<Duration>,
-        terms: &LeaseParams,
+        lease_params: &LeaseParams,
         outbox: &mut Outbox,
     ) {
         if self.in_flight.is_some() {
@@ -85,11 +85,13 @@ impl Liveness {
         let Some(ttl) = ttl else {
             return;
         };
-        let interval = terms.refresh_interval(ttl);
+        let interval = lease_params.refresh_interval(ttl);
         let wrong = self.registered_leads != Some(leads);
         // There is about one sign of life per interval. Accept one that is slightly early, because
         // waiting for the next one would refresh the check too late.
-        let due = self.refreshed_at.is_none_or(|at| now >= at + interval * 3 / 4);
+        let due = self
+            .refreshed_at
+            .is_none_or(|at| now >= at + interval * 3 / 4);
         if !alive || !(due || wrong) {
             return;
         }
@@ -101,7 +103,7 @@ impl Liveness {
         self.refreshed_at = Some(now);
         // With the fast takeover, the check is refreshed more often. Derive the timeout from the
         // TTL then, so that a slow store has no less time to respond.
-        let timeout = match terms.may_be_direct() {
+        let timeout = match lease_params.may_be_direct() {
             true => ttl / 3,
             false => interval,
         };
@@ -138,13 +140,14 @@ mod tests {
 
     #[test]
     fn liveness_check_is_refreshed_only_after_daemon_shows_sign_of_life() {
-        let (mut liveness, mut outbox) = (Liveness::default(), Outbox::new(&terms()));
+        let (mut liveness, mut outbox) =
+            (Liveness::default(), Outbox::new(&default_lease_params()));
         let ttl = Some(Duration::from_secs(2));
         liveness.registered(at(0));
-        liveness.refresh(at(5000), false, ttl, &terms(), &mut outbox);
+        liveness.refresh(at(5000), false, ttl, &default_lease_params(), &mut outbox);
         assert_eq!(outbox.take(), []);
         liveness.record_sign_of_life();
-        liveness.refresh(at(5000), false, ttl, &terms(), &mut outbox);
+        liveness.refresh(at(5000), false, ttl, &default_lease_params(), &mut outbox);
         let op = only_request(&outbox.take());
         assert!(liveness.completed(op, &Err(failure(FailureKind::CheckMissing))));
         assert!(!liveness.is_registered() && liveness.may_exist());

@@ -100,12 +100,12 @@ impl LockDelays {
 
     /// Returns how long any earlier leader's lease may still last after a consistent read has shown
     /// the lock as free: the longest known lock-delay, plus a margin.
-    pub(crate) fn longest_wait(&self, terms: &LeaseParams) -> Duration {
-        let others = match terms.keeps(Rule::LongestLockDelayWaited) {
+    pub(crate) fn longest_wait(&self, lease_params: &LeaseParams) -> Duration {
+        let others = match lease_params.keeps(Rule::LongestLockDelayWaited) {
             true => self.longest,
             false => Duration::ZERO,
         };
-        terms.lock_delay().max(others) + WAIT_EXTRA
+        lease_params.lock_delay().max(others) + WAIT_EXTRA
     }
 }
 
@@ -116,7 +116,8 @@ mod tests {
 
     #[test]
     fn longest_lock_delay_seen_on_any_lock_holder_determines_the_wait() {
-        let (mut delays, mut outbox) = (LockDelays::default(), Outbox::new(&terms()));
+        let (mut delays, mut outbox) =
+            (LockDelays::default(), Outbox::new(&default_lease_params()));
         let (holder, long) = (SessionId::new("theirs"), Duration::from_secs(15));
         delays.query(at(0), &holder);
         delays.send(at(50), &mut outbox);
@@ -128,6 +129,9 @@ mod tests {
         delays.query(at(70), &holder);
         assert!(!delays.is_open());
         delays.record(Duration::from_secs(1));
-        assert_eq!(delays.longest_wait(&terms()), long + WAIT_EXTRA);
+        assert_eq!(
+            delays.longest_wait(&default_lease_params()),
+            long + WAIT_EXTRA
+        );
     }
 }

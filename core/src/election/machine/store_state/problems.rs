@@ -36,37 +36,42 @@ impl StoreProblems {
         self.record(StoreOperation::Reading, &Err(failure));
     }
 
-    /// Records the result of a store request as the current state of the operation `doing`.
-    pub(crate) fn record(&mut self, doing: StoreOperation, result: &Result<Answer, Failure>) {
+    /// Records the result of a store request as the current state of the operation `activity`.
+    pub(crate) fn record(&mut self, activity: StoreOperation, result: &Result<Answer, Failure>) {
         match result {
             Ok(_) => {
-                self.end(doing);
+                self.end(activity);
                 // Most successes end a store outage, but not these two. Any server answers a watch,
                 // even without a raft leader, and Consul's agent handles the liveness check
                 // locally.
-                if !matches!(doing, StoreOperation::Watching | StoreOperation::Living) {
+                if !matches!(activity, StoreOperation::Watching | StoreOperation::Living) {
                     self.current
                         .retain(|_, problem| problem.kind != FailureKind::Unavailable);
                 }
             }
-            Err(failure) if failure.kind.is_conflict() => self.end(doing),
+            Err(failure) if failure.kind.is_conflict() => self.end(activity),
             // Ignore a watch that gets no response. The requests that need a timely response show
             // whether the store is reachable.
             Err(failure)
                 if failure.kind == FailureKind::Unavailable
-                    && doing == StoreOperation::Watching => {}
+                    && activity == StoreOperation::Watching => {}
             Err(failure) => {
                 self.current
-                    .insert(doing, StoreProblem::new(doing, failure.clone()));
+                    .insert(activity, StoreProblem::new(activity, failure.clone()));
             }
         }
     }
 
     /// Clears the problem of an operation that the store has accepted. If the store had denied that
     /// operation, the token's permissions have changed, so all other denials are cleared too.
-    fn end(&mut self, doing: StoreOperation) {
+    fn end(&mut self, activity: StoreOperation) {
         let is_denial = |problem: &StoreProblem| problem.kind == FailureKind::Denied;
-        if self.current.remove(&doing).as_ref().is_some_and(is_denial) {
+        if self
+            .current
+            .remove(&activity)
+            .as_ref()
+            .is_some_and(is_denial)
+        {
             self.current.retain(|_, problem| !is_denial(problem));
             self.disabled
                 .retain(|feature| *feature == Feature::Liveness);

@@ -8,9 +8,9 @@ use alloc::string::String;
 
 use crate::election::candidate::{Candidate, Contact};
 use crate::election::machine::Params;
-use crate::election::session_record::PreviousSession;
 use crate::election::rules::Rule;
 use crate::election::session::SessionId;
+use crate::election::session_record::PreviousSession;
 
 /// The name of a session, and its ID where it is known.
 pub(crate) type Leftover = (String, Option<SessionId>);

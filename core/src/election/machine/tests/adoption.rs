@@ -17,7 +17,7 @@ fn restarted_leader_reuses_its_session_and_leads_once_a_read_shows_its_lock() {
         },
         found,
     );
-    assert!(bench.asks(Kind::RenewSession) && !bench.leads());
+    assert!(bench.has_request(Kind::RenewSession) && !bench.leads());
     assert_eq!(target(&bench), VipTarget::Kept);
     bench.now = bench.now + ms(20);
     bench.answer_read(held(9, "ours"));
@@ -50,20 +50,20 @@ fn previous_session_is_left_alone_if_it_is_missing_or_does_not_match() {
         let target = bench.machine.desired_vip_state().unwrap().target;
         assert_eq!(target, VipTarget::Absent);
         bench.off();
-        assert!(bench.asks(Kind::Read) && !bench.asks(Kind::DestroySession));
+        assert!(bench.has_request(Kind::Read) && !bench.has_request(Kind::DestroySession));
     }
 }
 
 #[test]
 fn vip_is_removed_during_adoption_unless_kernel_enforces_lease() {
-    for terms in [
+    for lease_params in [
         LeaseParams::managed(ms(1000), T),
         LeaseParams::managed(D, T).without_kernel_lease(),
     ] {
-        let bench = Bench::after(terms, adoptable());
+        let bench = Bench::after(lease_params, adoptable());
         let target = bench.machine.desired_vip_state().unwrap().target;
         assert_eq!(target, VipTarget::Absent);
-        assert!(bench.asks(Kind::FindSession));
+        assert!(bench.has_request(Kind::FindSession));
     }
 }
 
@@ -78,13 +78,13 @@ fn leftover_session_is_destroyed_before_new_one_is_created() {
     bench.off();
     bench.answer_read(missing(5));
     assert!(
-        bench.asks(Call::FindSession {
+        bench.has_request(Call::FindSession {
             name: "before-0".into(),
             id: Some(SessionId::new("old"))
-        }) && !bench.asks(Kind::CreateSession)
+        }) && !bench.has_request(Kind::CreateSession)
     );
     bench.answer(Kind::FindSession, Err(failure(FailureKind::Unavailable)));
-    bench.pass(ms(1000));
+    bench.advance(ms(1000));
     bench.answer(
         Kind::FindSession,
         Ok(Answer::Found(Some(SessionId::new("old")))),
@@ -93,7 +93,7 @@ fn leftover_session_is_destroyed_before_new_one_is_created() {
         Call::DestroySession(SessionId::new("old")),
         Ok(Answer::Done),
     );
-    assert!(bench.asks(Kind::CreateSession));
+    assert!(bench.has_request(Kind::CreateSession));
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn session_state_is_saved_at_creation_release_and_destruction() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     bench.step(Event::Stop);
     bench.off();
-    assert!(bench.asks(Kind::Release));
+    assert!(bench.has_request(Kind::Release));
     bench.answer(Kind::Release, Ok(Answer::Done));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     let name = || "vip-elector key-0".to_owned();
@@ -129,6 +129,6 @@ fn stopping_leader_destroys_session_instead_of_releasing_if_state_file_is_unwrit
     bench.remembers = false;
     bench.step(Event::Stop);
     bench.off();
-    assert!(!bench.asks(Kind::Release));
-    assert!(bench.asks(Kind::DestroySession));
+    assert!(!bench.has_request(Kind::Release));
+    assert!(bench.has_request(Kind::DestroySession));
 }

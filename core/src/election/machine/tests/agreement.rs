@@ -32,7 +32,7 @@ pub(super) fn group(index: u64, hosts: &[Host]) -> GroupRead {
 }
 
 fn show(bench: &mut Bench, read: GroupRead) {
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
 }
 
@@ -51,7 +51,7 @@ fn after(leader: Option<&[u8]>, others: &[Host], lock: LockRead) -> Bench {
     }
     show(&mut bench, group(8, others));
     bench.answer(Kind::Watch, Ok(Answer::Lock(lock.clone())));
-    if bench.asks(Kind::Read) {
+    if bench.has_request(Kind::Read) {
         bench.answer_read(lock);
     }
     bench
@@ -74,10 +74,14 @@ fn host_with_different_vips_lets_others_acquire_first() {
     for (leader, others, waits) in cases {
         for lock in [released(9), left(9, "web2", None)] {
             let mut bench = after(leader, others, lock);
-            bench.pass(D + ms(10));
-            assert_eq!(!bench.asks(Kind::Acquire), waits, "{leader:?} {others:?}");
-            bench.pass(T);
-            assert!(bench.asks(Kind::Acquire), "none of the others could");
+            bench.advance(D + ms(10));
+            assert_eq!(
+                !bench.has_request(Kind::Acquire),
+                waits,
+                "{leader:?} {others:?}"
+            );
+            bench.advance(T);
+            assert!(bench.has_request(Kind::Acquire), "none of the others could");
         }
     }
 }
@@ -85,11 +89,14 @@ fn host_with_different_vips_lets_others_acquire_first() {
 #[test]
 fn host_with_different_vips_acquires_once_others_are_gone() {
     let mut bench = after(Some(&[9]), &[("web3", &[9])], released(9));
-    let said = bench.machine.status().mismatch.unwrap();
-    assert_eq!((said.ours, said.theirs), (vips(&[1, 2]), vips(&[9])));
-    assert!(!bench.asks(Kind::Acquire));
+    let mismatch = bench.machine.status().mismatch.unwrap();
+    assert_eq!(
+        (mismatch.ours, mismatch.theirs),
+        (vips(&[1, 2]), vips(&[9]))
+    );
+    assert!(!bench.has_request(Kind::Acquire));
     show(&mut bench, group(10, &[]));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -99,8 +106,8 @@ fn standby_with_different_vips_frees_dead_leaders_lock_for_other_hosts() {
     read.voters = listing(7, NUMBER, &[("web2", 2), ("web1", 1)], D).voters;
     read.vips.of_list = vips(&[9]);
     show(&mut bench, read);
-    bench.pass(D + ms(400));
-    assert!(bench.asks(Kind::Free) && !bench.asks(Kind::Acquire));
+    bench.advance(D + ms(400));
+    assert!(bench.has_request(Kind::Free) && !bench.has_request(Kind::Acquire));
 }
 
 #[test]

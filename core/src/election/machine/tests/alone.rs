@@ -1,7 +1,7 @@
 //! Tests of a leader that is warned that the store is about to lose its quorum.
 
 use super::takeover::ours;
-use super::vouching::{backed, guarded, left, silence, voter, written};
+use super::vouching::{guarded, left, silence, voter, with_support, written};
 use super::*;
 use crate::election::candidate::{QUORUM_ENDS, Request};
 use crate::election::health::Health;
@@ -17,8 +17,8 @@ struct Site {
 }
 
 impl Site {
-    fn backed() -> Self {
-        let (mut bench, number) = backed();
+    fn with_support() -> Self {
+        let (mut bench, number) = with_support();
         bench.step(Event::Moved(voter(1).contact));
         let mut site = Self {
             bench,
@@ -31,7 +31,7 @@ impl Site {
     }
 
     fn alone() -> Self {
-        let mut site = Self::backed();
+        let mut site = Self::with_support();
         site.warn();
         site.run(ms(3_000), &[]);
         site
@@ -50,20 +50,20 @@ impl Site {
     fn run(&mut self, time: Duration, hosts: &[u8]) {
         let end = self.bench.now + time;
         while self.bench.now < end {
-            for (_, call) in self.bench.under_way.clone() {
+            for (_, call) in self.bench.in_flight.clone() {
                 if let Call::Change(Change::SetVoters { voters, .. }) = call {
                     self.number = voters.as_ref().map(|list| list.number);
                     (self.index, self.list) = (self.index + 1, voters);
                     self.bench.answer(Kind::SetVoters, Ok(Answer::Done));
                 }
             }
-            self.prove(hosts);
+            self.confirm(hosts);
         }
     }
 
-    fn prove(&mut self, hosts: &[u8]) {
+    fn confirm(&mut self, hosts: &[u8]) {
         silence(&mut self.bench, ms(100), hosts);
-        if self.bench.asks(Kind::Read) {
+        if self.bench.has_request(Kind::Read) {
             self.bench.answer_read(match self.number {
                 Some(number) => guarded(self.index, "ours", number),
                 None => held(self.index, "ours"),
@@ -81,41 +81,41 @@ impl Site {
 fn leader_warned_of_quorum_loss_keeps_vip_without_store_for_limited_time() {
     let mut site = Site::alone();
     assert_eq!(site.listed(), ["web1"]);
-    assert!(site.bench.asks(Kind::DropSwitchover));
-    site.bench.pass(UNLISTED_WAIT - ms(10_000));
+    assert!(site.bench.has_request(Kind::DropSwitchover));
+    site.bench.advance(UNLISTED_WAIT - ms(10_000));
     assert!(site.bench.leads());
-    site.bench.pass(ms(4_000));
+    site.bench.advance(ms(4_000));
     assert!(!site.bench.leads());
 }
 
 #[test]
 fn leader_without_peers_or_quorum_warning_loses_vip_in_store_outage() {
-    let mut site = Site::backed();
+    let mut site = Site::with_support();
     site.run(ms(4_000), &[]);
     assert_eq!(site.list, None);
-    site.bench.pass(D);
+    site.bench.advance(D);
     assert!(!site.bench.leads());
 }
 
 #[test]
 fn leader_cannot_rely_on_itself_as_sole_voter_until_store_accepts_that_list() {
-    let mut site = Site::backed();
+    let mut site = Site::with_support();
     site.run(ms(4_000), &[]);
     site.warn();
-    (0..20).for_each(|_| site.prove(&[]));
+    (0..20).for_each(|_| site.confirm(&[]));
     assert_eq!(written(&site.bench).unwrap().1, ["web1"]);
-    site.bench.pass(D);
-    assert!(!site.bench.leads() && !site.bench.asks(Kind::DropSwitchover));
+    site.bench.advance(D);
+    assert!(!site.bench.leads() && !site.bench.has_request(Kind::DropSwitchover));
 }
 
 #[test]
 fn quorum_warning_is_deleted_once_leader_no_longer_depends_on_stopping_host() {
-    let mut site = Site::backed();
+    let mut site = Site::with_support();
     site.warn();
     site.run(ms(1_000), &[2]);
-    assert!(!site.bench.asks(Kind::DropSwitchover));
+    assert!(!site.bench.has_request(Kind::DropSwitchover));
     site.run(ms(2_000), &[2]);
-    assert!(site.bench.asks(Kind::DropSwitchover));
+    assert!(site.bench.has_request(Kind::DropSwitchover));
     assert_eq!(site.listed(), ["web1", "web2"]);
     site.run(ms(4_000), &[]);
     assert_eq!(site.list, None);
@@ -131,9 +131,9 @@ fn leader_stops_being_its_own_sole_voter_if_store_keeps_quorum() {
 #[test]
 fn leader_stops_extending_its_own_lease_once_it_tries_to_add_another_voter() {
     let mut site = Site::alone();
-    (0..20).for_each(|_| site.prove(&[2]));
+    (0..20).for_each(|_| site.confirm(&[2]));
     assert_eq!(written(&site.bench).unwrap().1, ["web1", "web2"]);
-    site.bench.pass(D);
+    site.bench.advance(D);
     assert!(!site.bench.leads());
 }
 
@@ -145,10 +145,10 @@ fn leader_that_is_its_own_sole_voter_survives_session_loss_while_healthy() {
         number,
         ..
     } = Site::alone();
-    bench.pass(ms(1_500));
+    bench.advance(ms(1_500));
     bench.answer_read(left(index + 1, "web1", number));
-    bench.pass(D * 2);
-    assert!(bench.leads() && bench.asks(Kind::DestroySession));
+    bench.advance(D * 2);
+    assert!(bench.leads() && bench.has_request(Kind::DestroySession));
     bench.step(Event::Health(Health::Bad("it is ill".into())));
     assert!(!bench.leads());
 }
@@ -159,5 +159,5 @@ fn deletion_of_quorum_warning_is_retried_after_timeout() {
     site.bench
         .answer(Kind::DropSwitchover, Err(failure(FailureKind::Unavailable)));
     site.run(ms(2_000), &[]);
-    assert!(site.bench.asks(Kind::DropSwitchover));
+    assert!(site.bench.has_request(Kind::DropSwitchover));
 }

@@ -14,7 +14,7 @@ use crate::election::rules::Rule;
 pub(super) struct Bench {
     pub(super) machine: Machine,
     pub(super) now: Timestamp,
-    pub(super) under_way: Vec<(OpId, Call)>,
+    pub(super) in_flight: Vec<(OpId, Call)>,
     /// The timeout of each request. The bench does not enforce it, so a test may respond later.
     pub(super) timeouts: BTreeMap<OpId, Duration>,
     /// The datagrams that were sent to other hosts, in order.
@@ -24,7 +24,7 @@ pub(super) struct Bench {
     /// The IDs of the leader's vouch requests that the machine has answered.
     pub(super) vouched: Vec<u64>,
     /// How many times the machine has probed its neighbours to find out whether it is cut off.
-    pub(super) asked_neighbours: u32,
+    pub(super) neighbour_probes: u32,
     /// The machine's last request to find out which host has the VIP, until a test takes it.
     pub(super) probe: Option<Action>,
     /// Whether the last probe of new VIPs is urgent. `None` if there was no such probe, or a test
@@ -37,14 +37,14 @@ pub(super) struct Bench {
 }
 
 impl Bench {
-    pub(super) fn start(terms: LeaseParams) -> Self {
-        Self::after(terms, PreviousSession::Nothing)
+    pub(super) fn start(lease_params: LeaseParams) -> Self {
+        Self::after(lease_params, PreviousSession::Nothing)
     }
 
-    pub(super) fn after(terms: LeaseParams, before: PreviousSession) -> Self {
+    pub(super) fn after(lease_params: LeaseParams, before: PreviousSession) -> Self {
         Self::of(Params {
             previous_session: before,
-            ..params(terms)
+            ..params(lease_params)
         })
     }
 
@@ -55,11 +55,11 @@ impl Bench {
     }
 
     pub(super) fn paced_with(pacing: Pacing, options: Options, candidates: Vec<Candidate>) -> Self {
-        Self::with_terms(LeaseParams::managed(D, T), pacing, options, candidates)
+        Self::with_lease_params(LeaseParams::managed(D, T), pacing, options, candidates)
     }
 
-    fn with_terms(
-        terms: LeaseParams,
+    fn with_lease_params(
+        lease_params: LeaseParams,
         pacing: Pacing,
         options: Options,
         candidates: Vec<Candidate>,
@@ -67,12 +67,12 @@ impl Bench {
         let params = Params {
             options,
             pacing: pacing.into(),
-            ..params(terms)
+            ..params(lease_params)
         };
         let mut bench = Self::of(params);
         bench.off();
         bench.answer_read(held(5, "theirs"));
-        if bench.asks(Kind::RegisterLivenessCheck) {
+        if bench.has_request(Kind::RegisterLivenessCheck) {
             bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
         }
         bench.answer(
@@ -90,11 +90,11 @@ impl Bench {
     }
 
     pub(super) fn leading_by(
-        terms: LeaseParams,
+        lease_params: LeaseParams,
         options: Options,
         candidates: Vec<Candidate>,
     ) -> Self {
-        Self::with_terms(terms, Pacing::SINGLE, options, candidates).elected()
+        Self::with_lease_params(lease_params, Pacing::SINGLE, options, candidates).elected()
     }
 
     /// Makes this standby the leader, by letting it acquire a released lock.
@@ -112,12 +112,12 @@ impl Bench {
         let mut bench = Self {
             machine,
             now,
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             timeouts: BTreeMap::new(),
             sent: Vec::new(),
             sent_to: Vec::new(),
             vouched: Vec::new(),
-            asked_neighbours: 0,
+            neighbour_probes: 0,
             probe: None,
             new_address_probe: None,
             notes: Vec::new(),
@@ -128,8 +128,8 @@ impl Bench {
     }
 
     /// Returns a standby with the session `ours` whose first consistent read is in flight.
-    pub(super) fn standby(terms: LeaseParams) -> Self {
-        let mut bench = Self::start(terms);
+    pub(super) fn standby(lease_params: LeaseParams) -> Self {
+        let mut bench = Self::start(lease_params);
         bench.off();
         bench.answer_read(held(5, "theirs"));
         bench.answer(
@@ -140,8 +140,8 @@ impl Bench {
     }
 
     /// Returns a leader that has just started to lead. Its acquire took no time.
-    pub(super) fn leader(terms: LeaseParams) -> Self {
-        let mut bench = Self::standby(terms);
+    pub(super) fn leader(lease_params: LeaseParams) -> Self {
+        let mut bench = Self::standby(lease_params);
         bench.answer_read(released(6));
         bench.answer(Kind::Acquire, Ok(Answer::Done));
         assert!(bench.leads());
@@ -156,13 +156,13 @@ impl Bench {
 
     /// Disables a rule of the protocol from now on, so that a test can show that the rule matters.
     pub(super) fn break_rule(&mut self, rule: Option<Rule>) {
-        let terms = &mut self.machine.core.params.lease_params;
-        *terms = rule.map_or(*terms, |rule| terms.breaking(rule));
+        let lease_params = &mut self.machine.core.params.lease_params;
+        *lease_params = rule.map_or(*lease_params, |rule| lease_params.breaking(rule));
     }
 
     /// Drops the selected requests, as if their responses were lost.
     pub(super) fn lose(&mut self, request: impl Selector) {
-        self.under_way.retain(|(_, call)| !request.selects(call));
+        self.in_flight.retain(|(_, call)| !request.selects(call));
     }
 
     /// Passes an event to the machine. A datagram's arrival time of `Duration::MAX` is replaced by
@@ -181,18 +181,21 @@ impl Bench {
         for action in actions {
             match action {
                 Action::Call { op, call, timeout } => {
-                    self.under_way.push((op, call));
+                    self.in_flight.push((op, call));
                     self.timeouts.insert(op, timeout);
                 }
                 Action::Send { contact, datagram } => {
                     self.sent_to.push(contact.address);
                     self.sent.push(datagram);
                 }
-                Action::Vouch { vouch_request: question, .. } => self.vouched.push(question),
+                Action::Vouch {
+                    vouch_request: question,
+                    ..
+                } => self.vouched.push(question),
                 Action::ProbeNewAddresses { is_urgent, .. } => {
                     self.new_address_probe = Some(is_urgent)
                 }
-                Action::ProbeNeighbours { .. } => self.asked_neighbours += 1,
+                Action::ProbeNeighbours { .. } => self.neighbour_probes += 1,
                 Action::Probe { .. } | Action::ProbeForHolder { .. } | Action::CheckAddress => {
                     self.probe = Some(action)
                 }
@@ -208,7 +211,7 @@ impl Bench {
     }
 
     /// Advances time, and steps the machine at every deadline on the way.
-    pub(super) fn pass(&mut self, time: Duration) {
+    pub(super) fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         while let Some((at, _)) = self.machine.deadline().filter(|(at, _)| *at <= end) {
             self.now = self.now.max(at);
@@ -220,11 +223,11 @@ impl Bench {
 
     /// Responds to the selected request, which must be in flight or be sent within 50 ms.
     pub(super) fn answer(&mut self, request: impl Selector, result: Result<Answer, Failure>) {
-        if !self.asks(request.clone()) {
-            self.pass(ms(50));
+        if !self.has_request(request.clone()) {
+            self.advance(ms(50));
         }
         let op = self.remove(request.clone());
-        let op = op.unwrap_or_else(|| panic!("no {request:?} among {:?}", self.under_way));
+        let op = op.unwrap_or_else(|| panic!("no {request:?} among {:?}", self.in_flight));
         self.step(Event::Completed { op, result });
     }
 
@@ -262,20 +265,20 @@ impl Bench {
 
     pub(super) fn remove(&mut self, request: impl Selector) -> Option<OpId> {
         let at = self
-            .under_way
+            .in_flight
             .iter()
             .position(|(_, call)| request.selects(call))?;
-        Some(self.under_way.remove(at).0)
+        Some(self.in_flight.remove(at).0)
     }
 
-    pub(super) fn asks(&self, request: impl Selector) -> bool {
-        self.under_way.iter().any(|(_, call)| request.selects(call))
+    pub(super) fn has_request(&self, request: impl Selector) -> bool {
+        self.in_flight.iter().any(|(_, call)| request.selects(call))
     }
 
     pub(super) fn report(&mut self, held: bool, blocker: Option<Blocker>) {
-        if let Some(order) = self.machine.desired_vip_state() {
+        if let Some(desired) = self.machine.desired_vip_state() {
             self.step(Event::Vip(VipReport {
-                version: order.version,
+                version: desired.version,
                 held,
                 is_fenced: false,
                 is_bypassed: false,

@@ -24,7 +24,7 @@ fn leader_does_not_probe_neighbours_while_standby_replies_or_no_standby_exists()
         confirmed_for(&mut heard, 500);
         confirmed_for(&mut alone, 500);
     }
-    assert_eq!((heard.asked_neighbours, alone.asked_neighbours), (0, 0));
+    assert_eq!((heard.neighbour_probes, alone.neighbour_probes), (0, 0));
 }
 
 #[test]
@@ -36,11 +36,11 @@ fn partitioned_leader_keeps_leading_and_deletes_its_candidate_entry() {
     ] {
         let mut bench = leader(all());
         confirmed_for(&mut bench, 5_200);
-        assert!(bench.asked_neighbours > 0);
+        assert!(bench.neighbour_probes > 0);
         bench.step(Event::Neighbours(found));
         confirmed_for(&mut bench, 500);
         assert!(bench.leads());
-        assert_eq!(bench.asks(Kind::UnregisterCandidate), is_cut_off);
+        assert_eq!(bench.has_request(Kind::UnregisterCandidate), is_cut_off);
         bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
         assert_eq!(
             bench.leads(),
@@ -78,20 +78,24 @@ fn standby(is_leader_cut_off: bool) -> Bench {
     bench
 }
 
-fn deposes(bench: &mut Bench, hears: bool, found: impl Fn(Timestamp) -> Neighbours) -> bool {
+fn deposes(
+    bench: &mut Bench,
+    receives_heartbeats: bool,
+    found: impl Fn(Timestamp) -> Neighbours,
+) -> bool {
     for _ in 0..60 {
-        bench.pass(ms(50));
-        if hears {
+        bench.advance(ms(50));
+        if receives_heartbeats {
             bench.step(heartbeat(bench.now.sequence()));
         }
-        if std::mem::take(&mut bench.asked_neighbours) > 0 {
+        if std::mem::take(&mut bench.neighbour_probes) > 0 {
             bench.step(Event::Neighbours(found(bench.now)));
         }
-        if bench.asks(Kind::Read) {
+        if bench.has_request(Kind::Read) {
             bench.answer_read(held(5, "theirs"));
         }
     }
-    bench.asks(Kind::Depose)
+    bench.has_request(Kind::Depose)
 }
 
 #[test]
@@ -146,10 +150,10 @@ fn leader_without_session_does_not_busy_loop_after_late_neighbour_probe_result()
 #[test]
 fn deposed_leader_probes_its_neighbours() {
     let mut bench = leader(all());
-    bench.pass(ms(600));
-    assert_eq!(bench.asked_neighbours, 0);
+    bench.advance(ms(600));
+    assert_eq!(bench.neighbour_probes, 0);
     bench.answer_read(abandoned(10));
-    assert_eq!(bench.asked_neighbours, 1);
+    assert_eq!(bench.neighbour_probes, 1);
 }
 
 #[test]
@@ -160,9 +164,9 @@ fn partitioned_host_deletes_its_candidate_entry_even_if_writing_it_timed_out() {
         Err(failure(FailureKind::Unavailable)),
     );
     bench.step(Event::Neighbours(Neighbours::NoReplies));
-    bench.pass(ms(1_000));
+    bench.advance(ms(1_000));
     bench.answer_group(9, all(), None);
-    assert!(bench.asks(Kind::UnregisterCandidate));
+    assert!(bench.has_request(Kind::UnregisterCandidate));
 }
 
 #[test]
@@ -194,7 +198,7 @@ fn standby_stays_partitioned_despite_heartbeats_while_no_neighbour_replies() {
             is_isolated: false,
             is_missed: false,
         });
-        bench.pass(ms(50));
+        bench.advance(ms(50));
         bench.step(heartbeat(bench.now.sequence()));
         assert!(!bench.machine.status().cut_off, "the address answers");
     }
@@ -205,7 +209,7 @@ fn leader_stops_reporting_itself_partitioned_when_a_neighbour_replies() {
     let mut bench = leader(all());
     bench.machine.core.connectivity.set_isolated(true, true);
     confirmed_for(&mut bench, 2_000);
-    assert!(bench.machine.status().cut_off && bench.asked_neighbours > 0);
+    assert!(bench.machine.status().cut_off && bench.neighbour_probes > 0);
     bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
     assert!(!bench.machine.status().cut_off);
 }
@@ -215,16 +219,20 @@ fn leader_probes_its_neighbours_once_when_a_standby_suspects_it_has_failed() {
     let mut bench = leader(all());
     confirmed_for(&mut bench, 1_100);
     for _ in 0..3 {
-        let said = Datagram {
+        let datagram = Datagram {
             from: voter(2).session,
             leader: ours().session,
             sequence: 1,
             message: Message::LeaderQuery,
         };
         let (at, from) = (bench.now, voter(2).contact.unwrap().address);
-        bench.step(Event::Received { at, from, received: said });
+        bench.step(Event::Received {
+            at,
+            from,
+            received: datagram,
+        });
     }
-    assert_eq!(bench.asked_neighbours, 1);
+    assert_eq!(bench.neighbour_probes, 1);
 }
 
 #[test]

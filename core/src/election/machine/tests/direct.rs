@@ -1,7 +1,7 @@
 //! Tests of a leader whose voter list is *direct*, that is, permits a fast takeover.
 
 use super::vouching::{
-    all, backed_by, guarded, leading_beside_voters, silence, voter, vouches, written,
+    all, guarded, leading_with_voters, silence, voter, vouched_by, vouches, written,
 };
 use super::*;
 use crate::election::candidate::Request;
@@ -10,7 +10,7 @@ use crate::election::peer::Message;
 use crate::election::status::LongLeaseReason;
 use crate::election::voters::{ListNumber, VoterKind};
 
-pub(super) fn terms() -> LeaseParams {
+pub(super) fn lease_params() -> LeaseParams {
     LeaseParams::managed(D, T)
         .with_fence()
         .with_direct_lock_delay(DIRECT_LOCK_DELAY)
@@ -18,7 +18,7 @@ pub(super) fn terms() -> LeaseParams {
 
 /// Returns the lock-delay stated in the voter list whose write is in flight, if any.
 pub(super) fn announced(bench: &Bench) -> Option<Duration> {
-    bench.under_way.iter().find_map(|(_, call)| {
+    bench.in_flight.iter().find_map(|(_, call)| {
         if let Call::Change(Change::SetVoters { voters, .. }) = call {
             voters.as_ref().map(|voters| voters.lock_delay)
         } else {
@@ -41,7 +41,7 @@ pub(super) fn fenced(bench: &mut Bench) {
 
 #[test]
 fn short_lock_delay_is_published_only_after_nftables_enforces_the_short_lease() {
-    let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
+    let (mut bench, _) = vouched_by(lease_params(), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
     assert_eq!(bench.lease().params().lock_delay(), DIRECT_LOCK_DELAY);
     assert_eq!(announced(&bench), None);
@@ -54,13 +54,13 @@ fn short_lock_delay_is_published_only_after_nftables_enforces_the_short_lease() 
 /// for enforcing the short lease.
 #[test]
 fn short_lock_delay_is_not_published_while_nftables_enforces_only_the_long_lease() {
-    let terms = LeaseParams::managed(ms(2_400), T).with_fence();
-    let terms = terms.with_direct_lock_delay(DIRECT_LOCK_DELAY);
-    let mut bench = leading_beside_voters(terms);
+    let lease_params = LeaseParams::managed(ms(2_400), T).with_fence();
+    let lease_params = lease_params.with_direct_lock_delay(DIRECT_LOCK_DELAY);
+    let mut bench = leading_with_voters(lease_params);
     fenced(&mut bench);
-    assert!(bench.machine.core.vip.is_fenced(&terms));
-    assert!(!bench.machine.core.vip.is_fenced(&terms.direct()));
-    bench.pass(ms(350));
+    assert!(bench.machine.core.vip.is_fenced(&lease_params));
+    assert!(!bench.machine.core.vip.is_fenced(&lease_params.direct()));
+    bench.advance(ms(350));
     for host in [2, 3] {
         bench.step(vouches(host, bench.now));
     }
@@ -75,15 +75,15 @@ fn short_lock_delay_is_not_published_while_nftables_enforces_only_the_long_lease
 
 #[test]
 fn lock_delay_stays_long_without_nftables_fence() {
-    let (mut bench, _) = backed_by(LeaseParams::managed(D, T), VoterKind::Prompt);
+    let (mut bench, _) = vouched_by(LeaseParams::managed(D, T), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
     assert_eq!(bench.lease().params().lock_delay(), D);
 }
 
 #[test]
 fn status_reports_voter_that_replies_seldom() {
-    let (mut bench, number) = backed_by(terms(), VoterKind::Seldom);
-    assert_eq!(seen(&bench), (D, Some(LongLeaseReason::SeldomVoter)));
+    let (mut bench, number) = vouched_by(lease_params(), VoterKind::Sparse);
+    assert_eq!(seen(&bench), (D, Some(LongLeaseReason::SparseVoter)));
     calm(&mut bench, number, ms(500), &[2, 3]);
     assert_eq!(
         bench.machine.status().long_lease_reason,
@@ -100,7 +100,7 @@ fn calm_at(bench: &mut Bench, read: LockRead, time: Duration, hosts: &[u8]) {
     let end = bench.now + time;
     while bench.now < end {
         silence(bench, ms(100), hosts);
-        while bench.asks(Kind::Read) {
+        while bench.has_request(Kind::Read) {
             bench.answer_read(read.clone());
         }
     }
@@ -116,7 +116,7 @@ fn seen(bench: &Bench) -> (Duration, Option<LongLeaseReason>) {
 fn confirm_list(bench: &mut Bench, index: u64) -> ListNumber {
     let (number, _) = written(bench).expect("a list");
     bench.answer(Kind::SetVoters, Ok(Answer::Done));
-    while !bench.asks(Kind::Read) {
+    while !bench.has_request(Kind::Read) {
         silence(bench, ms(100), &[2, 3]);
     }
     bench.answer_read(guarded(index, "ours", number));
@@ -126,7 +126,7 @@ fn confirm_list(bench: &mut Bench, index: u64) -> ListNumber {
 /// Returns a leader whose voter list with the short lock-delay is in flight, and the number of its
 /// previous list.
 fn announcing() -> (Bench, ListNumber) {
-    let (mut bench, number) = backed_by(terms(), VoterKind::Prompt);
+    let (mut bench, number) = vouched_by(lease_params(), VoterKind::Prompt);
     silence(&mut bench, ms(1_200), &[2, 3]);
     fenced(&mut bench);
     silence(&mut bench, ms(100), &[2, 3]);
@@ -147,8 +147,8 @@ fn reading_the_lock_does_not_extend_lease_while_fast_takeover_is_enabled() {
     let (mut bench, number) = direct_leader();
     let end = bench.lease().end();
     while bench.now < end.before(ms(20)) {
-        bench.pass(ms(10));
-        while bench.asks(Kind::Read) {
+        bench.advance(ms(10));
+        while bench.has_request(Kind::Read) {
             bench.answer_read(guarded(10, "ours", number));
         }
     }
@@ -182,14 +182,14 @@ fn leader_rewrites_voter_list_whenever_host_stops_replying() {
     let (long, _) = written(&bench).unwrap();
     bench.answer(Kind::SetVoters, Ok(Answer::Done));
     calm_at(&mut bench, guarded(11, "ours", long), ms(500), &[2]);
-    assert!(!bench.asks(Kind::SetVoters));
+    assert!(!bench.has_request(Kind::SetVoters));
     calm_at(&mut bench, guarded(11, "ours", long), ms(500), &[]);
     assert_eq!(announced(&bench), Some(D));
 }
 
 #[test]
 fn status_names_candidate_that_does_not_reply() {
-    let (mut bench, number) = backed_by(LeaseParams::managed(D, T), VoterKind::Prompt);
+    let (mut bench, number) = vouched_by(LeaseParams::managed(D, T), VoterKind::Prompt);
     bench.step(Event::Moved(voter(1).contact));
     for expected in [&[][..], &["web3"]] {
         calm(&mut bench, number, ms(1_200), &[2]);
@@ -200,15 +200,22 @@ fn status_names_candidate_that_does_not_reply() {
 #[test]
 fn leader_needs_a_successful_write_to_lead_again_after_short_lease_expires() {
     let (mut bench, number) = direct_leader();
-    bench.pass(bench.lease().left(bench.now));
+    bench.advance(bench.lease().left(bench.now));
     for request in [Kind::Read, Kind::SetVoters] {
         bench.lose(request);
     }
     bench.sent.clear();
-    bench.pass(ms(100));
-    let asks_nothing =
-        |said: &Datagram| matches!(said.message, Message::Heartbeat { vouch_request: 0, .. });
-    assert!(!bench.sent.is_empty() && bench.sent.iter().all(asks_nothing));
+    bench.advance(ms(100));
+    let sends_no_request = |datagram: &Datagram| {
+        matches!(
+            datagram.message,
+            Message::Heartbeat {
+                vouch_request: 0,
+                ..
+            }
+        )
+    };
+    assert!(!bench.sent.is_empty() && bench.sent.iter().all(sends_no_request));
     bench.answer_read(guarded(10, "ours", number));
     assert!(!bench.leads());
     bench.answer(Kind::SetVoters, Ok(Answer::Done));
@@ -230,21 +237,21 @@ fn timed_out_write_of_voter_list_is_overwritten_when_list_becomes_outdated() {
 
 #[test]
 fn leader_reads_lock_right_after_first_voter_list() {
-    let mut bench = leading_beside_voters(LeaseParams::managed(D, T));
-    bench.pass(ms(350));
+    let mut bench = leading_with_voters(LeaseParams::managed(D, T));
+    bench.advance(ms(350));
     for host in [2, 3] {
         bench.step(vouches(host, bench.now));
     }
     bench.answer_read(held(8, "ours"));
     assert_eq!(announced(&bench), Some(D));
-    assert!(!bench.asks(Kind::Read));
+    assert!(!bench.has_request(Kind::Read));
     bench.answer(Kind::SetVoters, Ok(Answer::Done));
-    assert!(bench.asks(Kind::Read));
+    assert!(bench.has_request(Kind::Read));
 }
 
 #[test]
 fn new_leader_enables_fast_takeover_without_any_pause() {
-    let mut bench = leading_beside_voters(terms());
+    let mut bench = leading_with_voters(lease_params());
     let since = bench.now;
     bench.step(vouches(2, bench.now));
     bench.answer_read(held(8, "ours"));
@@ -257,7 +264,7 @@ fn new_leader_enables_fast_takeover_without_any_pause() {
 
 #[test]
 fn fast_takeover_is_enabled_without_delay_when_a_second_voter_joins_early() {
-    let mut bench = leading_beside_voters(terms());
+    let mut bench = leading_with_voters(lease_params());
     silence(&mut bench, ms(400), &[2]);
     bench.answer_read(held(8, "ours"));
     bench.lose(Kind::Read);
@@ -290,7 +297,7 @@ fn lease_stays_short_while_timed_out_write_may_have_enabled_fast_takeover() {
     silence(&mut bench, ms(50), &[2, 3]);
     assert_eq!(bench.lease().params().lock_delay(), DIRECT_LOCK_DELAY);
     bench.answer_read(guarded(10, "ours", number));
-    bench.pass(ms(10));
+    bench.advance(ms(10));
     assert_eq!(bench.lease().params().lock_delay(), D);
 }
 
@@ -316,20 +323,20 @@ fn leader_that_hears_no_peer_keeps_fast_takeover_enabled_until_store_responds() 
 
 #[test]
 fn stopping_leader_releases_lock_if_no_standby_replies() {
-    let (mut bench, number) = backed_by(LeaseParams::managed(D, T), VoterKind::Prompt);
+    let (mut bench, number) = vouched_by(LeaseParams::managed(D, T), VoterKind::Prompt);
     calm(&mut bench, number, ms(700), &[]);
     bench.step(Event::Stop);
     bench.off();
-    assert!(bench.asks(Kind::Release) && !bench.asks(Kind::HandOver));
+    assert!(bench.has_request(Kind::Release) && !bench.has_request(Kind::HandOver));
 }
 
 #[test]
 fn switchover_waits_until_target_replies_to_heartbeats() {
-    let (mut bench, number) = backed_by(LeaseParams::managed(D, T), VoterKind::Prompt);
+    let (mut bench, number) = vouched_by(LeaseParams::managed(D, T), VoterKind::Prompt);
     calm(&mut bench, number, ms(700), &[3]);
     let to = Some("web2".to_owned());
     bench.answer_group(20, all(), Some(Request { index: 20, to }));
-    assert!(bench.leads() && !bench.asks(Kind::DropSwitchover));
+    assert!(bench.leads() && !bench.has_request(Kind::DropSwitchover));
     bench.step(vouches(2, bench.now));
     assert!(!bench.leads());
 }
@@ -337,7 +344,11 @@ fn switchover_waits_until_target_replies_to_heartbeats() {
 #[test]
 fn leader_that_hears_no_peer_disables_fast_takeover_at_once_if_store_is_slow() {
     let (mut bench, _) = direct_leader();
-    bench.machine.core.voter_support.record_confirmation_time(ms(450));
+    bench
+        .machine
+        .core
+        .voter_support
+        .record_confirmation_time(ms(450));
     silence(&mut bench, ms(600), &[]);
     assert_eq!(announced(&bench), Some(D));
 }
@@ -345,7 +356,7 @@ fn leader_that_hears_no_peer_disables_fast_takeover_at_once_if_store_is_slow() {
 #[test]
 fn silent_standby_is_not_presumed_dead_if_leader_health_is_stale_or_silence_is_long() {
     for (health, time) in [(Health::Stale, ms(700)), (Health::Good, T + ms(200))] {
-        let (bench, _) = backed_by(LeaseParams::managed(D, T), VoterKind::Prompt);
+        let (bench, _) = vouched_by(LeaseParams::managed(D, T), VoterKind::Prompt);
         let mut core = bench.machine.core;
         core.health.record_checks(bench.now, health);
         core.voter_support.record_heartbeat(bench.now + time);

@@ -22,7 +22,7 @@ fn voter_among(hosts: &[(&str, u64)], is_direct: bool, drained: Vec<String>) -> 
     read.voters.as_mut().unwrap().voters.is_direct = is_direct;
     bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.step(heartbeat(bench.now.sequence()));
     bench
 }
@@ -31,11 +31,11 @@ fn voter_among(hosts: &[(&str, u64)], is_direct: bool, drained: Vec<String>) -> 
 /// `index`. Returns `None` if none is sent within 3 s.
 fn takes_over_after(bench: &mut Bench, index: u64) -> Option<u64> {
     (1..300).map(|step| step * 10).find(|_| {
-        bench.pass(ms(10));
-        while bench.asks(Kind::Read) {
+        bench.advance(ms(10));
+        while bench.has_request(Kind::Read) {
             bench.answer_read(guarded(index, "theirs", NUMBER));
         }
-        bench.asks(Kind::TakeOver)
+        bench.has_request(Kind::TakeOver)
     })
 }
 
@@ -43,7 +43,7 @@ fn takes_over_after(bench: &mut Bench, index: u64) -> Option<u64> {
 fn standby_takes_over_one_lock_delay_after_last_acknowledged_heartbeat() {
     let mut bench = voter(true);
     assert_eq!(takes_over_after(&mut bench, 7), Some(860));
-    assert!(!bench.asks(Kind::Depose));
+    assert!(!bench.has_request(Kind::Depose));
     bench.answer(Kind::TakeOver, Ok(Answer::Done));
     assert!(bench.leads());
 }
@@ -63,31 +63,31 @@ fn drained_standby_gives_other_standbys_time_to_take_dead_leaders_lock_first() {
 fn standby_does_not_destroy_leaders_session_when_voter_list_disappears() {
     let mut bench = voter(true);
     for step in 0..80 {
-        bench.pass(ms(10));
+        bench.advance(ms(10));
         bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
-        while bench.asks(Kind::Read) {
+        while bench.has_request(Kind::Read) {
             bench.answer_read(guarded(7, "theirs", NUMBER));
         }
         if step == 70 {
             bench.answer_group(20, all(), None);
         }
     }
-    bench.pass(ms(100));
-    assert!(!bench.asks(Kind::Depose));
+    bench.advance(ms(100));
+    assert!(!bench.has_request(Kind::Depose));
 }
 
 #[test]
 fn standby_does_not_destroy_leaders_session_while_its_takeover_is_in_flight() {
     let mut bench = voter(true);
-    while !bench.asks(Kind::TakeOver) {
-        bench.pass(ms(10));
+    while !bench.has_request(Kind::TakeOver) {
+        bench.advance(ms(10));
         bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
-        while bench.asks(Kind::Read) {
+        while bench.has_request(Kind::Read) {
             bench.answer_read(guarded(7, "theirs", NUMBER));
         }
     }
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(8, "ours"))));
-    assert!(!bench.asks(Kind::Depose));
+    assert!(!bench.has_request(Kind::Depose));
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn standby_status_names_leader_whose_heartbeats_are_missing() {
         let mut bench = voter(false);
         bench.step(Event::Moved(contact));
         assert_eq!(bench.machine.status().unreachable_hosts, [""; 0]);
-        bench.pass(ms(2_500));
+        bench.advance(ms(2_500));
         assert_eq!(bench.machine.status().unreachable_hosts, expected);
     }
 }
@@ -110,7 +110,7 @@ fn standby_does_not_take_held_lock_while_fast_takeover_is_disabled() {
 #[test]
 fn write_by_leader_restarts_takeover_wait() {
     let mut bench = voter(true);
-    bench.pass(ms(500));
+    bench.advance(ms(500));
     assert_eq!(takes_over_after(&mut bench, 8), Some(870));
 }
 
@@ -119,18 +119,27 @@ fn write_by_leader_restarts_takeover_wait() {
 fn standby_delays_takeover_if_it_hears_leader_again_after_network_outage() {
     for (is_heard, expected) in [(false, 200), (true, 850)] {
         let mut bench = voter(true);
-        bench.pass(ms(2_000));
+        bench.advance(ms(2_000));
         bench.lose(Kind::Read);
-        while !bench.asks(Kind::Read) {
-            bench.pass(ms(10));
+        while !bench.has_request(Kind::Read) {
+            bench.advance(ms(10));
         }
         bench.answer_read(guarded(7, "theirs", NUMBER));
         if is_heard {
-            let Event::Received { at, from, received: mut said } = heartbeat(0) else {
+            let Event::Received {
+                at,
+                from,
+                received: mut said,
+            } = heartbeat(0)
+            else {
                 unreachable!()
             };
             said.sequence = bench.now.sequence();
-            bench.step(Event::Received { at, from, received: said });
+            bench.step(Event::Received {
+                at,
+                from,
+                received: said,
+            });
         }
         assert_eq!(takes_over_after(&mut bench, 7), Some(expected));
     }
@@ -167,15 +176,15 @@ fn standby_lets_previous_leader_acquire_first_if_it_returns_with_new_session() {
         if is_heard {
             bench.step(heartbeat(0));
         }
-        let asks_after = (1..300).map(|step| step * 10).find(|passed| {
-            bench.pass(ms(10));
+        let acquires_after = (1..300).map(|step| step * 10).find(|passed| {
+            bench.advance(ms(10));
             if is_back && *passed == 500 {
                 bench.answer(Kind::WatchGroup, group(9, all()));
             }
-            bench.asks(Kind::Acquire)
+            bench.has_request(Kind::Acquire)
         });
         assert_eq!(
-            asks_after,
+            acquires_after,
             Some(expected),
             "{is_heard}, {was_answered_by_socket}, {is_back}"
         );
@@ -194,18 +203,18 @@ fn previous_leader_gets_no_head_start_if_its_heartbeats_are_missing() {
         (false, false, true),
     ] {
         let mut bench = voter(false);
-        while bench.asked_neighbours == 0 {
+        while bench.neighbour_probes == 0 {
             assert!(bench.now.since_boot() < ms(1_010_000), "it is never missed");
-            bench.pass(ms(50));
+            bench.advance(ms(50));
         }
         if is_answered {
             bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
         }
         bench.answer_read(guarded(7, "theirs", NUMBER));
         for _ in 0..8 {
-            bench.pass(ms(50));
+            bench.advance(ms(50));
         }
-        if !bench.asks(Kind::Read) {
+        if !bench.has_request(Kind::Read) {
             bench.answer(Kind::Watch, Ok(Answer::Lock(left(8, "web2", Some(NUMBER)))));
         }
         bench.answer_read(left(8, "web2", Some(NUMBER)));
@@ -215,7 +224,7 @@ fn previous_leader_gets_no_head_start_if_its_heartbeats_are_missing() {
         let mut back = listing(9, NUMBER, &[("web2", 2), ("web1", 1)], DELAY);
         back.candidates = all();
         bench.answer(Kind::WatchGroup, Ok(Answer::Group(back)));
-        bench.pass(DELAY + ms(50));
-        assert_eq!(bench.asks(Kind::Acquire), !has_head_start);
+        bench.advance(DELAY + ms(50));
+        assert_eq!(bench.has_request(Kind::Acquire), !has_head_start);
     }
 }

@@ -5,7 +5,7 @@ use super::*;
 use crate::election::candidate::Request;
 
 /// Returns a healthy host that sees a released lock, but has not read yet whether it is drained.
-fn before_the_first_look() -> Bench {
+fn before_first_read() -> Bench {
     let mut bench = Bench::of(Params {
         options: options(),
         ..params(LeaseParams::managed(D, T))
@@ -23,7 +23,7 @@ fn before_the_first_look() -> Bench {
 #[test]
 fn drained_leader_hands_over_and_reports_reason() {
     let mut bench = Bench::leading(options(), others());
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer_drained(8, others(), &["web1"]);
     assert!(!bench.leads());
     let status = bench.machine.status();
@@ -39,7 +39,7 @@ fn drained_leader_hands_over_and_reports_reason() {
 fn drained_alone() -> Bench {
     let mut bench = Bench::leading(options(), vec![ours()]);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer_drained(8, vec![ours()], &["web1"]);
     bench.off();
     bench.answer(Kind::Release, Ok(Answer::Done));
@@ -56,11 +56,11 @@ fn drained_alone() -> Bench {
 fn drained_leader_releases_lock_even_without_standby() {
     let mut bench = drained_alone();
     bench.answer_drained(21, vec![], &["web1"]);
-    bench.pass(Duration::from_secs(60));
-    assert!(!bench.asks(Kind::Acquire) && !bench.asks(Kind::RegisterCandidate));
+    bench.advance(Duration::from_secs(60));
+    assert!(!bench.has_request(Kind::Acquire) && !bench.has_request(Kind::RegisterCandidate));
     bench.answer_drained(22, vec![], &[]);
     assert!(
-        bench.asks(Kind::Acquire) && bench.asks(Kind::RegisterCandidate),
+        bench.has_request(Kind::Acquire) && bench.has_request(Kind::RegisterCandidate),
         "resumed"
     );
     assert!(!bench.machine.status().drained);
@@ -70,37 +70,37 @@ fn drained_leader_releases_lock_even_without_standby() {
 fn only_candidate_acquires_lock_immediately_when_its_drain_ends() {
     let mut bench = drained_alone();
     bench.answer_drained(21, vec![], &[]);
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn drained_standby_withdraws_candidacy_until_resumed() {
     let mut bench = Bench::with(options(), vec![]);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer_drained(7, others(), &["web1"]);
     bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     let status = bench.machine.status();
     assert_eq!(status.health, Health::Bad("drained".into()));
     assert!(status.drained && !status.candidate);
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer_drained(9, others(), &[]);
-    assert!(bench.asks(Kind::RegisterCandidate));
+    assert!(bench.has_request(Kind::RegisterCandidate));
 }
 
 #[test]
 fn host_checks_whether_it_is_drained_before_acquiring_free_lock() {
-    let mut bench = before_the_first_look();
-    assert!(bench.asks(Call::WatchGroup { index: 0 }));
-    bench.pass(ms(500));
-    assert!(!bench.asks(Kind::Acquire) && !bench.asks(Kind::RegisterCandidate));
+    let mut bench = before_first_read();
+    assert!(bench.has_request(Call::WatchGroup { index: 0 }));
+    bench.advance(ms(500));
+    assert!(!bench.has_request(Kind::Acquire) && !bench.has_request(Kind::RegisterCandidate));
     assert_eq!(bench.machine.status().health, Health::Unknown);
-    let mut drained = before_the_first_look();
+    let mut drained = before_first_read();
     drained.answer_drained(6, vec![], &["web1"]);
-    drained.pass(Duration::from_secs(60));
-    assert!(!drained.asks(Kind::Acquire) && !drained.asks(Kind::RegisterCandidate));
+    drained.advance(Duration::from_secs(60));
+    assert!(!drained.has_request(Kind::Acquire) && !drained.has_request(Kind::RegisterCandidate));
     bench.answer_drained(6, vec![], &["web2"]);
-    assert!(bench.asks(Kind::Acquire) && bench.asks(Kind::RegisterCandidate));
+    assert!(bench.has_request(Kind::Acquire) && bench.has_request(Kind::RegisterCandidate));
 }
 
 #[test]
@@ -116,33 +116,33 @@ fn host_rechecks_whether_it_is_drained_after_creating_new_session() {
         Ok(Answer::Created(SessionId::new("next"))),
     );
     bench.answer_read(released(20));
-    bench.pass(Duration::from_secs(5));
+    bench.advance(Duration::from_secs(5));
     assert!(
-        !bench.asks(Kind::Acquire),
+        !bench.has_request(Kind::Acquire),
         "drained meanwhile, for all it knows"
     );
     bench.answer_drained(21, vec![], &[]);
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn host_acquires_lock_anyway_after_failing_three_times_to_read_drain_state() {
-    let mut bench = before_the_first_look();
+    let mut bench = before_first_read();
     for tries in 1..=3 {
-        assert!(!bench.asks(Kind::Acquire), "before try {tries}");
-        while !bench.asks(Kind::WatchGroup) {
-            bench.pass(ms(100));
+        assert!(!bench.has_request(Kind::Acquire), "before try {tries}");
+        while !bench.has_request(Kind::WatchGroup) {
+            bench.advance(ms(100));
         }
         bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Unavailable)));
     }
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn host_is_not_drained_if_drain_read_is_denied() {
-    let mut bench = before_the_first_look();
+    let mut bench = before_first_read();
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
     assert!(!bench.machine.status().drained);
 }
 
@@ -161,14 +161,17 @@ fn restarted_leader_keeps_leading_until_it_learns_that_it_is_drained() {
     bench.answer_read(held(9, "ours"));
     assert!(bench.leads());
     bench.answer_drained(10, others(), &["web1"]);
-    assert_eq!(bench.machine.status().step_down_reason, Some(StepDownReason::Drained));
+    assert_eq!(
+        bench.machine.status().step_down_reason,
+        Some(StepDownReason::Drained)
+    );
 }
 
 #[test]
 fn drained_candidate_gets_no_handover_and_does_not_preempt() {
     let drained = ["web3"];
     let mut bench = Bench::leading(options(), others());
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer_drained(8, others(), &drained);
     bench.step(Event::Stop);
     bench.off();
@@ -179,7 +182,7 @@ fn drained_candidate_gets_no_handover_and_does_not_preempt() {
         ..options()
     };
     let mut bench = Bench::leading(preempting, others());
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer_drained(8, others(), &drained);
     super::takeover::confirmed_for(&mut bench, 2000);
     assert!(bench.leads(), "the better one is drained");
@@ -188,7 +191,7 @@ fn drained_candidate_gets_no_handover_and_does_not_preempt() {
 #[test]
 fn switchover_to_drained_host_is_refused_with_reason() {
     let mut bench = Bench::leading(options(), others());
-    bench.pass(ms(1200));
+    bench.advance(ms(1200));
     bench.answer_read(held(30, "ours"));
     let request = Request {
         index: 33,

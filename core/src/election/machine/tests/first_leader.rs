@@ -9,7 +9,7 @@ use crate::election::candidate::Request;
 use crate::election::lock::{FORCED, VACANT};
 use crate::election::status::Occupant;
 
-const RIVAL: Occupant = Occupant {
+const CONFLICTING_HOST: Occupant = Occupant {
     address: IpAddr::V4(Ipv4Addr::new(10, 0, 0, 9)),
     mac: [2; 6],
 };
@@ -42,31 +42,34 @@ fn first() -> Bench {
 
 /// Advances time by `millis`. With `answers`, another machine replies to the probes for the VIP.
 /// Returns whether this host has sent an acquire.
-fn asks_within(bench: &mut Bench, millis: u64, answers: bool) -> bool {
+fn acquires_within(bench: &mut Bench, millis: u64, answers: bool) -> bool {
     for _ in 0..millis / 10 {
-        let (asked_at, found) = (bench.now, answers.then_some(RIVAL));
+        let (sent_at, found) = (bench.now, answers.then_some(CONFLICTING_HOST));
         match bench.probe.take() {
             Some(Action::ProbeForHolder { hosts, .. }) => {
                 let found = found.filter(|_| hosts.is_none());
-                bench.step(Event::HolderAnswer { requested_at: asked_at, found });
+                bench.step(Event::HolderAnswer {
+                    requested_at: sent_at,
+                    found,
+                });
             }
             Some(_) => bench.step(Event::Probed(found)),
             None => {}
         }
-        if bench.leads() && bench.asks(Kind::Read) {
+        if bench.leads() && bench.has_request(Kind::Read) {
             bench.answer_read(held(7, "ours"));
         }
-        bench.pass(ms(10));
+        bench.advance(ms(10));
     }
-    bench.asks(Kind::Acquire)
+    bench.has_request(Kind::Acquire)
 }
 
 #[test]
 fn first_election_waits_until_vip_probes_go_unanswered_for_one_failover_time() {
     for (liveness_ttl, failover) in [(Some(D), 7_000), (None, 24_000)] {
         let mut bench = seeing_with(left(5, VACANT, None), liveness_ttl);
-        assert!(!asks_within(&mut bench, failover - 100, false));
-        assert!(asks_within(&mut bench, 200, false));
+        assert!(!acquires_within(&mut bench, failover - 100, false));
+        assert!(acquires_within(&mut bench, 200, false));
     }
 }
 
@@ -74,19 +77,19 @@ fn first_election_waits_until_vip_probes_go_unanswered_for_one_failover_time() {
 fn wait_before_first_election_starts_when_first_probe_completes() {
     let mut bench = first();
     assert!(bench.probe.is_some());
-    bench.pass(T);
-    assert!(!asks_within(&mut bench, 6_900, false));
-    assert!(asks_within(&mut bench, 200, false));
+    bench.advance(T);
+    assert!(!acquires_within(&mut bench, 6_900, false));
+    assert!(acquires_within(&mut bench, 200, false));
 }
 
 #[test]
 fn wait_before_first_election_grows_the_longer_another_machine_answers_for_vip() {
     for (answers, silent) in [(1, 24), (61, 84), (1_001, 624)] {
         let mut bench = first();
-        assert!(!asks_within(&mut bench, answers * 1_000, true));
-        assert!(!asks_within(&mut bench, silent * 1_000, false));
+        assert!(!acquires_within(&mut bench, answers * 1_000, true));
+        assert!(!acquires_within(&mut bench, silent * 1_000, false));
         assert!(bench.machine.status().occupant.is_some());
-        assert!(asks_within(&mut bench, 7_000, false));
+        assert!(acquires_within(&mut bench, 7_000, false));
         assert_eq!(bench.machine.status().occupant, None);
     }
 }
@@ -94,32 +97,32 @@ fn wait_before_first_election_grows_the_longer_another_machine_answers_for_vip()
 #[test]
 fn process_pause_restarts_wait_before_first_election() {
     let mut bench = first();
-    assert!(!asks_within(&mut bench, 3_000, false));
+    assert!(!acquires_within(&mut bench, 3_000, false));
     bench.now = bench.now + T;
-    assert!(!asks_within(&mut bench, 6_900, false));
-    assert!(asks_within(&mut bench, 200, false));
+    assert!(!acquires_within(&mut bench, 6_900, false));
+    assert!(acquires_within(&mut bench, 200, false));
 }
 
 #[test]
 fn store_outage_does_not_count_towards_wait_before_first_election() {
     let mut bench = first();
-    assert!(!asks_within(&mut bench, 5_000, true));
+    assert!(!acquires_within(&mut bench, 5_000, true));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::Unavailable)));
-    assert!(!asks_within(&mut bench, 60_000, false));
+    assert!(!acquires_within(&mut bench, 60_000, false));
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
-    assert!(!asks_within(&mut bench, 25_000, false));
-    assert!(asks_within(&mut bench, 7_000, false));
+    assert!(!acquires_within(&mut bench, 25_000, false));
+    assert!(acquires_within(&mut bench, 7_000, false));
 }
 
 #[test]
 fn store_outage_between_probes_restarts_wait_before_first_election() {
     let mut bench = first();
-    assert!(!asks_within(&mut bench, 5_000, false));
+    assert!(!acquires_within(&mut bench, 5_000, false));
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::Unavailable)));
-    assert!(!asks_within(&mut bench, 4_000, false));
+    assert!(!acquires_within(&mut bench, 4_000, false));
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
-    assert!(!asks_within(&mut bench, 6_900, false));
-    assert!(asks_within(&mut bench, 200, false));
+    assert!(!acquires_within(&mut bench, 6_900, false));
+    assert!(acquires_within(&mut bench, 200, false));
 }
 
 #[test]
@@ -138,12 +141,12 @@ fn wait_before_first_election_is_long_if_liveness_check_is_denied() {
         Ok(Answer::Created(SessionId::new("ours"))),
     );
     bench.answer_read(left(5, VACANT, None));
-    bench.pass(ms(10));
-    while bench.asks(Kind::Read) {
+    bench.advance(ms(10));
+    while bench.has_request(Kind::Read) {
         bench.answer_read(left(5, VACANT, None));
     }
-    assert!(!asks_within(&mut bench, 23_900, false));
-    assert!(asks_within(&mut bench, 12_000, false));
+    assert!(!acquires_within(&mut bench, 23_900, false));
+    assert!(acquires_within(&mut bench, 12_000, false));
 }
 
 #[test]
@@ -153,14 +156,14 @@ fn probe_is_skipped_if_key_has_had_a_leader() {
     deleted.answer_read(left(5, VACANT, None));
     let others = [released(5), left(5, "web2", None), left(5, FORCED, None)].map(seeing);
     for mut bench in others.into_iter().chain([deleted]) {
-        bench.pass(D + ms(10));
-        assert!(bench.asks(Kind::Acquire) && bench.probe.is_none());
+        bench.advance(D + ms(10));
+        assert!(bench.has_request(Kind::Acquire) && bench.probe.is_none());
     }
 }
 
 /// Returns a host on which another program has the VIP, and that sees a switchover request for
 /// `to`.
-fn beside_keepalived(to: Option<&str>) -> Bench {
+fn with_keepalived(to: Option<&str>) -> Bench {
     let mut params = params(LeaseParams::managed(D, T));
     (params.options.probes, params.options.candidates) = (true, true);
     let mut bench = Bench::of(params);
@@ -185,31 +188,31 @@ fn switchover_target_completes_its_initial_wait_while_keepalived_still_has_vip()
         (Some("web2"), 25_000, false, false),
         (None, 25_000, false, false),
     ] {
-        let mut bench = beside_keepalived(to);
-        assert!(!asks_within(&mut bench, millis, answers));
+        let mut bench = with_keepalived(to);
+        assert!(!acquires_within(&mut bench, millis, answers));
         assert_eq!(bench.machine.status().is_prepared, is_prepared);
         bench.off();
-        assert_eq!(bench.asks(Kind::Acquire), is_prepared);
+        assert_eq!(bench.has_request(Kind::Acquire), is_prepared);
     }
 }
 
 #[test]
 fn switchover_target_waits_one_lock_delay_if_lock_key_is_recreated() {
-    let mut bench = beside_keepalived(Some("web1"));
-    assert!(!asks_within(&mut bench, 25_000, false));
+    let mut bench = with_keepalived(Some("web1"));
+    assert!(!acquires_within(&mut bench, 25_000, false));
     bench.answer(Kind::Watch, Ok(Answer::Lock(left(9, VACANT, None))));
     bench.answer_read(left(9, VACANT, None));
     assert!(!bench.machine.status().is_prepared);
     bench.off();
-    assert!(!asks_within(&mut bench, 2_900, false));
-    assert!(asks_within(&mut bench, 200, false));
+    assert!(!acquires_within(&mut bench, 2_900, false));
+    assert!(acquires_within(&mut bench, 200, false));
 }
 
 fn prepared() -> Bench {
-    let mut bench = beside_keepalived(Some("web1"));
+    let mut bench = with_keepalived(Some("web1"));
     bench.machine.core.params.options.probes_before_adding = true;
     bench.machine.core.old_holder.meet([10, 0, 0, 2].into());
-    assert!(!asks_within(&mut bench, 60_000, false));
+    assert!(!acquires_within(&mut bench, 60_000, false));
     bench
 }
 
@@ -217,7 +220,7 @@ fn prepared() -> Bench {
 /// `millis`.
 fn leading_within(mut bench: Bench, millis: u64) -> Bench {
     bench.off();
-    assert!((0..millis / 10).any(|_| asks_within(&mut bench, 10, false)));
+    assert!((0..millis / 10).any(|_| acquires_within(&mut bench, 10, false)));
     bench.answer(Kind::Acquire, Ok(Answer::Done));
     bench.on();
     assert!(bench.leads());
@@ -228,10 +231,10 @@ fn leading_within(mut bench: Bench, millis: u64) -> Bench {
 /// request to mark the lock as `(vacant)` is in flight.
 fn retracting() -> Bench {
     let mut bench = leading_within(prepared(), 10);
-    asks_within(&mut bench, 500, false);
-    bench.under_way.clear();
-    bench.step(Event::Probed(Some(RIVAL)));
-    assert!(bench.asks(Kind::DropSwitchover) && !bench.asks(Kind::Read));
+    acquires_within(&mut bench, 500, false);
+    bench.in_flight.clear();
+    bench.step(Event::Probed(Some(CONFLICTING_HOST)));
+    assert!(bench.has_request(Kind::DropSwitchover) && !bench.has_request(Kind::Read));
     bench.off();
     bench.answer_read(held(7, "ours"));
     bench
@@ -254,13 +257,13 @@ fn first_leader_that_skipped_initial_wait_steps_down_on_early_address_conflict()
             (leading_within(prepared(), 10), 0, false),
             (leading_within(prepared(), 10), 22_000, false),
             (leading_within(prepared(), 10), 24_100, true),
-            (leading_within(beside_keepalived(None), 25_000), 0, true),
+            (leading_within(with_keepalived(None), 25_000), 0, true),
         ] {
-            asks_within(&mut bench, millis, false);
+            acquires_within(&mut bench, millis, false);
             assert!(bench.leads());
             match is_claim {
-                true => bench.step(Event::Probed(Some(RIVAL))),
-                false => assert!(!asks_within(&mut bench, 1_000, true)),
+                true => bench.step(Event::Probed(Some(CONFLICTING_HOST))),
+                false => assert!(!acquires_within(&mut bench, 1_000, true)),
             }
             assert_eq!(bench.leads(), stays, "{is_claim} {millis}");
         }
@@ -280,9 +283,9 @@ fn first_leader_repeats_initial_wait_after_stepping_down_for_address_conflict() 
         Ok(Answer::Done),
     );
     rejoin(&mut bench, left(9, VACANT, None));
-    assert_eq!(bench.machine.status().occupant, Some(RIVAL));
-    assert!(!asks_within(&mut bench, 23_900, false));
-    assert!(asks_within(&mut bench, 13_000, false));
+    assert_eq!(bench.machine.status().occupant, Some(CONFLICTING_HOST));
+    assert!(!acquires_within(&mut bench, 23_900, false));
+    assert!(acquires_within(&mut bench, 13_000, false));
 }
 
 #[test]
@@ -291,18 +294,18 @@ fn host_does_not_acquire_while_unknown_machine_has_vip_even_if_lock_reset_failed
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
     bench.answer_read(released(9));
     rejoin(&mut bench, released(9));
-    assert!(!asks_within(&mut bench, 60_000, true));
-    assert!(asks_within(&mut bench, 5_000, false));
+    assert!(!acquires_within(&mut bench, 60_000, true));
+    assert!(acquires_within(&mut bench, 5_000, false));
 }
 
 #[test]
 fn switchover_request_is_deleted_if_another_machine_takes_the_vip() {
     let mut bench = prepared();
     bench.off();
-    assert!(!asks_within(&mut bench, 10, true));
-    assert!(bench.asks(Kind::DropSwitchover));
-    assert!(!asks_within(&mut bench, 23_900, false));
-    assert!(asks_within(&mut bench, 13_000, false));
+    assert!(!acquires_within(&mut bench, 10, true));
+    assert!(bench.has_request(Kind::DropSwitchover));
+    assert!(!acquires_within(&mut bench, 23_900, false));
+    assert!(acquires_within(&mut bench, 13_000, false));
 }
 
 #[test]
@@ -310,33 +313,37 @@ fn cancelled_switchover_does_not_shorten_wait_before_first_election() {
     let mut bench = prepared();
     bench.answer_group(7, vec![], None);
     bench.off();
-    assert!(!asks_within(&mut bench, 23_900, false));
+    assert!(!acquires_within(&mut bench, 23_900, false));
 }
 
 #[test]
 fn standby_repeats_initial_wait_when_switchover_target_resets_the_lock() {
     for (named, waits) in [("web2", true), ("web3", false)] {
-        let mut bench = beside_keepalived(Some(named));
+        let mut bench = with_keepalived(Some(named));
         bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
         bench.answer(Kind::Watch, Ok(Answer::Lock(left(9, VACANT, None))));
         bench.answer_read(left(9, VACANT, None));
         bench.off();
-        assert_eq!(asks_within(&mut bench, 23_900, false), !waits);
+        assert_eq!(acquires_within(&mut bench, 23_900, false), !waits);
     }
 }
 
 #[test]
 fn standby_yields_to_unknown_vip_owner_if_first_leader_lasted_only_briefly() {
     for (seconds, heeds) in [(1, true), (700, false)] {
-        let mut bench = beside_keepalived(Some("web2"));
+        let mut bench = with_keepalived(Some("web2"));
         bench.machine.core.params.options.probes_before_adding = true;
         bench.machine.core.old_holder.meet([10, 0, 0, 2].into());
         bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
         bench.machine.core.old_holder.hear_leader();
-        bench.pass(Duration::from_secs(seconds));
+        bench.advance(Duration::from_secs(seconds));
         bench.answer(Kind::Watch, Ok(Answer::Lock(left(9, "web2", None))));
         bench.answer_read(left(9, "web2", None));
         bench.off();
-        assert_eq!(asks_within(&mut bench, 20_000, true), !heeds, "{seconds}");
+        assert_eq!(
+            acquires_within(&mut bench, 20_000, true),
+            !heeds,
+            "{seconds}"
+        );
     }
 }

@@ -20,13 +20,13 @@ pub(crate) fn at(millis: u64) -> Timestamp {
 }
 
 /// Returns lease parameters with a lock-delay of 3 s and a TTL of 10 s.
-pub(crate) fn terms() -> LeaseParams {
+pub(crate) fn default_lease_params() -> LeaseParams {
     LeaseParams::managed(D, T)
 }
 
 pub(crate) fn failover_times() -> FailoverTimes {
     FailoverTimes {
-        lease_params: terms(),
+        lease_params: default_lease_params(),
         liveness_ttl: None,
     }
 }
@@ -36,7 +36,7 @@ pub(crate) fn failover_times() -> FailoverTimes {
 pub(crate) fn web1() -> Params {
     Params {
         options: vouching::vouching(),
-        ..params(terms())
+        ..params(default_lease_params())
     }
 }
 

@@ -4,22 +4,22 @@
 use super::vouching::after_a_loss;
 use super::*;
 
-const ANEW: Call = Call::WatchGroup { index: 0 };
+const FRESH_WATCH: Call = Call::WatchGroup { index: 0 };
 
 #[test]
 fn group_is_reread_once_when_lock_is_deleted() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.answer(Kind::Watch, Ok(Answer::Lock(missing(9))));
-    assert!(bench.asks(ANEW));
-    bench.lose(ANEW);
+    assert!(bench.has_request(FRESH_WATCH));
+    bench.lose(FRESH_WATCH);
     bench.answer_read(missing(10));
-    assert!(!bench.asks(ANEW));
+    assert!(!bench.has_request(FRESH_WATCH));
 }
 
 #[test]
 fn group_is_reread_when_its_index_falls() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.answer_group(3, Vec::new(), None);
-    bench.pass(ms(200));
-    assert!(bench.asks(ANEW));
+    bench.advance(ms(200));
+    assert!(bench.has_request(FRESH_WATCH));
 }

@@ -26,22 +26,29 @@ fn registered(mut bench: Bench) -> Bench {
     bench
 }
 
-fn hear_given(bench: &mut Bench, from: &str, to: &str) {
-    let said = Datagram {
+fn receive_handover(bench: &mut Bench, from: &str, to: &str) {
+    let datagram = Datagram {
         from: SessionId::new(from),
         leader: SessionId::new(to),
         sequence: 9,
         message: GIVEN,
     };
     let (at, from) = (bench.now, FROM);
-    bench.step(Event::Received { at, from, received: said });
+    bench.step(Event::Received {
+        at,
+        from,
+        received: datagram,
+    });
 }
 
 /// Returns the new lock holders that this host has named in its handover notifications and
 /// acknowledgements.
-fn said_given(bench: &Bench) -> Vec<&str> {
-    let given = bench.sent.iter().filter(|said| said.message == GIVEN);
-    given.map(|said| said.leader.as_str()).collect()
+fn notified_holders(bench: &Bench) -> Vec<&str> {
+    let given = bench
+        .sent
+        .iter()
+        .filter(|datagram| datagram.message == GIVEN);
+    given.map(|datagram| datagram.leader.as_str()).collect()
 }
 
 fn handed_over() -> Bench {
@@ -58,8 +65,8 @@ fn leader_keeps_its_candidate_entry_while_waiting_for_its_turn_to_hand_over() {
     for reason in [Event::Stop, Event::Health(Health::Drained)] {
         let mut bench = registered(standby(others()).elected());
         bench.step(reason);
-        bench.pass(ms(300));
-        assert!(bench.leads() && !bench.asks(Kind::UnregisterCandidate));
+        bench.advance(ms(300));
+        assert!(bench.leads() && !bench.has_request(Kind::UnregisterCandidate));
         bench.step(Event::Permit);
         bench.off();
         let deletes_entry = |(_, call): &(OpId, Call)| {
@@ -76,54 +83,54 @@ fn leader_keeps_its_candidate_entry_while_waiting_for_its_turn_to_hand_over() {
                 )
             )
         };
-        assert!(bench.under_way.iter().any(deletes_entry));
+        assert!(bench.in_flight.iter().any(deletes_entry));
     }
 }
 
 #[test]
 fn concurrency_permit_is_held_until_successor_acknowledges_handover() {
     let mut bench = handed_over();
-    hear_given(&mut bench, "of web2", "of web2");
-    bench.pass(ms(100));
+    receive_handover(&mut bench, "of web2", "of web2");
+    bench.advance(ms(100));
     assert!(bench.machine.uses_permit());
-    hear_given(&mut bench, "of web3", "of web3");
-    assert!(!bench.machine.uses_permit() && bench.asks(Kind::DestroySession));
+    receive_handover(&mut bench, "of web3", "of web3");
+    assert!(!bench.machine.uses_permit() && bench.has_request(Kind::DestroySession));
 }
 
 #[test]
 fn unacknowledged_handover_notification_is_sent_three_times() {
     let mut bench = handed_over();
-    bench.pass(ms(600));
-    assert_eq!(said_given(&bench), ["of web3"; 3]);
-    assert!(!bench.machine.uses_permit() && bench.asks(Kind::DestroySession));
+    bench.advance(ms(600));
+    assert_eq!(notified_holders(&bench), ["of web3"; 3]);
+    assert!(!bench.machine.uses_permit() && bench.has_request(Kind::DestroySession));
 }
 
 #[test]
 fn successor_acknowledges_handover_once_after_adding_vip() {
     let mut bench = standby(others());
-    hear_given(&mut bench, "of a stranger", "ours");
-    assert!(!bench.asks(Kind::Read));
-    hear_given(&mut bench, "of web2", "ours");
-    assert!(!bench.leads() && said_given(&bench).is_empty());
+    receive_handover(&mut bench, "of a stranger", "ours");
+    assert!(!bench.has_request(Kind::Read));
+    receive_handover(&mut bench, "of web2", "ours");
+    assert!(!bench.leads() && notified_holders(&bench).is_empty());
     bench.answer_read(held(9, "ours"));
-    assert!(bench.leads() && said_given(&bench).is_empty());
+    assert!(bench.leads() && notified_holders(&bench).is_empty());
     bench.on();
-    bench.pass(ms(1_000));
-    assert_eq!(said_given(&bench), ["ours"]);
+    bench.advance(ms(1_000));
+    assert_eq!(notified_holders(&bench), ["ours"]);
 }
 
 #[test]
 fn stopping_standby_deregisters_when_it_gets_its_turn_or_times_out() {
-    for has_turn in [true, false] {
+    for has_permit in [true, false] {
         let mut bench = registered(standby(others()));
         bench.step(Event::Stop);
         bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
-        assert!(!bench.asks(Kind::UnregisterCandidate) && !bench.asks(Kind::Acquire));
-        match has_turn {
+        assert!(!bench.has_request(Kind::UnregisterCandidate) && !bench.has_request(Kind::Acquire));
+        match has_permit {
             true => bench.step(Event::Permit),
-            false => bench.pass(T),
+            false => bench.advance(T),
         }
-        assert!(bench.asks(Kind::UnregisterCandidate));
+        assert!(bench.has_request(Kind::UnregisterCandidate));
     }
 }
 
@@ -139,7 +146,7 @@ fn stopping_standby_waits_for_slow_store_in_case_lock_was_just_handed_to_it() {
     assert!(newest_timeout(&bench) >= slowest);
     bench.answer_read(held(9, "ours"));
     bench.off();
-    assert!(bench.asks(Kind::HandOver));
+    assert!(bench.has_request(Kind::HandOver));
 }
 
 fn vacant() -> LockRead {
@@ -156,17 +163,17 @@ fn vacant() -> LockRead {
 
 /// Returns how much longer than the lock-delay a host waits before it acquires a lock that it has
 /// just found vacant.
-fn turn(mut bench: Bench) -> Duration {
+fn acquire_delay(mut bench: Bench) -> Duration {
     let free_at = bench.now + D;
     for _ in 0..1_000 {
-        if !bench.asks(Kind::Acquire) {
-            bench.pass(ms(10));
+        if !bench.has_request(Kind::Acquire) {
+            bench.advance(ms(10));
         }
     }
     bench.now.since(free_at)
 }
 
-fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
+fn initial_acquire_delay(candidates: Vec<Candidate>) -> Duration {
     let mut bench = Bench::of(Params {
         pacing: Pacing::LARGE.into(),
         options: large(),
@@ -174,29 +181,29 @@ fn turn_at_the_start(candidates: Vec<Candidate>) -> Duration {
     });
     bench.off();
     bench.answer_read(vacant());
-    if bench.asks(Kind::RegisterLivenessCheck) {
+    if bench.has_request(Kind::RegisterLivenessCheck) {
         bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
     }
     bench.answer(
         Kind::CreateSession,
         Ok(Answer::Created(SessionId::new("ours"))),
     );
-    if bench.asks(Kind::Read) {
+    if bench.has_request(Kind::Read) {
         bench.answer_read(vacant());
     }
     bench.answer_group(8, candidates, None);
-    turn(registered(bench))
+    acquire_delay(registered(bench))
 }
 
 /// Without staggering, three hosts that start together would all try to acquire all locks, and two
 /// in three requests would fail.
 #[test]
 fn hosts_of_equal_priority_try_to_acquire_a_new_lock_at_different_times() {
-    let beside = |number| vec![ours(), candidate(&format!("web{number}"), 0)];
-    let turns: Vec<Duration> = (2..10).map(beside).map(turn_at_the_start).collect();
-    let (first, second) = (turns.iter().min(), turns.iter().max());
+    let with_peer = |number| vec![ours(), candidate(&format!("web{number}"), 0)];
+    let delays: Vec<Duration> = (2..10).map(with_peer).map(initial_acquire_delay).collect();
+    let (first, second) = (delays.iter().min(), delays.iter().max());
     assert_eq!((first, second), (Some(&ms(10)), Some(&(D / 2 + ms(10)))));
-    assert_eq!(turn_at_the_start(Vec::new()), D + ms(10));
+    assert_eq!(initial_acquire_delay(Vec::new()), D + ms(10));
 }
 
 #[test]
@@ -204,7 +211,7 @@ fn failover_does_not_wait_for_candidate_entries() {
     let mut bench = registered(standby(Vec::new()));
     bench.answer(Kind::Watch, Ok(Answer::Lock(vacant())));
     bench.answer_read(vacant());
-    assert_eq!(turn(bench), ms(10));
+    assert_eq!(acquire_delay(bench), ms(10));
 }
 
 #[test]
@@ -215,8 +222,8 @@ fn groups_started_at_different_times_renew_their_sessions_at_the_same_instant() 
         bench.now = bench.now + T / 3 + ms(late);
         for _ in 0..2 {
             for _ in 0..1000 {
-                if !bench.asks(Kind::RenewSession) {
-                    bench.pass(ms(10));
+                if !bench.has_request(Kind::RenewSession) {
+                    bench.advance(ms(10));
                 }
             }
             bench.answer(Kind::RenewSession, Ok(Answer::Done));

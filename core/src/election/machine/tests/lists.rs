@@ -1,8 +1,9 @@
 //! Tests that a leader satisfies every voter list that the store may still apply.
 
-use super::direct::{announced, fenced, terms};
+use super::direct::{announced, fenced, lease_params};
 use super::vouching::{
-    backed, backed_by, end_session, guarded, leading_beside_voters, left, silence, vouches, written,
+    end_session, guarded, leading_with_voters, left, silence, vouched_by, vouches, with_support,
+    written,
 };
 use super::*;
 use crate::election::lease::DIRECT_LOCK_DELAY;
@@ -17,7 +18,7 @@ fn until_written(bench: &mut Bench, read: &LockRead, hosts: &[u8]) -> ListNumber
             return number;
         }
         silence(bench, ms(100), hosts);
-        if bench.asks(Kind::Read) {
+        if bench.has_request(Kind::Read) {
             bench.answer_read(read.clone());
         }
     }
@@ -27,9 +28,9 @@ fn until_written(bench: &mut Bench, read: &LockRead, hosts: &[u8]) -> ListNumber
 #[test]
 fn outdated_read_does_not_lengthen_lease_while_fast_takeover_is_being_enabled() {
     let lock_delay = |broken| {
-        let mut bench = leading_beside_voters(terms());
+        let mut bench = leading_with_voters(lease_params());
         bench.break_rule(broken);
-        while !bench.asks(Kind::Read) {
+        while !bench.has_request(Kind::Read) {
             silence(&mut bench, ms(100), &[2, 3]);
         }
         let op = bench.remove(Kind::Read).unwrap();
@@ -45,7 +46,7 @@ fn outdated_read_does_not_lengthen_lease_while_fast_takeover_is_being_enabled() 
         bench.lease().params().lock_delay()
     };
     assert_eq!(
-        [None, Some(Rule::OvertakenProofIsIgnored)].map(lock_delay),
+        [None, Some(Rule::StaleConfirmationIsIgnored)].map(lock_delay),
         [DIRECT_LOCK_DELAY, D]
     );
 }
@@ -53,7 +54,7 @@ fn outdated_read_does_not_lengthen_lease_while_fast_takeover_is_being_enabled() 
 #[test]
 fn fast_takeover_is_enabled_only_after_an_ordinary_voter_list_is_stored() {
     let second_try = |broken| {
-        let mut bench = leading_beside_voters(terms());
+        let mut bench = leading_with_voters(lease_params());
         bench.break_rule(broken);
         bench.step(vouches(2, bench.now));
         until_written(&mut bench, &held(8, "ours"), &[2, 3]);
@@ -70,7 +71,7 @@ fn fast_takeover_is_enabled_only_after_an_ordinary_voter_list_is_stored() {
 
 #[test]
 fn leader_keeps_short_lease_when_it_reacquires_lock_after_lease_expiry() {
-    let (mut bench, _) = backed_by(terms(), VoterKind::Prompt);
+    let (mut bench, _) = vouched_by(lease_params(), VoterKind::Prompt);
     silence(&mut bench, ms(200), &[2, 3]);
     fenced(&mut bench);
     assert_eq!(announced(&bench), Some(DIRECT_LOCK_DELAY));
@@ -83,9 +84,9 @@ fn leader_keeps_short_lease_when_it_reacquires_lock_after_lease_expiry() {
     );
     // The current lease started before the acquire, and expires before the acquire's response
     // arrives.
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer_read(left(10, "web1", Some(short)));
-    bench.pass(bench.lease().left(bench.now));
+    bench.advance(bench.lease().left(bench.now));
     assert!(!bench.leads());
     bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert_eq!(bench.lease().params().lock_delay(), DIRECT_LOCK_DELAY);
@@ -97,7 +98,7 @@ fn leader_keeps_short_lease_when_it_reacquires_lock_after_lease_expiry() {
 
 #[test]
 fn peer_acknowledgements_cannot_revive_an_expired_lease() {
-    let (mut bench, _) = backed();
+    let (mut bench, _) = with_support();
     bench.now = bench.lease().end().before(ms(1));
     bench.step(vouches(2, bench.now));
     bench.now = bench.lease().end();
@@ -107,9 +108,9 @@ fn peer_acknowledgements_cannot_revive_an_expired_lease() {
 
 #[test]
 fn voter_still_extends_lease_after_its_candidate_entry_is_deleted() {
-    let (mut bench, _) = backed();
+    let (mut bench, _) = with_support();
     silence(&mut bench, D, &[2, 3]);
-    bench.pass(ms(2_000));
+    bench.advance(ms(2_000));
     bench.answer_group(20, Vec::new(), None);
     silence(&mut bench, D * 3, &[2, 3]);
     assert!(bench.leads());

@@ -4,7 +4,7 @@ use super::*;
 use crate::election::lock::ConfirmedLock;
 use crate::election::status::LockDelay;
 
-fn said(bench: &Bench) -> Option<LockDelay> {
+fn reported_lock_delay(bench: &Bench) -> Option<LockDelay> {
     bench.machine.status().lock_delay
 }
 
@@ -12,46 +12,49 @@ fn said(bench: &Bench) -> Option<LockDelay> {
 fn status_reports_end_of_wait_and_consul_lock_delay() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(6, "theirs"));
-    assert_eq!(said(&bench), None);
+    assert_eq!(reported_lock_delay(&bench), None);
     bench.answer(Kind::AnyWatch, Ok(Answer::Lock(missing(7))));
     bench.answer_read(missing(7));
-    assert_eq!(said(&bench), None, "marked first");
+    assert_eq!(reported_lock_delay(&bench), None, "marked first");
     bench.answer(Kind::MarkAbandoned, Ok(Answer::Done));
     bench.answer_read(abandoned(8));
-    let Some(LockDelay::Until(until)) = said(&bench) else {
-        panic!("{:?}", said(&bench));
+    let Some(LockDelay::Until(until)) = reported_lock_delay(&bench) else {
+        panic!("{:?}", reported_lock_delay(&bench));
     };
     let left = until.since(bench.now);
-    bench.pass(left - ms(1));
-    assert_eq!(said(&bench), Some(LockDelay::Until(until)));
-    assert!(!bench.asks(Kind::Acquire), "it asks no sooner than it said");
-    bench.pass(ms(1));
-    assert!(bench.asks(Kind::Acquire));
-    assert_eq!(said(&bench), None);
+    bench.advance(left - ms(1));
+    assert_eq!(reported_lock_delay(&bench), Some(LockDelay::Until(until)));
+    assert!(
+        !bench.has_request(Kind::Acquire),
+        "it asks no sooner than it said"
+    );
+    bench.advance(ms(1));
+    assert!(bench.has_request(Kind::Acquire));
+    assert_eq!(reported_lock_delay(&bench), None);
 
     // Consul's own lock-delay has started later, or is longer.
     for _ in 0..3 {
         bench.answer(Kind::Acquire, Err(failure(FailureKind::LockDelayed)));
-        assert_eq!(said(&bench), Some(LockDelay::Refused));
-        bench.pass(ms(200));
+        assert_eq!(reported_lock_delay(&bench), Some(LockDelay::Refused));
+        bench.advance(ms(200));
         assert_eq!(
-            said(&bench),
+            reported_lock_delay(&bench),
             Some(LockDelay::Refused),
             "while it asks again"
         );
     }
     bench.answer(Kind::Acquire, Ok(Answer::Done));
-    assert_eq!(said(&bench), None);
+    assert_eq!(reported_lock_delay(&bench), None);
 }
 
 /// Returns a standby whose process has read the lock as abandoned at index 8 before the machine
 /// started, and the time of that read's response.
-fn after_proof(terms: LeaseParams) -> (Bench, Timestamp) {
+fn after_confirmation(lease_params: LeaseParams) -> (Bench, Timestamp) {
     let answered = Timestamp::from_boot(Duration::from_secs(998));
     let read = abandoned(8);
     let mut bench = Bench::of(Params {
         confirmed_lock: Some(ConfirmedLock { read, answered }),
-        ..params(terms)
+        ..params(lease_params)
     });
     bench.off();
     bench.answer(
@@ -63,33 +66,33 @@ fn after_proof(terms: LeaseParams) -> (Bench, Timestamp) {
 
 #[test]
 fn lock_delay_is_counted_from_read_made_before_election_started() {
-    let (mut bench, answered) = after_proof(LeaseParams::managed(D, T));
-    assert!(!bench.asks(Kind::Read), "it need not look again");
+    let (mut bench, answered) = after_confirmation(LeaseParams::managed(D, T));
+    assert!(!bench.has_request(Kind::Read), "it need not look again");
     let left = (answered + D).since(bench.now);
     assert!(left < D && left > ms(500), "{left:?}");
-    bench.pass(left);
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(20));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(left);
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(20));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn startup_read_does_not_shorten_wait_after_lock_changes() {
-    let (mut bench, _) = after_proof(LeaseParams::managed(D, T));
+    let (mut bench, _) = after_confirmation(LeaseParams::managed(D, T));
     // Another host has led meanwhile.
     bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(9))));
     bench.answer_read(abandoned(9));
-    bench.pass(D);
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(20));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D);
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(20));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn unhealthy_host_reports_no_lock_delay_wait() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
-    assert!(said(&bench).is_some());
+    assert!(reported_lock_delay(&bench).is_some());
     bench.step(Event::Health(Health::Bad("disk full".into())));
-    assert_eq!(said(&bench), None);
+    assert_eq!(reported_lock_delay(&bench), None);
 }

@@ -5,8 +5,8 @@ use std::num::NonZero;
 
 use super::takeover::ours;
 use super::vouching::{
-    NUMBER, after_a_loss, all, backed, contact, end_session, guarded, left, listing, show_voters,
-    silence, voter, vouches, vouching, with_voters, written,
+    NUMBER, after_a_loss, all, contact, end_session, guarded, left, listing, show_voters, silence,
+    voter, vouches, vouching, with_support, with_voters, written,
 };
 use super::*;
 use crate::election::candidate::{Candidate, GroupRead, Member, Secret};
@@ -55,7 +55,7 @@ fn show_lock(bench: &mut Bench, read: LockRead) {
 
 /// Ends a standby's session, and responds with `created` to its request for a new one.
 fn change_session(bench: &mut Bench, created: Result<Answer, Failure>) {
-    bench.pass(T / 2);
+    bench.advance(T / 2);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.lose(Kind::AnyWatch);
@@ -68,17 +68,17 @@ fn standby_without_session_still_frees_dead_leaders_lock_for_other_hosts() {
     change_session(&mut bench, Err(failure(FailureKind::CheckCritical)));
     bench.answer_read(guarded(7, "theirs", NUMBER));
     show_voters(&mut bench, 7, NUMBER, &WITH_US);
-    assert!(bench.asks(Kind::RegisterMember));
+    assert!(bench.has_request(Kind::RegisterMember));
     show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
-    bench.pass(D);
-    assert!(!bench.asks(Kind::Free));
-    bench.pass(ms(400));
-    assert!(bench.asks(Kind::Free));
+    bench.advance(D);
+    assert!(!bench.has_request(Kind::Free));
+    bench.advance(ms(400));
+    assert!(bench.has_request(Kind::Free));
 }
 
 #[test]
 fn former_leader_frees_abandoned_lock_only_after_removing_its_vip() {
-    let (mut bench, list) = backed();
+    let (mut bench, list) = with_support();
     end_session(&mut bench, list);
     bench.lose(Kind::Read);
     bench.lose(Kind::AnyWatch);
@@ -88,10 +88,10 @@ fn former_leader_frees_abandoned_lock_only_after_removing_its_vip() {
     );
     bench.answer_read(left(10, "web1", Some(list)));
     show_voters(&mut bench, 9, list, &WITH_US);
-    bench.pass(D * 2);
-    assert!(!bench.asks(Kind::Free));
+    bench.advance(D * 2);
+    assert!(!bench.has_request(Kind::Free));
     bench.off();
-    assert!(bench.asks(Kind::Free));
+    assert!(bench.has_request(Kind::Free));
 }
 
 #[test]
@@ -111,10 +111,10 @@ fn non_voter_waits_for_the_time_stated_in_voter_list_before_taking_over() {
     let mut read = listing(9, NUMBER, &WITHOUT_US, D);
     read.voters.as_mut().unwrap().voters.unlisted_wait = UNLISTED_WAIT * 2;
     bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
-    bench.pass(until.since(bench.now) - ms(100));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(200));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(until.since(bench.now) - ms(100));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(200));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -122,10 +122,10 @@ fn host_waits_full_lock_delay_after_forced_failover() {
     let mut bench = after_a_loss(&WITHOUT_US);
     show(&mut bench, 9, all(), Vec::new());
     show_lock(&mut bench, left(9, FORCED, None));
-    bench.pass(D);
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(100));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D);
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(100));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -135,13 +135,13 @@ fn host_made_voter_just_before_leader_died_waits_only_one_lock_delay() {
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", earlier))));
     show_voters(&mut bench, 8, NUMBER, &WITH_US);
     show_lock(&mut bench, left(9, "web2", Some(NUMBER)));
-    bench.pass(D + ms(100));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D + ms(100));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn clone_of_a_voter_does_not_get_the_voters_short_takeover_wait() {
-    for (at, broken, asks) in [
+    for (at, broken, expects_request) in [
         (1, None, true),
         (9, None, false),
         (9, Some(Rule::VoterIsOneMachine), true),
@@ -150,8 +150,12 @@ fn clone_of_a_voter_does_not_get_the_voters_short_takeover_wait() {
         bench.break_rule(broken);
         show_voters(&mut bench, 7, NUMBER, &WITH_US);
         show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
-        bench.pass(D * 2);
-        assert_eq!(bench.asks(Kind::Acquire), asks, "{at} {broken:?}");
+        bench.advance(D * 2);
+        assert_eq!(
+            bench.has_request(Kind::Acquire),
+            expects_request,
+            "{at} {broken:?}"
+        );
     }
 }
 
@@ -166,7 +170,7 @@ fn duplicate_host_name_is_reported_until_other_host_is_gone() {
         let mut bench = standby_at(1);
         show(&mut bench, 7, candidates, members);
         assert_eq!(bench.machine.status().twin, Some(contact(9).address));
-        bench.pass(Duration::from_secs(31));
+        bench.advance(Duration::from_secs(31));
         show(&mut bench, 8, all(), Vec::new());
         assert_eq!(bench.machine.status().twin, None);
     }
@@ -176,16 +180,16 @@ fn duplicate_host_name_is_reported_until_other_host_is_gone() {
 fn host_registers_as_plain_member_while_it_is_unfit_to_lead() {
     let mut bench = standby_at(1);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
-    assert!(!bench.asks(Kind::RegisterMember));
+    assert!(!bench.has_request(Kind::RegisterMember));
     bench.step(Event::Health(Health::Bad("replica".into())));
     bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     bench.answer(Kind::RegisterMember, Ok(Answer::Done));
     show(&mut bench, 7, vec![voter(2)], vec![member("web1", 1)]);
-    bench.pass(T);
-    assert!(!bench.asks(Kind::RegisterMember) && !bench.asks(Kind::UnregisterMember));
+    bench.advance(T);
+    assert!(!bench.has_request(Kind::RegisterMember) && !bench.has_request(Kind::UnregisterMember));
     bench.step(Event::Health(Health::Good));
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
-    assert!(bench.asks(Kind::UnregisterMember));
+    assert!(bench.has_request(Kind::UnregisterMember));
 }
 
 /// web3 is listed too, although it runs the store's raft leader. web2 has no session, and so may be
@@ -199,7 +203,7 @@ fn member_that_was_never_candidate_becomes_voter() {
         vec![ours(), voter(3)],
         vec![member("web2", 2)],
     );
-    bench.pass(ms(350));
+    bench.advance(ms(350));
     assert!(bench.sent_to.contains(&contact(2).address));
     bench.step(vouches(2, bench.now));
     bench.step(Event::Vouched(vec![VoterAnswer {
@@ -213,16 +217,16 @@ fn member_that_was_never_candidate_becomes_voter() {
 
 #[test]
 fn leader_deletes_member_entry_after_ten_minutes_without_reply() {
-    let (mut bench, list) = backed();
+    let (mut bench, list) = with_support();
     show(&mut bench, 9, all(), vec![member("web4", 4)]);
     let deletes = [590, 20].map(|seconds| {
         for _ in 0..seconds {
             silence(&mut bench, ms(1_000), &[2, 3]);
-            while bench.asks(Kind::Read) {
+            while bench.has_request(Kind::Read) {
                 bench.answer_read(guarded(9, "ours", list));
             }
         }
-        bench.asks(Kind::UnregisterMember)
+        bench.has_request(Kind::UnregisterMember)
     });
     assert_eq!(deletes, [false, true]);
 }
@@ -230,7 +234,7 @@ fn leader_deletes_member_entry_after_ten_minutes_without_reply() {
 #[test]
 fn renamed_voter_is_listed_under_new_name() {
     let next_list = |broken| {
-        let (mut bench, _) = backed();
+        let (mut bench, _) = with_support();
         bench.break_rule(broken);
         let renamed = Candidate {
             value: "web9".to_owned(),
@@ -256,8 +260,8 @@ fn host_does_not_count_itself_as_voter_if_list_lacks_its_ip_address() {
     }
     bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
     show_lock(&mut bench, left(8, "web2", Some(NUMBER)));
-    bench.pass(D * 2);
-    assert!(!bench.asks(Kind::Acquire));
+    bench.advance(D * 2);
+    assert!(!bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -280,15 +284,15 @@ fn member_without_session_retries_denied_group_watch() {
     let mut bench = standby_at(1);
     change_session(&mut bench, Err(failure(FailureKind::CheckCritical)));
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
-    bench.pass(ms(200));
-    assert!(bench.asks(Kind::WatchGroup));
+    bench.advance(ms(200));
+    assert!(bench.has_request(Kind::WatchGroup));
 }
 
 #[test]
 fn renamed_host_deletes_its_old_member_entry() {
     let mut bench = standby_at(1);
     show(&mut bench, 7, all(), vec![member("before", 1)]);
-    assert!(bench.asks(Kind::UnregisterMember));
+    assert!(bench.has_request(Kind::UnregisterMember));
 }
 
 #[test]
@@ -299,5 +303,5 @@ fn host_that_withdraws_its_candidacy_still_extends_leaders_lease() {
     bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     bench.step(super::vouching::heartbeat(7));
     assert_eq!(bench.vouched, [7]);
-    assert!(!bench.asks(Kind::RegisterMember));
+    assert!(!bench.has_request(Kind::RegisterMember));
 }

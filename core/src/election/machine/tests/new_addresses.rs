@@ -1,7 +1,7 @@
 //! Tests of a host whose config file has a VIP that is new to the group.
 
 use super::agreement::{group, vips};
-use super::removed::{beside_a_free_lock, show_keys};
+use super::removed::{show_keys, with_free_lock};
 use super::vouching::vouching;
 use super::*;
 use crate::election::machine::new_addresses::NewAddressWait;
@@ -16,7 +16,7 @@ const SERVER: Occupant = Occupant {
 /// Returns a host with the VIPs 10.0.0.1 and 10.0.0.2 that has read `keys`. With `waits`, a new VIP
 /// needs the full wait of a first leader.
 fn host(waits: bool, keys: &[(&str, &str)]) -> Bench {
-    let mut bench = beside_a_free_lock();
+    let mut bench = with_free_lock();
     if waits {
         bench.machine.core.new_addresses = NewAddressWait::new(Some(NewAddressCheck::FullWait));
     }
@@ -68,7 +68,7 @@ fn vip_counts_as_new_if_store_records_only_other_vips_for_the_group() {
     ] {
         let bench = host(waits, keys);
         assert_eq!(awaited(&bench), new, "{keys:?}");
-        assert_eq!(bench.asks(Kind::Acquire), new < 2, "{keys:?}");
+        assert_eq!(bench.has_request(Kind::Acquire), new < 2, "{keys:?}");
     }
 }
 
@@ -176,7 +176,7 @@ fn show_group(bench: &mut Bench, index: u64, leader: Option<&[u8]>, records: &[R
         (format!("held/10.0.0.{last}"), content.into())
     };
     read.reports = records.iter().map(key).collect();
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
 }
 

@@ -9,17 +9,17 @@ use crate::election::candidate::Request;
 use crate::election::lock::FORCED;
 use crate::election::status::Occupant;
 
-fn asking(mut bench: Bench) -> Bench {
+fn probing(mut bench: Bench) -> Bench {
     bench.machine.core.params.options.probes_before_adding = true;
     bench
 }
 
 fn voter() -> Bench {
-    asking(direct_takeover::voter(true))
+    probing(direct_takeover::voter(true))
 }
 
 fn new_process() -> Bench {
-    asking(Bench::standby(LeaseParams::managed(D, T)))
+    probing(Bench::standby(LeaseParams::managed(D, T)))
 }
 
 /// Completes the probe in flight after `HOLDER_ANSWER_TIME`. With `is_held`, another host replies
@@ -27,9 +27,12 @@ fn new_process() -> Bench {
 fn answer(bench: &mut Bench, is_held: bool) {
     bench.probe.take().expect("a question");
     let (address, mac) = ([10, 0, 0, 9].into(), [2; 6]);
-    let (asked_at, found) = (bench.now, is_held.then_some(Occupant { address, mac }));
-    bench.pass(HOLDER_ANSWER_TIME);
-    bench.step(Event::HolderAnswer { requested_at: asked_at, found });
+    let (sent_at, found) = (bench.now, is_held.then_some(Occupant { address, mac }));
+    bench.advance(HOLDER_ANSWER_TIME);
+    bench.step(Event::HolderAnswer {
+        requested_at: sent_at,
+        found,
+    });
 }
 
 /// Returns after how many milliseconds this host tries to take the lock, or `None` if it does not
@@ -38,14 +41,14 @@ fn answer(bench: &mut Bench, is_held: bool) {
 fn takes_after(bench: &mut Bench, lock: &LockRead, is_held: impl Fn(u128) -> bool) -> Option<u128> {
     let start = bench.now;
     while let passed @ ..10_000 = bench.now.since(start).as_millis() {
-        if bench.asks(Kind::TakeOver) || bench.asks(Kind::Acquire) {
+        if bench.has_request(Kind::TakeOver) || bench.has_request(Kind::Acquire) {
             return Some(passed);
-        } else if bench.asks(Kind::Read) {
+        } else if bench.has_request(Kind::Read) {
             bench.answer_read(lock.clone());
         } else if bench.probe.is_some() {
             answer(bench, is_held(passed));
         } else {
-            bench.pass(ms(1));
+            bench.advance(ms(1));
         }
     }
     None
@@ -104,12 +107,12 @@ fn newly_started_daemon_keeps_probing_vip_while_it_waits_out_lock_delay() {
 #[test]
 fn probe_replies_from_unknown_machines_count_until_all_group_hosts_are_known() {
     for (watched, value, knows) in [(1, "web2", false), (25, "web2", true), (1, FORCED, true)] {
-        let mut bench = asking(Bench::with(options(), others()));
-        bench.pass(Duration::from_secs(watched));
+        let mut bench = probing(Bench::with(options(), others()));
+        bench.advance(Duration::from_secs(watched));
         bench.answer_group(7, Vec::new(), None);
         bench.answer(Kind::Watch, Ok(Answer::Lock(left(8, value, None))));
         bench.answer_read(left(8, value, None));
-        bench.pass(D);
+        bench.advance(D);
         let hosts = knows.then(|| vec![Ipv4Addr::LOCALHOST.into()]);
         assert_eq!(
             bench.probe,
@@ -123,15 +126,15 @@ fn probe_result_from_before_process_pause_is_discarded() {
     let mut bench = new_process();
     bench.answer_read(released(6));
     bench.probe.take().expect("a question");
-    let asked_at = bench.now;
-    bench.now = asked_at + ms(1_000);
+    let sent_at = bench.now;
+    bench.now = sent_at + ms(1_000);
     bench.step(Event::HolderAnswer {
-        requested_at: asked_at,
+        requested_at: sent_at,
         found: None,
     });
-    assert!(!bench.asks(Kind::Acquire));
+    assert!(!bench.has_request(Kind::Acquire));
     answer(&mut bench, false);
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -145,10 +148,10 @@ fn host_that_receives_handover_leads_without_probing_the_vip() {
 /// Returns a former leader whose lease has expired, and that has read that its session still holds
 /// the lock.
 fn lapsed() -> Bench {
-    let mut bench = asking(Bench::leading(options(), others()));
-    bench.pass(D);
+    let mut bench = probing(Bench::leading(options(), others()));
+    bench.advance(D);
     bench.off();
-    while bench.asks(Kind::Read) {
+    while bench.has_request(Kind::Read) {
         bench.answer_read(held(8, "ours"));
     }
     assert!(!bench.leads());
@@ -169,16 +172,16 @@ fn responses_arriving_out_of_order_do_not_force_a_second_vip_probe() {
     for (is_first_lost, pause, leads) in
         [(false, 100, true), (true, 100, false), (false, 2100, false)]
     {
-        let mut bench = asking(direct::direct_leader().0);
-        bench.pass(bench.lease().left(bench.now));
+        let mut bench = probing(direct::direct_leader().0);
+        bench.advance(bench.lease().left(bench.now));
         bench.off();
-        while bench.asks(Kind::Read) {
+        while bench.has_request(Kind::Read) {
             bench.answer_read(held(10, "ours"));
         }
         answer(&mut bench, false);
         let first = bench.remove(Kind::Read).unwrap();
         bench.now = bench.now + ms(pause);
-        bench.pass(ms(1));
+        bench.advance(ms(1));
         if is_first_lost {
             let result = Err(failure(FailureKind::Unavailable));
             bench.step(Event::Completed { op: first, result });
@@ -192,9 +195,9 @@ fn responses_arriving_out_of_order_do_not_force_a_second_vip_probe() {
 fn stopping_lock_holder_releases_without_handover_if_another_machine_has_vip() {
     let mut bench = lapsed();
     answer(&mut bench, true);
-    assert!(!bench.asks(Kind::Read));
+    assert!(!bench.has_request(Kind::Read));
     bench.step(Event::Stop);
-    assert!(bench.asks(Kind::Release));
+    assert!(bench.has_request(Kind::Release));
 }
 
 #[test]
@@ -205,7 +208,7 @@ fn leader_that_finds_vip_in_use_releases_instead_of_handing_over() {
         Some(Blocker::Refused("another machine answers".into())),
     );
     bench.off();
-    assert!(bench.asks(Kind::Release));
+    assert!(bench.has_request(Kind::Release));
 }
 
 #[test]
@@ -248,7 +251,7 @@ fn leader_releases_lock_without_handover_if_another_program_added_the_vip() {
                 is_bypassed,
                 blocker: None,
             }));
-            assert!(bench.asks(request), "{name}: no {request:?}");
+            assert!(bench.has_request(request), "{name}: no {request:?}");
         }
     }
 }
@@ -258,6 +261,6 @@ fn status_stops_naming_conflicting_machine_once_probing_has_stopped() {
     let mut bench = new_process();
     takes_after(&mut bench, &abandoned(6), |_| true);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
-    bench.pass(T);
+    bench.advance(T);
     assert_eq!(bench.machine.status().old_holder, None);
 }

@@ -20,7 +20,7 @@ fn listening() -> Options {
     }
 }
 
-fn said(from: &str, sequence: u64, message: Message) -> Event {
+fn datagram(from: &str, sequence: u64, message: Message) -> Event {
     Event::Received {
         // `Bench::step` replaces this with the current time.
         at: Timestamp::from_boot(Duration::MAX),
@@ -35,12 +35,12 @@ fn said(from: &str, sequence: u64, message: Message) -> Event {
 }
 
 fn heartbeat(sequence: u64) -> Event {
-    let patience = Duration::ZERO;
-    said(
+    let timeout = Duration::ZERO;
+    datagram(
         "theirs",
         sequence,
         Message::Heartbeat {
-            heartbeat_timeout: patience,
+            heartbeat_timeout: timeout,
             vouch_request: 0,
         },
     )
@@ -51,10 +51,10 @@ fn standby_stops_monitoring_heartbeats_when_its_group_watch_is_denied() {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(1));
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
-    bench.pass(ms(400));
+    bench.advance(ms(400));
     let (at, reason) = bench.machine.deadline().unwrap();
     assert!(at > bench.now, "{reason:?} is due for ever");
-    assert!(!bench.asks(Kind::Depose), "it is not sent any");
+    assert!(!bench.has_request(Kind::Depose), "it is not sent any");
 }
 
 /// A new leader's first heartbeat arrives before Consul shows it as the lock's holder. If that
@@ -77,10 +77,13 @@ fn standby_monitors_new_leader_whose_heartbeat_arrived_before_the_lock_changed()
     });
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "of web2"))));
     bench.sent.clear();
-    bench.pass(ms(100));
-    let asked = bench.sent.iter().map(|said| (&said.leader, said.message));
-    let question = (&SessionId::new("of web2"), Message::LeaderQuery);
-    assert_eq!(asked.collect::<Vec<_>>(), [question]);
+    bench.advance(ms(100));
+    let queries = bench
+        .sent
+        .iter()
+        .map(|datagram| (&datagram.leader, datagram.message));
+    let query = (&SessionId::new("of web2"), Message::LeaderQuery);
+    assert_eq!(queries.collect::<Vec<_>>(), [query]);
 }
 
 #[test]
@@ -88,7 +91,7 @@ fn leader_keeps_sending_heartbeats_when_its_group_watch_is_denied() {
     let mut bench = Bench::leading(listening(), others());
     bench.answer(Kind::WatchGroup, Err(failure(FailureKind::Denied)));
     bench.sent.clear();
-    bench.pass(ms(300));
+    bench.advance(ms(300));
     assert_eq!(bench.sent.len(), 6);
 }
 
@@ -96,13 +99,13 @@ fn leader_keeps_sending_heartbeats_when_its_group_watch_is_denied() {
 fn leader_sends_heartbeat_to_each_standby_every_interval() {
     let mut bench = Bench::leading(listening(), others());
     bench.sent.clear();
-    bench.pass(ms(300));
+    bench.advance(ms(300));
     let ours = SessionId::new("ours");
     let own = bench
         .sent
         .iter()
-        .filter(|said| said.from == ours && said.leader == ours);
-    let beats = own.filter(|said| matches!(said.message, Message::Heartbeat { .. }));
+        .filter(|datagram| datagram.from == ours && datagram.leader == ours);
+    let beats = own.filter(|datagram| matches!(datagram.message, Message::Heartbeat { .. }));
     assert_eq!(beats.count(), 6, "three to each of two");
 }
 
@@ -111,20 +114,23 @@ fn candidate_gets_heartbeats_briefly_after_its_entry_vanishes() {
     let mut bench = Bench::leading(listening(), others());
     bench.answer_group(9, vec![ours()], None);
     bench.sent.clear();
-    bench.pass(ms(300));
+    bench.advance(ms(300));
     assert_eq!(bench.sent.len(), 6);
-    bench.pass(ms(5_000));
+    bench.advance(ms(5_000));
     bench.sent.clear();
-    bench.pass(ms(300));
+    bench.advance(ms(300));
     assert!(bench.sent.is_empty());
 }
 
 /// Returns web2's reply to the newest query about the leader: web2 last heard the leader `ago`
 /// earlier.
 fn answered(bench: &Bench, ago: Duration) -> Event {
-    let question = bench.sent.last().expect("a question").sequence;
-    let message = Message::LeaderHeard { vouch_request: question, ago };
-    said("of web2", 1, message)
+    let query = bench.sent.last().expect("a question").sequence;
+    let message = Message::LeaderHeard {
+        vouch_request: query,
+        ago,
+    };
+    datagram("of web2", 1, message)
 }
 
 /// Returns a standby whose leader's heartbeats have stopped, and that has just asked the other
@@ -132,9 +138,9 @@ fn answered(bench: &Bench, ago: Duration) -> Event {
 fn in_doubt() -> Bench {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(1));
-    bench.pass(ms(99));
+    bench.advance(ms(99));
     assert!(bench.sent.is_empty());
-    bench.pass(ms(1));
+    bench.advance(ms(1));
     bench
 }
 
@@ -146,49 +152,52 @@ fn standby_does_not_query_its_own_stale_candidate_entry_as_a_peer() {
     };
     let mut bench = Bench::with(listening(), [vec![before], others()].concat());
     bench.step(heartbeat(1));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     assert_eq!(bench.sent.len(), 2, "{:?}", bench.sent);
 }
 
 #[test]
 fn leader_is_deposed_if_other_candidate_also_misses_heartbeats() {
     let mut bench = in_doubt();
-    let asked = bench.sent.iter().map(|said| said.message);
+    let queries = bench.sent.iter().map(|datagram| datagram.message);
     assert_eq!(
-        asked.collect::<Vec<_>>(),
+        queries.collect::<Vec<_>>(),
         [Message::LeaderQuery, Message::LeaderQuery]
     );
     bench.answer_read(held(6, "theirs"));
     bench.step(answered(&bench, ms(100)));
-    bench.pass(ms(199));
-    assert!(!bench.asks(Kind::Depose));
-    bench.pass(ms(1));
-    assert!(bench.asks(Call::Depose(SessionId::new("theirs"))));
+    bench.advance(ms(199));
+    assert!(!bench.has_request(Kind::Depose));
+    bench.advance(ms(1));
+    assert!(bench.has_request(Call::Depose(SessionId::new("theirs"))));
     bench.answer(Kind::Depose, Ok(Answer::Done));
     assert!(bench.machine.status().deposed.is_some());
-    assert!(bench.asks(Kind::Read), "it looks at once");
+    assert!(bench.has_request(Kind::Read), "it looks at once");
 }
 
 #[test]
 fn standby_without_any_reply_does_not_depose_leader() {
     let mut bench = in_doubt();
     for _ in 0..20 {
-        if bench.asks(Kind::Read) {
+        if bench.has_request(Kind::Read) {
             bench.answer_read(held(6, "theirs"));
         }
-        bench.pass(ms(250));
-        assert!(!bench.asks(Kind::Depose), "it is the one that is cut off");
+        bench.advance(ms(250));
+        assert!(
+            !bench.has_request(Kind::Depose),
+            "it is the one that is cut off"
+        );
     }
-    assert!(bench.asked_neighbours > 5, "it goes on asking");
+    assert!(bench.neighbour_probes > 5, "it goes on asking");
     // This host is connected again, and the leader is dead.
     for _ in 0..10 {
         bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
-        if bench.asks(Kind::Read) {
+        if bench.has_request(Kind::Read) {
             bench.answer_read(held(6, "theirs"));
         }
-        bench.pass(ms(100));
+        bench.advance(ms(100));
     }
-    assert!(bench.asks(Kind::Depose));
+    assert!(bench.has_request(Kind::Depose));
 }
 
 #[test]
@@ -196,19 +205,19 @@ fn sole_standby_deposes_leader_only_if_neighbour_replies() {
     for connected in [true, false] {
         let mut bench = Bench::with(listening(), vec![ours()]);
         bench.step(heartbeat(1));
-        bench.pass(ms(100));
+        bench.advance(ms(100));
         assert!(bench.sent.is_empty(), "there is nobody to ask");
-        assert_eq!(bench.asked_neighbours, 1);
+        assert_eq!(bench.neighbour_probes, 1);
         bench.answer_read(held(6, "theirs"));
         let at = bench.now;
-        bench.pass(ms(150));
+        bench.advance(ms(150));
         if connected {
             bench.step(Event::Neighbours(Neighbours::Others(at)));
         }
-        bench.pass(ms(49));
-        assert!(!bench.asks(Kind::Depose));
-        bench.pass(ms(1));
-        assert_eq!(bench.asks(Kind::Depose), connected);
+        bench.advance(ms(49));
+        assert!(!bench.has_request(Kind::Depose));
+        bench.advance(ms(1));
+        assert_eq!(bench.has_request(Kind::Depose), connected);
     }
 }
 
@@ -217,61 +226,67 @@ fn partitioned_standby_withdraws_candidacy_until_a_neighbour_replies() {
     let mut bench = in_doubt();
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Neighbours(Neighbours::LeaderHost));
-    assert!(!bench.asks(Kind::UnregisterCandidate));
+    assert!(!bench.has_request(Kind::UnregisterCandidate));
     bench.step(Event::Neighbours(Neighbours::NoReplies));
     bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     assert!(bench.machine.status().cut_off);
-    let asked = bench.asked_neighbours;
-    bench.pass(ms(1_000));
-    assert_eq!(bench.asked_neighbours, asked + 1, "it looks again");
+    let queries = bench.neighbour_probes;
+    bench.advance(ms(1_000));
+    assert_eq!(bench.neighbour_probes, queries + 1, "it looks again");
     bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
-    assert!(bench.asks(Kind::RegisterCandidate));
+    assert!(bench.has_request(Kind::RegisterCandidate));
 }
 
 #[test]
 fn standby_without_any_heartbeat_probes_its_neighbours() {
     let mut bench = Bench::with(listening(), others());
-    bench.pass(ms(999));
-    assert_eq!(bench.asked_neighbours, 0);
-    bench.pass(ms(1));
-    assert_eq!(bench.asked_neighbours, 1);
+    bench.advance(ms(999));
+    assert_eq!(bench.neighbour_probes, 0);
+    bench.advance(ms(1));
+    assert_eq!(bench.neighbour_probes, 1);
     bench.step(Event::Neighbours(Neighbours::LeaderHost));
-    bench.pass(Duration::from_secs(59));
-    assert_eq!(bench.asked_neighbours, 1, "heartbeats may be kept away");
-    bench.pass(Duration::from_secs(1));
-    assert_eq!(bench.asked_neighbours, 2);
+    bench.advance(Duration::from_secs(59));
+    assert_eq!(bench.neighbour_probes, 1, "heartbeats may be kept away");
+    bench.advance(Duration::from_secs(1));
+    assert_eq!(bench.neighbour_probes, 2);
     bench.step(Event::Neighbours(Neighbours::NoReplies));
     assert!(bench.machine.status().cut_off);
-    bench.pass(Duration::from_secs(1));
-    assert_eq!(bench.asked_neighbours, 3);
+    bench.advance(Duration::from_secs(1));
+    assert_eq!(bench.neighbour_probes, 3);
 }
 
 #[test]
 fn partitioned_standby_lets_other_hosts_acquire_abandoned_lock_first() {
-    for (neighbours, last) in [(Neighbours::NoReplies, true), (Neighbours::LeaderHost, false)] {
+    for (neighbours, last) in [
+        (Neighbours::NoReplies, true),
+        (Neighbours::LeaderHost, false),
+    ] {
         let mut bench = in_doubt();
         bench.answer_read(held(6, "theirs"));
         bench.step(Event::Neighbours(neighbours));
         bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(7))));
         bench.answer_read(abandoned(7));
-        bench.pass(D + ms(500));
-        assert_eq!(bench.asks(Kind::Acquire), !last);
-        bench.pass(ms(2_000));
-        assert!(bench.asks(Kind::Acquire), "it may be wrong");
+        bench.advance(D + ms(500));
+        assert_eq!(bench.has_request(Kind::Acquire), !last);
+        bench.advance(ms(2_000));
+        assert!(bench.has_request(Kind::Acquire), "it may be wrong");
     }
 }
 
 #[test]
 fn partitioned_standby_lets_other_hosts_acquire_released_lock_first() {
-    for (neighbours, last) in [(Neighbours::NoReplies, true), (Neighbours::LeaderHost, false)] {
+    for (neighbours, last) in [
+        (Neighbours::NoReplies, true),
+        (Neighbours::LeaderHost, false),
+    ] {
         let mut bench = in_doubt();
         bench.answer_read(held(6, "theirs"));
         bench.step(Event::Neighbours(neighbours));
         bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
-        bench.pass(ms(1_900));
-        assert_eq!(bench.asks(Kind::Acquire), !last);
-        bench.pass(ms(200));
-        assert!(bench.asks(Kind::Acquire), "it may be wrong");
+        bench.advance(ms(1_900));
+        assert_eq!(bench.has_request(Kind::Acquire), !last);
+        bench.advance(ms(200));
+        assert!(bench.has_request(Kind::Acquire), "it may be wrong");
     }
 }
 
@@ -279,15 +294,15 @@ fn partitioned_standby_lets_other_hosts_acquire_released_lock_first() {
 fn reconnected_standby_waits_two_heartbeats_before_deposing() {
     let mut bench = Bench::with(listening(), vec![ours()]);
     bench.step(heartbeat(1));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer_read(held(6, "theirs"));
-    bench.pass(ms(150));
+    bench.advance(ms(150));
     bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
-    bench.pass(ms(199));
-    assert!(!bench.asks(Kind::Depose));
+    bench.advance(ms(199));
+    assert!(!bench.has_request(Kind::Depose));
     bench.step(heartbeat(2));
-    bench.pass(ms(99));
-    assert!(!bench.asks(Kind::Depose));
+    bench.advance(ms(99));
+    assert!(!bench.has_request(Kind::Depose));
 }
 
 #[test]
@@ -295,48 +310,48 @@ fn neighbour_reply_from_before_heartbeats_stopped_is_ignored() {
     let mut bench = Bench::with(listening(), vec![ours()]);
     bench.step(heartbeat(1));
     let before = bench.now;
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer_read(held(6, "theirs"));
     bench.step(Event::Neighbours(Neighbours::Others(before)));
-    bench.pass(ms(200));
-    assert!(!bench.asks(Kind::Depose));
+    bench.advance(ms(200));
+    assert!(!bench.has_request(Kind::Depose));
 }
 
 #[test]
 fn leader_is_not_deposed_while_other_candidate_hears_it() {
     let mut bench = in_doubt();
     bench.answer_read(held(6, "theirs"));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     assert_eq!(bench.sent.len(), 4, "each is asked twice");
     bench.step(answered(&bench, ms(10)));
-    bench.pass(ms(190));
-    assert!(!bench.asks(Kind::Depose));
-    if bench.asks(Kind::Read) {
+    bench.advance(ms(190));
+    assert!(!bench.has_request(Kind::Depose));
+    if bench.has_request(Kind::Read) {
         bench.answer_read(held(6, "theirs"));
     }
     bench.step(answered(&bench, ms(300)));
-    bench.pass(ms(300));
-    if bench.asks(Kind::Read) {
+    bench.advance(ms(300));
+    if bench.has_request(Kind::Read) {
         bench.answer_read(held(6, "theirs"));
-        bench.pass(ms(250));
+        bench.advance(ms(250));
     }
-    assert!(bench.asks(Kind::Depose), "nobody says so any more");
+    assert!(bench.has_request(Kind::Depose), "nobody says so any more");
 }
 
 #[test]
 fn reply_with_wrong_query_id_is_ignored() {
     let mut bench = in_doubt();
     bench.answer_read(held(6, "theirs"));
-    let question = bench.sent[0].sequence;
-    for other in [question - 1, question + 1] {
+    let query = bench.sent[0].sequence;
+    for other in [query - 1, query + 1] {
         let message = Message::LeaderHeard {
             vouch_request: other,
             ago: ms(300),
         };
-        bench.step(said("of web2", 1, message));
+        bench.step(datagram("of web2", 1, message));
     }
-    bench.pass(ms(250));
-    assert!(!bench.asks(Kind::Depose));
+    bench.advance(ms(250));
+    assert!(!bench.has_request(Kind::Depose));
 }
 
 #[test]
@@ -347,16 +362,16 @@ fn standby_does_not_depose_leader_for_heartbeats_missed_after_own_address_change
     bench.step(answered(&bench, ms(100)));
     bench.step(Event::Moved(None));
     assert!(
-        bench.asks(Kind::RegisterCandidate),
+        bench.has_request(Kind::RegisterCandidate),
         "the others must know where it is"
     );
-    bench.pass(Duration::from_secs(5));
+    bench.advance(Duration::from_secs(5));
     assert!(
-        !bench.asks(Kind::Depose),
+        !bench.has_request(Kind::Depose),
         "the leader speaks to the old address"
     );
     bench.step(heartbeat(2));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     assert_eq!(bench.sent.last().unwrap().message, Message::LeaderQuery);
 }
 
@@ -366,37 +381,37 @@ fn candidates_are_asked_again_after_store_outage() {
         let mut bench = in_doubt();
         bench.step(answered(&bench, ms(100)));
         bench.answer(Kind::Read, Err(failure(FailureKind::Unavailable)));
-        bench.pass(ms(700));
+        bench.advance(ms(700));
         bench.sent.clear();
         bench.answer_read(held(6, "theirs"));
-        let asked = bench.sent.first().map(|said| said.message);
-        assert_eq!(asked, Some(Message::LeaderQuery));
+        let queries = bench.sent.first().map(|datagram| datagram.message);
+        assert_eq!(queries, Some(Message::LeaderQuery));
         bench.answer_read(held(6, "theirs"));
         bench.step(answered(&bench, ms(800)));
-        bench.pass(ms(190));
+        bench.advance(ms(190));
         let why = "what kept consul away may have kept the leader away";
-        assert!(!bench.asks(Kind::Depose), "{why}");
+        assert!(!bench.has_request(Kind::Depose), "{why}");
         if is_back {
             bench.step(heartbeat(2));
         }
-        bench.pass(ms(20));
-        assert_eq!(bench.asks(Kind::Depose), !is_back);
+        bench.advance(ms(20));
+        assert_eq!(bench.has_request(Kind::Depose), !is_back);
     }
 }
 
 #[test]
 fn standby_does_not_depose_without_first_heartbeat_or_after_pause() {
     let mut bench = Bench::with(listening(), others());
-    bench.pass(Duration::from_secs(60));
-    assert!(!bench.asks(Kind::Depose) && bench.sent.is_empty());
+    bench.advance(Duration::from_secs(60));
+    assert!(!bench.has_request(Kind::Depose) && bench.sent.is_empty());
 
     bench.step(heartbeat(1));
     // Simulate a frozen process by skipping all deadlines on the way.
     bench.now = bench.now + Duration::from_secs(30);
     bench.step(Event::DeadlineReached);
-    assert!(!bench.asks(Kind::Depose) && bench.sent.is_empty());
+    assert!(!bench.has_request(Kind::Depose) && bench.sent.is_empty());
     bench.step(heartbeat(2));
-    bench.pass(ms(99));
+    bench.advance(ms(99));
     assert!(bench.sent.is_empty());
 }
 
@@ -405,32 +420,32 @@ fn replayed_heartbeat_does_not_keep_leader_alive() {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(7));
     for _ in 0..2 {
-        bench.pass(ms(100));
+        bench.advance(ms(100));
         bench.step(heartbeat(7));
         bench.step(heartbeat(6));
     }
     bench.answer_read(held(6, "theirs"));
     bench.step(answered(&bench, ms(200)));
-    bench.pass(ms(100));
-    assert!(bench.asks(Kind::Depose));
+    bench.advance(ms(100));
+    assert!(bench.has_request(Kind::Depose));
 }
 
 #[test]
 fn standby_that_hears_leader_answers_each_peer_query_about_it_once() {
     let mut bench = Bench::with(listening(), others());
-    bench.step(said("of web2", 3, Message::LeaderQuery));
+    bench.step(datagram("of web2", 3, Message::LeaderQuery));
     assert!(bench.sent.is_empty(), "it does not hear it");
     bench.step(heartbeat(1));
-    bench.pass(ms(40));
-    bench.step(said("of web2", 4, Message::LeaderQuery));
-    bench.step(said("of web2", 4, Message::LeaderQuery));
-    bench.step(said("of nobody", 5, Message::LeaderQuery));
+    bench.advance(ms(40));
+    bench.step(datagram("of web2", 4, Message::LeaderQuery));
+    bench.step(datagram("of web2", 4, Message::LeaderQuery));
+    bench.step(datagram("of nobody", 5, Message::LeaderQuery));
     let answers = bench
         .sent
         .iter()
-        .map(|said| said.message)
+        .map(|datagram| datagram.message)
         .collect::<Vec<_>>();
-    let (question, ago) = (4, ms(40));
+    let (vouch_request, ago) = (4, ms(40));
     assert_eq!(answers, [Message::LeaderHeard { vouch_request, ago }]);
 }
 
@@ -438,24 +453,24 @@ fn standby_that_hears_leader_answers_each_peer_query_about_it_once() {
 fn standby_does_not_depose_a_leader_again_during_cooldown() {
     let mut bench = Bench::with(listening(), others());
     let misses = |bench: &mut Bench, sequence| {
-        if bench.asks(Kind::Read) {
+        if bench.has_request(Kind::Read) {
             bench.answer_read(held(12, "theirs"));
         }
         bench.step(heartbeat(sequence));
-        bench.pass(ms(100));
+        bench.advance(ms(100));
         bench.answer_read(held(12, "theirs"));
         bench.step(answered(bench, ms(100)));
-        bench.pass(ms(200));
-        bench.asks(Kind::Depose)
+        bench.advance(ms(200));
+        bench.has_request(Kind::Depose)
     };
     assert!(misses(&mut bench, 1));
     bench.answer(Kind::Depose, Ok(Answer::Done));
     bench.answer_read(held(12, "theirs"));
     for second in 0..9 {
         assert!(!misses(&mut bench, 2 + second), "after {second} s");
-        bench.pass(ms(700));
+        bench.advance(ms(700));
     }
-    bench.pass(Duration::from_secs(1));
+    bench.advance(Duration::from_secs(1));
     assert!(misses(&mut bench, 20));
 }
 
@@ -464,27 +479,27 @@ fn standby_without_store_does_not_depose_leader() {
     let mut bench = Bench::with(listening(), others());
     bench.step(heartbeat(1));
     for _ in 0..20 {
-        bench.pass(ms(500));
-        if bench.asks(Kind::Read) {
+        bench.advance(ms(500));
+        if bench.has_request(Kind::Read) {
             bench.answer(Kind::Read, Err(failure(FailureKind::Unavailable)));
         }
-        assert!(!bench.asks(Kind::Depose));
+        assert!(!bench.has_request(Kind::Depose));
     }
     // Consul responds again. The leader still holds the lock, but its heartbeats are still missing.
-    bench.pass(ms(5_000));
+    bench.advance(ms(5_000));
     for _ in 0..10 {
-        if bench.asks(Kind::Read) {
+        if bench.has_request(Kind::Read) {
             bench.answer_read(held(6, "theirs"));
         }
         bench.step(Event::Neighbours(Neighbours::Others(bench.now)));
-        bench.pass(ms(100));
+        bench.advance(ms(100));
     }
-    assert!(bench.asks(Kind::Depose));
+    assert!(bench.has_request(Kind::Depose));
 }
 
 #[test]
 fn heartbeat_timeout_covers_daemon_restart_and_vip_expiry() {
-    for (lock_delay, patience, liveness_ttl) in [
+    for (lock_delay, timeout, liveness_ttl) in [
         // The heartbeat timeout is 1 s of VIP lifetime, plus 1.3 s by which the kernel may be late,
         // plus one interval, minus the lock-delay.
         (1_000, 1_400, 2_000),
@@ -495,16 +510,26 @@ fn heartbeat_timeout_covers_daemon_restart_and_vip_expiry() {
         (3_000, 600, 0),
         (10_000, 600, 0),
     ] {
-        let terms = LeaseParams::managed(ms(lock_delay), T);
-        assert_eq!(terms.heartbeat_timeout(INTERVAL), ms(patience), "{lock_delay} ms");
+        let lease_params = LeaseParams::managed(ms(lock_delay), T);
         assert_eq!(
-            terms.least_liveness_ttl(),
+            lease_params.heartbeat_timeout(INTERVAL),
+            ms(timeout),
+            "{lock_delay} ms"
+        );
+        assert_eq!(
+            lease_params.min_liveness_ttl(),
             ms(liveness_ttl),
             "{lock_delay} ms"
         );
     }
-    assert_eq!(LeaseParams::managed(D, T).heartbeat_timeout(ms(50)), ms(600));
-    assert_eq!(LeaseParams::managed(D, T).heartbeat_timeout(ms(500)), ms(3_000));
+    assert_eq!(
+        LeaseParams::managed(D, T).heartbeat_timeout(ms(50)),
+        ms(600)
+    );
+    assert_eq!(
+        LeaseParams::managed(D, T).heartbeat_timeout(ms(500)),
+        ms(3_000)
+    );
 }
 
 #[test]
@@ -522,20 +547,20 @@ fn handover_notification_makes_successor_read_the_lock_before_leading() {
         },
     };
     let mut bench = Bench::with(listening(), others());
-    for said in [
+    for datagram in [
         given("theirs", "ours", 2),
         given("theirs", "of web2", 1),
         given("of web2", "ours", 1),
     ] {
-        bench.step(said.clone());
-        assert!(!bench.asks(Kind::Read), "{said:?}");
+        bench.step(datagram.clone());
+        assert!(!bench.has_request(Kind::Read), "{datagram:?}");
     }
     bench.step(given("theirs", "ours", 1));
     assert!(!bench.leads());
     bench.answer_read(held(9, "ours"));
     assert!(bench.leads());
     bench.step(given("theirs", "ours", 1));
-    assert!(!bench.asks(Kind::Read), "it was heard before");
+    assert!(!bench.has_request(Kind::Read), "it was heard before");
 }
 
 #[test]
@@ -545,40 +570,40 @@ fn leader_notifies_successor_after_handover() {
     bench.off();
     bench.sent.clear();
     bench.answer(Kind::HandOver, Ok(Answer::Done));
-    let said: Vec<_> = bench
+    let datagram: Vec<_> = bench
         .sent
         .iter()
-        .map(|said| (said.leader.as_str(), said.message))
+        .map(|datagram| (datagram.leader.as_str(), datagram.message))
         .collect();
     let group = GroupId(1);
-    assert_eq!(said, [("of web3", Message::HandedOver { group })]);
+    assert_eq!(datagram, [("of web3", Message::HandedOver { group })]);
 }
 
 #[test]
 fn resigning_leader_keeps_sending_heartbeats_briefly_if_its_session_is_shared() {
     let beats = |bench: &Bench| {
-        let beat = |said: &&Datagram| matches!(said.message, Message::Heartbeat { .. });
+        let beat = |datagram: &&Datagram| matches!(datagram.message, Message::Heartbeat { .. });
         bench.sent.iter().filter(beat).count()
     };
     for (pacing, has_others) in [(Pacing::SEVERAL, true), (Pacing::SINGLE, false)] {
         let mut bench = Bench::paced_with(pacing, listening(), others()).elected();
         bench.step(Event::Stop);
         if has_others {
-            bench.pass(ms(500));
+            bench.advance(ms(500));
             assert!(bench.machine.wants_permit() && bench.leads());
             bench.step(Event::Permit);
         }
         assert!(!bench.machine.wants_permit() && !bench.leads());
         bench.sent.clear();
-        bench.pass(ms(1_000));
+        bench.advance(ms(1_000));
         let first = beats(&bench);
         assert_eq!(first > 0, has_others);
         bench.off();
-        bench.pass(ms(1_500));
+        bench.advance(ms(1_500));
         assert!(!has_others || beats(&bench) > first);
-        bench.pass(ms(500));
+        bench.advance(ms(500));
         bench.sent.clear();
-        bench.pass(ms(3_000));
+        bench.advance(ms(3_000));
         assert_eq!(beats(&bench), 0, "it may be cut off");
     }
 }

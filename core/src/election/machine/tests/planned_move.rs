@@ -52,19 +52,20 @@ impl Leader {
 
     fn run(&mut self, millis: u64) {
         for _ in 0..millis / 25 {
-            self.bench.pass(ms(25));
+            self.bench.advance(ms(25));
             if self.bench.probe.take().is_some() {
                 let (stays_for, is_seen) = self.vip;
-                self.bench.step(Event::AddressChecked { stays_for, is_seen });
+                self.bench
+                    .step(Event::AddressChecked { stays_for, is_seen });
             }
             for (write, is_leaving) in [(Kind::Vacate, true), (Kind::Restore, false)] {
-                if self.bench.asks(write) {
+                if self.bench.has_request(write) {
                     (self.index, self.is_leaving) = (self.index + 1, is_leaving);
                     self.vacated_at.extend(is_leaving.then_some(self.bench.now));
                     self.bench.answer(write, Ok(Answer::Done));
                 }
             }
-            if self.bench.asks(Kind::Read) {
+            if self.bench.has_request(Kind::Read) {
                 let mut read = held(self.index, "ours");
                 if let LockState::Held { is_leaving, .. } = &mut read.state {
                     *is_leaving = self.is_leaving;
@@ -84,14 +85,14 @@ impl Leader {
 fn switchover_is_refused_if_vip_manager_does_not_remove_the_vip() {
     let mut leader = Leader::switching_over();
     leader.run(1_900);
-    assert!(leader.is_leaving && !leader.bench.asks(Kind::DropSwitchover));
+    assert!(leader.is_leaving && !leader.bench.has_request(Kind::DropSwitchover));
     leader.run(300);
-    assert!(!leader.is_leaving && leader.bench.asks(Kind::DropSwitchover));
+    assert!(!leader.is_leaving && leader.bench.has_request(Kind::DropSwitchover));
     leader.run(30_000);
     assert!(leader.bench.leads());
     assert_eq!(leader.vacated_at.len(), 1);
     assert_eq!(leader.bench.machine.status().overwritten, 0);
-    let is_spent = |note| matches!(note, &SessionRecord::Spent { .. });
+    let is_spent = |record| matches!(record, &SessionRecord::Spent { .. });
     assert!(!leader.bench.notes.iter().any(is_spent));
 }
 
@@ -118,7 +119,9 @@ fn switchover_proceeds_after_one_wait_if_remaining_vip_copy_is_harmless() {
 fn leader_keeps_lock_and_retries_if_write_that_starts_switchover_fails() {
     let mut leader = Leader::switching_over();
     let (stays_for, is_seen) = leader.vip;
-    leader.bench.step(Event::AddressChecked { stays_for, is_seen });
+    leader
+        .bench
+        .step(Event::AddressChecked { stays_for, is_seen });
     let lost = Err(failure(FailureKind::Unavailable));
     leader.bench.answer(Kind::Vacate, lost);
     leader.run(1_500);
@@ -166,7 +169,7 @@ fn stopping_or_unhealthy_leader_releases_lock_even_if_vip_is_not_removed() {
             leader.bench.step(event.clone());
             assert!(!leader.bench.leads());
             leader.run(2_200);
-            assert!(leader.bench.asks(Kind::Release), "{event:?}");
+            assert!(leader.bench.has_request(Kind::Release), "{event:?}");
         }
     }
 }

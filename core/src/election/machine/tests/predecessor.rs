@@ -40,7 +40,7 @@ fn host_destroys_old_session_registered_under_its_own_name_and_address() {
     let bench = seeing(entry("web1", contact(1, 0), "old"));
     let old = SessionId::new("old");
     let destroys = |(_, call): &(_, Call)| *call == Call::DestroySession(old.clone());
-    assert!(bench.under_way.iter().any(destroys));
+    assert!(bench.in_flight.iter().any(destroys));
     assert_eq!(bench.machine.status().predecessor, Some(old));
 }
 
@@ -52,7 +52,7 @@ fn session_cleanup_spares_clones_other_hosts_and_the_current_process() {
         entry("web1", contact(1, 1), "shared"),
     ] {
         assert!(
-            !seeing(entry.clone()).asks(Kind::DestroySession),
+            !seeing(entry.clone()).has_request(Kind::DestroySession),
             "{entry:?}"
         );
     }
@@ -63,7 +63,7 @@ fn old_session_is_destroyed_again_while_it_blocks_our_entry() {
     let mut bench = seeing(entry("web1", contact(1, 0), "old"));
     bench.answer(Kind::DestroySession, Err(failure(FailureKind::Unavailable)));
     bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Held)));
-    assert!(bench.asks(Kind::DestroySession));
+    assert!(bench.has_request(Kind::DestroySession));
 }
 
 #[test]
@@ -72,15 +72,15 @@ fn host_that_remembers_its_previous_session_does_not_search_for_leftover_session
     let params = &mut bench.machine.core.params;
     params.options.first_contact = Some(contact(1, 1));
     params.previous_session = adoptable();
-    bench.pass(ms(20));
+    bench.advance(ms(20));
     bench.answer_group(7, vec![entry("web1", contact(1, 0), "old")], None);
-    assert!(!bench.asks(Kind::DestroySession));
+    assert!(!bench.has_request(Kind::DestroySession));
 }
 
 #[test]
 fn session_with_our_name_is_not_destroyed_if_it_appears_after_startup() {
     let mut bench = seeing(entry("web2", contact(2, 0), "theirs"));
-    bench.pass(ms(20));
+    bench.advance(ms(20));
     bench.answer_group(7, vec![entry("web1", contact(1, 0), "twin")], None);
-    assert!(!bench.asks(Kind::DestroySession));
+    assert!(!bench.has_request(Kind::DestroySession));
 }

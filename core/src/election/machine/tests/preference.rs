@@ -11,7 +11,7 @@ fn fail(bench: &mut Bench) {
     }));
 }
 
-fn beside(priority: i32) -> Vec<Candidate> {
+fn with_peer(priority: i32) -> Vec<Candidate> {
     vec![ours(), candidate("web2", priority)]
 }
 
@@ -28,22 +28,22 @@ fn published_priority_is_corrected_when_delayed_write_contradicts_health_check()
     fail(&mut bench);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.answer(Kind::RegisterDemoted, Ok(Answer::Done));
-    assert!(bench.machine.status().candidate && !bench.asks(Kind::RegisterDemoted));
-    bench.pass(ms(500));
+    assert!(bench.machine.status().candidate && !bench.has_request(Kind::RegisterDemoted));
+    bench.advance(ms(500));
     bench.answer_group(20, vec![ours()], None);
     bench.answer(Kind::RegisterDemoted, Ok(Answer::Done));
     bench.step(Event::Health(Health::Good));
-    assert!(bench.asks(Kind::RegisterCandidate));
+    assert!(bench.has_request(Kind::RegisterCandidate));
 }
 
 #[test]
 fn leader_with_failing_check_hands_over_only_to_standby_whose_check_passes() {
     for options in [options(), preempting()] {
-        let mut bench = Bench::leading(options, beside(1000 - DEMOTION));
+        let mut bench = Bench::leading(options, with_peer(1000 - DEMOTION));
         fail(&mut bench);
         confirmed_for(&mut bench, 3_000);
         assert!(bench.leads());
-        bench.answer_group(20, beside(-1000), None);
+        bench.answer_group(20, with_peer(-1000), None);
         confirmed_for(&mut bench, 1_900);
         assert!(bench.leads(), "its own check may be about to pass, too");
         confirmed_for(&mut bench, 500);
@@ -58,9 +58,9 @@ fn leader_with_failing_check_hands_over_only_to_standby_whose_check_passes() {
 
 #[test]
 fn preempt_delay_starts_when_check_passes_again() {
-    let mut bench = Bench::leading(preempting(), beside(5 - DEMOTION));
+    let mut bench = Bench::leading(preempting(), with_peer(5 - DEMOTION));
     confirmed_for(&mut bench, 3_000);
-    bench.answer_group(20, beside(5), None);
+    bench.answer_group(20, with_peer(5), None);
     confirmed_for(&mut bench, 1_900);
     assert!(bench.leads());
     confirmed_for(&mut bench, 200);
@@ -70,21 +70,21 @@ fn preempt_delay_starts_when_check_passes_again() {
 #[test]
 fn healthy_leader_refuses_switchover_to_host_with_failing_check() {
     for fails in [false, true] {
-        let mut bench = Bench::leading(options(), beside(-DEMOTION));
+        let mut bench = Bench::leading(options(), with_peer(-DEMOTION));
         confirmed_for(&mut bench, 1_000);
         if fails {
             fail(&mut bench);
         }
         bench.answer_group(
             20,
-            beside(-DEMOTION),
+            with_peer(-DEMOTION),
             Some(Request {
                 index: 20,
                 to: None,
             }),
         );
         assert_eq!(
-            (bench.leads(), bench.asks(Kind::DropSwitchover)),
+            (bench.leads(), bench.has_request(Kind::DropSwitchover)),
             (!fails, !fails)
         );
     }
@@ -92,22 +92,22 @@ fn healthy_leader_refuses_switchover_to_host_with_failing_check() {
 
 #[test]
 fn host_with_failing_check_lets_healthy_hosts_acquire_free_lock_first() {
-    let mut bench = Bench::with(options(), beside(-1000));
+    let mut bench = Bench::with(options(), with_peer(-1000));
     fail(&mut bench);
     bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(30));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(30));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn check_failing_slightly_later_on_standby_does_not_move_vip() {
-    let mut bench = Bench::leading(options(), beside(0));
+    let mut bench = Bench::leading(options(), with_peer(0));
     confirmed_for(&mut bench, 3_000);
     fail(&mut bench);
     confirmed_for(&mut bench, 1_500);
     assert!(bench.leads());
-    bench.answer_group(20, beside(-DEMOTION), None);
+    bench.answer_group(20, with_peer(-DEMOTION), None);
     confirmed_for(&mut bench, 3_000);
     assert!(bench.leads());
 }

@@ -111,23 +111,23 @@ fn answer(call: &Call, index: u64, choice: u8) -> Result<Answer, Failure> {
 struct Watcher {
     bench: Bench,
     issued: BTreeMap<OpId, Timestamp>,
-    proofs: BTreeSet<Timestamp>,
+    confirmations: BTreeSet<Timestamp>,
     spent: BTreeSet<SessionId>,
     answered: Vec<(OpId, Call)>,
     index: u64,
-    off_since_order: Option<u64>,
+    off_since_version: Option<u64>,
 }
 
 impl Watcher {
-    fn new(terms: LeaseParams, before: PreviousSession) -> Self {
+    fn new(lease_params: LeaseParams, before: PreviousSession) -> Self {
         Self {
-            bench: Bench::after(terms, before),
+            bench: Bench::after(lease_params, before),
             issued: BTreeMap::new(),
-            proofs: BTreeSet::new(),
+            confirmations: BTreeSet::new(),
             spent: BTreeSet::new(),
             answered: Vec::new(),
             index: 10,
-            off_since_order: None,
+            off_since_version: None,
         }
     }
 
@@ -154,7 +154,7 @@ impl Watcher {
             _ => false,
         };
         if proves {
-            self.proofs.insert(self.issued[&op]);
+            self.confirmations.insert(self.issued[&op]);
         }
         self.bench.step(Event::Completed { op, result });
     }
@@ -166,9 +166,9 @@ impl Watcher {
                 self.bench.step(Event::DeadlineReached);
             }
             Op::Answer(n, choice) => {
-                let count = self.bench.under_way.len();
+                let count = self.bench.in_flight.len();
                 if count > 0 {
-                    let (op, call) = self.bench.under_way.remove(usize::from(n) % count);
+                    let (op, call) = self.bench.in_flight.remove(usize::from(n) % count);
                     self.answered.push((op, call.clone()));
                     self.complete(op, &call, choice);
                 }
@@ -198,10 +198,10 @@ impl Watcher {
                 blocked,
                 stale,
             } => {
-                let order = self.bench.machine.desired_vip_state().unwrap();
-                let version = order.version.saturating_sub(u64::from(stale));
-                if version == order.version {
-                    self.off_since_order = (!held).then_some(version);
+                let desired = self.bench.machine.desired_vip_state().unwrap();
+                let version = desired.version.saturating_sub(u64::from(stale));
+                if version == desired.version {
+                    self.off_since_version = (!held).then_some(version);
                 }
                 let blocker = blocked.then_some(Blocker::InterfaceDown);
                 self.bench.step(Event::Vip(VipReport {
@@ -220,11 +220,11 @@ impl Watcher {
 
     fn check(&mut self) {
         let now = self.bench.now;
-        let order = self.bench.machine.desired_vip_state().unwrap();
-        if let VipTarget::HeldUntil(lease) = order.target {
+        let desired = self.bench.machine.desired_vip_state().unwrap();
+        if let VipTarget::HeldUntil(lease) = desired.target {
             assert!(lease.is_live(now), "held without a live lease");
             assert!(
-                self.proofs.contains(&lease.confirmed_at()),
+                self.confirmations.contains(&lease.confirmed_at()),
                 "a lease that nothing proves"
             );
             assert!(self.bench.leads());
@@ -234,7 +234,7 @@ impl Watcher {
             );
         }
         let mut kinds = BTreeMap::<String, u32>::new();
-        for (op, call) in self.bench.under_way.clone() {
+        for (op, call) in self.bench.in_flight.clone() {
             if self.issued.contains_key(&op) {
                 continue;
             }
@@ -242,13 +242,13 @@ impl Watcher {
             match &call {
                 Call::Change(Change::Release { session, .. })
                 | Call::Change(Change::HandOver { session, .. }) => {
-                    assert_eq!(order.target, VipTarget::Absent);
+                    assert_eq!(desired.target, VipTarget::Absent);
                     assert_eq!(
-                        self.off_since_order,
-                        Some(order.version),
+                        self.off_since_version,
+                        Some(desired.version),
                         "released too early"
                     );
-                    let spent = |note: &SessionRecord| matches!(note, SessionRecord::Spent { session: id, .. } if id == session);
+                    let spent = |record: &SessionRecord| matches!(record, SessionRecord::Spent { session: id, .. } if id == session);
                     assert!(
                         self.bench.notes.last().is_some_and(spent),
                         "released unremembered"

@@ -20,12 +20,12 @@ fn giving_up() -> Options {
 
 /// Delivers the report of the standby `by` that it has not reached this leader's VIP for `silence`
 /// seconds. Zero means that it reaches the VIP.
-fn told(bench: &mut Bench, by: &str, silence: u64) {
+fn receive_report(bench: &mut Bench, by: &str, silence: u64) {
     let sequence = bench.now.sequence();
-    tell(bench, by, sequence, GROUP, silence);
+    receive_raw_report(bench, by, sequence, GROUP, silence);
 }
 
-fn tell(bench: &mut Bench, by: &str, sequence: u64, group: GroupId, silence: u64) {
+fn receive_raw_report(bench: &mut Bench, by: &str, sequence: u64, group: GroupId, silence: u64) {
     let silence = Duration::from_secs(silence);
     bench.step(Event::Received {
         at: bench.now,
@@ -41,7 +41,12 @@ fn tell(bench: &mut Bench, by: &str, sequence: u64, group: GroupId, silence: u64
 
 fn unanswered(bench: &Bench) -> Option<(usize, usize)> {
     let unanswered = bench.machine.status().unanswered;
-    unanswered.map(|Unanswered { silent, probing: asking }| (silent, asking))
+    unanswered.map(
+        |Unanswered {
+             silent,
+             probing: asking,
+         }| (silent, asking),
+    )
 }
 
 /// Returns the host to which this leader hands over once the VIP is removed, or `None` if it still
@@ -56,18 +61,18 @@ fn handed_to(bench: &mut Bench) -> Option<String> {
 
 /// Returns, for each report of this standby to `leader`, for how many whole seconds the VIP has
 /// been unreachable.
-fn said(bench: &Bench, leader: &str) -> Vec<u64> {
-    let said = bench
+fn sent_reports(bench: &Bench, leader: &str) -> Vec<u64> {
+    let sent_reports = bench
         .sent
         .iter()
-        .filter(|said| said.leader.as_str() == leader);
-    let said = said.filter_map(|said| {
-        if let Message::ProbeReport { silence, group } = said.message {
+        .filter(|sent_reports| sent_reports.leader.as_str() == leader);
+    let sent_reports = sent_reports.filter_map(|sent_reports| {
+        if let Message::ProbeReport { silence, group } = sent_reports.message {
             return (group == GROUP).then_some(silence.as_secs());
         }
         None
     });
-    said.collect()
+    sent_reports.collect()
 }
 
 fn finds(bench: &mut Bench, leader: &str, found: Option<Reachability>) {
@@ -92,16 +97,16 @@ fn with_leader() -> Vec<crate::election::candidate::Candidate> {
 fn standby_reports_vip_reachability_to_leader_periodically() {
     let mut bench = Bench::with(giving_up(), with_leader());
     finds(&mut bench, "theirs", Some(Reachability::Answers));
-    assert_eq!(said(&bench, "theirs"), [0]);
+    assert_eq!(sent_reports(&bench, "theirs"), [0]);
     assert_eq!(bench.machine.status().address_answers, Some(true));
-    bench.pass(ms(9_000));
-    assert_eq!(said(&bench, "theirs"), [0, 0]);
+    bench.advance(ms(9_000));
+    assert_eq!(sent_reports(&bench, "theirs"), [0, 0]);
 
     bench.sent.clear();
     let since = bench.now.before(ms(4_000));
     finds(&mut bench, "theirs", Some(Reachability::SilentSince(since)));
-    bench.pass(ms(5_000));
-    assert_eq!(said(&bench, "theirs"), [4, 9]);
+    bench.advance(ms(5_000));
+    assert_eq!(sent_reports(&bench, "theirs"), [4, 9]);
     assert_eq!(bench.machine.status().address_answers, Some(false));
 }
 
@@ -109,15 +114,15 @@ fn standby_reports_vip_reachability_to_leader_periodically() {
 fn standby_reports_no_vip_reachability_until_it_has_probed_current_leader() {
     let mut bench = Bench::with(giving_up(), with_leader());
     finds(&mut bench, "an earlier one", Some(Reachability::Answers));
-    bench.pass(ms(1_000));
+    bench.advance(ms(1_000));
     finds(&mut bench, "theirs", Some(Reachability::Answers));
     bench.sent.clear();
     finds(&mut bench, "theirs", None);
-    bench.pass(ms(20_000));
-    let all = bench.sent.iter().map(|said| said.message);
+    bench.advance(ms(20_000));
+    let all = bench.sent.iter().map(|sent_reports| sent_reports.message);
     assert!(
         !all.into_iter()
-            .any(|said| matches!(said, Message::ProbeReport { .. })),
+            .any(|sent_reports| matches!(sent_reports, Message::ProbeReport { .. })),
         "{:?}",
         bench.sent
     );
@@ -129,7 +134,7 @@ fn leader_counts_unreachable_reports_and_expires_old_ones() {
     let mut bench = Bench::leading(options(), others());
     assert_eq!(unanswered(&bench), None);
     // With heartbeats turned off, the leader ignores all datagrams.
-    told(&mut bench, "of web2", 5);
+    receive_report(&mut bench, "of web2", 5);
     assert_eq!(unanswered(&bench), None);
 
     let keeping = Options {
@@ -137,20 +142,20 @@ fn leader_counts_unreachable_reports_and_expires_old_ones() {
         ..giving_up()
     };
     let mut bench = Bench::leading(keeping, others());
-    told(&mut bench, "of web2", 0);
+    receive_report(&mut bench, "of web2", 0);
     assert_eq!(unanswered(&bench), None);
-    told(&mut bench, "of web3", 5);
+    receive_report(&mut bench, "of web3", 5);
     assert_eq!(unanswered(&bench), Some((1, 2)));
     confirmed_for(&mut bench, 10);
-    told(&mut bench, "of web2", 5);
+    receive_report(&mut bench, "of web2", 5);
     assert_eq!(unanswered(&bench), Some((2, 2)));
     // The leader ignores a replayed datagram, and one for another group.
-    tell(&mut bench, "of web2", 1, GROUP, 0);
+    receive_raw_report(&mut bench, "of web2", 1, GROUP, 0);
     let sequence = bench.now.sequence() + 1;
-    tell(&mut bench, "of web2", sequence, GroupId(2), 0);
+    receive_raw_report(&mut bench, "of web2", sequence, GroupId(2), 0);
     assert_eq!(unanswered(&bench), Some((2, 2)));
     confirmed_for(&mut bench, 5_000);
-    told(&mut bench, "of web3", 0);
+    receive_report(&mut bench, "of web3", 0);
     assert_eq!(unanswered(&bench), Some((1, 2)));
     confirmed_for(&mut bench, 8_000);
     assert_eq!(unanswered(&bench), None, "web2 is silent itself");
@@ -159,24 +164,27 @@ fn leader_counts_unreachable_reports_and_expires_old_ones() {
 #[test]
 fn leader_hands_over_after_vip_stays_unreachable_for_all_standbys() {
     let mut bench = Bench::leading(giving_up(), others());
-    told(&mut bench, "of web2", 0);
+    receive_report(&mut bench, "of web2", 0);
     confirmed_for(&mut bench, 6_000);
-    told(&mut bench, "of web2", 5);
-    told(&mut bench, "of web3", 5);
+    receive_report(&mut bench, "of web2", 5);
+    receive_report(&mut bench, "of web3", 5);
     confirmed_for(&mut bench, 2_500);
     assert!(bench.leads(), "it may pass");
     confirmed_for(&mut bench, 1_000);
     assert_eq!(handed_to(&mut bench).as_deref(), Some("web3"));
-    let ending = bench.machine.status().step_down_reason;
-    assert_eq!(ending, Some(StepDownReason::Unanswered("web3".to_owned())));
+    let step_down = bench.machine.status().step_down_reason;
+    assert_eq!(
+        step_down,
+        Some(StepDownReason::Unanswered("web3".to_owned()))
+    );
 }
 
 #[test]
 fn leader_keeps_vip_if_one_standby_reaches_it_or_handover_is_impossible() {
     let mut bench = Bench::leading(giving_up(), others());
     for _ in 0..10 {
-        told(&mut bench, "of web2", 60);
-        told(&mut bench, "of web3", 0);
+        receive_report(&mut bench, "of web2", 60);
+        receive_report(&mut bench, "of web3", 0);
         confirmed_for(&mut bench, 1_000);
     }
     assert!(bench.leads(), "it answers web3");
@@ -186,12 +194,12 @@ fn leader_keeps_vip_if_one_standby_reaches_it_or_handover_is_impossible() {
         ..giving_up()
     };
     let mut bench = Bench::leading(keeping, others());
-    told(&mut bench, "of web2", 60);
+    receive_report(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 7_000);
     assert!(bench.leads(), "it was not asked to");
 
     let mut bench = Bench::leading(giving_up(), vec![ours()]);
-    told(&mut bench, "of web2", 60);
+    receive_report(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 7_000);
     assert!(bench.leads(), "web2 gets no answer, but could not lead");
 }
@@ -201,7 +209,7 @@ fn leader_keeps_vip_if_one_standby_reaches_it_or_handover_is_impossible() {
 #[test]
 fn unreachable_vip_moves_to_standby_that_reported_it() {
     let mut bench = Bench::leading(giving_up(), others());
-    told(&mut bench, "of web2", 60);
+    receive_report(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 5_900);
     assert!(bench.leads(), "web3 may still have its say");
     confirmed_for(&mut bench, 200);
@@ -224,7 +232,7 @@ fn takes_over(found: Reachability, options: Options) -> Bench {
 fn unreachable_vip_moves_even_to_standby_with_failing_check() {
     let failing = candidate("web2", -crate::election::candidate::DEMOTION);
     let mut bench = Bench::leading(giving_up(), vec![ours(), failing]);
-    told(&mut bench, "of web2", 60);
+    receive_report(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 6_100);
     assert_eq!(handed_to(&mut bench).as_deref(), Some("web2"));
 
@@ -242,8 +250,8 @@ fn unreachable_vip_does_not_move_again_until_it_was_reachable_for_ten_minutes() 
     let silent = Reachability::SilentSince(Timestamp::ZERO);
     let mut bench = takes_over(silent, giving_up());
     for _ in 0..30 {
-        told(&mut bench, "of web2", 60);
-        told(&mut bench, "of web3", 60);
+        receive_report(&mut bench, "of web2", 60);
+        receive_report(&mut bench, "of web3", 60);
         confirmed_for(&mut bench, 1_000);
     }
     assert!(bench.leads(), "it did not answer elsewhere either");
@@ -251,19 +259,19 @@ fn unreachable_vip_does_not_move_again_until_it_was_reachable_for_ten_minutes() 
 
     // The VIP is reachable only intermittently.
     for silence in [0, 60, 0, 60] {
-        told(&mut bench, "of web2", silence);
-        told(&mut bench, "of web3", silence);
+        receive_report(&mut bench, "of web2", silence);
+        receive_report(&mut bench, "of web3", silence);
         confirmed_for(&mut bench, 1_000);
     }
     assert!(bench.leads(), "it does not go round");
 
     for _ in 0..121 {
-        told(&mut bench, "of web2", 0);
-        told(&mut bench, "of web3", 0);
+        receive_report(&mut bench, "of web2", 0);
+        receive_report(&mut bench, "of web3", 0);
         confirmed_for(&mut bench, 5_000);
     }
-    told(&mut bench, "of web2", 60);
-    told(&mut bench, "of web3", 60);
+    receive_report(&mut bench, "of web2", 60);
+    receive_report(&mut bench, "of web3", 60);
     confirmed_for(&mut bench, 100);
     assert!(!bench.leads(), "this is another fault");
 }
@@ -271,7 +279,7 @@ fn unreachable_vip_does_not_move_again_until_it_was_reachable_for_ten_minutes() 
 #[test]
 fn unreachable_vip_is_handed_over_if_it_was_reachable_on_previous_leader() {
     let mut bench = takes_over(Reachability::Answers, giving_up());
-    told(&mut bench, "of web2", 60);
+    receive_report(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 6_100);
     assert!(!bench.leads());
 }
@@ -291,7 +299,7 @@ fn restarted_leader_does_not_move_unreachable_vip() {
     bench.answer_read(held(5, "ours"));
     bench.answer_group(6, others(), None);
     bench.on();
-    told(&mut bench, "of web2", 60);
+    receive_report(&mut bench, "of web2", 60);
     confirmed_for(&mut bench, 7_000);
     assert!(bench.leads());
 }

@@ -15,7 +15,7 @@ fn host(previous_session: PreviousSession) -> Bench {
     })
 }
 
-pub(super) fn beside_a_free_lock() -> Bench {
+pub(super) fn with_free_lock() -> Bench {
     let mut bench = host(PreviousSession::Nothing);
     bench.off();
     bench.answer_read(released(5));
@@ -27,10 +27,10 @@ pub(super) fn beside_a_free_lock() -> Bench {
     bench
 }
 
-fn answer_next_look(bench: &mut Bench, answer: Result<Answer, Failure>) {
+fn answer_next_read(bench: &mut Bench, answer: Result<Answer, Failure>) {
     for _ in 0..100 {
-        if !bench.asks(Kind::WatchGroup) {
-            bench.pass(ms(100));
+        if !bench.has_request(Kind::WatchGroup) {
+            bench.advance(ms(100));
         }
     }
     bench.answer(Kind::WatchGroup, answer);
@@ -48,27 +48,27 @@ pub(super) fn show_keys(bench: &mut Bench, index: u64, reports: Vec<(String, Arc
         reports,
         ..listing(index, NUMBER, &[], D)
     };
-    answer_next_look(bench, Ok(Answer::Group(read)));
+    answer_next_read(bench, Ok(Answer::Group(read)));
 }
 
 #[test]
 fn host_does_not_acquire_if_all_its_vips_have_tombstones() {
-    let mut bench = beside_a_free_lock();
+    let mut bench = with_free_lock();
     show_marks(&mut bench, 6, &[1, 2]);
-    assert!(!bench.asks(Kind::Acquire) && !bench.asks(Kind::RegisterCandidate));
+    assert!(!bench.has_request(Kind::Acquire) && !bench.has_request(Kind::RegisterCandidate));
     show_marks(&mut bench, 7, &[2, 3]);
-    assert!(bench.asks(Kind::Acquire) && bench.asks(Kind::RegisterCandidate));
+    assert!(bench.has_request(Kind::Acquire) && bench.has_request(Kind::RegisterCandidate));
 }
 
 #[test]
 fn new_daemon_reads_vip_tombstones_before_acquiring_lock() {
-    let mut bench = beside_a_free_lock();
+    let mut bench = with_free_lock();
     for _ in 0..4 {
-        answer_next_look(&mut bench, Err(failure(FailureKind::Unavailable)));
-        assert!(!bench.asks(Kind::Acquire));
+        answer_next_read(&mut bench, Err(failure(FailureKind::Unavailable)));
+        assert!(!bench.has_request(Kind::Acquire));
     }
-    answer_next_look(&mut bench, Err(failure(FailureKind::Denied)));
-    assert!(bench.asks(Kind::Acquire));
+    answer_next_read(&mut bench, Err(failure(FailureKind::Denied)));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]

@@ -16,11 +16,11 @@ use crate::election::voters::{MachineId, UNLISTED_WAIT};
 fn standby() -> Bench {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
-    bench.pass(D + ms(10));
+    bench.advance(D + ms(10));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
     bench.answer_read(held(9, "theirs"));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
-    bench.pass(D);
+    bench.advance(D);
     bench
 }
 
@@ -34,40 +34,40 @@ fn restored(bench: &mut Bench, key: LockRead) {
 fn standby_waits_lock_delay_again_when_restore_brings_back_abandoned_lock() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
-    bench.pass(D + ms(9));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(1));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D + ms(9));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(1));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn lock_delay_restarts_when_acquire_is_refused_because_lock_is_held() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
-    bench.pass(D + ms(10));
+    bench.advance(D + ms(10));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
     bench.answer_read(abandoned(6));
-    bench.pass(D);
-    assert!(!bench.asks(Kind::Acquire));
+    bench.advance(D);
+    assert!(!bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn standby_waits_lock_delay_when_restore_brings_back_released_lock() {
     let mut bench = standby();
     restored(&mut bench, released(6));
-    bench.pass(D + ms(9));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(1));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D + ms(9));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(1));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn host_waits_lock_delay_before_leading_when_restore_gives_it_the_lock() {
     let mut bench = standby();
     restored(&mut bench, held(6, "ours"));
-    bench.pass(D + ms(9));
-    assert!(!bench.leads() && !bench.asks(Kind::Read));
-    bench.pass(ms(1));
+    bench.advance(D + ms(9));
+    assert!(!bench.leads() && !bench.has_request(Kind::Read));
+    bench.advance(ms(1));
     bench.answer_read(held(6, "ours"));
     assert!(bench.leads());
 }
@@ -82,10 +82,10 @@ fn standby_waits_maximum_lock_delay_after_restore_if_leaders_delay_is_unknown() 
             Err(failure(FailureKind::Unavailable)),
         );
         restored(&mut bench, key);
-        bench.pass(MAX_LOCK_DELAY + ms(9));
-        assert!(!bench.asks(Kind::Acquire));
-        bench.pass(ms(1));
-        assert!(bench.asks(Kind::Acquire));
+        bench.advance(MAX_LOCK_DELAY + ms(9));
+        assert!(!bench.has_request(Kind::Acquire));
+        bench.advance(ms(1));
+        assert!(bench.has_request(Kind::Acquire));
     }
 }
 
@@ -97,20 +97,20 @@ fn host_waits_before_leading_if_its_acquire_succeeded_only_because_of_a_restore(
         |bench| bench.answer(Kind::Acquire, Ok(Answer::Done)),
         |bench| {
             bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
-            bench.pass(ms(100));
+            bench.advance(ms(100));
             bench.answer_read(held(12, "ours"));
         },
     ];
     for answer in answers {
         let mut bench = Bench::standby(LeaseParams::managed(D, T));
         bench.answer_read(abandoned(6));
-        bench.pass(D + ms(10));
-        assert!(bench.asks(Kind::Acquire));
+        bench.advance(D + ms(10));
+        assert!(bench.has_request(Kind::Acquire));
         bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "theirs"))));
         answer(&mut bench);
-        bench.pass(D - ms(50));
+        bench.advance(D - ms(50));
         assert!(!bench.leads());
-        bench.pass(ms(70));
+        bench.advance(ms(70));
         bench.answer_read(held(12, "ours"));
         assert!(bench.leads());
     }
@@ -121,12 +121,12 @@ fn host_waits_before_leading_if_its_acquire_succeeded_only_because_of_a_restore(
 fn host_destroys_its_old_session_when_restore_revives_it_as_lock_holder() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(9, "theirs"));
-    bench.pass(T);
+    bench.advance(T);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     // The ended session's watch never gets a response.
     bench
-        .under_way
+        .in_flight
         .retain(|(_, call)| *call != Call::Watch { index: 9 });
     bench.answer(
         Kind::CreateSession,
@@ -134,7 +134,7 @@ fn host_destroys_its_old_session_when_restore_revives_it_as_lock_holder() {
     );
     bench.answer_read(held(9, "theirs"));
     restored(&mut bench, held(5, "ours"));
-    assert!(bench.asks(Kind::DestroySession));
+    assert!(bench.has_request(Kind::DestroySession));
 }
 
 /// Otherwise the new session could not write this host's candidate entry until the restored
@@ -142,11 +142,11 @@ fn host_destroys_its_old_session_when_restore_revives_it_as_lock_holder() {
 #[test]
 fn host_destroys_its_old_session_when_restore_revives_its_candidate_entry() {
     let mut bench = Bench::with(options(), others());
-    bench.pass(T);
+    bench.advance(T);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     // The ended session's other requests never get a response.
     bench
-        .under_way
+        .in_flight
         .retain(|(_, call)| matches!(call, Call::DestroySession(_)));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench.answer(
@@ -155,7 +155,7 @@ fn host_destroys_its_old_session_when_restore_revives_its_candidate_entry() {
     );
     bench.answer_group(5, vec![ours()], None);
     bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Held)));
-    assert!(bench.asks(Kind::DestroySession));
+    assert!(bench.has_request(Kind::DestroySession));
 }
 
 /// This process has never used the restored session, but the session's candidate entry identifies
@@ -185,7 +185,7 @@ fn host_destroys_session_of_its_previous_process_when_restore_revives_it() {
         restored(&mut bench, held(3, "earlier"));
         bench.answer_group(7, vec![earlier], None);
         bench.answer(Kind::RegisterCandidate, Err(failure(FailureKind::Held)));
-        assert_eq!(bench.asks(Kind::DestroySession), is_ended);
+        assert_eq!(bench.has_request(Kind::DestroySession), is_ended);
     }
 }
 
@@ -200,12 +200,12 @@ fn wait_after_snapshot_restore_ends_once_another_host_has_led() {
         Err(failure(FailureKind::Unavailable)),
     );
     restored(&mut bench, released(5));
-    bench.pass(D + ms(10));
-    assert!(!bench.asks(Kind::Acquire));
+    bench.advance(D + ms(10));
+    assert!(!bench.has_request(Kind::Acquire));
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(20, "next"))));
     bench.answer_read(held(20, "next"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(released(21))));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn read_in_flight_during_restore_is_repeated() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(held(9, "theirs"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(missing(12))));
-    assert!(bench.asks(Kind::Read));
+    assert!(bench.has_request(Kind::Read));
     bench.answer(Kind::WatchThroughLeader, Ok(Answer::Lock(released(6))));
     bench.answer_read(held(9, "theirs"));
     bench.answer_read(released(6));
@@ -225,13 +225,13 @@ fn read_in_flight_during_restore_is_repeated() {
 fn host_rereads_lock_when_restore_returns_it_to_last_watched_index() {
     let mut bench = Bench::leading(options(), others());
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(41, "ours"))));
-    bench.pass(ms(400));
+    bench.advance(ms(400));
     bench.answer_read(held(28, "theirs"));
     assert!(!bench.leads());
-    bench.pass(Duration::from_secs(1));
-    assert!(!bench.asks(Kind::Read));
+    bench.advance(Duration::from_secs(1));
+    assert!(!bench.has_request(Kind::Read));
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(41, "ours"))));
-    assert!(bench.asks(Kind::Read));
+    assert!(bench.has_request(Kind::Read));
 }
 
 /// A lagging server shows an old state in a watch, but no consistent read does.
@@ -240,35 +240,35 @@ fn stale_watch_result_is_not_mistaken_for_snapshot_restore() {
     let mut bench = standby();
     bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(6))));
     bench.answer_read(released(10));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 /// Returns `read` for a key that was created again at index 3.
-fn created_anew(read: LockRead) -> LockRead {
+fn recreated(read: LockRead) -> LockRead {
     LockRead { created: 3, ..read }
 }
 
 /// Returns a standby that sees another host lead after Consul has lost all data, and has restarted
 /// its indexes from zero.
-fn begun_anew() -> Bench {
+fn restarted() -> Bench {
     let mut bench = standby();
     bench.answer(Kind::Watch, Ok(Answer::Lock(missing(2))));
     bench.answer_read(missing(2));
     bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Changed)));
-    bench.answer_read(created_anew(abandoned(3)));
-    bench.pass(D + ms(10));
+    bench.answer_read(recreated(abandoned(3)));
+    bench.advance(D + ms(10));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
-    bench.answer_read(created_anew(held(4, "next")));
+    bench.answer_read(recreated(held(4, "next")));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     bench
 }
 
 #[test]
 fn released_lock_is_acquired_at_once_if_a_host_has_led_since_store_was_wiped() {
-    let mut bench = begun_anew();
-    let released = created_anew(released(5));
+    let mut bench = restarted();
+    let released = recreated(released(5));
     bench.answer(Kind::Watch, Ok(Answer::Lock(released)));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 /// The leader has rewritten an overwritten key, so its voter list no longer guards the lock. The
@@ -285,14 +285,14 @@ fn non_voter_keeps_its_long_wait_after_key_is_overwritten_and_store_is_wiped() {
             bench.answer_group(22, all(), None);
         }
         for _ in 0..2 {
-            bench.pass(ms(300));
+            bench.advance(ms(300));
             bench.answer_group(2, all(), None);
         }
-        restored(&mut bench, created_anew(abandoned(3)));
-        bench.pass(wait - ms(100));
-        assert!(!bench.asks(Kind::Acquire), "{is_deleted}");
-        bench.pass(ms(700));
-        assert!(bench.asks(Kind::Acquire), "{is_deleted}");
+        restored(&mut bench, recreated(abandoned(3)));
+        bench.advance(wait - ms(100));
+        assert!(!bench.has_request(Kind::Acquire), "{is_deleted}");
+        bench.advance(ms(700));
+        assert!(bench.has_request(Kind::Acquire), "{is_deleted}");
     }
 }
 
@@ -310,9 +310,9 @@ fn counted_again() -> Bench {
     bench.answer_read(again(held(900, "theirs")));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     restored(&mut bench, again(released(6)));
-    bench.pass(D + ms(9));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(1));
+    bench.advance(D + ms(9));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(1));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Held)));
     bench.answer_read(again(held(7, "next")));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
@@ -323,17 +323,17 @@ fn counted_again() -> Bench {
 fn host_waits_only_once_after_restore_that_makes_store_reuse_indexes() {
     let mut bench = counted_again();
     bench.answer(Kind::Watch, Ok(Answer::Lock(again(released(8)))));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn host_waits_again_when_second_restore_brings_back_state_undone_by_the_first() {
     let mut bench = counted_again();
     restored(&mut bench, again(released(899)));
-    bench.pass(D + ms(9));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(1));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D + ms(9));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(1));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 /// This host has missed the restore, and the later tenure that has reused the same indexes.
@@ -341,7 +341,7 @@ fn host_waits_again_when_second_restore_brings_back_state_undone_by_the_first() 
 fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(again(abandoned(6)));
-    bench.pass(D - ms(100));
+    bench.advance(D - ms(100));
     let state = LockState::Abandoned {
         index: 6,
         value: "web3".to_owned(),
@@ -350,13 +350,13 @@ fn lock_delay_restarts_when_a_different_abandoned_lock_has_the_same_index() {
     let mut other = again(abandoned(7));
     other.state = state;
     bench.answer(Kind::Watch, Ok(Answer::Lock(other.clone())));
-    bench.pass(ms(110));
-    assert!(!bench.asks(Kind::Acquire));
+    bench.advance(ms(110));
+    assert!(!bench.has_request(Kind::Acquire));
     bench.answer_read(other);
-    bench.pass(D + ms(9));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(1));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D + ms(9));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(1));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 /// Deleting a key manually uncovers an older key of this host, whose index is slightly higher.
@@ -370,10 +370,10 @@ fn wait_after_restore_is_not_ended_by_lock_that_predates_the_restore() {
         ..again(read)
     };
     restored(&mut bench, at(7, abandoned(6)));
-    bench.pass(ms(300));
+    bench.advance(ms(300));
     restored(&mut bench, at(11, held(7, "ours")));
     assert!(!bench.leads());
-    bench.pass(D);
+    bench.advance(D);
     bench.answer_read(at(11, held(7, "ours")));
     assert!(bench.leads());
 }
@@ -383,16 +383,16 @@ fn wait_after_restore_is_not_ended_by_lock_that_predates_the_restore() {
 #[test]
 fn host_waits_lock_delay_when_snapshot_from_before_store_wipe_is_restored() {
     for created in [1, 7] {
-        let mut bench = begun_anew();
+        let mut bench = restarted();
         let released = LockRead {
             created,
             ..released(8)
         };
         restored(&mut bench, released);
-        bench.pass(D + ms(9));
-        assert!(!bench.asks(Kind::Acquire));
-        bench.pass(ms(1));
-        assert!(bench.asks(Kind::Acquire));
+        bench.advance(D + ms(9));
+        assert!(!bench.has_request(Kind::Acquire));
+        bench.advance(ms(1));
+        assert!(bench.has_request(Kind::Acquire));
     }
 }
 
@@ -404,14 +404,14 @@ fn lock_freed_after_restore_still_needs_lock_delay_wait() {
     bench.answer_read(held(20, "theirs"));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     for read in [held(8, "earlier"), released(30)] {
-        bench.pass(ms(200));
+        bench.advance(ms(200));
         bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));
         bench.answer_read(read);
     }
-    bench.pass(D - ms(300));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(400));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D - ms(300));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(400));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -422,12 +422,12 @@ fn standby_waits_lock_delay_if_another_host_led_without_changing_lock_index() {
         let shown = |index, read| Ok(Answer::Lock(LockRead { index, ..read }));
         bench.answer(Kind::Watch, shown(7, held(6, "theirs")));
         bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
-        bench.pass(D);
+        bench.advance(D);
         bench.answer(Kind::Watch, shown(8, free(6)));
-        bench.pass(D + ms(9));
-        assert!(!bench.asks(Kind::Acquire));
-        bench.pass(ms(1));
-        assert!(bench.asks(Kind::Acquire));
+        bench.advance(D + ms(9));
+        assert!(!bench.has_request(Kind::Acquire));
+        bench.advance(ms(1));
+        assert!(bench.has_request(Kind::Acquire));
     }
 }
 
@@ -435,10 +435,10 @@ fn standby_waits_lock_delay_if_another_host_led_without_changing_lock_index() {
 fn wait_after_restore_continues_when_own_delayed_acquire_succeeds() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     restored(&mut bench, held(12, "ours"));
     assert!(!bench.leads());
-    bench.pass(D);
+    bench.advance(D);
     bench.answer_read(held(12, "ours"));
     assert!(bench.leads());
 }
@@ -448,26 +448,26 @@ fn wait_after_restore_continues_when_another_hosts_delayed_acquire_succeeds() {
     let mut bench = standby();
     restored(&mut bench, abandoned(6));
     for state in [held(12, "theirs"), released(13)] {
-        bench.pass(ms(200));
+        bench.advance(ms(200));
         bench.answer(Kind::Watch, Ok(Answer::Lock(state.clone())));
-        assert!(!bench.asks(Kind::Acquire));
+        assert!(!bench.has_request(Kind::Acquire));
         bench.answer_read(state);
     }
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(D);
-    assert!(bench.asks(Kind::Acquire));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(D);
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn host_does_not_release_lock_if_stopped_while_waiting_after_restore() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(abandoned(6));
-    bench.pass(D + ms(10));
+    bench.advance(D + ms(10));
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "theirs"))));
     bench.answer(Kind::Acquire, Ok(Answer::Done));
     bench.step(Event::Stop);
     bench.off();
-    assert!(!bench.asks(Kind::Release) && bench.asks(Kind::DestroySession));
+    assert!(!bench.has_request(Kind::Release) && bench.has_request(Kind::DestroySession));
 }
 
 #[test]
@@ -475,17 +475,17 @@ fn standby_honours_lease_it_extended_even_if_its_delayed_acquire_succeeds() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     for index in [21, 8] {
-        bench.pass(ms(200));
+        bench.advance(ms(200));
         restored(&mut bench, left(index, "web2", Some(NUMBER)));
     }
-    bench.pass(D - ms(500));
+    bench.advance(D - ms(500));
     bench.vouched.clear();
     bench.step(heartbeat(bench.now.sequence()));
     assert!(!bench.vouched.is_empty());
-    bench.pass(ms(1_000));
+    bench.advance(ms(1_000));
     restored(&mut bench, held(30, "ours"));
     assert!(!bench.leads());
-    bench.pass(D - ms(900));
+    bench.advance(D - ms(900));
     bench.answer_read(held(30, "ours"));
     assert!(bench.leads());
 }
@@ -497,46 +497,46 @@ fn wait_after_suspected_restore_ends_once_another_host_has_led() {
     let mut bench = Bench::standby(LeaseParams::managed(D, T));
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, Err(failure(FailureKind::Unavailable)));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer_read(held(9, "theirs"));
     restored(&mut bench, held(12, "ours"));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     bench
-        .under_way
+        .in_flight
         .retain(|(_, call)| !matches!(call, Call::Watch { .. }));
     bench.answer(
         Kind::CreateSession,
         Ok(Answer::Created(SessionId::new("next"))),
     );
     bench.answer_read(abandoned(13));
-    bench.pass(D * 2);
-    assert!(!bench.asks(Kind::Acquire));
+    bench.advance(D * 2);
+    assert!(!bench.has_request(Kind::Acquire));
     restored(&mut bench, held(20, "third"));
     bench.answer(Kind::Watch, Ok(Answer::Lock(released(21))));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn former_leader_that_saw_successor_sends_no_release_on_stop() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
-    bench.pass(D / 4);
+    bench.advance(D / 4);
     bench.answer_read(held(9, "theirs"));
     bench.off();
     assert!(!bench.leads());
     bench.step(Event::Stop);
-    assert!(!bench.asks(Kind::Release) && bench.asks(Kind::DestroySession));
+    assert!(!bench.has_request(Kind::Release) && bench.has_request(Kind::DestroySession));
 }
 
 #[test]
 fn former_leader_sends_no_release_if_watch_shows_lock_restored() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
-    bench.pass(D / 4);
+    bench.advance(D / 4);
     bench.answer_read(held(9, "theirs"));
     bench.off();
-    bench.pass(D);
+    bench.advance(D);
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(6, "ours"))));
     bench.step(Event::Stop);
-    assert!(!bench.asks(Kind::Release) && bench.asks(Kind::DestroySession));
+    assert!(!bench.has_request(Kind::Release) && bench.has_request(Kind::DestroySession));
 }
 
 #[test]
@@ -545,12 +545,12 @@ fn stopping_candidate_does_not_release_restored_lock() {
         let mut bench = Bench::with(options(), others());
         bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
         bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "theirs"))));
-        bench.under_way.clear();
+        bench.in_flight.clear();
         bench.step(Event::Stop);
         bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
         bench.answer_read(held(index, "ours"));
         assert_eq!(
-            bench.asks(Kind::Release) || bench.asks(Kind::HandOver),
+            bench.has_request(Kind::Release) || bench.has_request(Kind::HandOver),
             releases
         );
     }

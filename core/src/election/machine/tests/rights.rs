@@ -15,9 +15,9 @@ fn created() -> Result<Answer, Failure> {
 fn standby_without_rights() -> Bench {
     let mut bench = Bench::with(options(), others());
     bench.answer(Kind::RegisterCandidate, denied());
-    bench.pass(T / 3);
+    bench.advance(T / 3);
     bench.answer(Kind::RenewSession, denied());
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     let status = bench.machine.status();
     assert!(status.lost.contains_key(&Feature::Candidates));
     assert_eq!(status.problem.unwrap().kind, FailureKind::Denied);
@@ -46,13 +46,13 @@ fn host_registers_as_candidate_with_same_session_when_permissions_return() {
 #[test]
 fn denied_group_watch_resumes_when_rights_return() {
     let mut bench = Bench::with(options(), others());
-    bench.pass(T / 3);
+    bench.advance(T / 3);
     bench.answer(Kind::WatchGroup, denied());
     bench.answer(Kind::RenewSession, denied());
-    bench.pass(ms(100));
-    assert!(!bench.asks(Kind::WatchGroup));
+    bench.advance(ms(100));
+    assert!(!bench.has_request(Kind::WatchGroup));
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
-    assert!(bench.asks(Kind::WatchGroup));
+    assert!(bench.has_request(Kind::WatchGroup));
 }
 
 #[test]
@@ -60,9 +60,9 @@ fn feature_that_is_still_denied_is_reported_again_and_not_retried() {
     let mut bench = standby_without_rights();
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
     bench.answer(Kind::RegisterCandidate, denied());
-    bench.pass(T / 3);
+    bench.advance(T / 3);
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
-    assert!(!bench.asks(Kind::RegisterCandidate));
+    assert!(!bench.has_request(Kind::RegisterCandidate));
     let lost = bench.machine.status().lost;
     assert!(lost.contains_key(&Feature::Candidates));
 }
@@ -73,9 +73,9 @@ fn denied_acquire_is_cleared_from_status_when_permissions_return() {
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, denied());
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
-    bench.pass(T / 3);
+    bench.advance(T / 3);
     bench.answer(Kind::RenewSession, denied());
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
     assert_eq!(bench.machine.status().problem, None);
 }
@@ -86,7 +86,7 @@ fn permission_error_of_ended_session_does_not_hide_critical_check_in_status() {
     bench.answer_read(released(6));
     bench.answer(Kind::Acquire, denied());
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(7, "theirs"))));
-    bench.pass(T / 3);
+    bench.advance(T / 3);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     let kind = FailureKind::CheckCritical;
@@ -108,7 +108,7 @@ fn joining_without_liveness_check() -> Bench {
 fn liveness_check_is_registered_again_after_session_creation_is_denied() {
     let mut bench = joining_without_liveness_check();
     bench.answer(Kind::CreateSession, denied());
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
     bench.answer(Kind::CreateSession, created());
     assert!(bench.machine.status().lost.is_empty());
@@ -119,7 +119,7 @@ fn status_keeps_reporting_that_session_has_no_liveness_check() {
     let mut bench = joining_without_liveness_check();
     bench.answer(Kind::CreateSession, created());
     bench.answer(Kind::Read, denied());
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer_read(held(6, "theirs"));
     assert!(bench.machine.status().lost.contains_key(&Feature::Liveness));
 }

@@ -8,24 +8,28 @@ use super::*;
 struct Slow {
     bench: Bench,
     late: Duration,
-    asked: Vec<(OpId, Timestamp)>,
+    pending: Vec<(OpId, Timestamp)>,
 }
 
 impl Slow {
     fn new(bench: Bench, late: Duration) -> Self {
-        let asked = Vec::new();
-        Self { bench, late, asked }
+        let pending = Vec::new();
+        Self {
+            bench,
+            late,
+            pending,
+        }
     }
 
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         let end = self.bench.now + time;
         while self.bench.now < end {
             self.take_up();
-            while let Some((op, asked_at)) = self.due() {
-                self.asked.retain(|(known, _)| *known != op);
-                let place = self.bench.under_way.iter().position(|(of, _)| *of == op);
-                let (op, call) = self.bench.under_way.remove(place.unwrap());
-                let in_time = self.bench.now < asked_at + self.bench.timeouts[&op];
+            while let Some((op, requested_at)) = self.due() {
+                self.pending.retain(|(known, _)| *known != op);
+                let place = self.bench.in_flight.iter().position(|(of, _)| *of == op);
+                let (op, call) = self.bench.in_flight.remove(place.unwrap());
+                let in_time = self.bench.now < requested_at + self.bench.timeouts[&op];
                 let result = match in_time {
                     true => Ok(answer(&call).unwrap()),
                     false => Err(failure(FailureKind::Unavailable)),
@@ -33,15 +37,15 @@ impl Slow {
                 self.bench.step(Event::Completed { op, result });
                 self.take_up();
             }
-            self.bench.pass(ms(2));
+            self.bench.advance(ms(2));
         }
     }
 
     fn take_up(&mut self) {
-        for (op, call) in &self.bench.under_way {
-            let known = self.asked.iter().any(|(known, _)| known == op);
+        for (op, call) in &self.bench.in_flight {
+            let known = self.pending.iter().any(|(known, _)| known == op);
             if !known && answer(call).is_some() {
-                self.asked.push((*op, self.bench.now));
+                self.pending.push((*op, self.bench.now));
             }
         }
     }
@@ -50,7 +54,7 @@ impl Slow {
         let due = |(op, at): &&(OpId, Timestamp)| {
             *at + self.late.min(self.bench.timeouts[op]) <= self.bench.now
         };
-        self.asked.iter().find(due).copied()
+        self.pending.iter().find(due).copied()
     }
 }
 
@@ -66,7 +70,7 @@ fn answer(call: &Call) -> Option<Answer> {
 
 #[test]
 fn leader_survives_any_latency_within_lease_limit() {
-    for terms in [
+    for lease_params in [
         LeaseParams::managed(D, T),
         LeaseParams::managed(ms(5000), T),
         LeaseParams::managed(T, T),
@@ -75,11 +79,11 @@ fn leader_survives_any_latency_within_lease_limit() {
         LeaseParams::companion(D, T),
     ] {
         for tenths in 1..=9 {
-            let late = terms.longest_answer() * tenths / 10;
-            let mut slow = Slow::new(Bench::leader(terms), late);
+            let late = lease_params.longest_answer() * tenths / 10;
+            let mut slow = Slow::new(Bench::leader(lease_params), late);
             for _ in 0..200 {
-                slow.pass(ms(100));
-                assert!(slow.bench.leads(), "{late:?} of {terms:?}");
+                slow.advance(ms(100));
+                assert!(slow.bench.leads(), "{late:?} of {lease_params:?}");
             }
         }
     }
@@ -90,21 +94,21 @@ fn lost_lock_check_response_does_not_delay_next_check() {
     let mut bench = Bench::leader(LeaseParams::managed(D, T));
     let interval = LeaseParams::managed(D, T).confirm_interval();
     let reads = |bench: &Bench| {
-        let all = bench.under_way.iter();
+        let all = bench.in_flight.iter();
         all.filter(|(_, call)| *call == Call::Read).count()
     };
     for sent in 1..=3 {
-        bench.pass(interval);
+        bench.advance(interval);
         assert_eq!(reads(&bench), sent);
     }
     let newest = bench.now;
-    let (op, _) = bench.under_way.pop().unwrap();
+    let (op, _) = bench.in_flight.pop().unwrap();
     let result = Ok(Answer::Lock(held(9, "ours")));
     bench.step(Event::Completed { op, result });
     assert_eq!(bench.lease().confirmed_at(), newest);
 
     // A late response to an earlier request changes neither the lease nor the status.
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer_read(held(9, "ours"));
     assert_eq!(bench.lease().confirmed_at(), newest);
     let op = bench.remove(Kind::Read).unwrap();
@@ -134,8 +138,8 @@ fn liveness_check_is_still_refreshed_when_every_session_renewal_is_slow() {
     let mut slow = Slow::new(bench, ms(1500));
     let mut fed = 0;
     for _ in 0..200 {
-        slow.pass(ms(100));
-        if slow.bench.asks(Kind::PassLivenessCheck) {
+        slow.advance(ms(100));
+        if slow.bench.has_request(Kind::PassLivenessCheck) {
             slow.bench.answer(Kind::PassLivenessCheck, Ok(Answer::Done));
             fed += 1;
         }
@@ -147,7 +151,7 @@ fn liveness_check_is_still_refreshed_when_every_session_renewal_is_slow() {
 fn restarted_daemon_reuses_its_session_even_if_lookup_is_slow() {
     let bench = Bench::after(LeaseParams::managed(D, T), adoptable());
     let mut slow = Slow::new(bench, ms(600));
-    slow.pass(ms(700));
+    slow.advance(ms(700));
     assert_eq!(slow.bench.machine.status().phase, Phase::Standby);
 }
 
@@ -163,25 +167,25 @@ fn lock_holder_hands_over_to_standby_if_store_responses_are_always_too_late() {
             store: "etcd",
             ..StoreNouns::CONSUL
         };
-        slow.pass(ms(700));
-        assert!(slow.bench.asks(Kind::Read));
-        slow.pass(ms(4000));
+        slow.advance(ms(700));
+        assert!(slow.bench.has_request(Kind::Read));
+        slow.advance(ms(4000));
         let status = slow.bench.machine.status();
         assert!(!slow.bench.leads());
         if gives_up {
             let slow_consul = Some(StepDownReason::Blocked(Blocker::SlowConsul));
             assert_eq!(status.step_down_reason, slow_consul);
-            assert!(slow.bench.asks(Kind::HandOver));
+            assert!(slow.bench.has_request(Kind::HandOver));
         } else {
             assert_eq!(status.phase, Phase::Standby, "nobody else would have it");
-            let trouble = status.problem.unwrap().message;
-            assert!(trouble.starts_with("etcd takes "), "{trouble}");
+            let problem = status.problem.unwrap().message;
+            assert!(problem.starts_with("etcd takes "), "{problem}");
             assert!(
-                trouble.ends_with("why etcd is slow, or raise --lock-delay"),
-                "{trouble}"
+                problem.ends_with("why etcd is slow, or raise --lock-delay"),
+                "{problem}"
             );
             slow.late = ms(100);
-            slow.pass(ms(6000));
+            slow.advance(ms(6000));
             assert!(slow.bench.leads());
         }
     }
@@ -190,23 +194,23 @@ fn lock_holder_hands_over_to_standby_if_store_responses_are_always_too_late() {
 #[test]
 fn slow_acquire_makes_host_leader_only_if_nftables_fence_works() {
     let plain = LeaseParams::managed(D, T);
-    for (terms, works, leads) in [
+    for (lease_params, works, leads) in [
         (plain.with_fence(), true, true),
         (plain.with_fence(), false, false),
         (plain, true, false),
     ] {
-        let mut bench = Bench::standby(terms);
+        let mut bench = Bench::standby(lease_params);
         bench.machine.observe(Observation::Fence { works });
         bench.answer_read(released(6));
-        let asked_at = bench.now;
-        bench.pass(ms(1000));
+        let requested_at = bench.now;
+        bench.advance(ms(1000));
         bench.answer(Kind::Acquire, Ok(Answer::Done));
-        assert_eq!(bench.leads(), leads, "{terms:?}, {works}");
+        assert_eq!(bench.leads(), leads, "{lease_params:?}, {works}");
         if leads {
-            assert_eq!(bench.lease().confirmed_at(), asked_at);
+            assert_eq!(bench.lease().confirmed_at(), requested_at);
             let mut slow = Slow::new(bench, ms(1000));
             for _ in 0..100 {
-                slow.pass(ms(100));
+                slow.advance(ms(100));
                 assert!(slow.bench.leads());
             }
         }
@@ -216,14 +220,14 @@ fn slow_acquire_makes_host_leader_only_if_nftables_fence_works() {
 /// Each lease ends before the next confirmation arrives, so the VIP would otherwise flap forever.
 #[test]
 fn leader_gives_up_lock_if_lease_keeps_expiring_before_store_responds() {
-    let terms = LeaseParams::managed(D, T).with_fence();
-    let mut bench = Bench::leading_by(terms, options(), takeover::others());
+    let lease_params = LeaseParams::managed(D, T).with_fence();
+    let mut bench = Bench::leading_by(lease_params, options(), takeover::others());
     bench.machine.observe(Observation::Fence { works: true });
     // The first lease expires before any confirmation arrives.
     let mut slow = Slow::new(bench, D);
-    slow.pass(D);
+    slow.advance(D);
     slow.late = ms(1800);
-    slow.pass(ms(20_000));
-    let ending = slow.bench.machine.status().step_down_reason;
-    assert_eq!(ending, Some(StepDownReason::Blocked(Blocker::SlowConsul)));
+    slow.advance(ms(20_000));
+    let reason = slow.bench.machine.status().step_down_reason;
+    assert_eq!(reason, Some(StepDownReason::Blocked(Blocker::SlowConsul)));
 }

@@ -20,37 +20,40 @@ fn standby() -> Bench {
     bench
 }
 
-fn hear(bench: &mut Bench, patience: Duration) {
-    hear_from(bench, "theirs", patience);
+fn receive_heartbeat(bench: &mut Bench, timeout: Duration) {
+    heartbeat_from(bench, "theirs", timeout);
 }
 
-fn hear_from(bench: &mut Bench, session: &str, patience: Duration) {
-    let question = bench.now.sequence();
+fn heartbeat_from(bench: &mut Bench, session: &str, timeout: Duration) {
+    let request_id = bench.now.sequence();
     bench.step(Event::Received {
         at: bench.now,
         from: SocketAddr::from((Ipv4Addr::LOCALHOST, 2)),
         received: Datagram {
             from: SessionId::new(session),
             leader: SessionId::new(session),
-            sequence: question,
-            message: Message::Heartbeat { heartbeat_timeout: patience, vouch_request: question },
+            sequence: request_id,
+            message: Message::Heartbeat {
+                heartbeat_timeout: timeout,
+                vouch_request: request_id,
+            },
         },
     });
 }
 
 /// Returns a standby that has seen a voter list with `voter`, and a heartbeat with the timeout
-/// `patience`.
-fn hearing(voter: (&str, u64), patience: Duration) -> Bench {
+/// `timeout`.
+fn listening(voter: (&str, u64), timeout: Duration) -> Bench {
     let mut bench = standby();
     let read = listing(7, NUMBER, &[LEADER, voter], D);
     bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
-    hear(&mut bench, patience);
+    receive_heartbeat(&mut bench, timeout);
     bench
 }
 
 #[test]
 fn standby_delays_its_shutdown_if_leaders_short_lease_depends_on_it() {
-    let backs = |voter, patience| hearing(voter, patience).machine.vouches_for_short_lease();
+    let backs = |voter, timeout| listening(voter, timeout).machine.vouches_for_short_lease();
     assert!(backs(OURS, ms(400)));
     assert!(!backs(OURS, ms(600)));
     assert!(!backs(("web3", 3), ms(400)));
@@ -60,9 +63,9 @@ fn standby_delays_its_shutdown_if_leaders_short_lease_depends_on_it() {
 /// lease.
 #[test]
 fn standby_still_knows_that_leader_depends_on_it_when_a_heartbeat_is_late() {
-    let mut bench = hearing(OURS, ms(400));
+    let mut bench = listening(OURS, ms(400));
     for _ in 0..35 {
-        bench.pass(ms(10));
+        bench.advance(ms(10));
     }
     assert_eq!(bench.sent[0].message, Message::LeaderQuery);
     assert!(bench.machine.vouches_for_short_lease());
@@ -76,7 +79,7 @@ fn former_leader_extends_successors_lease_unless_it_is_shutting_down() {
         bench.step(reason);
         bench.off();
         bench.answer(Kind::HandOver, Ok(Answer::Done));
-        hear_from(&mut bench, "next", ms(600));
+        heartbeat_from(&mut bench, "next", ms(600));
         assert_eq!(bench.vouched.len(), vouches);
     }
 }
@@ -85,7 +88,7 @@ fn former_leader_extends_successors_lease_unless_it_is_shutting_down() {
 fn standby_keeps_extending_leaders_lease_while_shutting_down() {
     let mut bench = standby();
     bench.step(Event::Stop);
-    hear(&mut bench, ms(400));
+    receive_heartbeat(&mut bench, ms(400));
     assert_eq!(bench.vouched.len(), 1);
 }
 
@@ -98,7 +101,7 @@ fn drained_host_learns_from_voter_list_that_leaders_short_lease_depends_on_it() 
         read.candidates
             .retain(|candidate| candidate.session != ours().session);
         bench.answer(Kind::WatchGroup, Ok(Answer::Group(read)));
-        hear(&mut bench, ms(400));
+        receive_heartbeat(&mut bench, ms(400));
         assert_eq!(bench.machine.vouches_for_short_lease(), backs);
     }
 }

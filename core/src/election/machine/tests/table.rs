@@ -14,19 +14,19 @@ fn completed(bench: &mut Bench, request: Kind, result: Result<Answer, Failure>) 
 }
 
 fn group(bench: &mut Bench, drained: &[&str]) {
-    if bench.asks(Kind::WatchGroup) {
+    if bench.has_request(Kind::WatchGroup) {
         bench.answer_drained(9, takeover::others(), drained);
     }
 }
 
-fn terms() -> LeaseParams {
+fn lease_params() -> LeaseParams {
     LeaseParams::managed(D, T)
 }
 
 const STATES: &[(&str, Make)] = &[
-    ("adopting", || Bench::after(terms(), adoptable())),
+    ("adopting", || Bench::after(lease_params(), adoptable())),
     ("adopted, looking", || {
-        let mut bench = Bench::after(terms(), adoptable());
+        let mut bench = Bench::after(lease_params(), adoptable());
         bench.on();
         bench.answer(
             Kind::FindSession,
@@ -40,68 +40,68 @@ const STATES: &[(&str, Make)] = &[
             name,
             session: None,
         };
-        let mut bench = Bench::after(terms(), before);
+        let mut bench = Bench::after(lease_params(), before);
         bench.off();
         bench.answer_read(missing(5));
         bench
     }),
-    ("clearing", || Bench::start(terms())),
+    ("clearing", || Bench::start(lease_params())),
     ("preflight", || {
-        let mut bench = Bench::start(terms());
+        let mut bench = Bench::start(lease_params());
         bench.off();
         bench
     }),
     ("joining", || {
-        let mut bench = Bench::start(terms());
+        let mut bench = Bench::start(lease_params());
         bench.off();
         bench.answer_read(missing(5));
         bench
     }),
     ("joining, unanswered", || {
-        let mut bench = Bench::start(terms());
+        let mut bench = Bench::start(lease_params());
         bench.off();
         bench.answer_read(missing(5));
         bench.answer(Kind::CreateSession, Err(failure(FailureKind::Unavailable)));
-        bench.pass(ms(100));
+        bench.advance(ms(100));
         bench
     }),
-    ("standby, looking", || Bench::standby(terms())),
+    ("standby, looking", || Bench::standby(lease_params())),
     ("standby, held by another", || {
-        let mut bench = Bench::standby(terms());
+        let mut bench = Bench::standby(lease_params());
         bench.answer_read(held(6, "theirs"));
         bench
     }),
     ("standby, key missing", || {
-        let mut bench = Bench::standby(terms());
+        let mut bench = Bench::standby(lease_params());
         bench.answer_read(missing(6));
         bench
     }),
     ("standby, abandoned", || {
-        let mut bench = Bench::standby(terms());
+        let mut bench = Bench::standby(lease_params());
         bench.answer_read(abandoned(6));
         bench
     }),
     ("standby, not a lock", || {
-        let mut bench = Bench::standby(terms());
+        let mut bench = Bench::standby(lease_params());
         bench.answer_read(not_a_lock(6));
         bench
     }),
     ("standby, acquiring", || {
-        let mut bench = Bench::standby(terms());
+        let mut bench = Bench::standby(lease_params());
         bench.answer_read(released(6));
         bench
     }),
-    ("leading", || Bench::leader(terms())),
+    ("leading", || Bench::leader(lease_params())),
     ("leading, confirming", || {
-        let mut bench = Bench::leader(terms());
-        bench.pass(ms(334));
+        let mut bench = Bench::leader(lease_params());
+        bench.advance(ms(334));
         bench
     }),
     ("candidate, group unknown", || {
         let options = takeover::options();
         let mut bench = Bench::of(Params {
             options,
-            ..params(terms())
+            ..params(lease_params())
         });
         bench.off();
         bench.answer_read(released(5));
@@ -114,52 +114,52 @@ const STATES: &[(&str, Make)] = &[
     }),
     ("candidate, drained", || {
         let mut bench = Bench::with(takeover::options(), vec![]);
-        bench.pass(ms(200));
+        bench.advance(ms(200));
         bench.answer_drained(7, vec![], &["web1"]);
         bench
     }),
     ("leading, with candidates", || {
         let mut bench = Bench::leading(takeover::options(), takeover::others());
-        bench.pass(ms(100));
+        bench.advance(ms(100));
         bench
     }),
     ("resigning, address up", || {
-        let mut bench = Bench::leader(terms());
+        let mut bench = Bench::leader(lease_params());
         bench.step(Event::Stop);
         bench.on();
         bench
     }),
     ("resigning, releasing", || {
-        let mut bench = Bench::leader(terms());
+        let mut bench = Bench::leader(lease_params());
         bench.step(Event::Stop);
         bench.off();
         bench
     }),
     ("resigning, not remembered", || {
-        let mut bench = Bench::leader(terms());
+        let mut bench = Bench::leader(lease_params());
         bench.remembers = false;
         bench.step(Event::Stop);
         bench.off();
         bench
     }),
     ("resigning, destroying", || {
-        let mut bench = Bench::leader(terms());
+        let mut bench = Bench::leader(lease_params());
         bench.step(Event::Stop);
         bench.off();
         bench.answer(Kind::Release, Ok(Answer::Done));
-        bench.pass(ms(50));
+        bench.advance(ms(50));
         bench
     }),
     ("resigning to join again, destroying", || {
-        let mut bench = Bench::leader(terms());
+        let mut bench = Bench::leader(lease_params());
         bench.blocked();
         bench.off();
         bench.answer(Kind::Release, Ok(Answer::Done));
-        bench.pass(ms(50));
+        bench.advance(ms(50));
         bench
     }),
     ("stopped", || {
-        let mut bench = Bench::start(terms());
+        let mut bench = Bench::start(lease_params());
         bench.off();
         bench.step(Event::Stop);
         bench
@@ -171,7 +171,7 @@ const EVENTS: &[(&str, Do)] = &[
     ("address off", Bench::off),
     ("address on", Bench::on),
     ("address blocked", Bench::blocked),
-    ("4 s pass", |b| b.pass(ms(4000))),
+    ("4 s pass", |b| b.advance(ms(4000))),
     ("read: missing", |b| {
         completed(b, Kind::Read, Ok(Answer::Lock(missing(9))))
     }),
@@ -324,9 +324,9 @@ fn phase(bench: &Bench) -> String {
 }
 
 /// Lists each distinct request once, with the number of times that it was sent.
-fn counted(asked: &[String]) -> String {
+fn counted(requests: &[String]) -> String {
     let mut calls: Vec<(&str, u32)> = Vec::new();
-    for call in asked {
+    for call in requests {
         match calls.iter_mut().find(|(known, _)| known == call) {
             Some((_, times)) => *times += 1,
             None => calls.push((call, 1)),
@@ -345,24 +345,24 @@ fn state_transition_table_matches_snapshot() {
     for (state, make) in STATES {
         let bench = make();
         let calls: Vec<String> = bench
-            .under_way
+            .in_flight
             .iter()
             .map(|(_, call)| call.to_string())
             .collect();
         writeln!(table, "\n{state}: {} {calls:?}", phase(&bench)).unwrap();
         for (name, event) in EVENTS {
             let mut bench = make();
-            let before = (phase(&bench), bench.under_way.clone());
+            let before = (phase(&bench), bench.in_flight.clone());
             event(&mut bench);
-            let asked: Vec<String> = bench
-                .under_way
+            let requests: Vec<String> = bench
+                .in_flight
                 .iter()
-                .filter(|asked| !before.1.contains(asked))
+                .filter(|requests| !before.1.contains(requests))
                 .map(|(_, call)| call.to_string())
                 .collect();
             let after = phase(&bench);
-            if before.0 != after || !asked.is_empty() {
-                writeln!(table, "  {name:<24} -> {after:<28} {}", counted(&asked)).unwrap();
+            if before.0 != after || !requests.is_empty() {
+                writeln!(table, "  {name:<24} -> {after:<28} {}", counted(&requests)).unwrap();
             }
         }
     }

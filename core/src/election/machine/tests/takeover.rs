@@ -42,15 +42,15 @@ pub(super) fn others() -> Vec<Candidate> {
 /// Advances time for a leader, while the store confirms its lock at each read.
 pub(super) fn confirmed_for(bench: &mut Bench, millis: u64) {
     for _ in 0..millis / 10 {
-        bench.pass(ms(10));
-        if bench.asks(Kind::Read) {
+        bench.advance(ms(10));
+        if bench.has_request(Kind::Read) {
             bench.answer_read(held(9, "ours"));
         }
     }
 }
 
 pub(super) fn successor(bench: &Bench) -> Option<String> {
-    bench.under_way.iter().find_map(|(_, call)| {
+    bench.in_flight.iter().find_map(|(_, call)| {
         if let Call::Change(Change::HandOver { successor, .. }) = call {
             Some(successor.value.clone())
         } else {
@@ -68,19 +68,19 @@ fn host_is_candidate_only_while_healthy() {
     bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     assert!(!bench.machine.status().candidate);
     bench.step(Event::Health(Health::Good));
-    assert!(bench.asks(Kind::RegisterCandidate));
+    assert!(bench.has_request(Kind::RegisterCandidate));
 }
 
 #[test]
 fn deleted_candidate_entry_is_rewritten() {
     let mut bench = Bench::with(options(), vec![]);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer_group(8, vec![ours()], None);
-    assert!(!bench.asks(Kind::RegisterCandidate));
+    assert!(!bench.has_request(Kind::RegisterCandidate));
     bench.answer_group(9, vec![candidate("web2", 0)], None);
-    bench.pass(ms(100));
-    assert!(bench.asks(Kind::RegisterCandidate));
+    bench.advance(ms(100));
+    assert!(bench.has_request(Kind::RegisterCandidate));
 }
 
 #[test]
@@ -94,9 +94,9 @@ fn host_leads_even_if_candidate_entry_is_denied() {
     bench.on();
     bench.step(Event::Stop);
     bench.off();
-    assert!(bench.asks(Kind::Release));
-    bench.pass(T);
-    assert!(!bench.asks(Kind::RegisterCandidate));
+    assert!(bench.has_request(Kind::Release));
+    bench.advance(T);
+    assert!(!bench.has_request(Kind::RegisterCandidate));
 }
 
 #[test]
@@ -104,12 +104,12 @@ fn rewrites_of_invisible_candidate_entry_back_off() {
     let mut bench = Bench::with(options(), vec![]);
     let mut writes = 0;
     for index in 10..1000 {
-        bench.pass(ms(20));
-        if bench.asks(Kind::RegisterCandidate) {
+        bench.advance(ms(20));
+        if bench.has_request(Kind::RegisterCandidate) {
             bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
             writes += 1;
         }
-        if bench.asks(Kind::WatchGroup) {
+        if bench.has_request(Kind::WatchGroup) {
             bench.answer_group(index, vec![candidate("web2", 0)], None);
         }
     }
@@ -124,25 +124,25 @@ fn host_reports_full_group_and_registers_when_slot_frees() {
         let names = (0..number).map(|number| format!("web{number:03}"));
         names.map(|name| candidate(&name, 0)).collect()
     };
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer_group(10, many(GroupRead::MAX_CANDIDATES), None);
     bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     for index in 11..100 {
-        bench.pass(ms(200));
+        bench.advance(ms(200));
         bench.answer_group(index, many(GroupRead::MAX_CANDIDATES), None);
-        assert!(!bench.asks(Kind::RegisterCandidate), "{index}");
+        assert!(!bench.has_request(Kind::RegisterCandidate), "{index}");
     }
     let status = bench.machine.status();
     let why = status
         .problem
-        .map(|trouble| trouble.message)
+        .map(|problem| problem.message)
         .unwrap_or_default();
     assert!(
         !status.candidate && why.contains("maximum of 256 hosts"),
         "{why}"
     );
 
-    bench.pass(ms(200));
+    bench.advance(ms(200));
     bench.answer_group(100, many(GroupRead::MAX_CANDIDATES - 1), None);
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     let status = bench.machine.status();
@@ -167,7 +167,7 @@ fn leader_hands_over_to_best_candidate_after_vip_is_off() {
     assert_eq!(successor(&bench).as_deref(), Some("web3"));
     bench.answer(Kind::HandOver, Ok(Answer::Done));
     assert_eq!(bench.machine.status().handed_to.as_deref(), Some("web3"));
-    assert!(!bench.asks(Kind::Release));
+    assert!(!bench.has_request(Kind::Release));
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     assert_eq!(
         bench.machine.status().phase,
@@ -186,13 +186,13 @@ fn leader_falls_back_to_releasing_lock_when_store_rejects_handover() {
         bench.step(Event::Stop);
         bench.off();
         bench.answer(Kind::HandOver, Err(failure(kind)));
-        assert!(bench.asks(Kind::Release), "{kind:?}");
+        assert!(bench.has_request(Kind::Release), "{kind:?}");
     }
     let mut bench = Bench::leading(options(), others());
     bench.step(Event::Stop);
     bench.off();
     bench.answer(Kind::HandOver, Err(failure(FailureKind::Unavailable)));
-    assert!(!bench.asks(Kind::Release) && bench.asks(Kind::DestroySession));
+    assert!(!bench.has_request(Kind::Release) && bench.has_request(Kind::DestroySession));
 }
 
 #[test]
@@ -212,10 +212,10 @@ fn unhealthy_leader_hands_over_and_does_not_reacquire() {
     );
     bench.answer_read(released(20));
     bench.answer_group(21, vec![], None);
-    bench.pass(Duration::from_secs(60));
-    assert!(!bench.asks(Kind::Acquire), "not fit to lead");
+    bench.advance(Duration::from_secs(60));
+    assert!(!bench.has_request(Kind::Acquire), "not fit to lead");
     bench.step(Event::Health(Health::Good));
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn unknown_health_prevents_election_and_does_not_depose_current_leader() {
     };
     let mut bench = Bench::with(unknown, vec![]);
     bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
-    assert!(!bench.asks(Kind::Acquire) && !bench.asks(Kind::RegisterCandidate));
+    assert!(!bench.has_request(Kind::Acquire) && !bench.has_request(Kind::RegisterCandidate));
     bench.step(Event::Health(Health::Good));
     bench.answer(Kind::Acquire, Ok(Answer::Done));
     bench.on();
@@ -237,7 +237,7 @@ fn unknown_health_prevents_election_and_does_not_depose_current_leader() {
 #[test]
 fn successor_leads_after_one_consistent_read() {
     let mut bench = Bench::with(options(), vec![]);
-    bench.pass(ms(50));
+    bench.advance(ms(50));
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(9, "ours"))));
     assert!(!bench.leads(), "a watch is no proof");
     bench.answer_read(held(9, "ours"));
@@ -253,15 +253,15 @@ fn leader_ignores_switchover_request_that_is_invalid_or_predates_its_election() 
         })
     };
     let mut bench = Bench::leading(options(), others());
-    bench.pass(ms(400));
+    bench.advance(ms(400));
     bench.answer_read(held(30, "ours"));
     bench.answer_group(32, others(), request(29, Some("web2")));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     assert!(
-        !bench.asks(Kind::DropSwitchover),
+        !bench.has_request(Kind::DropSwitchover),
         "the handover to us may have deleted it"
     );
-    bench.pass(ms(900));
+    bench.advance(ms(900));
     assert!(bench.leads(), "it was not asked of us");
     bench.answer(Kind::DropSwitchover, Ok(Answer::Done));
     bench.answer_group(34, others(), request(33, Some("web9")));
@@ -273,7 +273,7 @@ fn leader_ignores_switchover_request_that_is_invalid_or_predates_its_election() 
     bench.off();
     assert_eq!(successor(&bench).as_deref(), Some("web2"));
     assert!(
-        bench.under_way.iter().any(|(_, call)| matches!(
+        bench.in_flight.iter().any(|(_, call)| matches!(
             call,
             Call::Change(Change::HandOver {
                 requested: true,
@@ -287,12 +287,12 @@ fn leader_ignores_switchover_request_that_is_invalid_or_predates_its_election() 
 #[test]
 fn switchover_waits_for_concurrency_permit() {
     let mut bench = Bench::paced_with(Pacing::SEVERAL, options(), others()).elected();
-    bench.pass(ms(400));
+    bench.advance(ms(400));
     bench.answer_read(held(30, "ours"));
     let (index, to) = (35, Some("web2".to_owned()));
     bench.answer_group(36, others(), Some(Request { index, to }));
     assert!(bench.machine.wants_permit() && bench.leads());
-    assert!(!bench.asks(Kind::DropSwitchover));
+    assert!(!bench.has_request(Kind::DropSwitchover));
     let (at, _) = bench.machine.deadline().unwrap();
     assert!(at > bench.now, "it would look again and again");
     bench.step(Event::Permit);
@@ -314,7 +314,7 @@ fn better_candidate_preempts_only_if_enabled_and_after_delay() {
     let mut bench = Bench::leading(preempting.clone(), others());
     confirmed_for(&mut bench, 990);
     assert!(bench.leads(), "the better one may be gone already");
-    bench.pass(ms(20));
+    bench.advance(ms(20));
     bench.off();
     assert_eq!(successor(&bench).as_deref(), Some("web3"));
 
@@ -349,7 +349,7 @@ fn new_leader_does_not_hand_back_to_host_that_just_stopped() {
 fn newest_of_equal_candidates_is_successor() {
     let mut hosts = vec![ours(), candidate("web2", 0), candidate("web3", 0)];
     let mut bench = Bench::leading(options(), hosts.clone());
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     hosts.push(candidate("web4", 0));
     bench.answer_group(12, hosts, None);
     bench.step(Event::Stop);
@@ -403,8 +403,8 @@ fn higher_priority_candidates_acquire_abandoned_lock_first() {
         bench.answer(Kind::Watch, Ok(Answer::Lock(abandoned(8))));
         bench.answer_read(abandoned(8));
         let since = bench.now;
-        while !bench.asks(Kind::Acquire) {
-            bench.pass(ms(1));
+        while !bench.has_request(Kind::Acquire) {
+            bench.advance(ms(1));
         }
         bench.now.since(since)
     };
@@ -424,25 +424,25 @@ fn liveness_check_is_refreshed_only_after_session_renewal_succeeds() {
         ..options()
     };
     let mut bench = Bench::with(alive.clone(), vec![]);
-    bench.pass(ms(1001));
+    bench.advance(ms(1001));
     assert!(
-        !bench.asks(Kind::PassLivenessCheck),
+        !bench.has_request(Kind::PassLivenessCheck),
         "no renewal was answered"
     );
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
     bench.answer(Kind::PassLivenessCheck, Ok(Answer::Done));
-    bench.pass(ms(1100));
+    bench.advance(ms(1100));
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
     bench.answer(
         Kind::PassLivenessCheck,
         Err(failure(FailureKind::CheckMissing)),
     );
-    bench.pass(ms(1100));
+    bench.advance(ms(1100));
     bench.answer(Kind::RenewSession, Ok(Answer::Done));
     bench.answer(Kind::RegisterLivenessCheck, Ok(Answer::Done));
 
     let mut leader = Bench::leading(alive, vec![]);
-    leader.pass(ms(400));
+    leader.advance(ms(400));
     leader.answer_read(held(9, "ours"));
     leader.answer(
         Call::RegisterLivenessCheck { leads: true },
@@ -474,7 +474,7 @@ fn session_is_created_without_denied_liveness_check() {
         Kind::RegisterLivenessCheck,
         Err(failure(FailureKind::Denied)),
     );
-    assert!(bench.asks(Call::CreateSession {
+    assert!(bench.has_request(Call::CreateSession {
         name: "vip-elector key-0".into(),
         liveness: false
     }));
@@ -490,17 +490,17 @@ fn groups_align_their_lock_checks_to_the_same_instants() {
     let interval = LeaseParams::managed(D, T).confirm_interval();
     for late in [0, 7, 61, 139] {
         let mut bench = Bench::paced_with(many.clone(), options(), vec![]);
-        bench.pass(ms(late));
+        bench.advance(ms(late));
         bench.answer(Kind::Watch, Ok(Answer::Lock(released(7))));
         bench.answer(Kind::Acquire, Ok(Answer::Done));
         bench.on();
         let mut confirmed_at = bench.now;
         for _ in 0..3 {
-            let asked = bench.now;
-            while !bench.asks(Kind::Read) {
-                bench.pass(ms(1));
+            let requested_at = bench.now;
+            while !bench.has_request(Kind::Read) {
+                bench.advance(ms(1));
                 assert!(
-                    bench.now.since(asked) <= interval + ms(1),
+                    bench.now.since(requested_at) <= interval + ms(1),
                     "later than it may be"
                 );
             }
@@ -520,7 +520,7 @@ fn stopping_candidate_gives_up_lock_handed_to_it() {
     let mut bench = Bench::with(options(), others());
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     bench.step(Event::Stop);
-    assert!(!bench.asks(Kind::DestroySession));
+    assert!(!bench.has_request(Kind::DestroySession));
     bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
     bench.answer_read(held(9, "ours"));
     bench.answer(Kind::HandOver, Err(failure(FailureKind::Changed)));
@@ -539,7 +539,7 @@ fn stopping_candidate_without_lock_only_destroys_session() {
         bench.step(Event::Stop);
         bench.answer(Kind::UnregisterCandidate, Ok(Answer::Done));
         bench.answer(Kind::Read, read);
-        assert!(!bench.asks(Kind::Release) && !bench.asks(Kind::HandOver));
+        assert!(!bench.has_request(Kind::Release) && !bench.has_request(Kind::HandOver));
         bench.answer(Kind::DestroySession, Ok(Answer::Done));
     }
 }

@@ -12,13 +12,13 @@ fn stopped() -> Bench {
     };
     let mut bench = Bench::leading_by(LeaseParams::companion(D, T), options, others());
     bench.step(Event::Stop);
-    bench.pass(ms(90));
+    bench.advance(ms(90));
     assert_eq!(bench.probe, None, "vip-manager may be adding the address");
     bench
 }
 
-fn look(bench: &mut Bench, is_here: bool) {
-    bench.pass(ms(25));
+fn report_vip_presence(bench: &mut Bench, is_here: bool) {
+    bench.advance(ms(25));
     assert_eq!(bench.probe.take(), Some(Action::CheckAddress));
     bench.step(Event::AddressChecked {
         stays_for: is_here.then_some(T),
@@ -29,43 +29,43 @@ fn look(bench: &mut Bench, is_here: bool) {
 #[test]
 fn handover_waits_until_vip_manager_removes_vip() {
     let mut bench = stopped();
-    look(&mut bench, true);
+    report_vip_presence(&mut bench, true);
     bench.answer(Kind::Vacate, Ok(Answer::Done));
-    look(&mut bench, true);
-    assert!(!bench.asks(Kind::HandOver));
-    look(&mut bench, false);
-    assert!(bench.asks(Kind::HandOver));
+    report_vip_presence(&mut bench, true);
+    assert!(!bench.has_request(Kind::HandOver));
+    report_vip_presence(&mut bench, false);
+    assert!(bench.has_request(Kind::HandOver));
 }
 
 #[test]
 fn leader_hands_over_immediately_if_vip_manager_has_not_added_the_vip() {
     let mut bench = stopped();
-    look(&mut bench, false);
-    assert!(bench.asks(Kind::HandOver) && !bench.asks(Kind::Vacate));
+    report_vip_presence(&mut bench, false);
+    assert!(bench.has_request(Kind::HandOver) && !bench.has_request(Kind::Vacate));
 }
 
 #[test]
 fn session_is_kept_alive_while_waiting_for_vip_manager() {
     let mut bench = stopped();
-    look(&mut bench, true);
-    bench.pass(ms(500));
+    report_vip_presence(&mut bench, true);
+    bench.advance(ms(500));
     bench.answer(Kind::Vacate, Ok(Answer::Done));
     let mut passed = 0;
     for _ in 0..400 {
-        assert!(!bench.asks(Kind::HandOver) && !bench.asks(Kind::Release));
-        passed += u32::from(bench.asks(Kind::PassLivenessCheck));
+        assert!(!bench.has_request(Kind::HandOver) && !bench.has_request(Kind::Release));
+        passed += u32::from(bench.has_request(Kind::PassLivenessCheck));
         for call in [
             Kind::PassLivenessCheck,
             Kind::RegisterLivenessCheck,
             Kind::RenewSession,
         ] {
-            if bench.asks(call) {
+            if bench.has_request(call) {
                 bench.answer(call, Ok(Answer::Done));
             }
         }
-        look(&mut bench, true);
+        report_vip_presence(&mut bench, true);
     }
-    assert!(bench.asks(Kind::Release));
+    assert!(bench.has_request(Kind::Release));
     assert!(bench.machine.status().is_address_left);
     assert!(
         passed >= 8 && bench.sent.len() >= 200,
@@ -77,7 +77,7 @@ fn session_is_kept_alive_while_waiting_for_vip_manager() {
 #[test]
 fn leader_destroys_its_session_if_it_cannot_mark_key_vacant_before_handover() {
     let mut bench = stopped();
-    look(&mut bench, true);
+    report_vip_presence(&mut bench, true);
     bench.answer(Kind::Vacate, Err(failure(FailureKind::Unavailable)));
-    assert!(bench.asks(Kind::DestroySession) && !bench.asks(Kind::HandOver));
+    assert!(bench.has_request(Kind::DestroySession) && !bench.has_request(Kind::HandOver));
 }

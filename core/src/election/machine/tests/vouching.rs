@@ -55,17 +55,17 @@ pub(super) fn all() -> Vec<Candidate> {
     vec![ours(), voter(2), voter(3)]
 }
 
-pub(super) fn vouches(number: u8, question: Timestamp) -> Event {
+pub(super) fn vouches(number: u8, request_at: Timestamp) -> Event {
     Event::Vouched(vec![VoterAnswer {
         by: Secret([number; 32]),
-        vouch_request: question.sequence(),
+        vouch_request: request_at.sequence(),
         voter: VoterKind::Prompt,
     }])
 }
 
 /// Returns the number and the hosts of the voter list whose write is in flight, if any.
 pub(super) fn written(bench: &Bench) -> Option<(ListNumber, Vec<String>)> {
-    bench.under_way.iter().find_map(|(_, call)| {
+    bench.in_flight.iter().find_map(|(_, call)| {
         if let Call::Change(Change::SetVoters {
             voters: Some(voters),
             ..
@@ -103,32 +103,32 @@ pub(super) fn left(index: u64, value: &str, list: Option<ListNumber>) -> LockRea
     }
 }
 
-const fn kind(beside_store_leader: bool) -> VoterKind {
-    match beside_store_leader {
+const fn kind(is_on_raft_leader: bool) -> VoterKind {
+    match is_on_raft_leader {
         true => VoterKind::RunsStoreLeader,
         false => VoterKind::Prompt,
     }
 }
 
 /// Returns a leader whose voters are web2 and web3, and the number of its voter list.
-pub(super) fn backed() -> (Bench, ListNumber) {
-    backed_by(LeaseParams::managed(D, T), VoterKind::Prompt)
+pub(super) fn with_support() -> (Bench, ListNumber) {
+    vouched_by(LeaseParams::managed(D, T), VoterKind::Prompt)
 }
 
 /// Returns a new leader whose standbys can vouch, but that has no voter list yet.
-pub(super) fn leading_beside_voters(terms: LeaseParams) -> Bench {
-    Bench::leading_by(terms, vouching(), all())
+pub(super) fn leading_with_voters(lease_params: LeaseParams) -> Bench {
+    Bench::leading_by(lease_params, vouching(), all())
 }
 
-/// Like `backed`, with the given lease parameters. `voter` is the kind of voter that the hosts
+/// Like `with_support`, with the given lease parameters. `voter` is the kind of voter that the hosts
 /// declare in their replies.
-pub(super) fn backed_by(terms: LeaseParams, voter: VoterKind) -> (Bench, ListNumber) {
-    with_voters(leading_beside_voters(terms), voter)
+pub(super) fn vouched_by(lease_params: LeaseParams, voter: VoterKind) -> (Bench, ListNumber) {
+    with_voters(leading_with_voters(lease_params), voter)
 }
 
 /// Lets web2 and web3 vouch for a new leader until its voter list is active.
 pub(super) fn with_voters(mut bench: Bench, voter: VoterKind) -> (Bench, ListNumber) {
-    bench.pass(ms(350));
+    bench.advance(ms(350));
     for host in [2, 3] {
         bench.step(Event::Vouched(vec![VoterAnswer {
             by: Secret([host; 32]),
@@ -137,38 +137,38 @@ pub(super) fn with_voters(mut bench: Bench, voter: VoterKind) -> (Bench, ListNum
         }]));
     }
     bench.answer_read(held(8, "ours"));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     let (number, hosts) = written(&bench).expect("a list");
     assert_eq!(hosts, ["web1", "web2", "web3"]);
     bench.answer(Kind::SetVoters, Ok(Answer::Done));
-    until_asked(&mut bench);
+    until_vouch_request(&mut bench);
     bench.answer_read(guarded(9, "ours", number));
     (bench, number)
 }
 
 #[test]
 fn peer_acknowledgement_with_future_timestamp_does_not_extend_lease() {
-    let prolongs = |early: Duration| {
-        let (mut bench, _) = backed();
-        bench.pass(ms(500));
+    let extends = |early: Duration| {
+        let (mut bench, _) = with_support();
+        bench.advance(ms(500));
         let before = bench.machine.status().phase;
-        let answer = |number, question: Timestamp| VoterAnswer {
+        let answer = |number, request_at: Timestamp| VoterAnswer {
             by: Secret([number; 32]),
-            vouch_request: question.sequence(),
+            vouch_request: request_at.sequence(),
             voter: VoterKind::Prompt,
         };
         let both = vec![answer(2, bench.now + early), answer(3, bench.now)];
         bench.step(Event::Vouched(both));
         bench.machine.status().phase != before
     };
-    assert_eq!([ms(0), ms(1)].map(prolongs), [true, false]);
+    assert_eq!([ms(0), ms(1)].map(extends), [true, false]);
 }
 
 /// Advances time until the next consistent read is sent.
-pub(super) fn until_asked(bench: &mut Bench) {
+pub(super) fn until_vouch_request(bench: &mut Bench) {
     for _ in 0..40 {
-        if !bench.asks(Kind::Read) {
-            bench.pass(ms(10));
+        if !bench.has_request(Kind::Read) {
+            bench.advance(ms(10));
         }
     }
 }
@@ -177,10 +177,10 @@ pub(super) fn until_asked(bench: &mut Bench) {
 pub(super) fn silence(bench: &mut Bench, time: Duration, hosts: &[u8]) {
     let end = bench.now + time;
     while bench.now < end {
-        let asked_at = bench.now;
-        bench.pass(INTERVAL);
+        let requested_at = bench.now;
+        bench.advance(INTERVAL);
         for host in hosts {
-            bench.step(vouches(*host, asked_at));
+            bench.step(vouches(*host, requested_at));
         }
     }
 }
@@ -194,7 +194,7 @@ pub(super) fn end_session(bench: &mut Bench, list: ListNumber) {
 
 #[test]
 fn leader_survives_store_outage_while_all_voters_reply() {
-    let (mut bench, _) = backed();
+    let (mut bench, _) = with_support();
     silence(&mut bench, Duration::from_secs(300), &[2, 3]);
     assert!(bench.leads());
     let Some(VoterSupport::Voters {
@@ -214,7 +214,7 @@ fn leader_survives_store_outage_while_all_voters_reply() {
 /// group's VIP behind.
 #[test]
 fn leader_stopping_during_store_outage_steps_down_without_waiting_for_its_turn() {
-    let (mut bench, _) = backed();
+    let (mut bench, _) = with_support();
     *bench.pacing() = Pacing::SEVERAL;
     bench.step(Event::Stop);
     silence(&mut bench, ms(500), &[2, 3]);
@@ -225,7 +225,7 @@ fn leader_stopping_during_store_outage_steps_down_without_waiting_for_its_turn()
 
 #[test]
 fn leader_steps_down_after_maximum_store_outage_even_if_all_peers_reply() {
-    let (mut bench, _) = backed();
+    let (mut bench, _) = with_support();
     silence(&mut bench, UNLISTED_WAIT - Duration::from_secs(8), &[2, 3]);
     assert!(bench.leads());
     silence(&mut bench, Duration::from_secs(8), &[2, 3]);
@@ -234,7 +234,7 @@ fn leader_steps_down_after_maximum_store_outage_even_if_all_peers_reply() {
 
 #[test]
 fn leader_that_lost_its_session_reacquires_lock_without_dropping_vip() {
-    let (mut bench, list) = backed();
+    let (mut bench, list) = with_support();
     let version = bench.machine.desired_vip_state().unwrap().version;
     end_session(&mut bench, list);
     bench.answer(
@@ -247,10 +247,10 @@ fn leader_that_lost_its_session_reacquires_lock_without_dropping_vip() {
         number: list,
         index: None,
     };
-    let again = bench.under_way.iter().any(|(_, call)| {
+    let again = bench.in_flight.iter().any(|(_, call)| {
         matches!(call, Call::Change(Change::Acquire { voters, index: 10, .. }) if *voters == kept)
     });
-    assert!(again, "{:?}", bench.under_way);
+    assert!(again, "{:?}", bench.in_flight);
     bench.answer(Kind::Acquire, Ok(Answer::Done));
     assert!(bench.leads());
     assert_eq!(bench.machine.desired_vip_state().unwrap().version, version);
@@ -264,7 +264,7 @@ fn leader_that_lost_its_session_steps_down_if_check_is_critical_or_removed() {
         (FailureKind::CheckCritical, false),
         (FailureKind::CheckRemoved, false),
     ] {
-        let (mut bench, list) = backed();
+        let (mut bench, list) = with_support();
         end_session(&mut bench, list);
         assert!(bench.leads());
         bench.answer(Kind::CreateSession, Err(failure(kind)));
@@ -280,7 +280,7 @@ fn leader_that_lost_its_session_steps_down_if_another_host_may_have_led() {
         left(10, "web1", None),
         held(10, "theirs"),
     ] {
-        let (mut bench, list) = backed();
+        let (mut bench, list) = with_support();
         end_session(&mut bench, list);
         bench.answer(
             Kind::CreateSession,
@@ -294,7 +294,7 @@ fn leader_that_lost_its_session_steps_down_if_another_host_may_have_led() {
 #[test]
 fn lock_holder_overwrites_voter_list_left_by_another_process_before_leading() {
     let mut bench = Bench::leading(vouching(), all());
-    bench.pass(ms(350));
+    bench.advance(ms(350));
     bench.step(vouches(2, bench.now));
     bench.answer_read(guarded(8, "ours", NUMBER));
     // The other process's list may permit a fast takeover, and may name any hosts, so a read gives
@@ -309,13 +309,13 @@ fn lock_holder_overwrites_voter_list_left_by_another_process_before_leading() {
 
 #[test]
 fn leader_uses_new_peer_address_of_a_reinstalled_host() {
-    let mut bench = leading_beside_voters(LeaseParams::managed(D, T));
-    let anew = Candidate {
+    let mut bench = leading_with_voters(LeaseParams::managed(D, T));
+    let restarted = Candidate {
         value: "web2".to_owned(),
         ..voter(4)
     };
-    bench.pass(ms(20));
-    bench.answer_group(20, vec![ours(), anew, voter(3)], None);
+    bench.advance(ms(20));
+    bench.answer_group(20, vec![ours(), restarted, voter(3)], None);
     let contacts = bench.machine.core.voter_support.contacts();
     let ports: Vec<_> = contacts.map(|contact| contact.address.port()).collect();
     assert_eq!(ports, [4, 3]);
@@ -324,10 +324,10 @@ fn leader_uses_new_peer_address_of_a_reinstalled_host() {
 #[test]
 fn leader_writes_no_voter_list_if_a_candidate_cannot_extend_leases() {
     let mut bench = Bench::leading(vouching(), vec![ours(), voter(2), candidate("old", 0)]);
-    bench.pass(ms(350));
+    bench.advance(ms(350));
     bench.step(vouches(2, bench.now));
     bench.answer_read(held(8, "ours"));
-    bench.pass(ms(500));
+    bench.advance(ms(500));
     assert_eq!(written(&bench), None);
     let why = NoVotersReason::CannotVouch("old".to_owned());
     assert_eq!(
@@ -340,7 +340,7 @@ fn leader_writes_no_voter_list_if_a_candidate_cannot_extend_leases() {
 fn host_running_raft_leader_is_not_chosen_as_voter_if_another_host_replies() {
     for (others, expected) in [(vec![2, 3], ["web1", "web3"]), (vec![2], ["web1", "web2"])] {
         let mut bench = Bench::leading(vouching(), all());
-        bench.pass(ms(350));
+        bench.advance(ms(350));
         for host in others {
             bench.step(Event::Vouched(vec![VoterAnswer {
                 by: Secret([host; 32]),
@@ -349,7 +349,7 @@ fn host_running_raft_leader_is_not_chosen_as_voter_if_another_host_replies() {
             }]));
         }
         bench.answer_read(held(8, "ours"));
-        bench.pass(ms(100));
+        bench.advance(ms(100));
         assert_eq!(written(&bench).unwrap().1, expected);
     }
 }
@@ -357,13 +357,13 @@ fn host_running_raft_leader_is_not_chosen_as_voter_if_another_host_replies() {
 /// Losing a leader together with the store's own leader costs an election of the store.
 #[test]
 fn raft_leader_host_is_last_choice_as_successor() {
-    for (beside, expected) in [(2, "web3"), (3, "web2")] {
+    for (on_raft_leader, expected) in [(2, "web3"), (3, "web2")] {
         let mut bench = Bench::leading(vouching(), all());
         for host in [2, 3] {
             bench.step(Event::Vouched(vec![VoterAnswer {
                 by: Secret([host; 32]),
                 vouch_request: bench.now.sequence(),
-                voter: kind(host == beside),
+                voter: kind(host == on_raft_leader),
             }]));
         }
         bench.step(Event::Stop);
@@ -434,17 +434,17 @@ pub(super) fn listing(
     }
 }
 
-pub(super) fn heartbeat(question: u64) -> Event {
+pub(super) fn heartbeat(request_at: u64) -> Event {
     Event::Received {
         at: Timestamp::from_boot(Duration::MAX),
         from: SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2),
         received: Datagram {
             from: SessionId::new("theirs"),
             leader: SessionId::new("theirs"),
-            sequence: question,
+            sequence: request_at,
             message: Message::Heartbeat {
                 heartbeat_timeout: Duration::ZERO,
-                vouch_request: question,
+                vouch_request: request_at,
             },
         },
     }
@@ -453,18 +453,18 @@ pub(super) fn heartbeat(question: u64) -> Event {
 #[test]
 fn standby_waits_one_lock_delay_after_acknowledging_a_heartbeat() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
-    bench.pass(ms(2_000));
+    bench.advance(ms(2_000));
     bench.step(heartbeat(77));
     assert_eq!(bench.vouched, [77]);
-    bench.pass(ms(2_900));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(200));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(ms(2_900));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(200));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn heartbeat_replies_are_delegated_to_socket_only_while_lock_holder_is_heard() {
-    let hearing = |options| {
+    let listening = |options| {
         let mut bench = Bench::with(options, all());
         assert!(!bench.machine.only_vouches(), "it has heard nobody");
         bench.step(heartbeat(1));
@@ -474,13 +474,13 @@ fn heartbeat_replies_are_delegated_to_socket_only_while_lock_holder_is_heard() {
         machine: None,
         ..vouching()
     };
-    assert!(!hearing(no_voter).machine.only_vouches());
+    assert!(!listening(no_voter).machine.only_vouches());
 
-    let mut doubting = hearing(vouching());
+    let mut doubting = listening(vouching());
     assert!(doubting.machine.only_vouches());
     for _ in 0..1_000 {
         if doubting.sent.is_empty() {
-            doubting.pass(ms(10));
+            doubting.advance(ms(10));
         }
     }
     assert_eq!(doubting.sent[0].message, Message::LeaderQuery);
@@ -496,10 +496,10 @@ fn non_voter_waits_out_leaders_longest_possible_lease_before_taking_over() {
     // A list entry with our name but another machine ID does not make this host a voter.
     for others in [[("web2", 2), ("web3", 3)], [("web2", 2), ("web1", 9)]] {
         let mut bench = after_a_loss(&others);
-        bench.pass(UNLISTED_WAIT - ms(500));
-        assert!(!bench.asks(Kind::Acquire));
-        bench.pass(ms(600));
-        assert!(bench.asks(Kind::Acquire));
+        bench.advance(UNLISTED_WAIT - ms(500));
+        assert!(!bench.has_request(Kind::Acquire));
+        bench.advance(ms(600));
+        assert!(bench.has_request(Kind::Acquire));
     }
 }
 
@@ -517,18 +517,18 @@ fn host_waits_as_non_voter_if_only_an_older_restored_list_names_it() {
         let lost = left(21, "web2", Some(newer));
         bench.answer(Kind::Watch, Ok(Answer::Lock(lost.clone())));
         bench.answer_read(lost);
-        bench.pass(ms(1_000));
+        bench.advance(ms(1_000));
         let restored = left(8, "web2", Some(NUMBER));
         bench.answer(Kind::Watch, Ok(Answer::Lock(restored.clone())));
         bench.answer_read(restored);
         let on_both = [("web2", 2), ("web1", 1)];
         show_voters(&mut bench, 7, NUMBER, &on_both);
-        bench.pass(ms(100));
+        bench.advance(ms(100));
         show_voters(&mut bench, 7, NUMBER, &on_both);
-        bench.pass(wait - ms(600));
-        assert!(!bench.asks(Kind::Acquire), "{hosts:?}");
-        bench.pass(ms(700));
-        assert!(bench.asks(Kind::Acquire), "{hosts:?}");
+        bench.advance(wait - ms(600));
+        assert!(!bench.has_request(Kind::Acquire), "{hosts:?}");
+        bench.advance(ms(700));
+        assert!(bench.has_request(Kind::Acquire), "{hosts:?}");
     }
 }
 
@@ -543,17 +543,17 @@ fn non_voter_keeps_waiting_when_lock_key_is_deleted() {
         bench.answer_read(read);
     };
     shows(&mut bench, abandoned(8));
-    bench.pass(ms(300));
+    bench.advance(ms(300));
     shows(&mut bench, missing(30));
     bench.answer(Kind::MarkAbandoned, Ok(Answer::Done));
     bench.answer_read(LockRead {
         created: 31,
         ..abandoned(31)
     });
-    bench.pass(UNLISTED_WAIT - ms(600));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(700));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(UNLISTED_WAIT - ms(600));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(700));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 /// The store was restored, and the key has changed since. So the key's index is higher than any
@@ -576,41 +576,44 @@ fn older_voter_list_does_not_shorten_takeover_wait_of_non_voter() {
             ..snapshot
         })),
     );
-    bench.pass(UNLISTED_WAIT - ms(500));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(600));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(UNLISTED_WAIT - ms(500));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(600));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn unhealthy_voter_frees_lock_for_other_hosts() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
     bench.step(Event::Health(Health::Bad("disk full".into())));
-    bench.pass(D);
-    assert!(!bench.asks(Kind::Free), "those that can lead go first");
-    bench.pass(ms(400));
-    assert!(bench.asks(Kind::Free));
-    assert!(!bench.asks(Kind::Acquire));
+    bench.advance(D);
+    assert!(
+        !bench.has_request(Kind::Free),
+        "those that can lead go first"
+    );
+    bench.advance(ms(400));
+    assert!(bench.has_request(Kind::Free));
+    assert!(!bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn standby_stops_extending_lease_of_leader_without_session_after_grace_period() {
     let mut bench = after_a_loss(&[("web2", 2), ("web1", 1)]);
-    let mut question = 0;
+    let mut request_at = 0;
     for _ in 0..160 {
-        question += 1;
-        bench.step(heartbeat(question));
-        if bench.asks(Kind::Read) {
+        request_at += 1;
+        bench.step(heartbeat(request_at));
+        if bench.has_request(Kind::Read) {
             bench.answer_read(left(8, "web2", Some(NUMBER)));
         }
-        bench.pass(ms(1_000));
+        bench.advance(ms(1_000));
     }
     assert!(
         (145..155).contains(&bench.vouched.len()),
         "{:?}",
         bench.vouched
     );
-    assert!(bench.asks(Kind::Acquire));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
@@ -619,7 +622,7 @@ fn standby_relinks_voter_list_to_lock_after_key_is_overwritten_or_deleted() {
         let mut bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
         bench.answer(Kind::Watch, Ok(Answer::Lock(read.clone())));
         bench.answer_read(read.clone());
-        let guards = bench.under_way.iter().any(|(_, call)| {
+        let guards = bench.in_flight.iter().any(|(_, call)| {
             matches!(
                 call,
                 Call::Change(Change::MarkAbandoned {
@@ -631,7 +634,7 @@ fn standby_relinks_voter_list_to_lock_after_key_is_overwritten_or_deleted() {
                 })
             )
         });
-        assert!(guards, "{read:?}: {:?}", bench.under_way);
+        assert!(guards, "{read:?}: {:?}", bench.in_flight);
     }
 }
 
@@ -643,11 +646,11 @@ fn voter_keeps_listening_to_leader_after_both_sessions_end() {
     let theirs = SessionId::new("theirs");
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
     assert_eq!(bench.machine.listens_to(), Some(&theirs));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer(Kind::Watch, Ok(Answer::Lock(left(8, "web1", Some(NUMBER)))));
     bench.answer_read(left(8, "web1", Some(NUMBER)));
     assert_eq!(bench.machine.listens_to(), Some(&theirs));
-    bench.pass(T / 2);
+    bench.advance(T / 2);
     bench.answer(Kind::RenewSession, Err(failure(FailureKind::SessionGone)));
     assert_eq!(bench.machine.listens_to(), Some(&theirs));
 }
@@ -655,7 +658,7 @@ fn voter_keeps_listening_to_leader_after_both_sessions_end() {
 #[test]
 fn host_that_stopped_replying_gets_no_handover() {
     for alive in [2, 3] {
-        let (mut bench, _) = backed();
+        let (mut bench, _) = with_support();
         silence(&mut bench, ms(600), &[alive]);
         bench.step(Event::Stop);
         bench.off();
@@ -673,8 +676,8 @@ fn better_host_that_stopped_replying_does_not_preempt() {
         priority: 9,
         ..voter(3)
     };
-    let terms = LeaseParams::managed(D, T);
-    let mut bench = Bench::leading_by(terms, options, vec![ours(), voter(2), better]);
+    let lease_params = LeaseParams::managed(D, T);
+    let mut bench = Bench::leading_by(lease_params, options, vec![ours(), voter(2), better]);
     silence(&mut bench, ms(300), &[2, 3]);
     silence(&mut bench, ms(1_100), &[2]);
     assert!(bench.leads());

@@ -2,13 +2,13 @@
 //! the store. A voter *vouches* by promising not to take the lock for one lock-delay, which extends
 //! the leader's lease.
 //!
-//! Invariant: [`VoterSupport::backed`] returns an instant only if every voter on every list that
+//! Invariant: [`VoterSupport::vouched_at`] returns an instant only if every voter on every list that
 //! may be active in the store has vouched since that instant. [`voters`](crate::election::voters)
 //! has the safety argument.
 
-mod leader_only;
 mod direct;
 mod hosts;
+mod leader_only;
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -17,8 +17,8 @@ use core::net::{Ipv4Addr, SocketAddr};
 use core::num::NonZero;
 use core::time::Duration;
 
-use self::leader_only::Warning;
 use self::hosts::KnownHost;
+use self::leader_only::Warning;
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Pending};
 use crate::election::candidate::Contact;
 use crate::election::lease::LeaseParams;
@@ -54,7 +54,7 @@ pub(crate) struct VoterSupport {
     lock_index: Option<u64>,
     /// A lower bound on the lock's index, from the last consistent read or successful write, and
     /// when that response arrived.
-    least_index: Option<(u64, Timestamp)>,
+    min_index: Option<(u64, Timestamp)>,
     /// The write of a voter list that is in flight, the lock index that it checks, and the list's
     /// number.
     writing: Option<(Pending, u64, Option<ListNumber>)>,
@@ -149,7 +149,7 @@ impl VoterSupport {
             .retain(|list| list.index == index || number.is_some() && list.number == number);
         self.enforce(now, number);
         self.lock_index = Some(index);
-        self.least_index = Some((index, now));
+        self.min_index = Some((index, now));
     }
 
     fn enforce(&mut self, now: Timestamp, number: Option<ListNumber>) {
@@ -181,9 +181,9 @@ impl VoterSupport {
     /// That covers the voters on the active list, and on every list that may have become active
     /// since. Returns `None` if one of them has never replied, or if the lock may not be guarded by
     /// one of our lists.
-    pub(crate) fn backed(
+    pub(crate) fn vouched_at(
         &self,
-        terms: &LeaseParams,
+        lease_params: &LeaseParams,
         address: Option<SocketAddr>,
     ) -> Option<Timestamp> {
         let active_list = self.active_list?;
@@ -192,7 +192,7 @@ impl VoterSupport {
             // flight, so no promise extends the lease until this process has written a list.
             return None;
         }
-        let each = terms.keeps(Rule::EveryListCounts);
+        let each = lease_params.keeps(Rule::EveryListApplies);
         let lists = self
             .lists
             .iter()
@@ -206,12 +206,12 @@ impl VoterSupport {
         {
             return None;
         }
-        if self.lists_no_other_host(terms) {
+        if self.lists_no_other_host(lease_params) {
             return self.requested_at;
         }
         let voters = lists.flat_map(|list| &list.others);
         let answers = voters.map(|host| self.known(host)?.answered);
-        match terms.keeps(Rule::EveryVoterVouches) {
+        match lease_params.keeps(Rule::EveryVoterVouches) {
             true => answers.min().flatten(),
             false => answers.max().flatten(),
         }
@@ -227,11 +227,11 @@ impl VoterSupport {
         &self,
         sent: Pending,
         state: &LockState,
-        terms: &LeaseParams,
+        lease_params: &LeaseParams,
     ) -> bool {
-        let known = self.least_index.zip(state.index());
-        known.is_some_and(|((least, came_at), index)| index < least && sent.issued_at <= came_at)
-            && terms.keeps(Rule::OvertakenProofIsIgnored)
+        let known = self.min_index.zip(state.index());
+        known.is_some_and(|((min, came_at), index)| index < min && sent.issued_at <= came_at)
+            && lease_params.keeps(Rule::StaleConfirmationIsIgnored)
     }
 
     /// Records that this host has just acquired the lock, and that no voter list guards the lock.
@@ -242,11 +242,11 @@ impl VoterSupport {
 
     /// Forgets the lock's index, because this host begins to lead after a time in which it did not
     /// hold the lock, or was not sure of it.
-    pub(crate) fn forget_lock_index(&mut self, terms: &LeaseParams) {
-        (self.lock_index, self.least_index) = (None, None);
+    pub(crate) fn forget_lock_index(&mut self, lease_params: &LeaseParams) {
+        (self.lock_index, self.min_index) = (None, None);
         // Read the index at once. No voter list can be written without it, and a failover takes the
         // long lock-delay until a list permits the fast takeover.
-        self.wants_confirmation |= terms.may_be_direct();
+        self.wants_confirmation |= lease_params.may_be_direct();
     }
 
     /// Resets the state of the fast takeover and any quorum warning, because a new tenure begins.
@@ -415,7 +415,7 @@ impl VoterSupport {
         self.lists
             .retain(|list| number.is_some() && list.number == number);
         self.enforce(now, number);
-        (self.lock_index, self.least_index) = (None, Some((index + 1, now)));
+        (self.lock_index, self.min_index) = (None, Some((index + 1, now)));
         self.wants_confirmation = true;
         Some(Some(sent))
     }
@@ -487,17 +487,26 @@ mod tests {
             address: Some(contact(1).address),
             is_fenced: false,
         };
-        let (mut support, mut outbox) = (VoterSupport::default(), Outbox::new(&terms()));
+        let (mut support, mut outbox) = (
+            VoterSupport::default(),
+            Outbox::new(&default_lease_params()),
+        );
         support.meet_voters(at(0), &group_of(vec![voter(2), voter(3)]), &params);
         support.observe(at(0), 7, None);
         support.vouched(at(10), &contact(2).secret, VoterKind::Prompt);
         support.vouched(at(20), &contact(3).secret, VoterKind::Prompt);
         let rng = &mut fastrand::Rng::with_seed(1);
         support.write_list(at(30), &own, &params, &basis, rng, &mut outbox);
-        assert_eq!(support.backed(&terms(), basis.address), None);
+        assert_eq!(
+            support.vouched_at(&default_lease_params(), basis.address),
+            None
+        );
         support.completed(at(40), only_request(&outbox.take()), &Ok(Answer::Done));
-        assert_eq!(support.backed(&terms(), basis.address), Some(at(10)));
+        assert_eq!(
+            support.vouched_at(&default_lease_params(), basis.address),
+            Some(at(10))
+        );
         let moved = Some(contact(9).address);
-        assert_eq!(support.backed(&terms(), moved), None);
+        assert_eq!(support.vouched_at(&default_lease_params(), moved), None);
     }
 }

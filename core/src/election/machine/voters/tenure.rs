@@ -34,43 +34,48 @@ impl Tenure {
 
     /// Recomputes the lease with the parameters `terms`. Returns whether the lease now ends earlier
     /// than before.
-    pub(crate) fn follow(&mut self, terms: LeaseParams) -> bool {
+    pub(crate) fn follow(&mut self, lease_params: LeaseParams) -> bool {
         let before = self.lease;
-        if *before.params() != terms {
+        if *before.params() != lease_params {
             // The lease may rest on the voters' promises, so apply the vouching limit. Longer
             // parameters must not extend the lease beyond that limit.
-            self.lease = Lease::vouched(terms, before.confirmed_at(), self.confirmed_at);
+            self.lease = Lease::vouched(lease_params, before.confirmed_at(), self.confirmed_at);
         }
         self.lease.end() < before.end()
     }
 
     /// Records a confirmation of the lock that was requested at `sent_at`. Switches to the
     /// parameters `terms`, and extends the lease from `sent_at` unless it already ends later.
-    pub(crate) fn prove(&mut self, terms: LeaseParams, sent_at: Timestamp, now: Timestamp) {
-        self.follow(terms);
+    pub(crate) fn confirm(
+        &mut self,
+        lease_params: LeaseParams,
+        sent_at: Timestamp,
+        now: Timestamp,
+    ) {
+        self.follow(lease_params);
         self.confirmed_at = self.confirmed_at.max(sent_at);
-        let proven = Lease::from_confirm(terms, sent_at, now);
-        if proven.end() > self.lease.end() {
-            self.lease = proven;
+        let confirmed = Lease::from_confirm(lease_params, sent_at, now);
+        if confirmed.end() > self.lease.end() {
+            self.lease = confirmed;
         }
     }
 
-    /// Extends the lease from `backed`, the send time of the newest vouch request that all voters
+    /// Extends the lease from `vouched_at`, the send time of the newest vouch request that all voters
     /// have answered.
     ///
     /// An expired lease is not revived. Another host may have led in the meantime, which may be the
     /// very reason why the voters vouch again.
-    pub(crate) fn vouch(&mut self, now: Timestamp, backed: Timestamp) {
-        let terms = *self.lease.params();
-        let lease = Lease::vouched(terms, backed, self.confirmed_at);
+    pub(crate) fn vouch(&mut self, now: Timestamp, vouched_at: Timestamp) {
+        let lease_params = *self.lease.params();
+        let lease = Lease::vouched(lease_params, vouched_at, self.confirmed_at);
         // Each extension causes a refresh of the VIP in the kernel, so extend about as often as
         // confirmations would. If the VIP relies on the fence, use every reply: the lease is short,
         // and an extension is cheap.
-        let step = match terms.is_fenced() {
+        let step = match lease_params.is_fenced() {
             true => Duration::ZERO,
-            false => terms.confirm_interval() * 3 / 4,
+            false => lease_params.confirm_interval() * 3 / 4,
         };
-        let is_live = self.lease.is_live(now) || !terms.keeps(Rule::VouchNeedsLiveLease);
+        let is_live = self.lease.is_live(now) || !lease_params.keeps(Rule::VouchNeedsLiveLease);
         if lease.end() >= self.lease.end() + step && is_live {
             self.lease = lease;
         }
@@ -127,7 +132,7 @@ mod tests {
 
     #[test]
     fn peer_acknowledgements_extend_lease_only_before_it_expires() {
-        let mut tenure = Tenure::new(Lease::new(terms(), at(0)), None);
+        let mut tenure = Tenure::new(Lease::new(default_lease_params(), at(0)), None);
         tenure.vouch(at(1000), at(1000));
         assert_eq!(tenure.lease().confirmed_at(), at(1000));
         tenure.vouch(at(5000), at(5000));

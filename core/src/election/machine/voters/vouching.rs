@@ -58,7 +58,7 @@ impl Vouching {
 
     /// Records a vouch request from `leader`. If the lock's state currently allows no leader, that
     /// session is refused until it is seen holding the lock.
-    pub(crate) fn hear(&mut self, now: Timestamp, leader: &SessionId) {
+    pub(crate) fn record_heartbeat(&mut self, now: Timestamp, leader: &SessionId) {
         self.suspended.take_if(|(_, until)| now >= *until);
         if self.is_vacant {
             remember(&mut self.over, leader.clone());
@@ -108,9 +108,16 @@ impl Vouching {
 
     /// Records that `leader` sends vouch requests although another session holds the lock. Returns
     /// since when it has done so.
-    pub(crate) fn record_unknown_leader(&mut self, now: Timestamp, leader: &SessionId) -> Timestamp {
-        self.unknown_leader.take_if(|(session, _)| session != leader);
-        self.unknown_leader.get_or_insert_with(|| (leader.clone(), now)).1
+    pub(crate) fn record_unknown_leader(
+        &mut self,
+        now: Timestamp,
+        leader: &SessionId,
+    ) -> Timestamp {
+        self.unknown_leader
+            .take_if(|(session, _)| session != leader);
+        self.unknown_leader
+            .get_or_insert_with(|| (leader.clone(), now))
+            .1
     }
 
     /// Stops vouching for `leader` until it is seen to hold the lock.

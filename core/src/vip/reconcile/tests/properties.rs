@@ -55,20 +55,20 @@ proptest! {
         detects: bool,
         lock_delay in prop_oneof![Just(2500u64), Just(3000), Just(5000), Just(10_000), Just(20_000)],
     ) {
-        let terms = LeaseParams::managed(ms(lock_delay), ms(10_000));
+        let lease_params = LeaseParams::managed(ms(lock_delay), ms(10_000));
         let mut world = World::new();
-        world.asks = asking_takes.is_some();
-        world.asking_takes = ms(asking_takes.unwrap_or_default());
+        world.probes = asking_takes.is_some();
+        world.probe_duration = ms(asking_takes.unwrap_or_default());
         world.detects = detects;
         let mut span_ends = world.now;
         for happening in happenings {
             match happening {
                 Happening::Confirm => {
-                    span_ends = world.now + terms.span();
-                    world.hold(terms);
+                    span_ends = world.now + lease_params.span();
+                    world.hold(lease_params);
                 }
                 Happening::LetGo => world.let_go(),
-                Happening::Pass(millis) => world.pass(ms(u64::from(millis))),
+                Happening::Pass(millis) => world.advance(ms(u64::from(millis))),
                 Happening::Freeze(millis) => world.now = world.now + ms(u64::from(millis)),
                 Happening::Removed => world.ours_until = None,
                 Happening::Link(up) => world.link = UP.filter(|_| up),
@@ -98,7 +98,7 @@ proptest! {
             // change of the link, the task may run only later.
             if !matches!(happening, Happening::Freeze(_) | Happening::Link(_)) {
                 world.settle();
-                let live = match world.order.target {
+                let live = match world.desired.target {
                     VipTarget::HeldUntil(lease) => lease.is_live(world.now),
                     VipTarget::Kept | VipTarget::Absent => false,
                 };

@@ -6,10 +6,10 @@ use super::*;
 /// Returns a leader whose configured lock-delay is `lock_delay` milliseconds. Its current lease
 /// outlasts each test.
 fn leader(lock_delay: u64) -> World {
-    let terms = LeaseParams::managed(ms(30_000), ms(30_000)).with_fence();
+    let lease_params = LeaseParams::managed(ms(30_000), ms(30_000)).with_fence();
     let mut world = World::new();
     world.has_own_address = true;
-    world.hold(terms.with_direct_lock_delay(ms(lock_delay)));
+    world.hold(lease_params.with_direct_lock_delay(ms(lock_delay)));
     world
 }
 
@@ -19,7 +19,7 @@ fn emptied(lock_delay: u64) -> World {
     let mut world = leader(lock_delay);
     world.ours_until = None;
     world.settle();
-    world.pass(ms(5));
+    world.advance(ms(5));
     world.has_own_address = false;
     world.settle();
     world
@@ -36,14 +36,14 @@ fn externally_removed_vip_is_added_again_if_hosts_own_address_remains() {
     let mut world = leader(250);
     world.ours_until = None;
     world.settle();
-    world.pass(RETRY_PAUSE);
+    world.advance(RETRY_PAUSE);
     assert_eq!(state(&mut world), (true, false));
 }
 
 #[test]
 fn leader_restores_vip_without_stepping_down_when_its_own_address_returns() {
     let mut world = emptied(250);
-    world.pass(ms(290));
+    world.advance(ms(290));
     assert_eq!(state(&mut world), (false, false));
     world.has_own_address = true;
     assert_eq!(state(&mut world), (true, false));
@@ -53,9 +53,9 @@ fn leader_restores_vip_without_stepping_down_when_its_own_address_returns() {
 fn leader_tolerates_loss_of_its_own_address_for_lock_delay_or_carrier_delay() {
     for (lock_delay, waits) in [(250, 300), (850, 850), (2_000, 2_000)] {
         let mut world = emptied(lock_delay);
-        world.pass(ms(waits - 10));
+        world.advance(ms(waits - 10));
         assert_eq!(state(&mut world), (false, false), "{lock_delay}");
-        world.pass(ms(10));
+        world.advance(ms(10));
         assert_eq!(state(&mut world), (false, true), "{lock_delay}");
     }
 }
@@ -63,12 +63,12 @@ fn leader_tolerates_loss_of_its_own_address_for_lock_delay_or_carrier_delay() {
 #[test]
 fn host_is_temporarily_unfit_when_interface_loses_all_addresses() {
     let mut world = emptied(250);
-    world.pass(ms(300));
+    world.advance(ms(300));
     assert_eq!(state(&mut world), (false, true));
     world.let_go();
-    world.pass(REFUSED_PAUSE - ms(100));
+    world.advance(REFUSED_PAUSE - ms(100));
     assert_eq!(state(&mut world), (false, true));
-    world.pass(ms(100));
+    world.advance(ms(100));
     world.hold(strict());
     assert_eq!(state(&mut world), (true, false));
 }
@@ -77,7 +77,7 @@ fn host_is_temporarily_unfit_when_interface_loses_all_addresses() {
 fn missing_host_address_is_polled_for() {
     for (after, within) in [(ms(100), RETRY_PAUSE), (ms(1_000), POLL_INTERVAL)] {
         let mut world = emptied(250);
-        world.pass(after);
+        world.advance(after);
         let (_, wake_at) = world.rest.clone().unwrap();
         assert!(wake_at.is_some_and(|at| at <= world.now + within));
     }
@@ -89,7 +89,7 @@ fn vip_stays_up_if_only_host_address_is_lost() {
     world.has_own_address = false;
     for _ in 0..12 {
         assert_eq!(state(&mut world), (true, false));
-        world.pass(ms(500));
+        world.advance(ms(500));
     }
     world.ours_until = None;
     assert_eq!(state(&mut world), (true, false), "the loss is long ago");

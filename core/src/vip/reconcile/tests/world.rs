@@ -18,7 +18,7 @@ pub(super) const UP: Option<ObservedLink> = Some(ObservedLink {
 pub(super) struct World {
     pub(super) now: Timestamp,
     reconciler: Reconciler,
-    pub(super) order: DesiredVipState,
+    pub(super) desired: DesiredVipState,
     pub(super) link: Option<ObservedLink>,
     /// When the kernel removes the daemon's VIP at the latest. `None` if the VIP is absent.
     pub(super) ours_until: Option<Timestamp>,
@@ -36,13 +36,13 @@ pub(super) struct World {
     pub(super) lacks_fence: bool,
     /// Whether the VIP is probed before an add. The next two fields are how long the probe takes,
     /// and whether a machine replies.
-    pub(super) asks: bool,
-    pub(super) asking_takes: Duration,
+    pub(super) probes: bool,
+    pub(super) probe_duration: Duration,
     pub(super) answered: bool,
     /// How late the VIP task wakes up after each timer.
     pub(super) late: Duration,
     pub(super) steps: Vec<Step>,
-    pub(super) looks: u32,
+    pub(super) reads: u32,
     /// The reconciler's last report, and the time at which it asked to be woken.
     pub(super) rest: Option<(VipReport, Option<Timestamp>)>,
 }
@@ -52,7 +52,7 @@ impl World {
         Self {
             now: Timestamp::from_boot(Duration::from_secs(100)),
             reconciler: Reconciler::new(Announcing::of(ADDRESS.parse().unwrap())),
-            order: DesiredVipState {
+            desired: DesiredVipState {
                 version: 0,
                 target: VipTarget::Absent,
             },
@@ -66,27 +66,27 @@ impl World {
             state: VipState::Usable,
             duplicates: 0,
             lacks_fence: false,
-            asks: false,
-            asking_takes: Duration::ZERO,
+            probes: false,
+            probe_duration: Duration::ZERO,
             answered: false,
             late: Duration::ZERO,
             steps: Vec::new(),
-            looks: 0,
+            reads: 0,
             rest: None,
         }
     }
 
-    pub(super) fn hold(&mut self, terms: LeaseParams) -> Lease {
-        let lease = Lease::new(terms, self.now);
-        self.order.version += u64::from(matches!(self.order.target, VipTarget::Absent));
-        self.order.target = VipTarget::HeldUntil(lease);
+    pub(super) fn hold(&mut self, lease_params: LeaseParams) -> Lease {
+        let lease = Lease::new(lease_params, self.now);
+        self.desired.version += u64::from(matches!(self.desired.target, VipTarget::Absent));
+        self.desired.target = VipTarget::HeldUntil(lease);
         self.settle();
         lease
     }
 
     pub(super) fn let_go(&mut self) {
-        self.order.version += u64::from(!matches!(self.order.target, VipTarget::Absent));
-        self.order.target = VipTarget::Absent;
+        self.desired.version += u64::from(!matches!(self.desired.target, VipTarget::Absent));
+        self.desired.target = VipTarget::Absent;
         self.settle();
     }
 
@@ -112,7 +112,7 @@ impl World {
             link: self.link,
             vips: ours.into_iter().chain(foreign).collect(),
             prefix: 32,
-            probes_first: self.asks,
+            probes_first: self.probes,
             detects: self.detects,
             lacks_ipv6: self.lacks_ipv6,
             duplicates: self.duplicates,
@@ -125,10 +125,10 @@ impl World {
     pub(super) fn settle(&mut self) {
         self.reconciler.begin();
         for _ in 0..20 {
-            match self.reconciler.next(self.now, &self.order) {
+            match self.reconciler.next(self.now, &self.desired) {
                 Next::Read => {
                     let seen = self.seen();
-                    self.looks += 1;
+                    self.reads += 1;
                     let own = OwnAddress {
                         is_there: self.has_own_address,
                         carrier_delay: ms(300),
@@ -137,8 +137,8 @@ impl World {
                 }
                 Next::Do(step) => {
                     self.steps.push(step);
-                    let result = self.carry_out(step);
-                    self.reconciler.done(self.now, &self.order, step, result);
+                    let result = self.execute(step);
+                    self.reconciler.done(self.now, &self.desired, step, result);
                 }
                 Next::Idle { report, wake_at } => {
                     assert!(wake_at.is_none_or(|at| at > self.now), "busy");
@@ -150,7 +150,7 @@ impl World {
         panic!("never settles: {:?}", self.steps);
     }
 
-    fn carry_out(&mut self, step: Step) -> Result<(), String> {
+    fn execute(&mut self, step: Step) -> Result<(), String> {
         match step {
             Step::Add { .. } if self.refuses => return Err("no".to_owned()),
             Step::Add { prefix, .. } if self.foreign == Some(prefix) => {
@@ -192,7 +192,7 @@ impl World {
             }
             Step::Probe => {
                 assert!(self.ours_until.is_none(), "asked for what it has");
-                self.now = self.now + self.asking_takes;
+                self.now = self.now + self.probe_duration;
                 if self.answered {
                     return Err("somebody has it".to_owned());
                 }
@@ -215,7 +215,7 @@ impl World {
     }
 
     /// Advances the clock by `time`, and runs the reconciler at each wake-up time that it requests.
-    pub(super) fn pass(&mut self, time: Duration) {
+    pub(super) fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         loop {
             let wake_at = self.rest.as_ref().and_then(|(_, wake_at)| *wake_at);

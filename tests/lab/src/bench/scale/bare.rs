@@ -94,7 +94,9 @@ impl Client {
         self.namespace.enter(|| {
             let numbers: Vec<usize> = (0..locks).collect();
             numbers.chunks(at_once).try_for_each(|chunk| {
-                let keys = chunk.iter().map(|number| format!("{KEY_PREFIX}{number:04}"));
+                let keys = chunk
+                    .iter()
+                    .map(|number| format!("{KEY_PREFIX}{number:04}"));
                 let body: Vec<Value> = keys.flat_map(|key| operations(&key)).collect();
                 self.put_here("txn", &Value::from(body).to_string())
                     .map(drop)

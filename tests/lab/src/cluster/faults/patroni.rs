@@ -55,7 +55,11 @@ impl Cluster {
 
     /// Kills the store, and briefly disconnects a replica between two checks of Patroni's
     /// `failsafe_mode`. Returns after reconnecting the replica.
-    pub fn partition_briefly_in_failsafe(&mut self, primary: &str, replica: &str) -> Result<(), Error> {
+    pub fn partition_briefly_in_failsafe(
+        &mut self,
+        primary: &str,
+        replica: &str,
+    ) -> Result<(), Error> {
         self.configure_patroni(&json!({ "loop_wait": LONG_LOOP.as_secs() }))?;
         sleep(FOLLOWERS_LOOK);
         let log = self.host(primary)?.companion().log().clone();

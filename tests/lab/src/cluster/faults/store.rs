@@ -68,11 +68,12 @@ impl Cluster {
 
     /// Returns the host of the store's raft leader, as reported by any server that answers.
     pub fn raft_leader(&self) -> Result<String, Error> {
-        self.try_each_server(StoreClient::raft_leader).and_then(|address| {
-            let leads = |host: &&crate::cluster::Host| host.store_address() == address;
-            let host = self.hosts().iter().find(leads);
-            host.map(|host| host.name().to_owned())
-                .ok_or_else(|| Error::NoHost(address.to_string()))
-        })
+        self.try_each_server(StoreClient::raft_leader)
+            .and_then(|address| {
+                let leads = |host: &&crate::cluster::Host| host.store_address() == address;
+                let host = self.hosts().iter().find(leads);
+                host.map(|host| host.name().to_owned())
+                    .ok_or_else(|| Error::NoHost(address.to_string()))
+            })
     }
 }

@@ -23,38 +23,40 @@ pub(super) struct Causes {
     in_office: Option<Duration>,
     /// This host could not query the other host's Patroni and act on the response.
     apart: Option<Duration>,
-    /// `on_word`: this host extended its lease without the store. `unlisted`: it did so with a
+    /// `relies_on_promises`: this host extended its lease without the store. `unlisted`: it did so with a
     /// member list that lacks the other host.
-    on_word: Option<Duration>,
+    relies_on_promises: Option<Duration>,
     unlisted: Option<Duration>,
 }
 
 impl World<'_> {
-    pub(super) fn note_causes(&mut self) {
+    pub(super) fn record_causes(&mut self) {
         let (now, members) = (self.now, self.schedule.members);
         for (host, other) in (0..members)
             .flat_map(|host| (1..members).map(move |step| (host, (host + step) % members)))
         {
             let mut causes = self.hosts[host].causes[other];
-            let note = |at: &mut Option<Duration>, is_so: bool| *at = is_so.then_some(now).or(*at);
+            let record =
+                |at: &mut Option<Duration>, is_so: bool| *at = is_so.then_some(now).or(*at);
             let hindrances = [
                 Fault::SlowRequests,
                 Fault::FollowerFrozen,
                 Fault::FollowerKilled,
             ];
-            note(
+            record(
                 &mut causes.two_locks,
                 self.cluster.has_lock(now, host) && self.cluster.has_lock(now, other),
             );
-            note(
+            record(
                 &mut causes.two_leaders,
                 self.cluster.answer(now, host).confirms_leader() && self.cluster.leader == other,
             );
-            note(
+            record(
                 &mut causes.in_office,
-                self.cluster.answer(now, host).confirms_leader() || self.cluster.is_in_failsafe(now, host),
+                self.cluster.answer(now, host).confirms_leader()
+                    || self.cluster.is_in_failsafe(now, host),
             );
-            note(
+            record(
                 &mut causes.apart,
                 !self.reaches(host, other)
                     || !self.patroni_runs(other)
@@ -65,7 +67,7 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn note_word(&mut self, host: usize) {
+    pub(super) fn record_promise_use(&mut self, host: usize) {
         let list = self.list_of(host).unwrap_or_default();
         // In pause mode, hazard F2 would never end, so a member of a two-host cluster is not
         // excused for continuing alone.
@@ -73,7 +75,7 @@ impl World<'_> {
             self.schedule.members == 2 && self.cluster.answer(self.now, host).is_paused;
         for other in 0..HOSTS {
             let causes = &mut self.hosts[host].causes[other];
-            causes.on_word = Some(self.now);
+            causes.relies_on_promises = Some(self.now);
             if !list.listed[other] && !knows_better {
                 causes.unlisted = Some(self.now);
             }
@@ -98,7 +100,7 @@ impl World<'_> {
         } else if lately(causes.unlisted) && lately(causes.in_office) {
             "F2"
         } else if !self.knows(new, old)
-            && [causes.two_leaders, causes.apart, causes.on_word]
+            && [causes.two_leaders, causes.apart, causes.relies_on_promises]
                 .into_iter()
                 .all(lately)
         {

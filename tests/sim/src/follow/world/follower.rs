@@ -5,11 +5,11 @@ use std::time::Duration;
 use vip_core::election::target::VipTarget;
 use vip_core::election::time::Timestamp;
 use vip_core::follow::heartbeat::PeerId;
-use vip_core::follow::{self, Abilities, Machine, Position, FollowerParams};
+use vip_core::follow::{self, Abilities, FollowerParams, Machine, Position};
 use vip_core::vip::announce::Announcing;
 use vip_core::vip::reconcile::Reconciler;
 
-use super::members::{List, Looks, Memory};
+use super::members::{List, ListReads, Memory};
 use super::requests::Request;
 use super::task::Pending;
 use super::{Event, World};
@@ -22,7 +22,7 @@ const MEMORY_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Process {
     pub(super) number: u64,
     pub(super) list: Option<List>,
-    pub(super) looks: Looks,
+    pub(super) list_reads: ListReads,
     pub(super) machine: Machine,
     pub(super) reconciler: Reconciler,
     pub(super) pending: Option<Pending>,
@@ -56,7 +56,7 @@ impl World<'_> {
         {
             return;
         }
-        let terms = FollowerParams {
+        let lease_params = FollowerParams {
             source: self.schedule.source,
             lock_delay: self.schedule.lock_delays[host],
             interval: Duration::MAX,
@@ -74,7 +74,7 @@ impl World<'_> {
             .filter(|memory| self.now < memory.at + self.schedule.times().failover);
         let abilities = Abilities {
             may_be_short: host_state.kernel.setup.has_fence
-                && terms.lock_delay == follow::LOCK_DELAY,
+                && lease_params.lock_delay == follow::LOCK_DELAY,
             probes_network: true,
             was_holder: memory.is_some_and(|memory| memory.was_holder),
         };
@@ -82,9 +82,9 @@ impl World<'_> {
         self.numbers += 1;
         self.hosts[host].process = Some(Process {
             number: self.numbers,
-            machine: Machine::new(terms, abilities, self.draw.u128(..)),
+            machine: Machine::new(lease_params, abilities, self.draw.u128(..)),
             list: memory.map(|memory| memory.list),
-            looks: Looks::default(),
+            list_reads: ListReads::default(),
             wakes_at: None,
             remembers_at: self.now + MEMORY_INTERVAL,
             reconciler: Reconciler::new(announcing),
@@ -95,15 +95,15 @@ impl World<'_> {
             pending: None,
             inbox: Vec::new(),
         });
-        self.tell_list(host);
+        self.send_list(host);
         self.refresh(host);
-        self.tell_settings(host);
+        self.send_settings(host);
         self.plan_task(host, Duration::ZERO);
     }
 
     /// Sends the follower its lock-delay, health and fence state. Every follower is assumed to know
     /// the cluster's longest lock-delay.
-    pub(super) fn tell_settings(&mut self, host: usize) {
+    pub(super) fn send_settings(&mut self, host: usize) {
         let longest = self
             .schedule
             .lock_delays
@@ -133,7 +133,7 @@ impl World<'_> {
         for event in inbox.into_iter().chain([follow::Event::DeadlineReached]) {
             self.deliver(host, None, event);
         }
-        self.tell_settings(host);
+        self.send_settings(host);
         self.plan_task(host, Duration::ZERO);
     }
 
@@ -168,7 +168,7 @@ impl World<'_> {
         if machine.position(now) == Position::Stopped {
             return self.plan_task(host, Duration::ZERO);
         }
-        let (order, had_lease) = (
+        let (desired, had_lease) = (
             machine.desired_vip_state(),
             machine.lease().is_some_and(|lease| lease.is_live(now)),
         );
@@ -179,7 +179,7 @@ impl World<'_> {
         } else {
             "leases after a wait"
         };
-        self.trace.say(self.now, Who::Host(host), || {
+        self.trace.log(self.now, Who::Host(host), || {
             format!("at {now:?} {event:?}")
         });
         let (seen, lease) = (machine.seen().cloned(), machine.lease().copied());
@@ -190,14 +190,20 @@ impl World<'_> {
         let is_muted = || {
             host_state.kernel.answers_since(self.now).is_none() && host_state.kernel.is_present()
         };
-        let first = (order.target == VipTarget::Kept && is_muted())
+        let first = (desired.target == VipTarget::Kept && is_muted())
             .then(|| machine.step(now, follow::Event::GiveUp));
         let actions = machine.step(now, event);
         let actions = Vec::from_iter(first.into_iter().flatten().chain(actions));
         let deadline = machine.deadline(now);
         let digest = &mut self.tally.digest;
-        digest.follower_step(self.now, host, &actions, machine.desired_vip_state(), deadline);
-        let has_news = seen.is_some() && seen.as_ref() != machine.seen();
+        digest.follower_step(
+            self.now,
+            host,
+            &actions,
+            machine.desired_vip_state(),
+            deadline,
+        );
+        let has_update = seen.is_some() && seen.as_ref() != machine.seen();
         let new_lease = machine
             .lease()
             .filter(|current| Some(**current) != lease)
@@ -216,7 +222,7 @@ impl World<'_> {
             });
         }
         let position = machine.position(now);
-        self.trace.say(self.now, Who::Host(host), || {
+        self.trace.log(self.now, Who::Host(host), || {
             format!("  {actions:?} {position:?}")
         });
         if !had_lease && machine.lease().is_some() {
@@ -225,8 +231,8 @@ impl World<'_> {
                 self.tally.saw("leases begun without a key");
             }
         }
-        let (has_order, number) = (order != machine.desired_vip_state(), process.number);
-        if has_order {
+        let (has_desired_state, number) = (desired != machine.desired_vip_state(), process.number);
+        if has_desired_state {
             host_state
                 .kernel
                 .follow(self.now, &machine.desired_vip_state(), &host_state.clock);
@@ -247,17 +253,17 @@ impl World<'_> {
             machine.params().read_timeout(has_fence),
             machine.params().timeout(),
         );
-        if has_order || position == Position::Stopped {
+        if has_desired_state || position == Position::Stopped {
             self.plan_task(host, Duration::ZERO);
         }
         if had_lease && is_word && new_lease.is_some() {
             self.tally.saw("leases prolonged by the members' word");
-            self.note_word(host);
+            self.record_promise_use(host);
         }
         if new_lease.is_some_and(|lease| lease.params().is_fenced()) {
             self.tally.saw("short leases");
         }
-        if has_news {
+        if has_update {
             self.refresh(host);
         }
         for action in actions {
@@ -271,7 +277,7 @@ impl World<'_> {
                 action,
                 sent: now,
                 times_out: self.now + timeout,
-                is_look,
+                is_stale_read: is_look,
             });
         }
     }

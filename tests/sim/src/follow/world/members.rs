@@ -10,7 +10,7 @@ use crate::follow::HOSTS;
 use crate::follow::schedule::Fault;
 
 /// The minimum time between two reads of the member list.
-const LEAST_PAUSE: Duration = Duration::from_millis(500);
+const MIN_PAUSE: Duration = Duration::from_millis(500);
 
 /// What a follower knows of the cluster.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,7 +31,7 @@ pub(super) struct Memory {
 
 /// The scheduling state of a follower's reads of the member list.
 #[derive(Default)]
-pub(super) struct Looks {
+pub(super) struct ListReads {
     not_before: Duration,
     due: Duration,
     is_open: bool,
@@ -50,14 +50,15 @@ impl World<'_> {
     /// Schedules a read of the member list as soon as possible.
     pub(super) fn refresh(&mut self, host: usize) {
         if let Some(process) = &mut self.hosts[host].process
-            && !std::mem::replace(&mut process.looks.is_wanted, true)
+            && !std::mem::replace(&mut process.list_reads.is_wanted, true)
         {
-            process.looks.due = process.looks.not_before.max(self.now);
-            self.agenda.push(process.looks.due, Event::Look(host));
+            process.list_reads.due = process.list_reads.not_before.max(self.now);
+            self.agenda
+                .push(process.list_reads.due, Event::ReadList(host));
         }
     }
 
-    pub(super) fn look(&mut self, host: usize) {
+    pub(super) fn read_list(&mut self, host: usize) {
         let answers = !self.has(host, Fault::FollowerFrozen)
             && match self.schedule.source {
                 Source::Key => self.follower_reaches_store(host),
@@ -67,11 +68,11 @@ impl World<'_> {
         let Some(process) = self.hosts[host]
             .process
             .as_mut()
-            .filter(|process| !process.looks.is_open && process.looks.due <= self.now)
+            .filter(|process| !process.list_reads.is_open && process.list_reads.due <= self.now)
         else {
             return;
         };
-        (process.looks.is_open, process.looks.is_wanted) = (true, false);
+        (process.list_reads.is_open, process.list_reads.is_wanted) = (true, false);
         let (listed, before) = (self.cluster.listed(), process.list.unwrap_or_default());
         let known = std::array::from_fn(|member| listed[member] || before.known[member]);
         let list = answers.then_some(List {
@@ -83,7 +84,7 @@ impl World<'_> {
             .push(at, Event::Listed(host, process.number, list));
     }
 
-    pub(super) fn end_look(&mut self, host: usize, number: u64, list: Option<List>) {
+    pub(super) fn finish_list_read(&mut self, host: usize, number: u64, list: Option<List>) {
         let list = list.filter(|_| !self.has(host, Fault::FollowerFrozen));
         let Some(process) = self.hosts[host]
             .process
@@ -94,22 +95,23 @@ impl World<'_> {
         };
         process.list = list.or(process.list);
         let pause = match self.schedule.source {
-            _ if process.list.is_none_or(|list| !list.listed[host]) => LEAST_PAUSE,
-            _ if process.looks.is_wanted => Duration::ZERO,
+            _ if process.list.is_none_or(|list| !list.listed[host]) => MIN_PAUSE,
+            _ if process.list_reads.is_wanted => Duration::ZERO,
             Source::Patroni if list.is_some() => Duration::from_secs(30),
             Source::Patroni | Source::Key => Duration::from_secs(5),
         };
-        let not_before = self.now + LEAST_PAUSE;
-        process.looks = Looks {
+        let not_before = self.now + MIN_PAUSE;
+        process.list_reads = ListReads {
             not_before,
             due: not_before + pause,
-            ..Looks::default()
+            ..ListReads::default()
         };
-        self.agenda.push(process.looks.due, Event::Look(host));
-        self.tell_list(host);
+        self.agenda
+            .push(process.list_reads.due, Event::ReadList(host));
+        self.send_list(host);
     }
 
-    pub(super) fn tell_list(&mut self, host: usize) {
+    pub(super) fn send_list(&mut self, host: usize) {
         let Some(list) = self.list_of(host) else {
             return;
         };

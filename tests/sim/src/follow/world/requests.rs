@@ -20,7 +20,7 @@ pub(super) struct Request {
     pub(super) action: Action,
     pub(super) sent: Timestamp,
     pub(super) times_out: Duration,
-    pub(super) is_look: bool,
+    pub(super) is_stale_read: bool,
 }
 
 impl World<'_> {
@@ -41,7 +41,13 @@ impl World<'_> {
             }
             Action::RequestHandover(question) => {
                 let address = SocketAddr::from(([192, 0, 2, 1], host as u16));
-                (follow::Event::HandoverRequested(Requester { address, request_id: question }), None)
+                (
+                    follow::Event::HandoverRequested(Requester {
+                        address,
+                        request_id: question,
+                    }),
+                    None,
+                )
             }
             Action::Give(asker) => (
                 follow::Event::HandedOver(asker.request_id),
@@ -123,7 +129,7 @@ impl World<'_> {
             action,
             sent,
             times_out,
-            is_look,
+            is_stale_read,
         } = request;
         let is_key = action == Action::Read && self.schedule.source == Source::Key;
         let whom = if let Action::QueryMember(id) = action {
@@ -161,7 +167,7 @@ impl World<'_> {
         } else if is_key {
             // An etcd member that was paused may answer a stale read with an old state.
             let is_calm = self.schedule.only().is_some() || self.schedule.goal.is_some();
-            let is_old = is_look
+            let is_old = is_stale_read
                 && !is_calm
                 && self.schedule.seed.is_multiple_of(3)
                 && self.now < self.cluster.old_until;

@@ -22,7 +22,7 @@ const STEPS_PER_PASS: usize = 32;
 pub(super) struct Pending {
     step: Step,
     /// The desired VIP state for which the step was planned.
-    order: DesiredVipState,
+    desired: DesiredVipState,
     has_waited: bool,
     result: Option<Result<(), String>>,
 }
@@ -38,12 +38,15 @@ impl World<'_> {
             .as_mut()
             .filter(|process| process.task_plan == plan && !is_frozen)?;
         process.task_is_due = false;
-        let (now, mut order) = (host_state.clock.read(self.now), process.machine.desired_vip_state());
+        let (now, mut desired) = (
+            host_state.clock.read(self.now),
+            process.machine.desired_vip_state(),
+        );
         match process.pending.take() {
             None => process.reconciler.begin(),
             Some(pending) => {
                 if !KernelRule::NewestOrder.is_kept(self.options.broken_kernel_rule) {
-                    order = pending.order;
+                    desired = pending.desired;
                 }
                 self.take_step(host, pending)?;
                 // The kernel may have changed meanwhile.
@@ -53,10 +56,12 @@ impl World<'_> {
         for _ in 0..STEPS_PER_PASS {
             let host_state = &mut self.hosts[host];
             let reconciler = &mut host_state.process.as_mut()?.reconciler;
-            match reconciler.next(now, &order) {
-                Next::Read => {
-                    reconciler.record_observed(now, host_state.kernel.observe(), OwnAddress::default())
-                }
+            match reconciler.next(now, &desired) {
+                Next::Read => reconciler.record_observed(
+                    now,
+                    host_state.kernel.observe(),
+                    OwnAddress::default(),
+                ),
                 Next::Do(Step::Remove { .. })
                     if self.must_stay() && host == self.cluster.leader =>
                 {
@@ -66,7 +71,7 @@ impl World<'_> {
                     host,
                     Pending {
                         step,
-                        order,
+                        desired,
                         has_waited: false,
                         result: None,
                     },
@@ -100,7 +105,7 @@ impl World<'_> {
         let result = pending
             .result
             .take()
-            .or_else(|| self.ask_kernel(host, &pending));
+            .or_else(|| self.call_kernel(host, &pending));
         let host_state = &mut self.hosts[host];
         let process = host_state.process.as_mut()?;
         let Some(result) = result else {
@@ -110,14 +115,14 @@ impl World<'_> {
         };
         process.reconciler.done(
             host_state.clock.read(self.now),
-            &pending.order,
+            &pending.desired,
             pending.step,
             result,
         );
         Some(())
     }
 
-    fn ask_kernel(&mut self, host: usize, pending: &Pending) -> Option<Result<(), String>> {
+    fn call_kernel(&mut self, host: usize, pending: &Pending) -> Option<Result<(), String>> {
         let [rtnl, nftables] =
             [Fault::RtnlHeld, Fault::NftablesHeld].map(|fault| self.has(host, fault));
         let (host_state, step) = (&mut self.hosts[host], pending.step);
@@ -125,11 +130,11 @@ impl World<'_> {
             return None;
         }
         self.trace
-            .say(self.now, Who::Host(host), || format!("kernel: {step:?}"));
+            .log(self.now, Who::Host(host), || format!("kernel: {step:?}"));
         let Some(request) =
             host_state
                 .kernel
-                .prepare(self.now, step, &pending.order, &host_state.clock)
+                .prepare(self.now, step, &pending.desired, &host_state.clock)
         else {
             return Some(Ok(()));
         };

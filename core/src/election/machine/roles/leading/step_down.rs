@@ -26,8 +26,8 @@ impl Leading {
         own: &SessionId,
     ) -> Option<(StepDownReason, HandoverPlan)> {
         self.moves.update_drain_pause(core, now);
-        let (ending, plan) = self.reason_to_resign(core, now, own)?;
-        let may_refuse = core.may_refuse(&ending);
+        let (step_down, plan) = self.reason_to_resign(core, now, own)?;
+        let may_refuse = core.may_refuse(&step_down);
         // A switchover request ends the pause after a refused drain, because the operator is
         // waiting for the request's outcome.
         let is_paused = self.moves.is_drain_paused() && self.new_request(core).is_none();
@@ -37,10 +37,10 @@ impl Leading {
         core.departure
             .take_permit(&core.params.pacing, self.is_confirmation_old(now))?;
         if !may_refuse {
-            return Some((ending, plan));
+            return Some((step_down, plan));
         }
         self.restore = None;
-        self.moves.begin(now, self.tenure.since(), ending, plan);
+        self.moves.begin(now, self.tenure.since(), step_down, plan);
         None
     }
 
@@ -71,7 +71,7 @@ impl Leading {
         now: Timestamp,
         own: &SessionId,
     ) -> Option<(StepDownReason, HandoverPlan)> {
-        let to_any_host = |ending| Some((ending, HandoverPlan::default()));
+        let to_any_host = |step_down| Some((step_down, HandoverPlan::default()));
         if let Some(blocker) = core.blocker() {
             return to_any_host(StepDownReason::Blocked(blocker.clone()));
         }
@@ -109,7 +109,8 @@ impl Leading {
         let best = core.best_of(due.map(|(candidate, _)| candidate))?;
         let plan = HandoverPlan::to(&best.value);
         if let Health::Failing { reason, .. } = core.health.checks() {
-            return (!self.is_confirmation_old(now)).then(|| (StepDownReason::Unhealthy(reason.clone()), plan));
+            return (!self.is_confirmation_old(now))
+                .then(|| (StepDownReason::Unhealthy(reason.clone()), plan));
         }
         Some((StepDownReason::Preempted(best.value.clone()), plan))
     }

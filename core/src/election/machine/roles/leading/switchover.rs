@@ -32,9 +32,11 @@ impl Leading {
         // voters, and skip one that was already rejected.
         if core.departure.wants_permit()
             || self.moves.is_pending()
-            || core
-                .voter_support
-                .is_unprepared_for(request, core.backed(), &core.params.lease_params)
+            || core.voter_support.is_unprepared_for(
+                request,
+                core.vouched_at(),
+                &core.params.lease_params,
+            )
             || self.has_dropped(request)
         {
             return None;

@@ -4,12 +4,12 @@ use alloc::string::String;
 
 use super::{DEREGISTER_TIMEOUT, MANY_TIMEOUT, Resigning, Step};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind, OpId, Successor};
-use crate::election::machine::roles::joining::Joining;
 use crate::election::machine::roles::handover_notification::HandoverNotification;
+use crate::election::machine::roles::joining::Joining;
 use crate::election::machine::roles::session::Session;
 use crate::election::machine::{CALL_TIMEOUT, LOW_PRIORITY_DELAY, MachineContext, State};
-use crate::election::session_record::SessionRecord;
 use crate::election::rules::Rule;
+use crate::election::session_record::SessionRecord;
 use crate::election::status::{Outcome, StoreOperation};
 use crate::election::time::Timestamp;
 

@@ -173,7 +173,7 @@ impl Standby {
         })
     }
 
-    pub(super) fn has_to_ask(&self, core: &MachineContext) -> bool {
+    pub(super) fn must_probe(&self, core: &MachineContext) -> bool {
         core.probes_for_old_holder() && !self.has_address(core)
     }
 
@@ -241,7 +241,9 @@ impl Standby {
                 list: Some(number),
                 ..
             } if core.sessionless.is_some() => {
-                core.sessionless.as_ref().filter(|carried| carried.is_backed)?;
+                core.sessionless
+                    .as_ref()
+                    .filter(|sessionless| sessionless.is_vouched)?;
                 let voters = VotersChange::Kept {
                     number: *number,
                     index: None,
@@ -285,8 +287,8 @@ impl Standby {
             {
                 let free_at = self.waited_out(core, *list).max(core.unused_at()?);
                 let free_at = core.after_last_leader(value, *list, free_at);
-                let turn_at = core.ranked_acquire_at(own?, free_at, value == VACANT);
-                let at = at.max(core.flaps.campaign_after()).max(turn_at);
+                let acquire_at = core.ranked_acquire_at(own?, free_at, value == VACANT);
+                let at = at.max(core.flaps.campaign_after()).max(acquire_at);
                 let voters = core.voters_when_taken(list.is_some(), false);
                 Some((at, DeadlineReason::WaitedOut, acquire(index, voters)?))
             }

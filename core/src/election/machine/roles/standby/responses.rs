@@ -43,11 +43,11 @@ impl Standby {
             self.in_flight = Some((sent, Request::Confirmation));
         }
         let (sent, request) = self.in_flight.take_if(|(sent, _)| sent.op == op)?;
-        let doing = match request == Request::Confirmation {
+        let activity = match request == Request::Confirmation {
             true => StoreOperation::Reading,
             false => StoreOperation::Locking,
         };
-        core.problems.record(doing, &result);
+        core.problems.record(activity, &result);
         if let (Request::TakeOver { holder, .. }, Ok(_)) = (&request, &result) {
             let silent_since = core.vouching.last_at().unwrap_or(sent.issued_at);
             core.notes.deposed = Some((holder.clone(), now.since(silent_since)));
@@ -103,8 +103,9 @@ impl Standby {
         // an earlier read that is still in flight, it also clears this read. That applies only to a
         // recent read: after a suspend, a read in flight may be far beyond its timeout.
         let recent = now.before(CALL_TIMEOUT)..=sent.issued_at;
-        let is_cleared =
-            |proof: &Pending| Some(proof.op) == self.cleared && recent.contains(&proof.issued_at);
+        let is_cleared = |confirmation: &Pending| {
+            Some(confirmation.op) == self.cleared && recent.contains(&confirmation.issued_at)
+        };
         if self.earlier.iter().any(is_cleared) {
             self.cleared = Some(sent.op);
         }
@@ -119,7 +120,10 @@ impl Standby {
             self.discard_wait(core);
         }
         let holds = own.is_some() && state.holder() == own;
-        let ours = holds || core.voter_support.is_left_to_us(now, &state, &core.params.value);
+        let ours = holds
+            || core
+                .voter_support
+                .is_left_to_us(now, &state, &core.params.value);
         if has_gone_back || !ours {
             core.end_sessionless_tenure(now, step_down_reason(&state));
         }
@@ -151,8 +155,8 @@ impl Standby {
             self.backoff.reset();
         }
         self.confirmed_at = Some(sent.issued_at);
-        self.prove(core, now, state);
-        self.prove_holder(core, now, sent);
+        self.record_confirmed_state(core, now, state);
+        self.confirm_holder(core, now, sent);
         Some(Next::Seen(index))
     }
 
@@ -232,11 +236,14 @@ impl Standby {
         let (index, list) = (state.index()?, state.list());
         (self.may_hold, self.held) = (true, None);
         core.voter_support.observe(now, index, list);
-        if core.voter_support.read_gives_lease(list, &core.params.lease_params) {
+        if core
+            .voter_support
+            .read_gives_lease(list, &core.params.lease_params)
+        {
             return self.lead(core, now, sent, Some(index));
         }
-        if let Some(carried) = core.sessionless.take() {
-            return Some(Next::Lead(Leading::new(carried.tenure)));
+        if let Some(sessionless) = core.sessionless.take() {
+            return Some(Next::Lead(Leading::new(sessionless.tenure)));
         }
         self.view = View::Ours(Claim::Write(index));
         None
@@ -254,15 +261,20 @@ impl Standby {
         sent: Pending,
         taken_at: Option<u64>,
     ) -> Option<Next> {
-        core.voter_support.forget_lock_index(&core.params.lease_params);
-        if let Some(mut tenure) = core.sessionless.take().map(|carried| carried.tenure) {
-            tenure.prove(core.tenure_params(), sent.issued_at, now);
+        core.voter_support
+            .forget_lock_index(&core.params.lease_params);
+        if let Some(mut tenure) = core
+            .sessionless
+            .take()
+            .map(|sessionless| sessionless.tenure)
+        {
+            tenure.confirm(core.tenure_params(), sent.issued_at, now);
             return Some(Next::Lead(Leading::new(tenure)));
         }
         core.voter_support.forget_mode();
         let lease = Lease::from_confirm(core.tenure_params(), sent.issued_at, now);
         if core.vip.can_add(now, &lease) {
-            if self.has_to_ask(core) && self.cleared != Some(sent.op) {
+            if self.must_probe(core) && self.cleared != Some(sent.op) {
                 (self.view, self.not_before) = (View::Ours(Claim::Confirmation), now);
                 return None;
             }

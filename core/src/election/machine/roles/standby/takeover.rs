@@ -63,7 +63,8 @@ impl HeldLock {
     /// lock under this list.
     fn lock_delay(&self, core: &MachineContext) -> Option<Duration> {
         let voters = core.voters_of(self.list)?;
-        let is_direct = voters.is_direct || !core.params.lease_params.keeps(Rule::TakeoverNeedsDirectList);
+        let is_direct =
+            voters.is_direct || !core.params.lease_params.keeps(Rule::TakeoverNeedsFastList);
         (is_direct && core.history.was_held_under(self.list) && core.sessionless.is_none())
             .then(|| core.lock_delay_of(voters))
     }
@@ -135,7 +136,7 @@ impl Standby {
     }
 
     /// Records that a consistent read has shown the lock as held by another session.
-    pub(super) fn prove_holder(&mut self, core: &MachineContext, now: Timestamp, sent: Pending) {
+    pub(super) fn confirm_holder(&mut self, core: &MachineContext, now: Timestamp, sent: Pending) {
         if let Some(held) = &mut self.held
             && held.confirmed_at(core).is_none()
         {

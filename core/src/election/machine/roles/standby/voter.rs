@@ -23,11 +23,11 @@ impl Standby {
         leader: &SessionId,
         loyalty: Duration,
     ) {
-        core.vouching.hear(now, leader);
+        core.vouching.record_heartbeat(now, leader);
         if !core.vouching.is_for(leader) {
             return;
         }
-        let proof_since = if self.sees_leader() && !core.vouching.is_in_tenure(leader) {
+        let confirmation_since = if self.sees_leader() && !core.vouching.is_in_tenure(leader) {
             core.vouching.record_unknown_leader(now, leader)
         } else if let Some((value, since)) = self.abandoned_by()
             && now >= since + loyalty
@@ -37,7 +37,7 @@ impl Standby {
         } else {
             return;
         };
-        match self.is_confirmed_since(proof_since) {
+        match self.is_confirmed_since(confirmation_since) {
             true => core.vouching.dismiss(leader),
             false => self.invalidate(now),
         }

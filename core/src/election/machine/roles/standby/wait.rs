@@ -74,17 +74,17 @@ impl Standby {
     /// the lock-delay after its last promise, and any other host waits for the much longer vouching
     /// limit.
     pub(super) fn waited_out(&self, core: &MachineContext, list: Option<ListNumber>) -> Timestamp {
-        let terms = &core.params.lease_params;
-        if !terms.keeps(Rule::UncleanEndingWaitedOut) {
+        let lease_params = &core.params.lease_params;
+        if !lease_params.keeps(Rule::AbandonedLockWaitedOut) {
             return self.not_before;
         }
-        let proven = self.abandoned_since().unwrap_or(self.not_before);
+        let confirmed = self.abandoned_since().unwrap_or(self.not_before);
         let vouched = core
             .vouching
             .last_at()
-            .filter(|_| terms.keeps(Rule::VouchingIsWaitedOut));
-        let as_voter = proven.max(vouched.unwrap_or(proven)) + core.wait_for(list);
-        let unlisted = proven + core.unlisted_wait(list).unwrap_or_default();
+            .filter(|_| lease_params.keeps(Rule::VouchingIsWaitedOut));
+        let as_voter = confirmed.max(vouched.unwrap_or(confirmed)) + core.wait_for(list);
+        let unlisted = confirmed + core.unlisted_wait(list).unwrap_or_default();
         as_voter.max(unlisted).max(core.history.forgotten_until())
     }
 }

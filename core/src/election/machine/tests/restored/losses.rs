@@ -15,13 +15,13 @@ fn former_leader_does_not_lead_at_once_when_restore_returns_lock_it_had_lost() {
     let leads_at_once = losses.map(|(loss, request)| {
         let mut bench = Bench::leader(LeaseParams::managed(D, T));
         for read in [held(41, "ours"), loss] {
-            bench.pass(ms(400));
+            bench.advance(ms(400));
             bench.answer_read(read);
         }
         bench.off();
-        bench.pass(D + ms(500));
+        bench.advance(D + ms(500));
         bench.answer(request, Err(failure(FailureKind::Unavailable)));
-        bench.pass(ms(200));
+        bench.advance(ms(200));
         restored(&mut bench, held(41, "ours"));
         bench.leads()
     });
@@ -38,13 +38,13 @@ fn standby_assumes_restore_when_deleted_key_reappears_in_a_state_it_never_saw() 
         bench.answer_read(seen);
         bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
         restored(&mut bench, deleted);
-        bench.pass(D + ms(500));
+        bench.advance(D + ms(500));
         bench.answer(Kind::MarkAbandoned, Err(failure(FailureKind::Unavailable)));
-        bench.pass(ms(200));
+        bench.advance(ms(200));
         bench.answer_read(unseen);
         [D, ms(10)].map(|time| {
-            bench.pass(time);
-            bench.asks(Kind::Acquire)
+            bench.advance(time);
+            bench.has_request(Kind::Acquire)
         })
     });
     assert_eq!(asks, [[false, true]; 2]);
@@ -62,9 +62,9 @@ fn restore_of_deleted_key_is_detected_even_after_key_was_recreated() {
             created: 13,
             ..abandoned(13)
         });
-        bench.pass(ms(500));
+        bench.advance(ms(500));
         restored(&mut bench, unseen);
-        bench.leads() || bench.asks(Kind::Acquire)
+        bench.leads() || bench.has_request(Kind::Acquire)
     });
     assert_eq!(leads, [false; 2]);
 }
@@ -76,7 +76,7 @@ fn restore_is_detected_by_read_sent_before_key_was_recreated() {
         bench.answer_read(held(9, "theirs"));
         bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
         bench.answer(Kind::Watch, Ok(Answer::Lock(missing(12))));
-        bench.pass(ms(200));
+        bench.advance(ms(200));
         let next = LockRead {
             created: 13,
             ..held(14, "next")

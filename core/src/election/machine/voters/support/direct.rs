@@ -45,15 +45,23 @@ impl VoterSupport {
     ///
     /// Under a list that permits one, a voter's takeover may already be in flight. Another
     /// process's list may permit one too, or may be about to be replaced by a list that does.
-    pub(crate) fn read_gives_lease(&self, list: Option<ListNumber>, terms: &LeaseParams) -> bool {
+    pub(crate) fn read_gives_lease(
+        &self,
+        list: Option<ListNumber>,
+        lease_params: &LeaseParams,
+    ) -> bool {
         let is_plain = |sent: &SentList| sent.number == list && !sent.is_direct;
         list.is_none()
             || self.lists.iter().any(is_plain)
-            || !terms.keeps(Rule::DirectLeaseNeedsWrite)
+            || !lease_params.keeps(Rule::FastTakeoverLeaseNeedsWrite)
     }
 
-    pub(crate) fn is_foreign_list(&self, list: Option<ListNumber>, terms: &LeaseParams) -> bool {
-        list.is_some() && !self.wrote(list) && !self.read_gives_lease(list, terms)
+    pub(crate) fn is_foreign_list(
+        &self,
+        list: Option<ListNumber>,
+        lease_params: &LeaseParams,
+    ) -> bool {
+        list.is_some() && !self.wrote(list) && !self.read_gives_lease(list, lease_params)
     }
 
     /// Decides whether the voter list should permit a fast takeover, which also selects the short
@@ -71,13 +79,13 @@ impl VoterSupport {
             && self.lock_index.is_some()
             && !usual.keeps(Rule::ShortListFollowsList);
         let voters = self.wanted_voters(now, params, basis);
-        let counts_itself = !usual.keeps(Rule::LoneListIsNotDirect);
+        let counts_itself = !usual.keeps(Rule::LeaderOnlyListIsNotFast);
         let has_voters = (voters.is_ok() || counts_itself)
-            && (self.backed(&usual, basis.address).is_some() || is_first);
-        let is_seldom =
-            voters.is_ok_and(|all| all.iter().any(|host| host.voter == VoterKind::Seldom));
-        let obstacle = if is_seldom {
-            Some(LongLeaseReason::SeldomVoter)
+            && (self.vouched_at(&usual, basis.address).is_some() || is_first);
+        let is_sparse =
+            voters.is_ok_and(|all| all.iter().any(|host| host.voter == VoterKind::Sparse));
+        let obstacle = if is_sparse {
+            Some(LongLeaseReason::SparseVoter)
         } else {
             self.missed_at.map(|_| LongLeaseReason::MissedVoter)
         };
@@ -130,12 +138,12 @@ impl VoterSupport {
     /// Returns `false` if the store is slow, because the short lease leaves no time for that
     /// confirmation.
     pub(crate) fn may_not_receive(&self, now: Timestamp, params: &Params) -> bool {
-        let store_heard_at = self.least_index.map(|(_, came_at)| came_at);
+        let store_responded_at = self.min_index.map(|(_, came_at)| came_at);
         let interval = params.options.peer_interval.unwrap_or_default();
         let silent_from = self.newest_answer().map(|at| at + interval * 2);
         self.may_have_direct_list()
             && self.confirmation_took < params.voter_timeout()
-            && store_heard_at < silent_from
+            && store_responded_at < silent_from
             && silent_from < Some(now)
     }
 
@@ -162,10 +170,10 @@ impl VoterSupport {
     /// Returns when the slowest voter's reply becomes overdue. Returns `None` in a process with
     /// many groups, which processes too few of the replies to tell.
     fn voter_due_at(&self, params: &Params, address: Option<SocketAddr>) -> Option<Timestamp> {
-        let backed = self
-            .backed(&params.lease_params, address)
+        let vouched_at = self
+            .vouched_at(&params.lease_params, address)
             .filter(|_| params.pacing.allows_short_lease)?;
-        Some(backed + params.voter_timeout())
+        Some(vouched_at + params.voter_timeout())
     }
 
     /// Returns why the fast takeover is unavailable, or is about to become so. Returns `None` if it

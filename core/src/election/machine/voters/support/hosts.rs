@@ -30,7 +30,7 @@ pub(super) struct KnownHost {
     pub(super) answered: Option<Timestamp>,
     /// When this host's entry was first read from the store.
     met_at: Option<Timestamp>,
-    /// The kind of voter that this host has declared in its last reply. `Seldom` until its first
+    /// The kind of voter that this host has declared in its last reply. `Sparse` until its first
     /// reply.
     pub(super) voter: VoterKind,
 }
@@ -54,7 +54,7 @@ impl KnownHost {
             is_ready,
             answered: None,
             met_at: None,
-            voter: VoterKind::Seldom,
+            voter: VoterKind::Sparse,
         })
     }
 
@@ -76,22 +76,24 @@ impl VoterSupport {
         candidate: &Candidate,
         group: &Group,
         params: &Params,
-        gives_way: bool,
+        is_stepping_down: bool,
     ) -> bool {
         let missed = params.options.peer_interval.unwrap_or_default() * MISSED_BEATS;
-        let missed = missed.max(params.pacing.least_voter_silence);
+        let missed = missed.max(params.pacing.min_voter_silence);
         let last = self.last_answer_of(&candidate.value);
         // Measure the silence against our own last heartbeat only if replies are expected, and
         // otherwise against the other hosts' newest reply. Missing replies mean little in three
         // cases: a process with many groups processes few of them, voters do not answer a leader
         // that wants to step down, and after a TTL a firewall is more likely than a crash.
-        let expects_answers = params.pacing.allows_short_lease && !gives_way;
+        let expects_answers = params.pacing.allows_short_lease && !is_stepping_down;
         let is_recent = |at: &Timestamp| last > Some(at.before(params.lease_params.ttl()));
-        let asked_at = self.requested_at.filter(|at| expects_answers && is_recent(at));
-        let asked_at = asked_at.max(self.newest_answer());
-        let silence = asked_at
+        let requested_at = self
+            .requested_at
+            .filter(|at| expects_answers && is_recent(at));
+        let requested_at = requested_at.max(self.newest_answer());
+        let silence = requested_at
             .zip(last)
-            .map(|(asked_at, last)| asked_at.since(last));
+            .map(|(requested_at, last)| requested_at.since(last));
         last >= group.since_of(&candidate.session)
             && silence.is_some_and(|silence| missed < silence && silence < PRESUMED_DEAD_FOR)
     }
@@ -167,12 +169,12 @@ impl VoterSupport {
     }
 
     /// Records that the host with the secret `by` has replied to the vouch request that was sent at
-    /// `asked_at`. Updates all matching hosts, because a renamed host may have entries under both
+    /// `requested_at`. Updates all matching hosts, because a renamed host may have entries under both
     /// names for a while.
-    pub(crate) fn vouched(&mut self, asked_at: Timestamp, by: &Secret, voter: VoterKind) {
+    pub(crate) fn vouched(&mut self, requested_at: Timestamp, by: &Secret, voter: VoterKind) {
         let known = self.known.iter_mut();
         for known in known.filter(|known| known.contact.secret == *by) {
-            known.answered = known.answered.max(Some(asked_at));
+            known.answered = known.answered.max(Some(requested_at));
             known.voter = voter;
         }
     }

@@ -44,10 +44,15 @@ impl Request {
 impl VoterSupport {
     /// Records the quorum warning with this index, if there is one, and expires an old warning.
     /// This needs no deadline, because a leader takes a step for each heartbeat.
-    pub(crate) fn heed_warning(&mut self, now: Timestamp, index: Option<u64>, terms: &LeaseParams) {
+    pub(crate) fn heed_warning(
+        &mut self,
+        now: Timestamp,
+        index: Option<u64>,
+        lease_params: &LeaseParams,
+    ) {
         let last_answer = self.newest_answer();
-        let index = index.filter(|_| terms.keeps(Rule::WarningIsHeeded));
-        let expires = terms.keeps(Rule::WarningExpires);
+        let index = index.filter(|_| lease_params.keeps(Rule::WarningIsHandled));
+        let expires = lease_params.keeps(Rule::WarningExpires);
         let warning = &mut self.warning;
         if let Some(index) = index.filter(|index| warning.is_none_or(|last| last.index != *index)) {
             *warning = Some(Warning {
@@ -67,12 +72,13 @@ impl VoterSupport {
     pub(crate) fn is_unprepared_for(
         &self,
         request: &Request,
-        backed: Option<Timestamp>,
-        terms: &LeaseParams,
+        vouched_at: Option<Timestamp>,
+        lease_params: &LeaseParams,
     ) -> bool {
         let warning = self.warning;
-        warning.is_some_and(|warning| warning.index == request.index && backed <= Some(warning.at))
-            && terms.keeps(Rule::WarningWaitsForList)
+        warning
+            .is_some_and(|warning| warning.index == request.index && vouched_at <= Some(warning.at))
+            && lease_params.keeps(Rule::WarningWaitsForList)
     }
 
     /// Returns whether this leader should write a voter list that names only itself, because it has
@@ -86,10 +92,11 @@ impl VoterSupport {
         params: &Params,
         basis: &ListBasis,
     ) -> bool {
-        let terms = &params.lease_params;
-        let counts = |warning: Warning| !warning.has_voter || !terms.keeps(Rule::VoterEndsWarning);
-        (self.warning.is_some_and(counts) || !terms.keeps(Rule::LoneListNeedsWarning))
-            && terms.keeps(Rule::WarnedLeaderListsItself)
+        let lease_params = &params.lease_params;
+        let counts =
+            |warning: Warning| !warning.has_voter || !lease_params.keeps(Rule::VoterEndsWarning);
+        (self.warning.is_some_and(counts) || !lease_params.keeps(Rule::LeaderOnlyListNeedsWarning))
+            && lease_params.keeps(Rule::WarnedLeaderListsItself)
             && basis.address.is_some()
             && matches!(
                 self.wanted_voters(now, params, basis),
@@ -98,9 +105,9 @@ impl VoterSupport {
     }
 
     /// Returns whether none of the voter lists that may be active names another host.
-    pub(crate) fn lists_no_other_host(&self, terms: &LeaseParams) -> bool {
+    pub(crate) fn lists_no_other_host(&self, lease_params: &LeaseParams) -> bool {
         let mut lists = self.lists.iter();
-        match terms.keeps(Rule::LoneListIsConfirmed) {
+        match lease_params.keeps(Rule::LeaderOnlyListIsConfirmed) {
             true => lists.all(|list| list.others.is_empty()),
             false => lists.next_back().is_none_or(|list| list.others.is_empty()),
         }

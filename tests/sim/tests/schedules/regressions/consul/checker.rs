@@ -99,7 +99,7 @@ fn invariant_check_accepts_new_lease_of_frozen_leader_that_has_no_other_voters()
         (8_000, 36_000, deaf_to(1)),
         (8_000, 36_000, deaf_to(2)),
         (11_400, 11_400, Fault::StrayWarning),
-        (14_000, 36_000, Fault::Weather(slow)),
+        (14_000, 36_000, Fault::BadNetwork(slow)),
     ];
     let freeze = |at| (at, at + 2_200, Fault::Freeze { whom: Host(0) });
     faults.extend((14_000..33_000).step_by(3_010).map(freeze));

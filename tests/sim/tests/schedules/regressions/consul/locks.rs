@@ -37,7 +37,7 @@ fn leader_assumes_that_rejected_write_of_voter_list_may_have_been_committed() {
     let faults = [
         (0, 10_000, cut_peers(0, 2)),
         (10_000, 10_400, Fault::FreezeServer { whom: Host(0) }),
-        (10_000, 10_300, Fault::Weather(doubling)),
+        (10_000, 10_300, Fault::BadNetwork(doubling)),
         (10_300, 15_000, cut_agent(Host(0), Ways::Out)),
         (10_300, 15_000, cut_peers(0, 2)),
     ];

@@ -79,7 +79,7 @@ fn deposed_leader_whose_link_can_only_receive_does_not_preempt() {
     });
     let faults = [(10_000, 40_000, Fault::CutPort { whom: Leader })];
     let mut schedule = schedule(Consul, &hosts, &faults);
-    schedule.surroundings.asks_leader = true;
+    schedule.surroundings.probes_leader = true;
     schedule.surroundings.one_way_ports = Some(Ways::Out);
     assert_stays_right(&schedule);
 }

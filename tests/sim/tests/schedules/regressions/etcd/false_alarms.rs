@@ -19,7 +19,7 @@ fn reordered_read_causes_no_false_violation_when_etcd_reuses_an_index() {
     };
     let faults = [
         (1_000, 7_000, Fault::Restore),
-        (4_500, 5_500, Fault::Weather(late)),
+        (4_500, 5_500, Fault::BadNetwork(late)),
         (5_500, 5_500, Fault::DeleteKeys(Keys::One(LockKey::Lock))),
         (6_800, 10_100, Fault::Freeze { whom: Host(0) }),
         (10_000, 13_000, cut_from_etcd(1)),

@@ -5,7 +5,7 @@ use super::*;
 
 /// Hands the lock to this host.
 fn leads(bench: &mut Bench) {
-    bench.pass(ms(20));
+    bench.advance(ms(20));
     let index = bench.now.since_boot().as_millis() as u64;
     bench.answer(Kind::Watch, Ok(Answer::Lock(held(index, "ours"))));
     bench.answer_read(held(index, "ours"));
@@ -22,7 +22,7 @@ fn gives_back(bench: &mut Bench) {
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
     // The old session's requests get no more responses.
     let creates = |call: &Call| matches!(call, Call::CreateSession { .. });
-    bench.under_way.retain(|(_, call)| creates(call));
+    bench.in_flight.retain(|(_, call)| creates(call));
     bench.answer(
         Kind::CreateSession,
         Ok(Answer::Created(SessionId::new("ours"))),
@@ -42,10 +42,10 @@ fn fails(bench: &mut Bench) {
 /// Returns after how many seconds this host is a candidate again.
 fn stands_after(bench: &mut Bench) -> u64 {
     let since = bench.now;
-    while !bench.asks(Kind::RegisterCandidate) {
+    while !bench.has_request(Kind::RegisterCandidate) {
         let status = bench.machine.status();
         assert!(status.blocker.is_some(), "it says why: {status:?}");
-        bench.pass(ms(500));
+        bench.advance(ms(500));
     }
     bench.answer(Kind::RegisterCandidate, Ok(Answer::Done));
     assert_eq!(bench.machine.status().blocker, None);
@@ -76,7 +76,7 @@ fn backoff_is_reset_after_host_has_led_for_a_long_time() {
     leads(&mut bench);
     bench.on();
     for _ in 0..200 {
-        bench.pass(ms(334));
+        bench.advance(ms(334));
         bench.answer_read(held(9, "ours"));
     }
     gives_back(&mut bench);
@@ -89,22 +89,22 @@ fn host_that_repeatedly_lost_vip_lets_others_acquire_free_lock_first() {
     fails(&mut bench);
     fails(&mut bench);
     assert!(bench.machine.status().blocker.is_some());
-    bench.pass(ms(3000));
+    bench.advance(ms(3000));
     bench.answer(Kind::Watch, Ok(Answer::Lock(released(9_000_000))));
-    bench.pass(ms(1900));
-    assert!(!bench.asks(Kind::Acquire), "others first");
-    bench.pass(ms(200));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(ms(1900));
+    assert!(!bench.has_request(Kind::Acquire), "others first");
+    bench.advance(ms(200));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 /// Returns a former leader that stepped down 3 s ago, and whose kernel has not removed the VIP.
-fn stuck(terms: LeaseParams) -> Bench {
-    let mut bench = Bench::leading_by(terms, options(), vec![candidate("web2", 0)]);
+fn stuck(lease_params: LeaseParams) -> Bench {
+    let mut bench = Bench::leading_by(lease_params, options(), vec![candidate("web2", 0)]);
     bench.report(true, Some(Blocker::Refused("busy".to_owned())));
-    bench.pass(ms(2_900));
-    assert!(!bench.leads() && !bench.asks(Kind::DestroySession));
-    bench.pass(ms(100));
-    assert!(!bench.asks(Kind::Release) && !bench.asks(Kind::HandOver));
+    bench.advance(ms(2_900));
+    assert!(!bench.leads() && !bench.has_request(Kind::DestroySession));
+    bench.advance(ms(100));
+    assert!(!bench.has_request(Kind::Release) && !bench.has_request(Kind::HandOver));
     bench
 }
 
@@ -112,10 +112,10 @@ fn stuck(terms: LeaseParams) -> Bench {
 fn host_gives_up_its_session_while_fenced_vip_cannot_be_removed() {
     let mut bench = stuck(LeaseParams::managed(D, T).with_fence());
     bench.answer(Kind::DestroySession, Ok(Answer::Done));
-    bench.pass(T);
-    assert!(!bench.asks(Kind::CreateSession) && bench.machine.takes_part());
+    bench.advance(T);
+    assert!(!bench.has_request(Kind::CreateSession) && bench.machine.takes_part());
     bench.off();
-    assert!(bench.asks(Kind::CreateSession) && !bench.asks(Kind::Release));
+    assert!(bench.has_request(Kind::CreateSession) && !bench.has_request(Kind::Release));
 }
 
 #[test]
@@ -129,6 +129,6 @@ fn shutdown_does_not_wait_for_fenced_vip_that_cannot_be_removed() {
 #[test]
 fn host_keeps_its_session_while_unfenced_vip_cannot_be_removed() {
     let mut bench = stuck(LeaseParams::managed(D, T));
-    bench.pass(T);
-    assert!(!bench.asks(Kind::DestroySession));
+    bench.advance(T);
+    assert!(!bench.has_request(Kind::DestroySession));
 }

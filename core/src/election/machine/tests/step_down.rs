@@ -3,8 +3,8 @@
 
 use super::takeover::{ours, successor};
 use super::vouching::{
-    NUMBER, after_a_loss, all, backed, end_session, guarded, heartbeat, left, listing, silence,
-    vouching,
+    NUMBER, after_a_loss, all, end_session, guarded, heartbeat, left, listing, silence, vouching,
+    with_support,
 };
 use super::*;
 use crate::election::candidate::GroupRead;
@@ -21,10 +21,13 @@ fn vouches_for_theirs(bench: &mut Bench) -> bool {
     !bench.vouched.is_empty()
 }
 
-fn hear_giving_way(bench: &mut Bench) {
+fn receive_step_down(bench: &mut Bench) {
     let mut event = heartbeat(1);
-    if let Event::Received { received: said, .. } = &mut event {
-        said.message = Message::SteppingDown {
+    if let Event::Received {
+        received: datagram, ..
+    } = &mut event
+    {
+        datagram.message = Message::SteppingDown {
             group: bench.machine.core.params.group,
         };
     }
@@ -35,7 +38,7 @@ fn hear_giving_way(bench: &mut Bench) {
 fn unhealthy_leader_steps_down_with_or_without_session() {
     for has_session in [true, false] {
         let leads = |broken| {
-            let (mut bench, list) = backed();
+            let (mut bench, list) = with_support();
             bench.break_rule(broken);
             if !has_session {
                 end_session(&mut bench, list);
@@ -45,7 +48,7 @@ fn unhealthy_leader_steps_down_with_or_without_session() {
             bench.leads()
         };
         assert_eq!(
-            [None, Some(Rule::IllLeaderLetsGo)].map(leads),
+            [None, Some(Rule::UnhealthyLeaderStepsDown)].map(leads),
             [false, true]
         );
     }
@@ -53,20 +56,20 @@ fn unhealthy_leader_steps_down_with_or_without_session() {
 
 #[test]
 fn leader_with_stale_health_leads_until_handover_is_possible() {
-    let (mut bench, list) = backed();
+    let (mut bench, list) = with_support();
     bench.step(Event::Health(Health::Stale));
     silence(&mut bench, Duration::from_secs(60), &[2, 3]);
     assert!(
         bench
             .sent
             .iter()
-            .any(|said| matches!(said.message, Message::SteppingDown { .. }))
+            .any(|datagram| matches!(datagram.message, Message::SteppingDown { .. }))
     );
     bench.lose(Kind::Read);
     let leads_after = [2, 4].map(|seconds| {
         for _ in 0..seconds * 10 {
             silence(&mut bench, ms(100), &[2, 3]);
-            if bench.asks(Kind::Read) {
+            if bench.has_request(Kind::Read) {
                 bench.answer_read(guarded(9, "ours", list));
             }
         }
@@ -92,13 +95,13 @@ fn healthy_standby_stops_extending_lease_of_leader_that_offers_to_step_down() {
         }
         for _ in 0..16 {
             assert!(vouches_for_theirs(&mut bench));
-            bench.pass(ms(1_000));
+            bench.advance(ms(1_000));
         }
-        hear_giving_way(&mut bench);
-        if store_answers && bench.asks(Kind::Read) {
+        receive_step_down(&mut bench);
+        if store_answers && bench.has_request(Kind::Read) {
             bench.answer_read(left(8, "web2", Some(NUMBER)));
         }
-        hear_giving_way(&mut bench);
+        receive_step_down(&mut bench);
         assert_eq!(vouches_for_theirs(&mut bench), !(is_well && store_answers));
     }
 }
@@ -131,7 +134,7 @@ fn standby_extends_lease_of_unknown_leader_until_read_shows_different_lock_holde
         Ok(Answer::Created(SessionId::new("ours"))),
     );
     bench.answer_read(held(5, "other"));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     assert!(
         vouches_for_theirs(&mut bench),
         "it may have just got the lock"
@@ -160,7 +163,7 @@ fn standby_stops_extending_leaders_lease_when_restore_gives_it_the_lock() {
     let mut bench = Bench::with(vouching(), all());
     bench.answer(Kind::Watch, Ok(Answer::Lock(guarded(7, "theirs", NUMBER))));
     assert!(vouches_for_theirs(&mut bench));
-    bench.pass(ms(100));
+    bench.advance(ms(100));
     bench.answer(Kind::SessionLockDelay, Ok(Answer::LockDelay(Some(D))));
     let list = listing(7, NUMBER, &BOTH, D);
     bench.answer(Kind::WatchGroup, Ok(Answer::Group(list)));
@@ -199,7 +202,7 @@ fn standby_keeps_refusing_to_extend_old_leaders_lease_after_another_host_takes_l
             Ok(Answer::Created(SessionId::new("ours"))),
         );
         bench.answer_read(held(9, holder));
-        bench.pass(ms(100));
+        bench.advance(ms(100));
         assert_eq!(vouches_for_theirs(&mut bench), vouches, "{holder}");
     }
 }
@@ -212,15 +215,15 @@ fn standby_counts_lock_delay_from_arrival_time_of_last_heartbeat() {
         *at = bench.now + ms(500);
     }
     bench.step(late);
-    bench.pass(D + ms(500));
-    assert!(!bench.asks(Kind::Acquire));
-    bench.pass(ms(100));
-    assert!(bench.asks(Kind::Acquire));
+    bench.advance(D + ms(500));
+    assert!(!bench.has_request(Kind::Acquire));
+    bench.advance(ms(100));
+    assert!(bench.has_request(Kind::Acquire));
 }
 
 #[test]
 fn former_leader_that_shares_its_session_tells_peers_to_stop_extending_its_lease() {
-    let (mut bench, list) = backed();
+    let (mut bench, list) = with_support();
     *bench.pacing() = Pacing::SEVERAL;
     end_session(&mut bench, list);
     bench.blocked();
@@ -228,7 +231,10 @@ fn former_leader_that_shares_its_session_tells_peers_to_stop_extending_its_lease
     silence(&mut bench, ms(2_900), &[2]);
     assert_eq!(bench.sent, [], "it may lead again");
     silence(&mut bench, ms(300), &[2]);
-    assert!(matches!(bench.sent[0].message, Message::SteppingDown { .. }));
+    assert!(matches!(
+        bench.sent[0].message,
+        Message::SteppingDown { .. }
+    ));
     assert_eq!(bench.sent[0].leader.as_str(), "ours");
 }
 
@@ -245,10 +251,10 @@ fn after_finding(mut bench: Bench, found: Reachability, is_missed: bool) -> Benc
     });
     for _ in 0..20 {
         bench.step(heartbeat(bench.now.sequence()));
-        if bench.asks(Kind::Read) {
+        if bench.has_request(Kind::Read) {
             bench.answer_read(left(8, "web2", Some(NUMBER)));
         }
-        bench.pass(ms(250));
+        bench.advance(ms(250));
     }
     bench
 }
@@ -278,9 +284,10 @@ fn non_voting_standby_tells_voters_when_leaders_network_link_is_dead() {
     for is_missed in [true, false] {
         let bench = after_a_loss(&[("web2", 2), ("web3", 3)]);
         let bench = after_finding(bench, Reachability::SilentSince(Timestamp::ZERO), is_missed);
-        let tells = bench.sent.iter().any(|said| {
-            matches!(said.message, Message::SteppingDown { .. }) && said.leader.as_str() == "theirs"
+        let announces = bench.sent.iter().any(|datagram| {
+            matches!(datagram.message, Message::SteppingDown { .. })
+                && datagram.leader.as_str() == "theirs"
         });
-        assert_eq!(tells, is_missed);
+        assert_eq!(announces, is_missed);
     }
 }

@@ -19,8 +19,8 @@ impl World<'_> {
             return false;
         }
         self.trace
-            .say(self.now, Who::Seat(seat), || format!("notes {note:?}"));
-        host_state.seats[seat.group].note =
+            .log(self.now, Who::Seat(seat), || format!("notes {note:?}"));
+        host_state.seats[seat.group].saved_record =
             written.then_some((note, host_state.boot, *host_state.running_plan()));
         true
     }
@@ -29,26 +29,26 @@ impl World<'_> {
     /// `runtime::session` does.
     pub(super) fn before(&self, seat: Seat) -> PreviousSession {
         let host_state = &self.hosts[seat.host];
-        let Some((note, boot, plan)) = self.hosts[seat].note.clone() else {
+        let Some((note, boot, plan)) = self.hosts[seat].saved_record.clone() else {
             return PreviousSession::Nothing;
         };
-        let same_terms = boot == host_state.boot
+        let same_params = boot == host_state.boot
             && plan.lock_delay == host_state.plan.lock_delay
             && plan.identity == host_state.plan.identity;
-        previous_session(note, same_terms)
+        previous_session(note, same_params)
     }
 
     /// Loses or corrupts the session record that the next process will find, as `record` specifies.
-    pub(super) fn spoil_note(&mut self, host: usize, record: Record) {
+    pub(super) fn spoil_record(&mut self, host: usize, record: Record) {
         let host_state = &mut self.hosts[host];
         for seat in &mut host_state.seats {
             match record {
                 Record::Kept => {}
-                Record::Lost => (seat.note, host_state.secret) = (None, None),
+                Record::Lost => (seat.saved_record, host_state.secret) = (None, None),
                 // An unreadable record is treated as missing.
-                Record::Garbage => seat.note = None,
+                Record::Garbage => seat.saved_record = None,
                 Record::OtherBoot => {
-                    if let Some((_, boot, _)) = &mut seat.note {
+                    if let Some((_, boot, _)) = &mut seat.saved_record {
                         *boot = u32::MAX;
                     }
                 }

@@ -16,7 +16,7 @@ use crate::network::NODES;
 use crate::trace::Who;
 
 /// The machine number of the unknown host, which is outside the group.
-pub(super) const STRANGER: usize = NODES;
+pub(super) const UNKNOWN_HOST: usize = NODES;
 
 /// How long a probe waits for replies.
 const ANSWER_TIME: Duration = Duration::from_millis(100);
@@ -50,8 +50,11 @@ impl World<'_> {
         });
         self.show_foreign_address(machine);
         for seat in self.seats_of(0) {
-            if announces && self.has_address(seat) && self.hears(seat, machine, ANSWER_TIME) {
-                self.hear_claim(seat, machine);
+            if announces
+                && self.has_address(seat)
+                && self.receives_frame(seat, machine, ANSWER_TIME)
+            {
+                self.receive_claim(seat, machine);
             }
         }
     }
@@ -59,16 +62,16 @@ impl World<'_> {
     pub(super) fn remove_foreign_address(&mut self, machine: usize) {
         self.foreign.retain(|address| address.machine != machine);
         self.show_foreign_address(machine);
-        if machine != STRANGER {
-            self.note_migration(Seat::first(machine));
+        if machine != UNKNOWN_HOST {
+            self.record_migration(Seat::first(machine));
         }
     }
 
     /// Sends the probe by which a key's first leader checks that the VIP is free.
     pub(super) fn send_probe(&mut self, seat: Seat) {
-        let probe = self.ask_by_arp(seat);
+        let probe = self.probe_by_arp(seat);
         // The driver has only one probe in flight, so this one replaces any probe for the holder.
-        self.hosts[seat].question = None;
+        self.hosts[seat].holder_probe = None;
         if let Some(election) = &mut self.hosts[seat].election {
             election.holder_answer = None;
             election.probe = Some(probe);
@@ -77,13 +80,13 @@ impl World<'_> {
 
     /// Sends an ARP probe for the VIP, and wakes the driver when it ends. ARP works even on a
     /// network that drops the pings for the VIP's holder.
-    pub(super) fn ask_by_arp(&mut self, seat: Seat) -> Probe {
+    pub(super) fn probe_by_arp(&mut self, seat: Seat) -> Probe {
         let found = self
             .machines_with_address(seat)
             .into_iter()
-            .find(|machine| self.hears(seat, *machine, ANSWER_TIME));
+            .find(|machine| self.receives_frame(seat, *machine, ANSWER_TIME));
         self.trace
-            .say(self.now, Who::Seat(seat), || format!("probes: {found:?}"));
+            .log(self.now, Who::Seat(seat), || format!("probes: {found:?}"));
         let (asked, host) = (self.now, seat.host);
         let ends = asked + ANSWER_TIME + found.map_or(Duration::ZERO, |_| GATEWAY_TIME);
         if let Some(process) = &self.hosts[host].process {
@@ -97,15 +100,15 @@ impl World<'_> {
     /// input for the state machine.
     pub(super) fn next_probe_result(&mut self, seat: Seat) -> Option<Input> {
         let election = self.hosts[seat].election.as_mut()?;
-        if let Some(rival) = election.claim.take()
+        if let Some(conflicting) = election.claim.take()
             && election.machine.heeds_claims()
         {
-            return Some(Input::Probed(Some(occupant(rival))));
+            return Some(Input::Probed(Some(occupant(conflicting))));
         }
         let probe = election.probe.take_if(|probe| probe.ends <= self.now)?;
         match probe.found {
-            Some(_) => election.first_wait.hear_machine(self.now),
-            None => election.first_wait.hear_nobody(probe.asked),
+            Some(_) => election.first_wait.record_reply(self.now),
+            None => election.first_wait.record_no_reply(probe.asked),
         }
         Some(Input::Probed(probe.found.map(occupant)))
     }
@@ -132,14 +135,14 @@ impl World<'_> {
     pub(super) fn ping_foreign_holders(&mut self, seat: Seat) -> Vec<usize> {
         let mut machines = Vec::from_iter(self.foreign_machines(seat));
         machines.retain(|machine| {
-            !self.drops_questions() && self.hears(seat, *machine, HOLDER_ANSWER_TIME)
+            !self.drops_questions() && self.receives_frame(seat, *machine, HOLDER_ANSWER_TIME)
         });
         machines
     }
 
     /// Returns another program's copy of the host's VIP, if it is on a machine that the host can
     /// reach.
-    pub(super) fn rival_of(&self, seat: Seat) -> Option<ForeignAddress> {
+    pub(super) fn conflicting_copy(&self, seat: Seat) -> Option<ForeignAddress> {
         let own = self.hosts[seat].address.unwrap_or(ADDRESS);
         let mut addresses = self.foreign.iter().copied();
         addresses.find(|foreign| foreign.address == own && self.is_neighbour(seat, foreign.machine))
@@ -147,11 +150,11 @@ impl World<'_> {
 
     /// Checks that a host releases the lock rather than handing it over if another program added
     /// the VIP there while it led. A release makes the successor probe first.
-    pub(super) fn look_at_copy(&mut self, seat: Seat, is_handover: bool) {
+    pub(super) fn check_copy(&mut self, seat: Seat, is_handover: bool) {
         let led_until = self.hosts[seat].led_until;
         let is_here = |copy: &ForeignAddress| copy.machine == seat.host && copy.since < led_until;
         match (self.foreign.iter().any(is_here), is_handover) {
-            (true, true) => self.violation = Some(Violation::HandoverBesideCopy(seat.host)),
+            (true, true) => self.violation = Some(Violation::HandoverDespiteCopy(seat.host)),
             (true, false) => self.tally.saw("releases beside a foreign address"),
             (false, _) => {}
         }
@@ -168,7 +171,7 @@ impl World<'_> {
     }
 
     fn show_foreign_address(&mut self, machine: usize) {
-        if machine != STRANGER {
+        if machine != UNKNOWN_HOST {
             let seat = Seat::first(machine);
             let is_there = self.foreign_machines(seat).any(|other| other == machine);
             self.hosts[seat].kernel.has_foreign_address = is_there;
@@ -176,22 +179,22 @@ impl World<'_> {
         }
     }
 
-    fn hear_claim(&mut self, seat: Seat, rival: usize) {
-        self.note_rival(seat, "rivals heard by their claim");
+    fn receive_claim(&mut self, seat: Seat, conflicting: usize) {
+        self.record_conflicting_host(seat, "rivals heard by their claim");
         if let Some(election) = &mut self.hosts[seat].election {
-            election.claim = Some(rival);
+            election.claim = Some(conflicting);
         }
         self.pump(seat.host);
     }
 
     /// Draws whether a frame of a machine reaches a host in time.
-    pub(super) fn hears(&mut self, seat: Seat, machine: usize, within: Duration) -> bool {
+    pub(super) fn receives_frame(&mut self, seat: Seat, machine: usize, within: Duration) -> bool {
         self.is_neighbour(seat, machine)
             && (self.network.transit(&mut self.draw)).is_some_and(|delay| delay <= within)
     }
 
     fn is_neighbour(&self, seat: Seat, machine: usize) -> bool {
-        let is_joined = machine == STRANGER
+        let is_joined = machine == UNKNOWN_HOST
             || self.hosts[machine].off == 0
                 && self.is_reached(seat.on(machine))
                 && self.network.sees(seat.host, machine);

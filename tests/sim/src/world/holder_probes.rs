@@ -8,11 +8,11 @@ use vip_core::election::machine::HOLDER_ANSWER_TIME;
 use vip_core::election::rules::Rule;
 use vip_core::election::session::SessionId;
 use vip_core::vip::duplicates::Reply;
-use vip_core::vip::other_machines::HolderProbeParams;
 use vip_core::vip::holder_probe::{HolderProbe, ReplyKind};
+use vip_core::vip::other_machines::HolderProbeParams;
 
 use super::second_address::SECOND_ADDRESS;
-use super::strangers::{STRANGER, occupant};
+use super::unknown_hosts::{UNKNOWN_HOST, occupant};
 use super::{Event, World};
 use crate::group::{self, Seat};
 use crate::invariants::Violation;
@@ -66,13 +66,17 @@ pub(super) struct Sight {
 impl World<'_> {
     /// Sends a host's probe for the VIP's holder. Kernels reply regardless of their daemons' state.
     /// If `hosts` is given, only replies from those hosts are relevant.
-    pub(super) fn ask_for_holder(&mut self, seat: Seat, hosts: Option<Vec<IpAddr>>) {
+    pub(super) fn probe_for_holder(&mut self, seat: Seat, hosts: Option<Vec<IpAddr>>) {
         let mut sight = self.sight(seat);
         let mut heard = vec![(
             self.address_of(seat),
-            self.ping_and_note_losses(seat, &mut sight),
+            self.ping_and_record_losses(seat, &mut sight),
         )];
-        for other in heard[0].1.iter().filter(|machine| **machine != STRANGER) {
+        for other in heard[0]
+            .1
+            .iter()
+            .filter(|machine| **machine != UNKNOWN_HOST)
+        {
             let counts = hosts
                 .as_ref()
                 .is_none_or(|addresses| addresses.contains(&group::address(*other).ip()));
@@ -83,7 +87,7 @@ impl World<'_> {
             } else if self.hosts[seat]
                 .election
                 .as_ref()
-                .is_some_and(|election| !election.has_heard[*other])
+                .is_some_and(|election| !election.has_heartbeat_from[*other])
                 && self.hosts[seat.host].plan.peer_interval.is_some()
             {
                 sight.hidden[*other] = Some(Hidden::NeverMet);
@@ -92,7 +96,7 @@ impl World<'_> {
         if self.schedule.surroundings.has_second_address {
             heard.push((SECOND_ADDRESS, self.ping_second_address(seat, ROUND)));
         }
-        self.hosts[seat].question = Some(sight);
+        self.hosts[seat].holder_probe = Some(sight);
         let Some(election) = &mut self.hosts[seat].election else {
             return;
         };
@@ -100,8 +104,11 @@ impl World<'_> {
         let question = election
             .others
             .holder_probe_params(hosts, election.machine.hosts_if_duplicates());
-        let (asked, (replies, took)) = (self.now, self.survey(seat, &heard, &question.hosts));
-        self.trace.say(self.now, Who::Seat(seat), || {
+        let (asked, (replies, took)) = (
+            self.now,
+            self.run_holder_probe(seat, &heard, &question.hosts),
+        );
+        self.trace.log(self.now, Who::Seat(seat), || {
             format!("asks for the holder, {question:?}: {replies:?}")
         });
         self.after(
@@ -109,7 +116,7 @@ impl World<'_> {
             Event::HolderAnswer {
                 seat,
                 asked,
-                question,
+                request_id: question,
                 replies,
             },
         );
@@ -117,10 +124,10 @@ impl World<'_> {
 
     /// Returns the machines that reply to a host's ping for the first VIP.
     pub(super) fn ping_first_address(&mut self, seat: Seat) -> Vec<usize> {
-        self.ping_and_note_losses(seat, &mut self.sight(seat))
+        self.ping_and_record_losses(seat, &mut self.sight(seat))
     }
 
-    fn ping_and_note_losses(&mut self, seat: Seat, sight: &mut Sight) -> Vec<usize> {
+    fn ping_and_record_losses(&mut self, seat: Seat, sight: &mut Sight) -> Vec<usize> {
         let mut machines = self.ping_foreign_holders(seat);
         for other in self.seats_of(seat.group).filter(|other| *other != seat) {
             if sight.hidden[other.host].is_some() {
@@ -137,35 +144,39 @@ impl World<'_> {
     /// Runs the production `HolderProbe`, which probes VIPs in rounds, and returns its replies and
     /// duration. `heard` lists, for each VIP, the machines that reply to the first ping; they reply
     /// to all later probes too.
-    pub(super) fn survey(
+    pub(super) fn run_holder_probe(
         &self,
         seat: Seat,
         heard: &[(IpAddr, Vec<usize>)],
         hosts: &[IpAddr],
     ) -> (Vec<(IpAddr, Reply)>, Duration) {
         let pings_hosts = self.game.broken_in_model != Some(ModelRule::OldHolderIsRecognised);
-        let (mut survey, mut rounds) = (HolderProbe::new(heard.iter().map(|reply| reply.0), None), 0);
-        while let Some(questions) = survey.next_round(|| true) {
+        let (mut run_holder_probe, mut rounds) =
+            (HolderProbe::new(heard.iter().map(|reply| reply.0), None), 0);
+        while let Some(probes) = run_holder_probe.next_round(|| true) {
             rounds += 1;
-            for (number, (question, (_, machines))) in questions.iter().zip(heard).enumerate() {
-                survey.record_sent(number);
+            for (number, (question, (_, machines))) in probes.iter().zip(heard).enumerate() {
+                run_holder_probe.record_sent(number);
                 for &machine in machines {
                     let is_host =
-                        machine != STRANGER && hosts.contains(&group::address(machine).ip());
+                        machine != UNKNOWN_HOST && hosts.contains(&group::address(machine).ip());
                     for (way, answers) in [
                         (ReplyKind::Ping, true),
                         (ReplyKind::Claim, question.requests_claim),
-                        (ReplyKind::AsHost, question.pings_hosts && pings_hosts && is_host),
+                        (
+                            ReplyKind::AsHost,
+                            question.pings_hosts && pings_hosts && is_host,
+                        ),
                     ] {
                         if answers {
-                            survey.hear(number, way, occupant(machine).mac);
+                            run_holder_probe.record_reply(number, way, occupant(machine).mac);
                         }
                     }
                 }
             }
         }
         (
-            survey.replies(),
+            run_holder_probe.replies(),
             self.hosts[seat.host].clock.lasts(ROUND * rounds),
         )
     }
@@ -179,12 +190,12 @@ impl World<'_> {
         question: &HolderProbeParams,
         replies: &[(IpAddr, Reply)],
     ) {
-        let asked_at = self.hosts[seat.host].clock.read(asked);
+        let requested_at = self.hosts[seat.host].clock.read(asked);
         let seat_state = &mut self.hosts[seat];
         let Some(election) = seat_state
             .election
             .as_mut()
-            .filter(|_| seat_state.question.is_some_and(|last| last.at == asked))
+            .filter(|_| seat_state.holder_probe.is_some_and(|last| last.at == asked))
         else {
             return;
         };
@@ -193,9 +204,9 @@ impl World<'_> {
             self.tally.saw("old holders that answered");
             election.found_holder = Some((occupant.mac[5].into(), asked));
         }
-        election.holder_answer = Some((asked_at, found));
+        election.holder_answer = Some((requested_at, found));
         if found.is_some() {
-            self.note_rival(seat, "rivals heard by a question");
+            self.record_conflicting_host(seat, "rivals heard by a question");
         }
         self.pump(seat.host);
     }
@@ -214,7 +225,7 @@ impl World<'_> {
         // successor is not recorded. A first leader also probes while it leads.
         let state = &self.hosts[giver];
         if state
-            .question
+            .holder_probe
             .is_none_or(|question| question.at < state.led_until)
         {
             self.groups[giver.group].successors.push(successor.clone());
@@ -236,7 +247,7 @@ impl World<'_> {
             .and_then(|election| election.found_holder.take());
         let longest = self.schedule.longest_lock_delay();
         let question = seat_state
-            .question
+            .holder_probe
             .take()
             .filter(|asked| seat_state.granted <= asked.at + longest);
         if self.has_address(seat) {
@@ -268,7 +279,7 @@ impl World<'_> {
             .map(|host| host.running_plan())
             .chain(&self.schedule.hosts);
         let shortest = plans
-            .map(|plan| plan.terms().session_lock_delay())
+            .map(|plan| plan.lease_params().session_lock_delay())
             .min()
             .unwrap_or_default();
         let has_led = |other: Seat| {
@@ -283,9 +294,9 @@ impl World<'_> {
         let is_tested = matches!(
             self.game.broken,
             None | Some(
-                Rule::NetworkIsAsked
+                Rule::VipIsProbed
                     | Rule::SilenceFollowsAnswer
-                    | Rule::PreparedLeaderGivesWay
+                    | Rule::PreparedLeaderStepsDown
                     | Rule::TenureIsRetracted
             )
         );
