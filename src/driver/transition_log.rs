@@ -98,7 +98,7 @@ pub(super) fn log(group: &str, now: Timestamp, before: &Status, after: &Status) 
         );
         warn!(
             group,
-            difference,
+            mark = difference,
             "the trigger key is no longer a lock, so this host cannot become the leader; delete \
              the key with `{delete}`, unless another program, such as Patroni, uses it for its \
              own election"

@@ -101,7 +101,7 @@ fn printed_etcd_role_is_sufficient_even_after_auth_tokens_expire(part: Part) {
         }
         member.names(leader);
     }
-    first.says(LEADS, 2);
+    first.wait_for_log(LEADS, 2);
     let output = second.stop() + &first.stop();
     assert!(
         !output.contains("sesame") && !output.contains("denied"),
@@ -154,7 +154,7 @@ fn errors_name_each_missing_tls_or_auth_setting(part: Part) {
                 "{command} lacks {named:?}: {output}"
             );
         }
-        site.start().says(named, 1);
+        site.start().wait_for_log(named, 1);
     }
 }
 
@@ -189,9 +189,9 @@ fn patroni_mode_needs_only_read_permission(part: Part) {
         member.url
     ));
     let daemon = site.start();
-    daemon.says("adding the VIP", 1);
+    daemon.wait_for_log("adding the VIP", 1);
     member.ctl(&["put", key, "db2"]);
-    daemon.says("db2 is the leader", 1);
+    daemon.wait_for_log("db2 is the leader", 1);
     let output = daemon.stop();
     assert!(
         !output.contains("sesame") && !output.contains("cannot determine the leader"),
@@ -204,7 +204,7 @@ fn ca_in_config_file_overrides_etcdctl_cacert() {
     let site = site(&member, "web1", &["--etcd-ca"])
         .more(&format!("etcd-ca-file: {PKI}/ca.pem\n"))
         .variable("ETCDCTL_CACERT", &format!("{PKI}/stranger.pem"));
-    site.start().says(LEADS, 1);
+    site.start().wait_for_log(LEADS, 1);
 }
 
 /// Concurrent calls wait for the same connection. Each must get the real cause of the failure,

@@ -37,13 +37,13 @@ pub(crate) fn trials() -> Vec<Trial> {
 /// Starts two hosts, of which the first leads.
 pub(crate) fn pair(member: &Member, sites: &[Site; 2]) -> [Daemon; 2] {
     let first = sites[0].start();
-    first.says(LEADS, 1);
+    first.wait_for_log(LEADS, 1);
     let second = sites[1].start();
     let entry = format!("{KEY}/candidates/web2");
     let stands = || {
         Some(member.value(&entry))
             .filter(|value| !value.is_empty())
-            .ok_or_else(|| second.said())
+            .ok_or_else(|| second.log_text())
     };
     vip_lab::time::until("the second candidate", crate::GENEROUS, stands).unwrap();
     [first, second]
@@ -86,7 +86,7 @@ fn operator_commands_show_group_and_move_leader() {
     );
 
     let output = second.stop();
-    first.says(LEADS, 3);
+    first.wait_for_log(LEADS, 3);
     let output = output + &first.stop();
     assert!(!output.to_lowercase().contains("consul"), "{output}");
     let keys = member.ctl(&["get", "--keys-only", "--prefix", ""]);
@@ -114,10 +114,10 @@ fn killed_leader_keeps_session_if_restarted_and_fails_over_otherwise() {
     let before = lease(lock());
     drop(first);
     let again = sites[0].start();
-    again.says(LEADS, 1);
+    again.wait_for_log(LEADS, 1);
     assert_eq!(lease(lock()), before);
     drop(again);
-    second.says(LEADS, 1);
+    second.wait_for_log(LEADS, 1);
 }
 
 fn leader_restores_deleted_or_overwritten_trigger_key() {
@@ -141,8 +141,8 @@ fn leader_restores_deleted_or_overwritten_trigger_key() {
         };
         vip_lab::time::until("the lock as it was", crate::GENEROUS, is_whole).unwrap();
     }
-    assert!(!first.said().contains(LOSES), "{}", first.said());
-    assert!(!second.said().contains(LEADS), "{}", second.said());
+    assert!(!first.log_text().contains(LOSES), "{}", first.log_text());
+    assert!(!second.log_text().contains(LEADS), "{}", second.log_text());
 }
 
 fn dead_or_frozen_etcd_members_are_skipped() {
@@ -156,7 +156,7 @@ fn dead_or_frozen_etcd_members_are_skipped() {
     let [first, second] = pair(&member, &sites);
     let (code, output) = run(&sites[1], &["switchover"]);
     assert_eq!(code, 0, "{output}");
-    second.says(LEADS, 1);
+    second.wait_for_log(LEADS, 1);
     let (_, output) = run(&sites[1], &["doctor"]);
     assert_eq!(
         output.matches("or remove it from the endpoints").count(),
@@ -202,7 +202,7 @@ fn leader_keeps_lock_when_etcd_is_out_of_space(part: Part) {
     let (code, output) = run(&sites[0], &["doctor"]);
     assert!(code != 0 && output.contains("NOSPACE"), "{output}");
     member.names("web1");
-    assert!(!first.said().contains(LOSES), "{}", first.said());
+    assert!(!first.log_text().contains(LOSES), "{}", first.log_text());
 }
 
 fn endpoint_of_other_cluster_does_not_cause_second_leader() {
@@ -218,15 +218,15 @@ fn endpoint_of_other_cluster_does_not_cause_second_leader() {
         "{output}"
     );
     member.signal(Signal::SIGSTOP);
-    second.says("belongs to another cluster", 1);
-    assert!(!second.said().contains(LEADS), "{}", second.said());
+    second.wait_for_log("belongs to another cluster", 1);
+    assert!(!second.log_text().contains(LEADS), "{}", second.log_text());
 }
 
 fn lost_liveness_check_is_not_treated_as_health_failure() {
     let member = Member::start(Part::Etcd35, &[]);
     let site = member.site("web1");
     let daemon = site.start();
-    daemon.says(LEADS, 1);
+    daemon.wait_for_log(LEADS, 1);
     // Wait until the daemon has registered as the leader. A later registration would recreate the
     // key, and hide the loss of its lease.
     let is_listed = || {
@@ -241,8 +241,8 @@ fn lost_liveness_check_is_not_treated_as_health_failure() {
     let lease =
         serde_json::from_str::<serde_json::Value>(&key).unwrap()["kvs"][0]["lease"].as_i64();
     member.ctl(&["lease", "revoke", &format!("{:x}", lease.unwrap())]);
-    daemon.says("the liveness check is gone", 1);
-    let output = daemon.said();
+    daemon.wait_for_log("the liveness check is gone", 1);
+    let output = daemon.log_text();
     assert!(
         !output.contains("Health check") && !output.contains(LOSES),
         "{output}"

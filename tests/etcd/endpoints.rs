@@ -49,10 +49,10 @@ fn daemon_switches_to_cluster_of_most_endpoints_when_it_comes_up_late_without_au
     ours.signal(Signal::SIGSTOP);
     let site = site("web1", &[&stranger.url, &ours.url, &by_name(&ours)]).variable(user.0, user.1);
     let daemon = site.start();
-    daemon.says(LEADS, 1);
+    daemon.wait_for_log(LEADS, 1);
     ours.signal(Signal::SIGCONT);
-    daemon.says("LOCK LOST", 1);
-    daemon.says(LEADS, 2);
+    daemon.wait_for_log("LOCK LOST", 1);
+    daemon.wait_for_log(LEADS, 2);
     assert_eq!(ours.value("service/web/leader"), "web1");
 }
 
@@ -60,12 +60,12 @@ fn reload_does_not_switch_to_other_cluster(part: Part) {
     let [ours, stranger] = two(part);
     let site = site("web1", &[&ours.url]);
     let daemon = site.start();
-    daemon.says(LEADS, 1);
+    daemon.wait_for_log(LEADS, 1);
     let file = site.run().with_file_name("vip-manager.yml");
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, text.replace(&ours.url, &stranger.url)).unwrap();
     daemon.signal(Signal::SIGHUP);
-    daemon.says(DIFFER, 2);
-    daemon.says("stop the daemons on all hosts", 1);
+    daemon.wait_for_log(DIFFER, 2);
+    daemon.wait_for_log("stop the daemons on all hosts", 1);
     assert_eq!(stranger.ctl(&["get", "--prefix", ""]), "");
 }

@@ -55,7 +55,7 @@ fn is_left_behind_a_balancer(harm_first: fn(&Trio)) {
     let balancer = Relay::start(&bad.url, Duration::ZERO);
     let site = through(good.site("web1"), &[&balancer.url]);
     let daemon = leader(&site);
-    balancer.turn_to(&good.url);
+    balancer.route_to(&good.url);
     harm_first(&trio);
     assert_reaches(&daemon, good);
 }
@@ -83,7 +83,7 @@ fn rejected_login_is_retried_with_backoff() {
     let site = with_user(&mut member);
     let daemon = leader(&site);
     member.set_password("another");
-    daemon.says("authentication failed", 1);
+    daemon.wait_for_log("authentication failed", 1);
     let logins = || member.metric(r#"grpc_server_started_total{grpc_method="Authenticate""#);
     // The first attempts may follow each other closely.
     sleep(Duration::from_secs(2));
@@ -101,7 +101,7 @@ fn changed_password_file_is_used_without_reload() {
     let daemon = leader(&site);
     site.file("password", "ano");
     member.set_password("another");
-    daemon.says("authentication failed", 1);
+    daemon.wait_for_log("authentication failed", 1);
     site.file("password", "another\n");
     assert_reaches(&daemon, &member);
 }
@@ -183,7 +183,7 @@ fn election_works_through_grpc_proxy(part: Part) {
         let is_reached = || {
             (member.metric(metric) >= least)
                 .then_some(())
-                .ok_or_else(|| first.said())
+                .ok_or_else(|| first.log_text())
         };
         until(metric, GENEROUS, is_reached).unwrap();
     }
@@ -191,9 +191,9 @@ fn election_works_through_grpc_proxy(part: Part) {
         let (code, printed) = run(&sites[0], &[command]);
         assert_eq!(code, 0, "{command}: {printed}");
     }
-    second.says(LEADS, 1);
+    second.wait_for_log(LEADS, 1);
     let printed = second.stop();
-    first.says(LEADS, 2);
+    first.wait_for_log(LEADS, 2);
     let printed = printed + &first.stop();
     assert!(!printed.contains("cannot renew"), "{printed}");
 }
@@ -211,7 +211,7 @@ fn with_user(member: &mut Member) -> Site {
 
 fn leader(site: &Site) -> Daemon {
     let daemon = site.start();
-    daemon.says(LEADS, 1);
+    daemon.wait_for_log(LEADS, 1);
     daemon
 }
 
@@ -233,6 +233,6 @@ fn assert_reaches(daemon: &Daemon, member: &Member) {
     assert!(
         written.is_ok(),
         "the daemon has not written its key again:\n{}",
-        daemon.said()
+        daemon.log_text()
     );
 }

@@ -84,7 +84,7 @@ fn daemon_waits_for_go_implementation_leader_and_lock_delay() {
         let stands = || {
             Some(member.value(&entry))
                 .filter(|value| !value.is_empty())
-                .ok_or_else(|| daemon.said())
+                .ok_or_else(|| daemon.log_text())
         };
         vip_lab::time::until("the candidate", crate::GENEROUS, stands).unwrap();
         let (_, output) = run(&site, &["doctor"]);
@@ -92,7 +92,7 @@ fn daemon_waits_for_go_implementation_leader_and_lock_delay() {
         assert_eq!(member.value(KEY), "go");
         let revoked_at = Instant::now();
         member.ctl(&["lease", "revoke", &lease]);
-        daemon.says(LEADS, 1);
+        daemon.wait_for_log(LEADS, 1);
         assert!(
             revoked_at.elapsed() >= Duration::from_secs(2),
             "no lock-delay"
@@ -120,9 +120,9 @@ fn go_log_format_reports_leases_instead_of_sessions() {
     let member = Member::start(Part::Etcd35, &[]);
     let site = member.site("web1").flag("--log-format=go");
     let daemon = site.start();
-    daemon.says(LEADS, 1);
+    daemon.wait_for_log(LEADS, 1);
     let field = |message: &str, name: &str| {
-        let output = daemon.said();
+        let output = daemon.log_text();
         let line = output
             .lines()
             .find(|line| line.contains(message))
@@ -134,7 +134,7 @@ fn go_log_format_reports_leases_instead_of_sessions() {
     let lease = field("Lease granted", "lease_id");
     assert_eq!(field(LEADS, "lease_id"), lease);
     member.ctl(&["lease", "revoke", lease.as_str().unwrap()]);
-    daemon.says(LEADS, 2);
+    daemon.wait_for_log(LEADS, 2);
     let output = daemon.stop();
     assert!(
         output.contains("Attempting to grant lease") && !output.contains("SESSION"),

@@ -18,7 +18,7 @@ use vip_store::renewal::Renewal;
 use crate::member::Member;
 use crate::relay::Relay;
 use crate::store::Host;
-use crate::store::calls::{ask, candidates, read};
+use crate::store::calls::{candidates, read, send_call};
 use crate::{GENEROUS, KEY, block_on, on_both};
 
 const STREAMS: &str = "etcd_debugging_mvcc_watch_stream_total";
@@ -47,7 +47,11 @@ async fn groups_share_one_watch_stream_and_batch_reads(part: Part) {
     let groups = Vec::from_iter((0..GROUPS).map(|number| host.group(&format!("vip/{number}"))));
     let index = join_all(groups.iter().map(read)).await[0].index;
     let before = metric(&member, READS).await;
-    let watches = join_all(groups.iter().map(|group| ask(group, Call::Watch { index })));
+    let watches = join_all(
+        groups
+            .iter()
+            .map(|group| send_call(group, Call::Watch { index })),
+    );
     let counts = async {
         until_at_least(&member, RANGES, 2 * GROUPS).await;
         assert_eq!(metric(&member, STREAMS).await, 1);
@@ -125,7 +129,7 @@ async fn sees_a_drain(member: &Member, group: &impl Store, first: impl Future<Ou
         first.await;
         member.ctl(&["put", &format!("{KEY}/drain/web1"), ""]);
     };
-    let (seen, ()) = tokio::join!(ask(group, Call::WatchGroup { index }), drains);
+    let (seen, ()) = tokio::join!(send_call(group, Call::WatchGroup { index }), drains);
     assert!(
         matches!(&seen, Answer::Group(read) if read.index > index),
         "{seen:?}"

@@ -116,13 +116,13 @@ async fn socket_task_answers_lease_requests_for_group_until_group_takes_over_aga
     let Received { datagram, .. } = voter.unheard(&session).unwrap();
     assert!(
         matches!(
-            said.message,
+            datagram.message,
             Message::Heartbeat {
                 vouch_request: 0,
                 ..
             }
         ),
-        "{said:?}"
+        "{datagram:?}"
     );
     leader.send(&contact, &asking(2, 8));
     assert_eq!(
