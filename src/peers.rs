@@ -1,8 +1,8 @@
 //! Driver: datagrams that hosts send to each other directly, over UDP.
 //!
 //! The socket is in [`socket`], and the format of the datagrams in [`wire`]. [`contact`] chooses
-//! the address that this host publishes so that others can reach it, and [`own`] asks the kernel
-//! for what this needs.
+//! the address at which other hosts reach this one. [`own`] gets this host's source addresses and
+//! random secrets from the kernel.
 
 pub(crate) mod contact;
 pub mod own;
@@ -18,7 +18,8 @@ use vip_core::election::peer::{Datagram, Neighbours, Reachability, VoterAnswer};
 use vip_core::election::session::SessionId;
 use vip_core::election::time::Timestamp;
 
-/// The placeholder session ID for the VIP's holder while the store does not show who leads.
+/// The session ID that stands in for the leader's while the store does not show who leads, so that
+/// the VIP can still be probed.
 pub(crate) const UNKNOWN_LEADER: &str = "";
 
 /// An authenticated datagram from another host. It may be a replay, since duplicates are not
@@ -39,8 +40,8 @@ pub enum PeerUpdate {
     /// Another host has sent a datagram. When groups share heartbeats, each group receives only
     /// some of them.
     Received(Received),
-    /// The leader's heartbeats are overdue, so the group must track the heartbeat timeout itself
-    /// from now on.
+    /// The leader's heartbeats are overdue. The socket has watched for them on the group's behalf
+    /// so far; from now on, the group must run the heartbeat timeout itself.
     Silence,
     /// The latest heartbeat reply from each host that has promised not to take the lock.
     Vouched(Vec<VoterAnswer>),
@@ -77,8 +78,8 @@ pub trait Peers: Send {
     /// behalf.
     fn vouched_at(&self) -> Option<Timestamp>;
 
-    /// Makes all later heartbeat replies warn the leader that this host may not reply to every
-    /// heartbeat. It is called when the group is about to stop.
+    /// Marks this group as about to stop. Its later heartbeat replies then warn the leader not to
+    /// count on a reply to every heartbeat.
     fn announce_stop(&mut self);
 
     /// Waits for the next update. Heartbeats from sessions other than `leader` are ignored. Cancel
@@ -86,8 +87,8 @@ pub trait Peers: Send {
     fn next_update(&mut self, leader: Option<SessionId>)
     -> impl Future<Output = PeerUpdate> + Send;
 
-    /// Returns the newest heartbeat of `leader`, if the group has not received it yet. Call this
-    /// before concluding that the leader's heartbeats have stopped.
+    /// Returns the newest heartbeat of `leader`, if the socket has received it but not yet passed
+    /// it to this group. Call this before concluding that the leader's heartbeats have stopped.
     fn unheard(&mut self, leader: &SessionId) -> Option<Received>;
 
     /// Returns whether [`next_update`](Self::next_update) will report when this leader's heartbeats stop, so that

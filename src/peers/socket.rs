@@ -17,10 +17,11 @@
 //! many groups, only some heartbeats get a reply. The newest heartbeat is kept, so that a group can
 //! check it before declaring the leader dead.
 //!
-//! A `SentQuery`, which asks a peer whether it still receives a leader's heartbeats, is sent once
+//! A `LeaderQuery`, which asks a peer whether it still receives a leader's heartbeats, is sent once
 //! for all groups, and the reply goes to all of them. Otherwise, losing one datagram among those of
-//! a thousand groups would end the session that they all share. An incoming `SentQuery` is answered
-//! once, by the first group that knows its sender, since the sender need not belong to every group.
+//! a thousand groups would end the session that they all share. An incoming `LeaderQuery` is
+//! answered once, by the first group that knows its sender, since the sender need not belong to
+//! every group.
 //!
 //! On a leader, the socket repeats the heartbeat once for all groups. When the groups stop sending,
 //! the repeats continue for less than the other hosts' heartbeat timeout.
@@ -82,7 +83,8 @@ const READ_BATCH: usize = 32;
 /// processes them when it sends its next heartbeat.
 const NO_WAKE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long a sent `SentQuery` is remembered in order to match its reply.
+/// How long a query to a peer ("do you still hear the leader?") is remembered, so that its reply
+/// can be matched to it.
 const REMEMBERED: Duration = Duration::from_secs(5);
 
 /// The pause after a failed read, and the longest wait before heartbeats are checked again.
@@ -132,10 +134,10 @@ pub struct PeerSocket {
     /// Notified when an inbox is opened.
     opened: Arc<Notify>,
     repeats: Arc<Mutex<BTreeMap<Route, Repeat>>>,
-    /// The recently sent `SentQuery` datagrams, which ask a peer whether it still hears a leader.
+    /// The queries recently sent to peers, each asking whether that peer still hears a leader.
     queries: Arc<Mutex<VecDeque<SentQuery>>>,
-    /// The `SentQuery` datagrams that were recently answered, each by its sender, leader and
-    /// sequence number.
+    /// The peers' queries ("do you still hear the leader?") that were answered recently, by sender,
+    /// leader and sequence number. This keeps several groups from answering the same one.
     answered: Arc<Mutex<VecDeque<(Route, u64)>>>,
     /// The groups for which this process has ever sent a heartbeat.
     led: Arc<Mutex<BTreeSet<GroupId>>>,
@@ -287,8 +289,8 @@ impl PeerSocket {
         self.open_inbox(secret, Some(interval), InboxState::of(group, true, is_slow))
     }
 
-    /// Opens the inbox of one of many groups that share this secret. The group is woken for only
-    /// some heartbeats.
+    /// Opens the inbox of a group in a process that has many groups with the same secret. To save
+    /// CPU time, the group is woken for only some of the leader's heartbeats.
     pub fn open_sparse(&self, secret: &Secret, interval: Duration, group: GroupId) -> Inbox {
         self.open_inbox(secret, Some(interval), InboxState::of(group, false, false))
     }

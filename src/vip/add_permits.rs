@@ -44,8 +44,11 @@ enum State {
 }
 
 impl State {
-    /// Returns `Taken`, and releases the permit from a new task, which runs after all tasks that
-    /// are ready now. The group does not keep the permit, since it may wait a long time for
+    /// Returns the state in which the group may add its VIPs, and gives the semaphore permit back
+    /// from a new task. That task runs only after all tasks that are ready now, so they get their
+    /// turn first.
+    ///
+    /// The group does not hold the permit while it adds VIPs, since it may wait a long time for
     /// nftables or a probe.
     fn taken(permit: Option<OwnedSemaphorePermit>) -> Self {
         tokio::spawn(async move { drop(permit) });

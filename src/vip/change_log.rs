@@ -61,8 +61,9 @@ impl ChangeLog {
         }
     }
 
-    /// Warns when another program has added a second copy of the VIP. That is harmless while this
-    /// host leads, but causes split brain after a move, and the new leader cannot log the cause.
+    /// Warns when another program has added a second copy of the VIP on this host. The copy is
+    /// harmless while this host leads. But it stays when the VIP moves, so two hosts would answer,
+    /// and only this host can log why.
     fn found_copy(&mut self, seen: &Observed) {
         let foreign = seen.vips.iter().find(|vip| !vip.ours && seen.is_held());
         let copy = foreign.map(|vip| vip.prefix);
@@ -81,8 +82,8 @@ impl ChangeLog {
         self.copy = copy;
     }
 
-    /// Warns when another program has the VIP on a different interface. This host can still lead
-    /// then, so no other message would explain why it does not hand over.
+    /// Warns when another program has added the VIP to a different interface of this host. This
+    /// host can still lead then, but will not hand over, and no other message would explain why.
     fn found_copy_elsewhere(&mut self, seen: &Observed) {
         let has_foreign_copy = seen.vips.iter().any(|vip| !vip.ours);
         let other = seen.bypass.as_deref().filter(|_| !has_foreign_copy);

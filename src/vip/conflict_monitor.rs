@@ -28,8 +28,8 @@ use crate::vip::conflict_probes::{ConflictProbes, LinkAddress};
 /// The pause after a failed read.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The interval between probes for VIPs that have a conflict. With the announcements that follow,
-/// this makes at most six frames a second.
+/// The interval between probes for VIPs that another machine also claims. It limits these probes,
+/// together with the announcements that follow them, to six frames a second.
 const FOLLOW_UP: Duration = Duration::from_millis(600);
 
 /// Watches for other machines that claim a VIP that this host holds.
@@ -114,8 +114,9 @@ impl ConflictMonitor {
         self.shared.bell(address.is_ipv4()).notify_one();
     }
 
-    /// Returns a channel for conflicting claims to a group's VIPs. While it is open, claims are
-    /// forwarded to it, and the VIP is not defended with an announcement.
+    /// Returns a channel that reports other machines' announcements of a group's VIPs, so that the
+    /// leader can step down. While the channel is open, this host does not answer them with an
+    /// announcement of its own.
     pub(crate) fn pass_claims_on(&self, group: &str) -> mpsc::Receiver<Occupant> {
         let (sender, receiver) = mpsc::channel(1);
         let mut claims = lock(&self.shared.claims);
@@ -148,8 +149,9 @@ impl Shared {
                 self.bell(is_v4).notified().await;
             }
             let listener = match Listener::open(interest) {
-                // Classify all ARP replies as answers, because a proxy may reply late to a request
-                // that this host sent just before it added the VIP.
+                // Treat every unicast ARP reply as a response to this host, not as an announcement.
+                // An ARP proxy may reply late to an ordinary request that this host sent just
+                // before it added the VIP.
                 Ok(listener) => listener.marking_all_answers(),
                 Err(error) => {
                     warn!(
@@ -186,8 +188,8 @@ impl Shared {
         }
     }
 
-    /// Probes each VIP that has a conflict in turn, and announces it again when its
-    /// `AddressDefence` requires.
+    /// Keeps probing each VIP that another machine has claimed, to notice when the conflict ends.
+    /// Also announces the VIP again when that is due, to win back the clients.
     async fn follow_up(&self) {
         loop {
             let link_addresses: Vec<LinkAddress> = lock(&self.monitored)
@@ -269,7 +271,8 @@ impl Shared {
         }
         let is_mute = self.announcements.is_mute(address);
         let verdict = match lock(&self.monitored).get_mut(&key) {
-            // The leader is about to step down, so do not attract clients with an announcement.
+            // Another machine has announced the VIP, and the election has asked to be told. This
+            // leader will now step down, so it must not announce the VIP in response.
             Some((group, _)) if !is_answer && self.forward_claim(&group.group, claim) => return,
             // A leader that resumes from a pause may hear its successor before removing its own
             // expired VIP. That is no conflict.

@@ -38,8 +38,8 @@ pub(crate) type LinkAddress = (u32, IpAddr);
 pub(crate) struct ConflictProbes {
     netlink: Arc<Netlink>,
     announcements: Arc<AnnouncementQueue>,
-    /// This host's own IPs, which are probed as controls. Any machine that replies for one is a
-    /// proxy.
+    /// This host's own IPs that are probed to detect ARP or NDP proxies. No other machine should
+    /// have them, so any machine that replies is a proxy.
     controls: Mutex<BTreeMap<LinkAddress, Control>>,
 }
 

@@ -1,5 +1,5 @@
-//! Driver: probes which of a leader's several VIPs other machines still have. [`OtherMachines`]
-//! decides what to probe, and which VIPs to withhold.
+//! Driver: on the leader of a group with several VIPs, probes whether other machines still have
+//! some of them. [`OtherMachines`] decides which VIPs to probe, and which not to add.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -58,8 +58,8 @@ impl DuplicateWatch {
         Some(self.probes.join_next().await?.unwrap_or_default())
     }
 
-    /// Records probe results, and warns of each VIP that is newly withheld because it may be in
-    /// use.
+    /// Records probe results. Logs a warning for each VIP that the leader now leaves out, because
+    /// another machine may be using it.
     pub(super) fn record(&self, replies: &[(IpAddr, Reply)], reports: &[Option<VipReport>]) {
         let newly_withheld = lock(&self.others).record(replies, reports);
         for (address, occupant) in newly_withheld {

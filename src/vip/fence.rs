@@ -193,15 +193,17 @@ impl<K: KernelFence> AddressFence<K> {
         self.problem.subscribe()
     }
 
-    /// Returns whether a VIP is in the fence without an unexpired lease from this process.
+    /// Returns whether a VIP's lease has ended: the VIP is registered with the nftables fence, but
+    /// this process has no lease time left for it.
     pub(super) fn has_ended(&self, address: IpAddr) -> bool {
         let leases = lock(&self.leases);
         let lease = leases.fenced.get(&address);
         lease.is_some_and(|lease| lease.stage > Stage::Outside) && leases.left(address).is_zero()
     }
 
-    /// Returns whether a VIP has a permanent entry in the fence. Without one, it is muted for only
-    /// a few seconds after its lease expires.
+    /// Returns whether a VIP has its permanent nftables entry, which drops its packets whenever it
+    /// has no lease. Without that entry, they are dropped for only a few seconds after the lease
+    /// expires.
     pub(super) fn is_pinned(&self, address: IpAddr) -> bool {
         lock(&self.leases)
             .fenced
@@ -209,8 +211,8 @@ impl<K: KernelFence> AddressFence<K> {
             .is_some_and(|lease| lease.is_pinned)
     }
 
-    /// Returns how often a VIP was muted and then got a new lease without being removed. Another
-    /// host may have had it in between.
+    /// Returns how often a VIP's lease expired and was then renewed while the VIP stayed on the
+    /// interface. Another host may have had the VIP in between, so it must be announced again.
     pub(super) fn revivals(&self, address: IpAddr) -> u32 {
         lock(&self.leases)
             .fenced
@@ -218,9 +220,11 @@ impl<K: KernelFence> AddressFence<K> {
             .map_or(0, |lease| lease.revivals)
     }
 
-    /// Records a VIP that an earlier process left on this interface. That process's lease in the
-    /// fence stays in effect. Its expiry time is unknown here, so if the fence has to be restored,
-    /// the VIP is muted until it gets a new lease.
+    /// Starts tracking a VIP that an earlier daemon process left on this interface.
+    ///
+    /// That process's nftables timeout for the VIP keeps running, but its end is unknown here. So
+    /// if the nftables rules have to be recreated, they drop the VIP's packets until it gets a new
+    /// lease.
     pub(crate) fn inherit(&self, link: &Link, address: IpAddr) {
         let is_there = self.kernel.has(address).unwrap_or(true);
         let stage = if is_there {
@@ -231,9 +235,11 @@ impl<K: KernelFence> AddressFence<K> {
         lock(&self.leases).entry(link, address).reach(stage);
     }
 
-    /// Sets a VIP's lease to expire at `end`, overriding the `end` passed to other methods from now
-    /// on. Never blocks. Returns true if the renewal succeeded and the VIP's kernel lifetime needs
-    /// no refresh.
+    /// Sets the time after which nftables drops a VIP's packets. Never blocks.
+    ///
+    /// This deadline comes straight from the election, so from now on it overrides the possibly
+    /// older ones that the VIP task passes to other methods. Returns true if the kernel accepted
+    /// it, and the VIP's `valid_lft` needs no refresh.
     pub(super) fn set_deadline(&self, address: IpAddr, end: Timestamp) -> bool {
         lock(&self.leases).ordered.insert(address, end);
         self.renew(address)
@@ -243,7 +249,8 @@ impl<K: KernelFence> AddressFence<K> {
                 .is_some_and(|lease| end < lease.covered_until)
     }
 
-    /// Records that the VIP's kernel lifetime needs no refresh for leases that end before `until`.
+    /// Records that the VIP's current `valid_lft` is long enough for any lease that ends before
+    /// `until`. Such a lease can be renewed without refreshing the address.
     pub(super) fn cover(&self, address: IpAddr, until: Timestamp) {
         if let Some(lease) = lock(&self.leases).fenced.get_mut(&address) {
             lease.covered_until = until;
@@ -300,10 +307,12 @@ impl<K: KernelFence> AddressFence<K> {
         Ok(())
     }
 
-    /// Extends the lease of a VIP that is already on the interface until `end`. Never blocks.
+    /// Extends the lease of a VIP that is already on the interface, so that nftables lets its
+    /// packets pass until `end`. Never blocks.
     ///
-    /// The VIP is kept even while the fence is missing: [`problem`](Self::problem) reports that,
-    /// and the leader then makes the other hosts wait longer before a takeover.
+    /// If another program has removed our nftables rules, this still succeeds, and the VIP stays
+    /// up. [`problem`](Self::problem) reports the loss, and the leader then makes the other hosts
+    /// wait longer before a takeover.
     ///
     /// # Errors
     ///
@@ -328,8 +337,8 @@ impl<K: KernelFence> AddressFence<K> {
         Err(Error::NoAnswer(operation))
     }
 
-    /// Writes a fenced VIP's remaining lease time to the kernel. Returns whether the VIP is now
-    /// unmuted.
+    /// Writes a VIP's remaining lease time to its nftables timeout. Returns whether the rules now
+    /// let the VIP's packets pass.
     fn renew(&self, address: IpAddr) -> bool {
         let end = {
             let mut leases = lock(&self.leases);
@@ -346,8 +355,9 @@ impl<K: KernelFence> AddressFence<K> {
         let left = || lock(&self.leases).left(address);
         let was_live = matches!(self.kernel.renew(address, &left), Ok(true));
         let is_live = was_live || matches!(self.kernel.revive(address, &left), Ok(true));
-        // A failed renewal with time left means that the fence is gone. Report it now, because the
-        // kernel only notifies us of a ruleset flush once the whole transaction is done.
+        // If the renewal failed although the lease has time left, another program has removed our
+        // nftables rules. Report that now, and have them restored. The kernel's notification of a
+        // ruleset flush comes only once that program's whole transaction is done.
         let has_time =
             end.is_some_and(|end| end.since(clock::now()).min(left()) >= SHORTEST_RENEWAL);
         if !is_live && has_time && report_missing(&self.problem) {
@@ -365,8 +375,11 @@ impl<K: KernelFence> AddressFence<K> {
         is_live
     }
 
-    /// Removes a VIP from the fence, whichever process added it, because it is gone or must work
-    /// unfenced. It is removed again if a saved ruleset brings it back. Never blocks.
+    /// Makes the nftables fence stop dropping a VIP's packets, whichever process registered the
+    /// VIP. Never blocks.
+    ///
+    /// Call this when the VIP is gone from this host, or must work without the fence. If a saved
+    /// ruleset later brings the VIP's entry back, the entry is removed again.
     pub(super) fn exempt(&self, address: IpAddr) {
         let mut leases = lock(&self.leases);
         leases.fenced.remove(&address);
@@ -375,8 +388,8 @@ impl<K: KernelFence> AddressFence<K> {
         }
     }
 
-    /// Like `exempt`, but waits until the VIP is out of the fence, so that another program's copy
-    /// of it responds again.
+    /// Removes a VIP from the nftables fence, and waits until that has taken effect. If another
+    /// program has added the same IP on this host, it then responds again.
     pub(crate) async fn unmute(&self, address: IpAddr) {
         let is_exempt = lock(&self.leases).exempt.contains(&address);
         self.exempt(address);
@@ -385,8 +398,9 @@ impl<K: KernelFence> AddressFence<K> {
         }
     }
 
-    /// Stops tracking these VIPs, and waits for pending fence changes. The nftables entries stay
-    /// for the next process, so a VIP that is still on an interface stays muted after its lease.
+    /// Stops tracking these VIPs, and waits until all queued nftables changes are applied. Their
+    /// nftables entries stay for the next process. So the packets of a VIP that is still on an
+    /// interface are still dropped once its lease ends.
     pub(crate) async fn untrack(&self, addresses: &[IpAddr]) {
         for address in addresses {
             let mut leases = lock(&self.leases);

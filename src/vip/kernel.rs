@@ -40,15 +40,16 @@ pub(crate) struct LinkKernel {
     changes: Changes,
     /// The reason why the fence is currently unavailable, if it is.
     no_fence: watch::Receiver<Option<String>>,
-    /// Tracks ownership of the VIP on kernels without address protocol IDs; `None` on Linux 5.18
-    /// and later.
+    /// Tracks which copy of the VIP this daemon added, on kernels that cannot tag addresses
+    /// (`IFA_PROTO`). `None` on Linux 5.18 and later.
     unmarked: Option<Box<UnmarkedAddress>>,
     link: Option<Link>,
     /// The index of the interface to which the VIP was added. That interface may have been renamed
     /// since, and another may have taken its name.
     placed: Option<u32>,
-    /// Whether the search of other interfaces for a VIP left by an earlier process is done, or
-    /// impossible on this kernel.
+    /// Whether the other interfaces have been searched for a VIP that an earlier process left
+    /// there. It starts as true on kernels that cannot tag our addresses, where no search is
+    /// possible.
     searched: bool,
     /// The priority of the next announcement: high while neighbours may still have the VIP's old
     /// MAC address.
@@ -121,16 +122,17 @@ impl LinkKernel {
         self
     }
 
-    /// Sets the VIP's minimum kernel lifetime (`address-lifetime`), which applies while the fence
-    /// works.
+    /// Sets the VIP's minimum `valid_lft` (the option `address-lifetime`). It applies only while
+    /// nftables can drop the VIP's packets at the end of the lease, since the VIP may then outlive
+    /// the lease.
     pub(crate) fn with_lifetime(mut self, lifetime: Option<Duration>) -> Self {
         self.chosen_lifetime = lifetime;
         self
     }
 
-    /// Returns whether the interface has one of the host's own addresses in the VIP's family.
-    /// Addresses with a short lifetime are excluded, since old kernels cannot otherwise identify
-    /// other daemons' VIPs.
+    /// Returns whether the interface has an address of the host itself, in the VIP's family. An
+    /// address with a short lifetime does not count: it may be another daemon's VIP, which old
+    /// kernels cannot tag as such.
     fn finds_own_address(&self, tables: &Tables) -> bool {
         let vip = self.vip.address;
         let link = tables.link(&self.vip.interface);
@@ -143,9 +145,12 @@ impl LinkKernel {
         })
     }
 
-    /// Returns an interface on which another program's copy of the VIP is reachable from the
-    /// network. Linux replies on any interface for the addresses of another. Copies on `lo` or a
-    /// dummy interface are ignored, since load balancer setups put them on every host.
+    /// Returns the name of an interface on which another program has added the VIP, if the network
+    /// can reach that copy.
+    ///
+    /// All interfaces are searched, because Linux answers ARP on one interface for the addresses of
+    /// another. Copies on `lo` or a dummy interface are ignored, since load balancer setups put
+    /// them on every host.
     fn bypass(&self, tables: &Tables) -> Option<Arc<str>> {
         let address = self.vip.address;
         let named = tables.link(&self.vip.interface).map(|link| link.index);
@@ -172,8 +177,9 @@ impl LinkKernel {
 
     fn state(&self, tables: &Tables, index: u32, vip: &Address) -> VipState {
         let address = vip.address;
-        // A killed daemon of an early release may have left the VIP with the prefix length of its
-        // network. Other addresses may depend on that copy, and would be removed together with it.
+        // We add VIPs as /32 or /128, but an early release may have left one with its subnet's
+        // prefix length. Report that as misplaced only if the interface has no other address in the
+        // subnet, because the kernel could remove such an address together with the VIP.
         let is_wide = vip.prefix < Vip::host(address).prefix();
         let stands_free = || !is_covered(address, tables.networks(index));
         let has_lost_fence = self.kept.is_some_and(|(_, given)| given.needs_fence)
@@ -215,8 +221,8 @@ impl LinkKernel {
             let mut vips = seen_at(index);
             vips.retain(|vip| vip.ours);
             if !vips.is_empty() {
-                // Report only the misplaced VIP, so that it is removed from that interface before
-                // anything else.
+                // Our VIP is on an interface other than the configured one. Report only that copy,
+                // so that removing it is the next step.
                 return KernelView {
                     placed,
                     link: tables.link_at(index).cloned(),
@@ -299,8 +305,9 @@ impl Kernel for LinkKernel {
         if let Some(fence) = &self.shared.fence {
             match (observed.is_held(), &link) {
                 (true, Some(link)) if !self.is_here => fence.inherit(link, self.vip.address),
-                // Wait until the other program's copy is unmuted. The lock may be released as soon
-                // as this read is reported, and the next leader's ping must then find that copy.
+                // Our VIP is gone, but another program has added the same IP on this host. Wait
+                // until nftables no longer drops that copy's packets. The lock may be released
+                // right after this read, and the next leader's ping must then detect the copy.
                 (false, _) if is_gone && observed.bypass.is_some() => {
                     fence.unmute(self.vip.address).await
                 }
@@ -309,8 +316,8 @@ impl Kernel for LinkKernel {
             }
             revivals = fence.revivals(self.vip.address);
         }
-        // Tolerate a brief carrier loss only while this host has the VIP. Otherwise there is no
-        // cost in leaving it to another host.
+        // Ignore a brief loss of carrier only while this host has the VIP, to avoid a needless
+        // failover. A host without the VIP reports the loss at once, since that interrupts nothing.
         let bears = self.carrier.seen(clock::now(), has_carrier) && observed.is_held();
         if let Some(link) = &mut observed.link {
             link.up &= has_carrier || bears;
@@ -371,12 +378,14 @@ impl Kernel for LinkKernel {
         }
         match (step, &done) {
             (Step::Add { .. } | Step::Refresh { .. }, Ok(())) => {
-                // Check `muted_at` again, since the fence may have been restored while the step was
+                // If the VIP is meant to work without the nftables fence, delete its entry there.
+                // Check that again now, since the fence may have been restored while the step was
                 // blocked.
                 match (&self.shared.fence, muted_at.or(self.muted_at(step))) {
                     (Some(fence), None) => fence.exempt(self.vip.address),
-                    // This process has no fence, but the previous one may have left the VIP muted.
-                    // An error means that the kernel has no fence either.
+                    // This process does not use the nftables fence, but an earlier one may have
+                    // left an entry that drops the VIP's packets. Delete it. An error means that
+                    // the kernel has no such rules.
                     (None, _) if self.monitored_on.is_none() => {
                         drop(leftovers::remove(self.vip.address))
                     }
@@ -422,8 +431,8 @@ impl Kernel for LinkKernel {
 }
 
 impl LinkKernel {
-    /// Records whether this host has the VIP. When the VIP goes away, notifies `Clients`, because
-    /// its connections are now dead.
+    /// Records whether this host has the VIP. When the VIP goes away, notifies the thread that
+    /// cleans up client connections, because those connections are now dead.
     fn set_here(&mut self, is_here: bool) {
         let was_here = std::mem::replace(&mut self.is_here, is_here);
         if let (true, false, Some(clients)) = (was_here, is_here, &self.shared.clients) {
@@ -477,9 +486,12 @@ impl LinkKernel {
         }
     }
 
-    /// Returns when the fence must start dropping the VIP's packets after `step`, or `None` if it
-    /// is not fenced. If the lifetime itself ends within the lease, the fence only guards against a
-    /// busy kernel, and is skipped when it has failed.
+    /// Returns the time from which nftables must drop the VIP's packets, if `step` adds or
+    /// refreshes the VIP. Returns `None` if no such deadline applies.
+    ///
+    /// If the VIP's `valid_lft` already ends within the lease, nftables is only a backup for a busy
+    /// kernel that removes the VIP late. In that case, no deadline applies while our rules cannot
+    /// be restored.
     fn muted_at(&self, step: Step) -> Option<Timestamp> {
         let (Step::Add { lifetime, .. } | Step::Refresh { lifetime, .. }) = step else {
             return None;

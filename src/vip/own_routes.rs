@@ -35,9 +35,11 @@ impl OwnRoutes {
         }
     }
 
-    /// Adds the routes of the VIP in `network`. `is_alone` means that this host has no other
-    /// address in that subnet. Routes through a gateway there then use the VIP as their source, as
-    /// if it had been added with its subnet prefix.
+    /// Adds the configured routes of a VIP. `network` is the VIP with its subnet's prefix length.
+    ///
+    /// `is_alone` means that the VIP is this host's only address in that subnet. A route through a
+    /// gateway in the subnet then uses the VIP as its source address by default, as it would if the
+    /// VIP had been added with the subnet's prefix length.
     pub(super) fn add(&mut self, netlink: &Netlink, network: Vip, is_alone: bool) {
         let address = network.address();
         for (route, state) in &mut self.routes {

@@ -36,8 +36,9 @@ impl Prober {
         }
     }
 
-    /// Updates the groups after a reload. This is needed because changing vip-manager's `ip` or
-    /// `interval` does not restart a group.
+    /// Updates the groups' VIPs and vip-manager settings after a reload. A reload that changes
+    /// vip-manager's `ip` or `interval` does not restart the group, so the new values must be
+    /// passed in here.
     pub(crate) fn set_groups(&self, groups: &[Arc<Group>]) {
         *lock(&self.vips) = groups.iter().flat_map(|group| group.addresses()).collect();
         let managers = groups
@@ -46,8 +47,11 @@ impl Prober {
         *lock(&self.managers) = managers.collect();
     }
 
-    /// Returns how long vip-manager may need to remove the VIP (`None` if this host certainly lacks
-    /// it), and whether this host has a VIP that would conflict with the next leader's.
+    /// Checks whether vip-manager still has the group's VIP on this host. Returns two values:
+    ///
+    /// - how long vip-manager may need to remove the VIP, or `None` if this host certainly lacks
+    ///   it;
+    /// - whether the VIP is reachable here, and so would conflict with the next leader's.
     pub(crate) fn check_local_vip(&self, group: &Group) -> (Option<Duration>, bool) {
         // Check both the old and the new settings, since vip-manager may still run with those from
         // the group's start.
@@ -109,7 +113,8 @@ pub(crate) struct Manager {
 }
 
 impl Manager {
-    /// Returns the group's vip-manager settings, or `None` with `manage-vip`.
+    /// Returns the group's vip-manager settings, or `None` if this daemon manages the VIP itself
+    /// (`manage-vip`).
     pub(crate) fn of(group: &Group) -> Option<Self> {
         Some(Self {
             vip: group.unmanaged.first().copied(),

@@ -64,9 +64,12 @@ struct Reply {
 }
 
 impl Reply {
-    /// Returns whether this reply is from a proxy, because it has the same MAC address as `other`.
-    /// A gateway with proxy ARP replies to ordinary requests for a dead host, but not to probes
-    /// from 0.0.0.0.
+    /// Returns whether this reply came from an ARP proxy rather than from the probed host. `other`
+    /// is the gateway's reply.
+    ///
+    /// A gateway with proxy ARP answers ordinary requests for a dead host with its own MAC address,
+    /// but ignores probes from 0.0.0.0. So equal MACs indicate a proxy, unless such a probe was
+    /// answered too.
     fn is_by_proxy(&self, other: &Self) -> bool {
         let answered = Answered {
             for_own: false,
@@ -131,8 +134,8 @@ impl Reach {
         }
         let is_third = |one: &IpAddr| !vips.contains(one) && Some(*one) != leader;
         others.retain(is_third);
-        // With no third machine to probe, a lack of replies does not show that this host is cut
-        // off.
+        // Decide what it means if no machine replies. That suggests that this host is cut off only
+        // if there was a machine to probe other than the leader's host.
         let no_reply = match others.is_empty() {
             true => Neighbours::Alone,
             false => Neighbours::NoReplies,
@@ -151,14 +154,17 @@ impl Reach {
         // Wait for both probes, since only a full timeout shows that the leader's host does not
         // reply.
         let (others, leader) = tokio::join!(others, leader);
-        // Only treat a gateway as a proxy. Any other neighbour with the same MAC may be a second IP
-        // of the leader's host.
+        // Discard the reply for the leader's host if the gateway sent it by proxy ARP, as shown by
+        // equal MAC addresses. Compare only with a gateway: any other neighbour with that MAC may
+        // be a second IP of the leader's host.
         let gateway = others.filter(|other| gateways.contains(&other.address));
         let mut leader =
             leader.filter(|leader| !gateway.is_some_and(|gateway| leader.is_by_proxy(&gateway)));
-        // If a third machine replies to a probe without a source IP but the leader's host did not,
-        // that host is dead and a proxy replied for it. Do this last, so that a reply to an
-        // ordinary request is not mistaken for one to this probe.
+        // The leader's host seemed to answer an ordinary request, but not a probe without a source
+        // IP. Either a proxy answered for a dead host, or the network drops such probes. To find
+        // out, send one to a third machine: if that replies, it was a proxy.
+        //
+        // Do this last, so that a late reply to an ordinary request is not mistaken for this one.
         if let Some((reply, other)) = leader.zip(others)
             && !reply.to_probe
             && reply.address.is_ipv4() == other.address.is_ipv4()

@@ -34,8 +34,8 @@ use crate::vip::reach::Reach;
 /// responding at once.
 const REPEAT_GAP: Duration = Duration::from_millis(200);
 
-/// How long a reply stays valid after the next probe was due. This is enough time to detect that
-/// the VIP has stopped responding.
+/// For how long a VIP is still considered to respond after its next probe was due. If it has
+/// stopped responding, that is detected within this time.
 const REPLY_GRACE: Duration = Duration::from_secs(5);
 
 /// The timeout for an ARP or NDP reply, and for connecting to the service.
@@ -175,8 +175,8 @@ impl WatchedGroup {
             self.bell.send_replace(());
         }
         watch.follow(leader);
-        // Discard results gathered while the leader was unknown, since they do not apply to the
-        // next store outage.
+        // During a store outage, the VIPs are probed under a placeholder for the unknown leader.
+        // Discard those results when probing stops, so that the next outage does not reuse them.
         if leader.is_none() && watch.forget(UNKNOWN_LEADER) {
             self.state.findings.send_replace(None);
         }
@@ -286,8 +286,8 @@ impl Shared {
         from: Duration,
     ) -> Option<(Duration, Vec<ScheduledProbe>)> {
         let groups = self.groups();
-        // Include the groups that this host leads, since other hosts use their slots to probe this
-        // one.
+        // Build the timetable from all groups, even those that this host leads and so does not
+        // probe. Their standbys need time slots too, and all hosts must agree on the slots.
         let mut addresses = Vec::new();
         for group in &groups {
             let vips = group
@@ -327,8 +327,8 @@ impl Shared {
         round: Duration,
     ) {
         let vip = &group.vips[number];
-        // If the VIP responds and only the service is in doubt, reuse the last ARP or NDP result.
-        // Only the final attempt probes again.
+        // The result of the last ARP or NDP probe, kept if the VIP responded. While only the TCP
+        // connection to the service fails, retries reuse it, and only the final one probes again.
         let mut found_on = None;
         while let Some(leader) = group.leader() {
             let (at, again) = (clock::now(), Instant::now() + ROUND);

@@ -25,7 +25,8 @@ pub(crate) fn find(tables: &Tables, vip: &Vip, named: &[IpAddr]) -> Result<Optio
     let Some(link) = tables.link(&vip.interface) else {
         return Ok(None);
     };
-    // Skip copies with a short lifetime, which `claim_leftover` handles.
+    // Look only for copies that another program added. A copy with a short lifetime was left by the
+    // previous daemon on this host, and is handled by `claim_leftover`.
     let is_foreign =
         |copy: &&Address| !copy.is_ours() && tables.leased_at(link.index, copy).is_none();
     let mut found = None;
@@ -98,9 +99,11 @@ fn guard(
     }
 }
 
-/// Claims a VIP that the previous daemon on this host had adopted. Before Linux 6.4, such a VIP has
-/// no protocol ID, so it is recognised by its short lifetime. The lifetime is left unchanged, so
-/// that the VIP does not outlast the previous daemon's lease.
+/// Marks as ours a VIP that the previous daemon on this host took over from vip-manager.
+///
+/// Before Linux 6.4, such a VIP lacks our tag (`IFA_PROTO`), so it is recognised by its short
+/// lifetime. The lifetime is left unchanged, so that the VIP does not outlast the previous daemon's
+/// lease.
 pub(crate) async fn claim_leftover(netlink: &Netlink, vip: &Vip) {
     let found = netlink.read_fresh(|tables| {
         let link = tables.link(&vip.interface)?;

@@ -1,9 +1,12 @@
-//! Applier: makes a group's VIPs in the kernel match the election's desired state (`DesiredVipState`).
+//! Applier: makes a group's VIPs in the kernel match the election's desired state
+//! (`DesiredVipState`).
 //!
-//! `daemon` spawns one task per group, for all of its VIPs. When the driver drops the order
-//! channel, the task removes the VIPs and ends. It also ends if the kernel can no longer be read,
-//! after which the group restarts. Aborting it at any point is safe: the VIPs expire in the kernel,
-//! and stay in the fence until the next task.
+//! `daemon` spawns one task per group, for all of its VIPs. When the election's driver closes the
+//! channel of desired states, the task removes the VIPs and ends. It also ends if the kernel can no
+//! longer be read, after which the group restarts.
+//!
+//! Aborting the task at any point is safe: the VIPs expire in the kernel, and their nftables rules
+//! stay in place for the next task.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -37,8 +40,8 @@ const READ_RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How many consecutive reads of the kernel's state may fail before the group restarts.
 const MAX_FAILED_READS: u32 = 50;
 
-/// The maximum number of attempts to remove the VIPs at shutdown. The process exits before they are
-/// used up.
+/// The maximum number of attempts to remove the VIPs at shutdown. It only bounds the loop: a
+/// stopping process exits sooner than this many attempts take.
 const LAST_PASSES: u32 = 100;
 
 /// Access to the kernel for one virtual IP on one interface.
@@ -68,8 +71,8 @@ pub struct Link {
     pub counters: Arc<AddressCounters>,
 }
 
-/// Tracks the VIPs that a leader must not add, because another machine has them or they have a
-/// tombstone.
+/// Tracks the VIPs that a leader must not add, because another machine has them, or because the
+/// store records that an operator has removed them from the group.
 #[derive(Default)]
 pub struct LeftOut {
     pub(crate) others: Arc<Mutex<OtherMachines>>,
@@ -181,8 +184,9 @@ impl<K: Kernel> Task<K> {
         }
         let before = self.is_blocked();
         let mut wake_at = self.round(clock, link, desired).await;
-        // Run a second round, since a blocked VIP can change the desired state of those processed
-        // before it.
+        // If one VIP cannot be added, for example because its interface is down, that can change
+        // the desired state of the group's other VIPs. Some of them were already processed, so
+        // process all of them again.
         if before || self.is_blocked() {
             wake_at = self.round(clock, link, desired).await;
         }
@@ -286,8 +290,9 @@ impl<K: Kernel> ManagedAddress<K> {
                         break;
                     }
                 },
-                // Wait for a permit to add the VIP. The step is then planned again, with the
-                // remaining lease time.
+                // Only a few groups may add VIPs at a time, and it is not this group's turn, so
+                // return for now. When its turn comes, the add is planned again from the lease time
+                // left then.
                 Next::Do(Step::Add { .. }) if !permit.take() => {
                     return (
                         self.reconciler.report_while_waiting(clock.now(), desired),

@@ -1,13 +1,13 @@
-//! Applier: recognises our own VIP on kernels that store no protocol ID with an address (before
-//! Linux 5.18).
+//! Applier: recognises a VIP as one that this daemon added, on kernels that cannot tag addresses
+//! (`IFA_PROTO` needs Linux 5.18).
 //!
-//! The kernel records each address's creation time, and we save that timestamp in a file for the
-//! next process. However, it is only known after the add. A process that mistook its own leftover
-//! VIP for another program's would hand the lock over while the VIP is still up. So a record
-//! without a timestamp is written in advance.
+//! After adding a VIP, we save its kernel creation timestamp in a file, by which the next process
+//! recognises it. But the daemon may crash between the add and the write. The next process would
+//! then mistake the VIP for another program's, and hand the lock over while the VIP is still up.
 //!
-//! With such a record, an address is treated as ours only if its total lifetime is at most 16 s,
-//! and began after the record was written.
+//! So a record without a timestamp is written before the add. With such a record, an address is
+//! treated as ours only if its total lifetime is at most 16 s, and began after the record was
+//! written.
 
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
@@ -46,8 +46,8 @@ impl Evidence {
     /// Returns the copy of the VIP that the earlier process added, if it is still on the interface.
     pub(crate) fn find<'a>(self, tables: &'a Tables, vip: &Vip) -> Option<&'a Address> {
         let index = tables.link(&vip.interface)?.index;
-        // A killed daemon of an early release may have left the VIP with the prefix length of its
-        // network, unless the interface already had that network.
+        // We add VIPs as /32 or /128. But early releases used the subnet's prefix length if the
+        // interface had no other address in that subnet, so accept such a leftover too.
         let may_be_wide = !is_covered(vip.address, tables.networks(index));
         let copies = tables.at(index, vip.address);
         copies
@@ -76,7 +76,8 @@ pub(super) struct UnmarkedAddress {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// Another program has the VIP, so we will not add it, and the record is deleted.
+    /// Another program has added the VIP on this host. We will not add it, so the record on disk is
+    /// deleted.
     NotOurs,
     /// We have added the VIP with this creation timestamp, or (`None`) may add it at any time.
     Ours(Option<u32>),
@@ -101,7 +102,8 @@ impl UnmarkedAddress {
         self.own.as_ref().map(identity) == Some(identity(address))
     }
 
-    /// Records that an add may have succeeded. The cached tables may not show it as ours if the
+    /// Records that a request to add the VIP may have succeeded, so that the next read of the
+    /// interface treats a new copy as ours. The netlink cache alone would miss that if the kernel's
     /// response or notification was lost.
     pub(super) fn added(&mut self) {
         self.is_added = true;
@@ -145,7 +147,8 @@ impl UnmarkedAddress {
             let created = match state {
                 Some(State::Ours(created)) => created,
                 Some(State::NotOurs) => return file.remove(),
-                // The group has ended, and the file may now belong to its next start.
+                // The group has stopped since this write was queued. Leave the file alone, because
+                // a restarted group may be using it by now.
                 None => return,
             };
             let written = AddressRecord::now(&interface, address).and_then(|mut record| {
@@ -165,8 +168,8 @@ impl UnmarkedAddress {
     }
 }
 
-/// Deletes the record if the group ends without a VIP. This is done synchronously, because a
-/// delayed deletion could hit the record of the group's next start.
+/// Deletes the record on disk if the group stops while this host does not have the VIP. The
+/// deletion is synchronous, because a delayed one could remove the record of a restarted group.
 impl Drop for UnmarkedAddress {
     fn drop(&mut self) {
         if self.own.is_none() && !self.is_added && self.state.send_replace(None).is_some() {

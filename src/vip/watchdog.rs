@@ -1,6 +1,9 @@
-//! Driver: relays the desired state from a group's election to its VIP task, and renews the fence
-//! directly, since the VIP task may be blocked in the kernel. See [`vip_core::vip::watchdog`] for
-//! the rationale.
+//! Driver: passes a group's desired VIP state from the election to the task that adds and removes
+//! the VIPs.
+//!
+//! It also writes each lease's end to the fence, the nftables rules that drop a VIP's packets after
+//! that time. This cannot be left to the VIP task, which may be blocked in the kernel. See
+//! [`vip_core::vip::watchdog`] for the rationale.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,8 +21,9 @@ use vip_core::vip::watchdog::{Watchdog, mute_at};
 use crate::status::counters::AddressCounters;
 use crate::vip::fence::AddressFence;
 
-/// The maximum interval between fence renewals. A long lease needs repeated ones, because the
-/// fence's timeouts are coarse, and shorter than the longest lease.
+/// The maximum interval at which the remaining lease time is written to nftables. An unchanged long
+/// lease must be written repeatedly, because the nftables timeouts are coarse, and shorter than the
+/// longest lease.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// A group's VIPs, with the fence and the channels to and from its VIP task.
@@ -39,16 +43,17 @@ impl Watched {
         loop {
             let desired = *desired_tx.borrow_and_update();
             let is_done = mute_at(&desired).is_some_and(|end| self.mute_at(end));
-            // Do not wake the VIP task for a mere renewal, since that costs more than the renewal
-            // itself. The task wakes on its own before the last lease that it saw expires.
+            // Publish the new state, but do not wake the VIP task if only the lease was extended
+            // and nftables is already updated. Waking it would cost more than the update, and it
+            // wakes on its own before the last lease that it saw expires.
             self.desired_tx.send_if_modified(|last| {
                 let last = std::mem::replace(last, desired);
                 last.version != desired.version || last != desired && !is_done
             });
             self.reports.send_if_modified(|last| {
                 let step = *lock(&self.counters.step);
-                // Reset the watchdog during a conflict probe, which may take as long as its
-                // configured timeout.
+                // The watchdog reports a VIP task that seems stuck. Reset it while the task probes
+                // for an address conflict, because that may take the whole configured timeout.
                 if step == Some(Step::Probe) {
                     watchdog = Watchdog::default();
                 }
@@ -69,8 +74,9 @@ impl Watched {
         }
     }
 
-    /// Sets the lease of all VIPs in the fence to expire at `end`. Returns true if the VIP task has
-    /// nothing more to do for this renewal.
+    /// Tells nftables to drop the packets of all the group's VIPs from `end` on. Returns true if
+    /// that succeeded and no VIP needs its `valid_lft` refreshed, so the VIP task need not be
+    /// woken.
     fn mute_at(&self, end: Timestamp) -> bool {
         let Some(fence) = &self.fence else {
             return false;

@@ -20,8 +20,8 @@ pub(super) struct Confirms(Mutex<BTreeSet<IpAddr>>);
 impl Confirms {
     pub(super) fn answered(&self, from: IpAddr) {
         let mut hosts = lock(&self.0);
-        // Bound the set: a reply may come from an IP that we never send to, so its entry is never
-        // taken.
+        // Limit the set's size. An entry is removed when we next send to its IP, but a reply may
+        // come from an IP that we never send to.
         if hosts.len() > GroupRead::MAX_CANDIDATES {
             hosts.clear();
         }

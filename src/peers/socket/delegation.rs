@@ -28,8 +28,9 @@ impl Delegation {
         self.is_delegated
     }
 
-    /// Returns whether the socket handles heartbeats for the group. If so, and `request_id` is a
-    /// nonzero request ID, records that the socket replies to it.
+    /// Called for each heartbeat from the leader. Returns true if the group has left the replying
+    /// to the socket, and so need not be woken. In that case, the reply is recorded, unless
+    /// `request_id` is 0, which means that the heartbeat requests none.
     pub(super) const fn answer(&mut self, request_id: u64, came_at: Timestamp) -> bool {
         if self.is_delegated && request_id != 0 {
             self.is_used = true;
@@ -47,7 +48,8 @@ impl Delegation {
         self.answered_at
     }
 
-    /// Revokes the delegation. Returns whether the socket has replied to a heartbeat under it.
+    /// Stops the socket from replying to heartbeats for the group. Returns whether it has replied
+    /// to any, and so promised that the group will not take the lock.
     pub(super) fn take_back(&mut self) -> bool {
         self.is_delegated = false;
         std::mem::take(&mut self.is_used)

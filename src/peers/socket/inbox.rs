@@ -19,12 +19,12 @@ use super::{LONGEST_SPARSE_BEAT, PeerSocket, REMEMBERED, Repeat, SentQuery};
 use crate::peers::wire::Key;
 use crate::peers::{PeerUpdate, Received};
 
-/// For how many intervals the socket keeps repeating the heartbeat of a group that normally sends
-/// one every interval.
+/// For how many heartbeat intervals the socket goes on repeating a group's last heartbeat, in case
+/// the next one is late. This applies to groups that normally send one every interval.
 const PROMPT_REPEATS: u32 = 5;
 
-/// How many sent and answered `Question` datagrams are remembered for deduplication: one per
-/// candidate and witness. With fewer, every group would query every host separately.
+/// How many sent and answered `LeaderQuery` datagrams are remembered, so that the groups do not
+/// each send or answer the same one. It allows one for each host that a group can have.
 const MAX_QUERIES: usize = 2 * GroupRead::MAX_CANDIDATES;
 
 /// A group's access to the other hosts: receives their datagrams, and sends its own.
@@ -39,7 +39,8 @@ pub struct Inbox {
     /// Whether the group is about to stop, so its heartbeat replies warn the leader not to rely on
     /// them.
     pub(super) is_leaving: bool,
-    /// Whether this group is already recorded in the socket's `led` set.
+    /// Whether this group has already been added to the socket's set of groups that this process
+    /// has ever led.
     pub(super) has_led: bool,
     pub(super) heartbeats: Arc<Mutex<BTreeMap<SessionId, LatestHeartbeat>>>,
     /// The time between two heartbeats, if several groups share them.
@@ -70,9 +71,10 @@ impl Inbox {
         }
     }
 
-    /// Returns this leader's newest heartbeat, unless it was already delivered. For a group that
-    /// skips heartbeats, it must also be a quarter of the heartbeat timeout newer than the last,
-    /// unless `at_once` is set.
+    /// Returns this leader's newest heartbeat, unless the group has already received it.
+    ///
+    /// In a process with many groups, a group gets at most one heartbeat per quarter of the
+    /// heartbeat timeout. `at_once` lifts that limit.
     fn take_heartbeat(&mut self, leader: &SessionId, at_once: bool) -> Option<Received> {
         let beats = lock(&self.heartbeats);
         let Received {
@@ -97,8 +99,9 @@ impl Inbox {
         self.last = Some((leader.clone(), incoming.sequence, *came_at));
         let mut received = beats.get(leader)?.received.clone();
         drop(beats);
-        // The socket has already replied to this heartbeat, so clear its request ID. A second
-        // promise not to take the lock would delay a takeover.
+        // If the socket has already replied to this heartbeat for the group, clear its request ID,
+        // so that the group does not reply again. Each reply promises not to take the lock for a
+        // while, so a second one would delay a takeover.
         if lock(&self.inside.delegation).has_answered(request) {
             received.datagram.message = Message::Heartbeat {
                 heartbeat_timeout: patience,
@@ -149,7 +152,8 @@ impl Inbox {
         }
     }
 
-    /// Replies to a peer's `Question`, unless another group has already done so.
+    /// Tells a peer that has asked when this host last heard the leader. Does nothing if another
+    /// group of this process has already answered the same query.
     fn answer(&self, contact: &Contact, request: u64, answer: &Datagram) {
         let route = (contact.address, contact.secret, answer.leader.clone());
         let one = (route, request);
@@ -196,15 +200,16 @@ impl Inbox {
             }
         }
         let route = (contact.address, contact.secret, datagram.from.clone());
-        // Keep repeating long enough to cover a late heartbeat from this group. In a process with
-        // many groups, the gaps are longer.
+        // The socket repeats this heartbeat until this time, which must cover the gap until the
+        // group sends its next one. In a process with many groups, that gap is longer.
         let until = match self.inside.is_prompt {
             true => now + interval * PROMPT_REPEATS,
             false => now + interval + (LONGEST_SPARSE_BEAT * 2).max(interval),
         };
         let mut repeats = lock(&self.socket.repeats);
-        // A group whose lease has expired sends heartbeats that request no reply. They must not
-        // replace those of the session's other groups, which need replies.
+        // All groups of a session share one repeated heartbeat per peer. A group whose lease has
+        // expired requests no reply. Do not let its heartbeat replace one that does, because the
+        // other groups need the replies to extend their leases.
         let should_query = |incoming: &Datagram| {
             matches!(
                 incoming.message,
@@ -253,8 +258,8 @@ impl Inbox {
             }
             let received = lock(&self.inside.queue).pop_front();
             if let Some(received) = received {
-                // Deliver the newest heartbeat before a `Question`, so that the group's reply
-                // reports the true time since the leader was last heard.
+                // A peer asks when we last heard the leader. First give the group the newest
+                // heartbeat, if it has not seen it, so that its answer is up to date.
                 if received.datagram.message == Message::LeaderQuery
                     && let Some(beat) = self.take_heartbeat(&received.datagram.leader, true)
                 {
@@ -278,8 +283,9 @@ impl Inbox {
     pub fn reports_silence_of(&self, leader: &SessionId) -> bool {
         let sleeps = !self.inside.is_prompt || lock(&self.inside.delegation).is_delegated();
         let beats = lock(&self.heartbeats);
-        // A leader whose heartbeats request no reply may need replacing although they still arrive,
-        // so the group must monitor it itself.
+        // Leave the monitoring to the group if the leader's heartbeats request no reply. Such a
+        // leader's lease may have expired, so it may need replacing although its heartbeats still
+        // arrive.
         let counts = |beat: &LatestHeartbeat| {
             let message = beat.received.datagram.message;
             !self.inside.is_prompt

@@ -21,15 +21,16 @@ use crate::peers::wire::Key;
 /// How many datagrams an inbox holds. A full one drops the oldest, which is the least useful.
 const CAPACITY: usize = 64;
 
-/// How many leaders' heartbeats are kept beyond one per group, for new leaders that a group has not
-/// yet seen in the store.
+/// The newest heartbeat of each leader is cached, with room for one leader per group plus this
+/// many. The extra room is for new leaders that a group has not yet seen in the store.
 const SPARE_LEADERS: usize = 64;
 
 /// For how long the last heartbeat of a leader is kept.
 const HEARTBEAT_RETENTION: Duration = Duration::from_secs(60);
 
-/// In a process with many groups, an incoming `LeaderQuery` goes to one group in this many. All have
-/// the same heartbeat data, but some may not know the sender, so the selection rotates.
+/// In a process with many groups, a peer's query about a leader wakes only one group in 16. Any of
+/// them can answer, provided that it knows the peer. Some may not, so the choice rotates from query
+/// to query.
 const QUERY_STRIDE: u64 = 16;
 
 /// The inboxes that belong to one secret.
@@ -91,8 +92,10 @@ impl SharedInboxes {
         }
     }
 
-    /// Stores a shared heartbeat, and wakes the groups that must process it. Returns the groups on
-    /// whose behalf the socket must reply, each with its `is_prompt` flag.
+    /// Stores a heartbeat that the groups share, and wakes those that must process it.
+    ///
+    /// Returns the groups that were not woken because the socket replies for them. Each comes with
+    /// a flag that is true if the group replies to every heartbeat, rather than only to some.
     pub(super) fn put_heartbeat(&mut self, received: Received) -> Vec<(GroupId, bool)> {
         let (leader, message, at) = (
             received.datagram.leader.clone(),
@@ -131,8 +134,8 @@ impl SharedInboxes {
         }
         match received.datagram.message {
             Message::Heartbeat { .. } => 0,
-            // No group here follows that leader, so it is this process's own session, and the
-            // sender is a standby that cannot reach its VIP.
+            // The query is about a leader whose heartbeats no group here listens to. So that leader
+            // is this process itself, and the sender is a standby that cannot reach its VIP.
             Message::LeaderQuery
                 if self
                     .listening_to(&received.datagram.leader)
@@ -261,8 +264,8 @@ impl SharedInboxes {
         }
         beat.received = received;
         beat.is_missed = false;
-        // A heartbeat that requests no reply wakes no group; each fetches the newest one before it
-        // times out.
+        // Wake all groups at most twice per heartbeat timeout, and only if the heartbeat requests a
+        // reply. A group that is not woken fetches the newest heartbeat before it times out.
         let wakes = question > 0 && now.since(beat.woken_at) >= patience / 2;
         if wakes {
             beat.woken_at = now;
@@ -299,8 +302,9 @@ impl InboxState {
         u64::from(full)
     }
 
-    /// Delivers the reply to a shared `LeaderQuery`, if this group's last query was about the same
-    /// leader. Returns how many older datagrams were dropped to make room.
+    /// Passes a peer's report that it last heard a leader `ago` to this group, if the group's last
+    /// query was about that leader. One reply thus serves all groups that asked. Returns how many
+    /// older datagrams were dropped to make room.
     pub(super) fn answer(&self, received: &Received, ago: Duration) -> u64 {
         let last_query = lock(&self.last_query).clone();
         let Some((_, question)) =

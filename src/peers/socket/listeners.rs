@@ -28,8 +28,9 @@ pub(crate) struct Listeners {
 #[derive(Debug, Default)]
 struct ListenerState {
     leader: Option<SessionId>,
-    /// The receivers, and when each was last sent a heartbeat. A host that has restarted has two
-    /// secrets here for a while, and accepts only one of them.
+    /// The receivers by address and secret, and when each was last sent a heartbeat. A host that
+    /// has restarted with a new secret is listed twice for a while, and ignores what is signed with
+    /// the old one.
     hosts: BTreeMap<(SocketAddr, Secret), Timestamp>,
 }
 

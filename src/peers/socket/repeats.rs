@@ -9,8 +9,8 @@ use vip_core::election::time::Timestamp;
 
 use super::{PAUSE, PeerSocket};
 
-/// For how many intervals one group's shorter heartbeat timeout overrides the longer ones of the
-/// groups that share its heartbeats.
+/// Groups that share a heartbeat may ask for different heartbeat timeouts, and the shortest is
+/// sent. It stays in effect for this many heartbeat intervals after a group last asked for it.
 const TIMEOUT_KEPT_INTERVALS: u32 = 3;
 
 /// A heartbeat that is sent repeatedly.
@@ -21,15 +21,17 @@ pub(super) struct Repeat {
     pub(super) interval: Duration,
     pub(super) sent_at: Timestamp,
     pub(super) until: Timestamp,
-    /// The heartbeat timeout in `datagram` is not raised before this time, because the group that set
-    /// it may still need it.
+    /// Several groups share this heartbeat, which carries the shortest heartbeat timeout that any
+    /// of them has asked for. Until this time, a group that asks for a longer one cannot raise it.
     pub(super) timeout_kept_until: Timestamp,
 }
 
 impl Repeat {
-    /// Replaces the repeated heartbeat with `datagram`, but keeps the shortest heartbeat timeout that
-    /// any group has recently sent. A stopping voter keeps replying until no group has a short
-    /// lease, and infers that from the timeout.
+    /// Replaces the repeated heartbeat with `datagram`, but keeps the shortest heartbeat timeout
+    /// that any group has recently sent.
+    ///
+    /// A peer that is shutting down relies on this. A short timeout tells it that some group here
+    /// still has a short lease, and so still needs its replies.
     pub(super) fn update(&mut self, now: Timestamp, mut datagram: Datagram) {
         let message = (self.datagram.message, &mut datagram.message);
         if let (

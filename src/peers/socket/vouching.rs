@@ -1,8 +1,7 @@
 //! Sends and receives vouches: heartbeat replies that promise not to take the leader's lock.
 //!
-//! A vouch echoes the request ID (`question`) from the leader's heartbeat. The ID cannot be guessed
-//! without seeing the heartbeat, and encodes its send time, so an old reply cannot pass for a new
-//! one.
+//! A vouch echoes the request ID from the leader's heartbeat. The ID cannot be guessed without
+//! seeing the heartbeat, and encodes its send time, so an old reply cannot pass for a new one.
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::RandomState;
@@ -68,8 +67,9 @@ impl Vouching {
         known.map_or_else(|| Key::new(secret), |(key, ..)| key.clone())
     }
 
-    /// For a heartbeat that requests a reply, returns a copy with its request ID masked, and starts
-    /// accepting replies from the receiver. Returns `None` for other datagrams.
+    /// Prepares a heartbeat that requests a reply, and starts accepting replies from its receiver.
+    /// Returns a copy whose request ID is XORed with a random mask, so that it cannot be guessed.
+    /// Returns `None` for any other datagram.
     pub(super) fn prepare_request(
         &self,
         to: Secret,
@@ -123,8 +123,8 @@ impl Vouching {
     }
 }
 
-/// Delivers a voter's heartbeat reply to the groups that it names. A request ID from the future is
-/// forged, and the group ignores it.
+/// Delivers a peer's heartbeat reply to the groups that it names. The reply's request ID is the
+/// heartbeat's send time. It is not checked here: a group ignores one from the future as forged.
 pub(super) fn deliver(inboxes: &SharedInboxes, by: Secret, vouch_reply: &Vouch) {
     let answer = VoterAnswer {
         by,
@@ -223,14 +223,14 @@ impl Inbox {
         lock(&self.inside.delegation).answered_at()
     }
 
-    /// Makes every later [`vouch`](Self::vouch) warn the leader that this host may not reply to
-    /// every heartbeat.
+    /// Marks this group as about to stop. Every later heartbeat reply ([`vouch`](Self::vouch)) then
+    /// warns the leader not to count on a reply to each heartbeat.
     pub(crate) const fn announce_stop(&mut self) {
         self.is_leaving = true;
     }
 
-    /// Replies to the heartbeat from `to` with a promise not to take the lock. `question` is the
-    /// heartbeat's request ID. Replies of groups that share a secret are batched.
+    /// Replies to the heartbeat from `to` with a promise not to take the lock. `request_id` is
+    /// echoed from that heartbeat. Replies of groups that share a secret are batched.
     pub fn vouch(&self, to: SocketAddr, request_id: u64) {
         let (group, is_prompt) = (self.inside.group, self.inside.is_prompt && !self.is_leaving);
         if self.interval.is_none() {

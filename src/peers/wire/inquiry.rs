@@ -15,7 +15,7 @@ use vip_core::election::peer::GroupId;
 
 use super::{MAGIC, VERSION, put, take};
 
-/// The length of a question and of an answer, in bytes.
+/// The length of a request and of its reply, in bytes.
 pub(crate) const LENGTH: usize = 22;
 
 const REQUEST: u8 = 9;

@@ -82,7 +82,8 @@ impl<'a> Unverified<'a> {
         let voter = match take(&mut rest)? {
             [1] => VoterKind::RunsStoreLeader,
             [2] => VoterKind::Prompt,
-            // This is 0, or a kind that a later version has added.
+            // The value 0 means that the sender replies to only some heartbeats. Assume the same
+            // for values that a later version may add.
             [_] => VoterKind::Sparse,
         };
         let request_id = u64::from_be_bytes(take(&mut rest)?);

@@ -92,8 +92,9 @@ impl<K: KernelFence> Keeper<K> {
         }
     }
 
-    /// Restores the fence after another program has removed it. Until that succeeds, the kernel
-    /// does not mute expired VIPs, so only this process can remove them in time.
+    /// Recreates our nftables rules after another program has removed them. Until that succeeds,
+    /// the kernel does not drop the packets of a VIP whose lease has expired, so only this process
+    /// can stop the VIP in time.
     fn restore(&mut self) {
         report_missing(&self.problem);
         let restored = self.kernel.restore(&[]).and_then(|()| self.hold_all());
@@ -122,8 +123,9 @@ impl<K: KernelFence> Keeper<K> {
             .send_replace(Some(format!("{REMOVED}, and it cannot be restored: {why}")));
     }
 
-    /// Removes exempt VIPs from the fence again, since a reloaded ruleset may contain them. If one
-    /// is being fenced meanwhile, its request runs on this thread afterwards.
+    /// Deletes the nftables entries of the VIPs whose packets must not be dropped, because a
+    /// reloaded ruleset may have brought them back. This cannot undo a concurrent request to add
+    /// such an entry, since that request runs later on this same thread.
     fn keep_exempt_out(&self) {
         let exempt = lock(&self.leases).exempt.clone();
         for address in exempt {

@@ -13,10 +13,11 @@ use vip_netlink::Link;
 pub(super) struct Leases {
     /// The VIPs that are in the fence, or are being added to it.
     pub(super) fenced: BTreeMap<IpAddr, FencedLease>,
-    /// The VIPs that must not be in the fence, whichever process added them.
+    /// The VIPs that must have no entry in the nftables fence, because they are gone from this host
+    /// or must work without it. Even an entry made by another process is deleted.
     pub(super) exempt: BTreeSet<IpAddr>,
-    /// The latest lease expiry from the election, by VIP. It overrides the value from a VIP task,
-    /// which may be outdated after blocking in the kernel.
+    /// The end of each VIP's lease, as last reported by the election. It overrides the end that the
+    /// VIP task has set, because that task may have been blocked in the kernel and be out of date.
     pub(super) ordered: BTreeMap<IpAddr, Timestamp>,
     /// Whether the last attempt to restore the fence failed.
     pub(super) has_failed: bool,
@@ -27,15 +28,16 @@ pub(super) struct FencedLease {
     /// The lease expiry set by the VIP task. Zero if the VIP was inherited from an earlier process.
     pub(super) end: Timestamp,
     pub(super) stage: Stage,
-    /// Whether the fence thread has added the VIP's permanent entry, even if the requester stopped
-    /// waiting.
+    /// Whether the VIP's permanent nftables entry has been added. This is set even if the task that
+    /// requested the entry has timed out waiting for it.
     pub(super) is_pinned: bool,
     /// The deadline last written to the nftables set `live`. `None` until a renewal has succeeded;
     /// after that, zero if the latest renewal failed.
     pub(super) renewed_until: Option<Timestamp>,
-    /// A lease that ends before this time needs no refresh of the VIP's kernel lifetime.
+    /// The VIP's current `valid_lft` is long enough for any lease that ends before this time, so
+    /// renewing such a lease needs no refresh of the address.
     pub(super) covered_until: Timestamp,
-    /// How often the VIP was muted and then got a new lease.
+    /// How often the VIP's lease expired, so that its packets were dropped, and was then renewed.
     pub(super) revivals: u32,
 }
 
@@ -46,12 +48,14 @@ pub(super) enum Stage {
     /// An earlier process added the VIP to the fence.
     Inherited,
     Requested,
-    /// The kernel has confirmed the VIP's permanent entry, which mutes it whenever it has no lease.
+    /// The kernel has acknowledged the VIP's permanent nftables entry, which drops the VIP's
+    /// packets whenever it has no lease.
     Confirmed,
 }
 
 impl Leases {
-    /// Returns a VIP's lease state, creating it if needed, and ends any exemption from the fence.
+    /// Returns a VIP's lease state, creating it if needed. The VIP is also taken off the list of
+    /// those that must stay out of the nftables fence.
     pub(super) fn entry(&mut self, link: &Link, address: IpAddr) -> &mut FencedLease {
         self.exempt.remove(&address);
         self.fenced.entry(address).or_insert_with(|| FencedLease {

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use vip_netlink::fence::{Ruleset, delete_empty_fence, fenced_addresses};
 use vip_netlink::{Error, Netlink, Tables};
 
-/// A VIP that the fence still mutes, although no daemon has it on an interface.
+/// A VIP whose packets our nftables rules still drop, although no daemon has it on an interface.
 pub(crate) struct Leftover {
     pub(crate) address: IpAddr,
     /// Whether another program has added the VIP to an interface.
@@ -65,8 +65,8 @@ pub(crate) fn delete_tables() -> Result<bool, Error> {
     Ruleset::open().map_or(Ok(true), |ruleset| delete_empty_fence(&ruleset))
 }
 
-/// Returns whether no interface has a copy of the VIP that a daemon may have added. Old kernels
-/// store no protocol ID, so any copy with a short lifetime is assumed to be a daemon's.
+/// Returns whether this host has no copy of the VIP that a vip-elector daemon may have added. Old
+/// kernels cannot tag our addresses, so any copy with a short lifetime is assumed to be ours.
 pub(crate) fn is_gone(tables: &Tables, address: IpAddr) -> bool {
     let mut copies = tables
         .links()

@@ -17,7 +17,8 @@ pub(super) struct Request {
     pub(super) now: Timestamp,
     /// The value of `address-lifetime`.
     pub(super) chosen: Option<Duration>,
-    /// Whether a working fence will mute the VIP when its lease expires.
+    /// Whether our nftables rules are working, and will drop the VIP's packets when its lease
+    /// expires.
     pub(super) has_fence: bool,
 }
 
@@ -25,8 +26,9 @@ pub(super) struct Request {
 #[derive(Clone, Copy)]
 pub(super) struct AppliedLifetime {
     pub(super) lifetime: Lifetime,
-    /// Whether `address-lifetime` was applied, so the lifetime must be shortened if the fence is
-    /// lost.
+    /// Whether this lifetime follows the option `address-lifetime`, and so may outlast the lease.
+    /// That is safe only while nftables drops an expired VIP's packets, so the lifetime must be
+    /// shortened if those rules are lost.
     pub(super) needs_fence: bool,
     at: Timestamp,
 }
@@ -41,7 +43,8 @@ impl Request {
             KernelLifetime::MutedAt(end) if self.has_fence => {
                 Lifetime::seconds(muted_lifetime(end.since(self.now)).max(min_secs))
             }
-            // Without a fence, only expiry can stop the VIP, so use the shortest possible lifetime.
+            // No nftables rule will drop the VIP's packets when the lease ends. Only the address's
+            // expiry can stop it then, so use the shortest possible lifetime.
             KernelLifetime::MutedAt(_) => Lifetime::seconds(1),
         };
         Ok(AppliedLifetime {
@@ -67,8 +70,9 @@ impl Request {
             && given.needs_fence == self.chosen().is_some()
     }
 
-    /// Returns the time before which a future lease must end for `given` to need no refresh,
-    /// assuming leases as long as this one.
+    /// Returns how far the lease can be extended without refreshing the VIP's current lifetime,
+    /// `given`. A lease that ends before the returned time needs no refresh. This assumes that
+    /// future leases are as long as the current one.
     pub(super) fn covered_until(self, given: AppliedLifetime) -> Timestamp {
         let KernelLifetime::MutedAt(end) = self.lifetime else {
             return Timestamp::ZERO;
@@ -77,9 +81,11 @@ impl Request {
         at_renewal.map_or(given.end(), |end| end.min(given.end()))
     }
 
-    /// Returns when a lifetime set by `address-lifetime` is next refreshed. Refreshes fall on
-    /// multiples of half that lifetime since boot, so all VIPs are refreshed together, and programs
-    /// that watch addresses are woken rarely.
+    /// Returns when the lifetime `given` must next be refreshed; `None` unless the option
+    /// `address-lifetime` applies.
+    ///
+    /// Refreshes fall on multiples of half that option since boot: for 10 s, on every fifth second.
+    /// So all VIPs are refreshed together, and programs that watch addresses are woken rarely.
     fn due(self, given: AppliedLifetime) -> Option<Timestamp> {
         let half = self.chosen()? / 2;
         let passed = given

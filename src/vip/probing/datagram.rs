@@ -28,9 +28,11 @@ pub(crate) async fn is_reached(address: IpAddr) -> io::Result<bool> {
     }
 }
 
-/// Returns whether a machine on a local network has this IP. It also checks the kernel's neighbour
-/// table, which reveals machines that drop the UDP probe. Returns `None` if the result is
-/// inconclusive, or may come from proxy ARP.
+/// Returns whether a machine on a local network has this IP, by sending it a UDP datagram.
+///
+/// A machine that drops the datagram has still answered the kernel's ARP or NDP request, so the
+/// neighbour table is checked too. Returns `None` if the result is inconclusive, or may come from
+/// proxy ARP.
 pub(crate) async fn is_neighbour(
     netlink: &Netlink,
     address: IpAddr,

@@ -21,9 +21,11 @@ use super::source;
 use crate::config::Vip;
 
 impl ProbeSender {
-    /// Probes the first `MAX_ADDRESSES` VIPs for another holder. Returns the start time, and the
-    /// result for each VIP that could be probed. `hosts` are the IPs of the group's known hosts,
-    /// and `last` is the machine that replied last time.
+    /// Checks whether another machine has any of `vips`, by pinging the first `MAX_ADDRESSES` of
+    /// them. Returns the start time, and the result for each VIP that could be probed.
+    ///
+    /// `hosts` are the IPs of the group's hosts, which may be pinged too, to learn whether a reply
+    /// came from one of them. `last` is the machine that replied in the previous check.
     pub(crate) async fn probe_holder(
         &self,
         vips: &[Vip],
@@ -58,7 +60,8 @@ impl ProbeSender {
         replies
     }
 
-    /// Returns whether `host` replies to the broadcast-frame ping that is used to probe for VIPs.
+    /// Tests whether a ping in a broadcast frame, sent on the VIP's interface, gets a reply from
+    /// `host`. VIPs are probed in the same way, so this shows whether a probe could find one there.
     pub(crate) async fn reaches(&self, vip: &Vip, host: IpAddr) -> bool {
         let sockets = self.ping_sockets();
         // Try twice, since a frame may be lost.
@@ -130,8 +133,8 @@ impl ProbeSender {
         let locate = |tables: &Tables| {
             let link = tables.link(interface);
             let link = link.filter(|link| link.arp && link.mac.is_some())?;
-            // If this host also has the IP on another interface, such as `lo`, assume that every
-            // host does and would reply.
+            // Do not ping an IP that this host also has on another interface, such as `lo`. Every
+            // host probably has such a copy, so a reply would not show which one holds the VIP.
             let is_everywhere = tables.count(address) > tables.at(link.index, address).count();
             let source = source::own(tables, link, address).filter(|_| !is_everywhere)?;
             Some((link.clone(), source))

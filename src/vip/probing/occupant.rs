@@ -1,5 +1,7 @@
-//! Applier: finds the machine that has a VIP by ARP or NDP, for a group's first leader, `doctor`
-//! and `failover`. [`Answered`] distinguishes a real holder from an ARP or NDP proxy.
+//! Applier: finds out by ARP or NDP which machine has a VIP.
+//!
+//! A host does this before it becomes the first leader that its group has ever had, and so do the
+//! commands `doctor` and `failover`. [`Answered`] tells a real holder from an ARP or NDP proxy.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -25,14 +27,17 @@ pub(super) const COMMAND_TRIES: u32 = 3;
 /// The purpose of a probe, which determines its rate limit, retries and strictness.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProbeMode {
-    /// The initial probe by a host that is about to become a group's first leader.
+    /// The first check that a VIP is unused, by a host that is about to lead a group that has never
+    /// had a leader.
     Urgent,
-    /// A repeated probe by a host that is waiting to become a group's first leader.
+    /// A repeated check that a VIP is unused, while this host waits to lead a group that has never
+    /// had a leader.
     Routine,
     /// A probe by a CLI command that only reports whether the VIP is in use.
     Report,
-    /// A probe by a CLI command that lets a host add the VIP immediately. It also sends ARP probes
-    /// from 0.0.0.0, which reveal a holder that is an ARP proxy as well.
+    /// A probe by a CLI command that lets a host add the VIP immediately, and so must not overlook
+    /// a holder. It also sends ARP probes from 0.0.0.0. A mere ARP proxy ignores those, but a proxy
+    /// that really has the VIP replies.
     Strict,
 }
 
@@ -80,8 +85,9 @@ impl ProbeSender {
             return Ok(None);
         }
         let [first, second] = far_from(address, &is_vip);
-        // In strict mode, only test for a proxy if an ARP probe was sent. Without one, a proxy that
-        // really holds the VIP would be dismissed.
+        // Detect proxies by asking for two unrelated IPs: a machine that replies for both is a
+        // proxy. In strict mode, skip this test unless an ARP probe from 0.0.0.0 was sent, since
+        // only that probe reveals a proxy that also really has the VIP.
         let should_probe = |other| !is_vip(other) && (probes || mode != ProbeMode::Strict);
         let (for_own, for_first, for_second) = tokio::join!(
             send_probe(

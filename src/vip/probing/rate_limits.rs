@@ -1,7 +1,8 @@
-//! Applier: the rate limits for probes, shared by all groups. A switch with ARP inspection disables
-//! a port at 15 frames a second.
+//! Applier: the rate limits for probes, shared by all groups. They are needed because a switch with
+//! ARP inspection disables a port that sends 15 ARP frames a second.
 //!
-//! A standby's probes of the leader's VIP follow a [timetable](vip_core::vip::timetable) instead.
+//! They do not cover a standby's probes of the leader's VIP, which follow a
+//! [timetable](vip_core::vip::timetable).
 
 use std::net::IpAddr;
 use std::sync::Mutex;
@@ -16,19 +17,21 @@ use vip_core::vip::rate_limit::RateLimit;
 /// below one per second.
 pub(in crate::vip) const ARP_GAP: Duration = Duration::from_millis(1100);
 
-/// The interval between periodic NDP probes. ARP inspection ignores them, but every machine on the
-/// network receives them.
+/// The interval between periodic NDP probes. It can be short, because a switch's ARP inspection
+/// does not count NDP. It is not zero, because every machine on the network receives the probes.
 const NDP_GAP: Duration = Duration::from_millis(20);
 
 pub(super) struct ProbeRateLimits {
     /// The rate limit for probes at startup and from CLI commands. It equals that for
     /// announcements.
     pub(super) urgent: ProbeRateLimit,
-    /// The rate limit for the ping before a takeover. The burst covers as many groups as can have a
-    /// short lock-delay; further groups are pinged as fast as VIPs are announced.
+    /// The rate limit for the ping by which a standby checks, before a takeover, that the old
+    /// leader no longer has the VIP. The first 100 pings go out at once, since at most that many
+    /// groups can be configured for a fast failover. Further pings follow at one per millisecond.
     pub(super) takeover: ProbeRateLimit,
-    /// The rate limit for probes that may repeat for days: those of a waiting first leader, and
-    /// those for VIPs that another machine still has.
+    /// The rate limit for probes that may repeat for days, while this host waits for another
+    /// machine to give up a VIP. That happens before a group's first election, and on a leader that
+    /// has left out a VIP because it is in use.
     pub(super) routine: ProbeRateLimit,
     /// The rate limit for rechecking a VIP's previous holder, which may also repeat for days.
     pub(super) recheck: ProbeRateLimit,

@@ -28,9 +28,11 @@ pub(crate) struct ProbeSender {
     echo_replies: Mutex<Weak<ReplyDispatcher>>,
 }
 
-/// Returns whether a claim is the reply to a probe without a source IP, rather than a late reply to
-/// an ordinary request. In ARP, that reply has the target 0.0.0.0. In NDP, it is an unsolicited
-/// advertisement to all nodes (RFC 4861 section 7.2.4).
+/// Returns whether a received frame is the reply to a probe that had no source IP, rather than a
+/// late reply to an ordinary request.
+///
+/// In ARP, such a reply has the target IP 0.0.0.0, so `is_answer` is set. In NDP, it is an
+/// unsolicited advertisement to all nodes (RFC 4861 section 7.2.4), so `is_answer` is not set.
 pub(crate) const fn answers_probe(claim: &Claim) -> bool {
     claim.is_answer == claim.address.is_ipv4()
 }
@@ -48,8 +50,10 @@ impl ProbeSender {
     }
 
     /// Creates a prober for a CLI command, with its own packet socket, which needs `CAP_NET_RAW`.
-    /// Replies from this host's MAC addresses are accepted: a command only probes VIPs that this
-    /// host lacks, and a cloned VM may share a MAC.
+    ///
+    /// Unlike the daemon's prober, it accepts replies that carry one of this host's MAC addresses.
+    /// A command only probes VIPs that this host lacks, so such a reply comes from another machine
+    /// with the same MAC, such as a cloned VM.
     pub(crate) fn open(netlink: Arc<Netlink>) -> Result<Self, Error> {
         let mut asker = Self::new(netlink, Arc::new(Announcer::open()?));
         asker.ignores_own = false;
@@ -84,8 +88,9 @@ impl ProbeSender {
         self.collect(answers, within, |_| true, is_enough).await
     }
 
-    /// Like `find_responders`, but ignores other machines' ARP requests and announcements. Only a reply
-    /// proves that frames pass in both directions, since a broken port may still receive.
+    /// Sends an ARP or NDP request for `address`, and returns the replies. ARP requests and
+    /// announcements from that address are ignored: a broken switch port may still receive those,
+    /// so only a reply proves that frames pass in both directions.
     pub(crate) async fn who_replies(
         &self,
         link: &Link,
@@ -95,8 +100,8 @@ impl ProbeSender {
         is_enough: impl Fn(&Claim) -> bool,
     ) -> Result<Vec<Claim>, Error> {
         let answers = self.send_probe(link, source, address)?;
-        // The reply to a probe without a source IP may look like an announcement, so accept those
-        // then.
+        // Accept only replies. If our probe had no source IP, accept announcements too, because the
+        // reply to such a probe may have that form.
         let is_reply = |received: &ReceivedClaim| {
             !(received.is_request || received.is_announcement && source.is_some())
         };

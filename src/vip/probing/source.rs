@@ -33,8 +33,9 @@ pub(crate) fn own_or_borrowed(
     best(all, target, is_vip)
 }
 
-/// Returns an IP that only this host has, so that any other machine replying for it must be a
-/// proxy. A /32 or /128 is not used, because several hosts may share it.
+/// Returns one of the interface's IPs that no other machine should have. It can be used to detect
+/// proxies, since only a proxy would reply for it. A /32 or /128 is never chosen, because several
+/// hosts may share it.
 pub(crate) fn unique(
     tables: &Tables,
     interface: u32,
