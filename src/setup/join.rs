@@ -36,7 +36,7 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     let mut services = Services::find(&join, &etcd, &pending).await;
     let installed = pending.installed_afterwards();
     let is_new = |group: &Group| match installed.get(&group.name) {
-        None => !services.is_skipped(&group.name),
+        None => services.installs(&group.name),
         Some(text) => {
             services.is_first_start(&group.name) && *text == files::shared_text(&join.site, group)
         }

@@ -16,13 +16,20 @@ use super::{files, system};
 use crate::config::Config;
 use crate::status::mistakes::list;
 
-/// Returns the outdated groups of the `.join` file, each with the reason why it must not be
-/// installed. Groups that are already `installed` are not checked.
+/// Why `join` must not start a group.
+pub(super) enum Outdated {
+    /// The group's file must not be installed either.
+    Skipped(String),
+    /// The group's file is installed, because the operator may have no shared file to copy.
+    NeedsEdits(String),
+}
+
+/// Returns the outdated groups of the `.join` file. Groups that are already `installed` are not checked.
 pub(super) async fn find(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     installed: &BTreeMap<String, String>,
-) -> BTreeMap<String, String> {
+) -> BTreeMap<String, Outdated> {
     let mut missing = Vec::from_iter(&join.machine.groups);
     missing.retain(|group| !installed.contains_key(&group.name));
     let mut found = BTreeMap::new();
@@ -35,10 +42,8 @@ pub(super) async fn find(
         };
         for own in &missing {
             let why = |what| {
-                format!(
-                    "{} already uses the same {what}",
-                    files::configuration(name)
-                )
+                let file = files::configuration(name);
+                Outdated::Skipped(format!("{file} already uses the same {what}"))
             };
             found.extend(repeated(own, &config).map(|what| (own.name.clone(), why(what))));
         }
@@ -68,6 +73,7 @@ pub(super) async fn find(
                 let why = failure.insert(why);
                 (join.site.shares_files && join.has_cluster)
                     .then(|| format!("etcd cannot be queried for changes to the group ({why})"))
+                    .map(Outdated::Skipped)
             }
         };
         found.extend(why.map(|why| (group.name.clone(), why)));
@@ -96,7 +102,7 @@ fn in_store(
     group: &Group,
     keys: &GroupKeys,
     progress: &Progress<'_>,
-) -> Option<String> {
+) -> Option<Outdated> {
     // Differences caused by `init --update` do not make a group outdated; `join` checks those
     // changes and writes their tombstones elsewhere.
     let changes = (0..)
@@ -112,7 +118,9 @@ fn in_store(
         .iter()
         .find(|address| keys.is_removed(**address) && !is_returning(address))
     {
-        return Some(format!("{removed} was removed from the group"));
+        return Some(Outdated::Skipped(format!(
+            "{removed} was removed from the group"
+        )));
     }
     let is_in_progress = changes.clone().any(|(position, change)| {
         let mut hosts = change.hosts.iter();
@@ -131,13 +139,13 @@ fn in_store(
     // converted to shared files, nor do the VIP records, which hosts write on any site.
     let shares_files =
         join.site.shares_files || installed.values().any(|text| files::is_shared(text));
-    (has_changed && shares_files).then(|| {
-        format!(
-            "the group now has {}, but this .join file has {}",
-            list(&theirs),
-            list(&own)
-        )
-    })
+    let (theirs, own) = (list(&theirs), list(&own));
+    let why = has_changed
+        .then(|| format!("the group now has {theirs}, but this .join file has {own}"))?;
+    match shares_files {
+        true => Some(Outdated::Skipped(why)),
+        false => keys.has_records().then_some(Outdated::NeedsEdits(why)),
+    }
 }
 
 #[cfg(test)]
@@ -156,9 +164,9 @@ mod tests {
         serde_json::from_str(include_str!("../../tests/released/597231f5/setup/lb1.join")).unwrap()
     }
 
-    /// Returns whether `join` skips its first group, if another host serves `vips` there and
+    /// Returns what `join` finds for its first group, if another host serves `vips` there and
     /// has recorded the first. `other_file` is the config of another group on this machine.
-    fn is_skipped(join: &JoinFile, other_file: Option<&str>, vips: &[&str]) -> bool {
+    fn found(join: &JoinFile, other_file: Option<&str>, vips: &[&str]) -> Option<Outdated> {
         let installed = other_file.map(|text| ("other".to_owned(), text.to_owned()));
         let keys = GroupKeys::of([
             ("candidates/lb2".to_owned(), json!({"vips": vips})),
@@ -166,13 +174,16 @@ mod tests {
         ]);
         let (group, progress) = (&join.machine.groups[0], Progress::none(join));
         let installed = BTreeMap::from_iter(installed);
-        in_store(join, &installed, group, &keys, &progress).is_some()
+        in_store(join, &installed, group, &keys, &progress)
     }
 
     #[test]
-    fn join_installs_group_with_locally_edited_vip_when_config_files_are_per_host() {
-        assert!(!is_skipped(&older_site(), None, EDITED));
-        assert!(!is_skipped(&older_site(), Some(PER_MACHINE), EDITED));
+    fn join_installs_but_does_not_start_group_with_edited_vip_when_config_files_are_per_host() {
+        for other_file in [None, Some(PER_MACHINE)] {
+            let edited = found(&older_site(), other_file, EDITED);
+            assert!(matches!(edited, Some(Outdated::NeedsEdits(_))));
+            assert!(found(&older_site(), other_file, UNCHANGED).is_none());
+        }
     }
 
     #[test]
@@ -180,8 +191,11 @@ mod tests {
         let (converted, mut newer) = (older_site(), older_site());
         newer.site.shares_files = true;
         for (join, other_file) in [(&newer, None), (&converted, Some(SHARED))] {
-            assert!(is_skipped(join, other_file, EDITED));
-            assert!(!is_skipped(join, other_file, UNCHANGED));
+            assert!(matches!(
+                found(join, other_file, EDITED),
+                Some(Outdated::Skipped(_))
+            ));
+            assert!(found(join, other_file, UNCHANGED).is_none());
         }
     }
 }

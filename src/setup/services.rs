@@ -10,11 +10,12 @@ use std::path::Path;
 use super::etcd::Etcd;
 use super::files::{self, STARTED};
 use super::membership::Member;
+use super::outdated::{self, Outdated};
+use super::print_line;
 use super::retry::retry_briefly;
 use super::site::JoinFile;
 use super::system::{self, systemctl};
 use super::vip_changes::Pending;
-use super::{outdated, print_line};
 use crate::system::unit::Unit;
 
 pub(super) struct Services {
@@ -22,6 +23,8 @@ pub(super) struct Services {
     /// The groups that `join` does not start, each with a message that explains why and how to
     /// enable it again.
     skipped: BTreeMap<String, String>,
+    /// The skipped groups whose files `join` still installs.
+    to_edit: BTreeSet<String>,
 }
 
 /// Returns whether an earlier `join` on this machine got as far as its last step, starting the
@@ -49,7 +52,7 @@ impl Services {
             None => started_by_earlier_version(join, etcd).await,
         };
         started.retain(|name| !pending.removes(name));
-        let mut skipped = BTreeMap::new();
+        let (mut skipped, mut to_edit) = (BTreeMap::new(), BTreeSet::new());
         for &name in &BTreeSet::from_iter(installed.keys().chain(listed.iter().copied())) {
             let unit = files::unit(name);
             let is_masked =
@@ -57,7 +60,7 @@ impl Services {
             let unmask = is_masked.then(|| format!("sudo systemctl unmask {unit}"));
             let (was_started, has_file) = (started.contains(name), installed.contains_key(name));
             let file = files::configuration(name);
-            if let Some(why) = outdated.get(name) {
+            if let Some(Outdated::Skipped(why)) = outdated.get(name) {
                 let sentence = format!(
                     "join does not start the group {name} here, because {why}. If the group is \
                      still in use and has no other config file here, copy your {name}.yml to \
@@ -78,6 +81,15 @@ impl Services {
             } else if has_file && (was_started || !is_wanted) && !is_enabled(name) {
                 format!("{unit} is disabled")
             } else if has_file || !was_started {
+                if let Some(Outdated::NeedsEdits(why)) = outdated.get(name) {
+                    let sentence = format!(
+                        "join does not start the group {name} here, because {why}. Repeat your \
+                         edits in {file} (or copy the shared file there), then run \
+                         `sudo systemctl enable --now {unit}`"
+                    );
+                    skipped.insert(name.clone(), sentence);
+                    to_edit.insert(name.clone());
+                }
                 continue;
             } else if is_guess {
                 format!(
@@ -106,7 +118,16 @@ impl Services {
             );
             skipped.insert(name.clone(), sentence);
         }
-        Self { started, skipped }
+        Self {
+            started,
+            skipped,
+            to_edit,
+        }
+    }
+
+    /// Returns whether `join` installs the file of `group`, if that is missing.
+    pub(super) fn installs(&self, group: &str) -> bool {
+        !self.is_skipped(group) || self.to_edit.contains(group)
     }
 
     pub(super) fn is_skipped(&self, group: &str) -> bool {
@@ -138,7 +159,9 @@ impl Services {
     /// Writes the list of started groups. It must exist before any other file is installed, or an
     /// interrupted `join` would look like an installation by 0.5 or earlier, which kept no list.
     pub(super) fn record_started(&self) -> anyhow::Result<()> {
-        let lines = String::from_iter(self.started.iter().map(|name| format!("{name}\n")));
+        // Include the groups to edit, so that a rerun after an interruption does not start them.
+        let names = self.started.union(&self.to_edit);
+        let lines = String::from_iter(names.map(|name| format!("{name}\n")));
         system::write(STARTED.as_ref(), &lines, 0o644, None)
     }
 

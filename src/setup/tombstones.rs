@@ -214,7 +214,7 @@ impl GroupKeys {
     }
 
     /// Returns whether a leader has recorded any VIP under `held/` as served by this group.
-    fn has_records(&self) -> bool {
+    pub(super) fn has_records(&self) -> bool {
         self.0.keys().any(|name| name.starts_with(HELD))
     }
 
