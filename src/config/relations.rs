@@ -85,7 +85,10 @@ fn check_counts(
         let caution = WarningKind::ManyGroups {
             groups,
             max: MANY_GROUPS,
-            store: store.name(),
+            store: match store {
+                StoreKind::Consul => "Consul",
+                StoreKind::Etcd => "etcd",
+            },
             lock_delay,
         };
         findings.warning_at("trigger-key", &Origin::Default, caution);

@@ -275,7 +275,7 @@ impl StoreSource {
         };
         let result = match purpose {
             Purpose::Check(limit) => timeout(limit, reads).await.unwrap_or_else(|_| {
-                let store = wording::store().name;
+                let store = wording::store().title;
                 let why = format!("no response from {store} within {limit:?}");
                 Err(Failure::new(FailureKind::Unavailable, why))
             }),

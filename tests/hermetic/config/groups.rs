@@ -213,7 +213,7 @@ fn more_than_2000_groups_cause_warning() {
     assert_eq!(warnings_of(&keys[1..]), "");
     assert_eq!(
         warnings_of(&keys),
-        "trigger-key is set for 2001 groups; with more than 2000, leaders lose their VIPs while consul is unreachable, \
+        "trigger-key is set for 2001 groups; with more than 2000, leaders lose their VIPs while Consul is unreachable, \
          and the default lock-delay is 10s\n"
     );
 }
