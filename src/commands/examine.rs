@@ -5,10 +5,9 @@ use std::process::ExitCode;
 use anyhow::Context;
 
 use super::target::{self, Purpose};
-use super::{load_config, print, with_local_cause};
-use crate::cli::Cli;
-use crate::cli::Restart;
+use super::{exit_code, load_config, print, with_local_cause};
 use crate::cli::style::Style;
+use crate::cli::{Cli, EXIT_USAGE, Restart};
 use crate::config::Problems;
 use crate::daemon::store::{AccessError, AdminClient};
 use crate::doctor::report::{Findings, Level, Report, Subject};
@@ -24,6 +23,8 @@ struct Prepared {
     store: Result<AdminClient, AccessError>,
     has_daemon: bool,
     are_files_valid: bool,
+    /// Whether the files on disk yield no usable group at all.
+    are_files_unusable: bool,
 }
 
 /// Runs the doctor. The exit status is a failure if there are problems.
@@ -74,7 +75,10 @@ fn examine_several(
                 host_name,
             )
         });
-        let (report, code) = examined.unwrap_or_else(|error| (unchecked(error), ExitCode::FAILURE));
+        let (report, code) = examined.unwrap_or_else(|error| {
+            let code = exit_code(&error);
+            (unchecked(error), code)
+        });
         let mut findings = report.findings.iter();
         let group = findings.find_map(|finding| finding.group.clone());
         let group = group.or_else(|| Some(settings.reports().into_iter().next()?.group));
@@ -104,6 +108,7 @@ fn unchecked(error: anyhow::Error) -> Report {
 fn prepare(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Option<Prepared>> {
     let find = |purpose| target::find(settings, purpose, host_name);
     let files = find(Purpose::Examine)?;
+    let are_files_unusable = files.is_err();
     let mistakes = files
         .as_ref()
         .map_or_else(Some, |files| files.config_errors.as_ref());
@@ -133,6 +138,7 @@ fn prepare(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Op
     let mistakes = mistakes.or(target.config_errors);
     Ok(Some(Prepared {
         are_files_valid: mistakes.is_none(),
+        are_files_unusable,
         examination: doctor::prepare(target.config, mistakes, rejected, settings.user())?,
         store: target.store,
         has_daemon: settings.has_daemon(),
@@ -157,6 +163,7 @@ fn examine(prepared: Prepared, cli: &Cli, host_name: &str) -> anyhow::Result<(Re
         .before
         .map(|restart| doctor::restart::evaluate(restart, &mut report.findings));
     let code = match (may_restart, report.count(Level::Problem)) {
+        (None, _) if prepared.are_files_unusable => ExitCode::from(EXIT_USAGE),
         (Some(true), _) | (None, 0) => ExitCode::SUCCESS,
         (Some(false), _) => ExitCode::from(EXIT_NO_RESTART),
         (None, _) => ExitCode::FAILURE,

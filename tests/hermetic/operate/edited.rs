@@ -249,7 +249,7 @@ fn doctor_reports_typo_once_and_checks_running_daemon() {
     }
     let (consul, directory) = (Consul::with(led(&GROUPS)), config_dir([]));
     let directory = directory.path();
-    let _daemons = ["a", "b"].map(|name| start(&consul, directory, name, ""));
+    let _daemons = ["b", "a"].map(|name| start(&consul, directory, name, ""));
     configure(&consul, directory, "a", "vip-elector: {helth-port: 80}");
     for is_reloaded in [false, true] {
         if is_reloaded {
@@ -258,7 +258,7 @@ fn doctor_reports_typo_once_and_checks_running_daemon() {
         wait_for_output(directory, &["status", "--json", "vip/a"], "broken-file");
         for flags in [&[][..], &["--daemon=vip/a"]] {
             let (status, text) = run(directory, &[&["doctor", "--verbose"], flags].concat());
-            assert_eq!(status, Some(1), "{text}");
+            assert_eq!(status, Some(64), "{text}");
             assert_eq!(text.matches("a.yml line 4").count(), 1, "{text}");
             assert!(text.contains("vip/a is held by web1"), "{text}");
             assert!(
