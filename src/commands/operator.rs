@@ -12,6 +12,7 @@ use crate::cli::Cli;
 use crate::operate::{self, CommandContext, Consent, OperatorCommand, Settings};
 
 const NOTHING_DRAINED: &str = "nothing was drained";
+const PATRONI_DECIDES: &str = "Patroni chooses the leader on this host; use patronictl";
 
 /// Runs an operator command. `drain`, `resume` and `retire` apply to all daemons on this host, and
 /// `switchover` to those that run the named groups. The other commands need a single daemon. Flags
@@ -43,9 +44,12 @@ pub(super) fn run(
         false => true,
     };
     anyhow::ensure!(is_complete || !cli.unless_last, NOTHING_DRAINED);
+    let names_follower =
+        !cli.groups().is_empty() && all.iter().any(|settings| settings.cli.follows());
+    anyhow::ensure!(!names_follower, PATRONI_DECIDES);
     all.retain(|settings| !settings.cli.follows());
     let code = match all.as_slice() {
-        [] => anyhow::bail!("Patroni chooses the leader on this host; use patronictl"),
+        [] => anyhow::bail!(PATRONI_DECIDES),
         [only] => {
             let target = usable_target(only, host_name)?;
             execute(only, target, command, consent(cli), host_name)?
@@ -66,13 +70,13 @@ fn add_stopped(all: &mut Vec<Settings>, cli: &Cli) -> bool {
     };
     let mut is_complete = true;
     for daemon in stopped.into_iter().filter(|daemon| !daemon.is_follower) {
-        match daemon.file {
-            Some(file) => {
-                operate::warn(&format!(
-                    "using {}, because its daemon is not running",
-                    file.display()
-                ));
-                all.push(Settings::of_file(cli.clone(), file));
+        match daemon.flags {
+            Some(flags) => {
+                for path in flags.vip_manager_config.iter().chain(&flags.config_dir) {
+                    let path = path.display();
+                    operate::warn(&format!("using {path}, because its daemon is not running"));
+                }
+                all.push(Settings::of_stopped(cli.clone(), flags));
             }
             None => {
                 operate::warn(&format!(

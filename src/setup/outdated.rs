@@ -24,7 +24,7 @@ pub(super) enum Outdated {
     NeedsEdits(String),
 }
 
-/// Returns the outdated groups of the `.join` file. Groups that are already `installed` are not checked.
+/// Returns the outdated groups of the `.join` file, except those that are already `installed`.
 pub(super) async fn find(
     join: &JoinFile,
     etcd: &Etcd<'_>,

@@ -1,6 +1,8 @@
 //! Applier: queries systemd about this host's vip-elector services: why they are not running, and
 //! which config files they use.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -11,7 +13,7 @@ use vip_store::text::shell_word;
 
 use crate::cli::{self, FOLLOWER_FILES};
 use crate::config::options::{DCS_TYPE, MANAGE_VIP};
-use crate::config::{Config, Group, list_directory};
+use crate::config::{Config, Flags, Group, list_directory};
 use crate::operate::text::sentence;
 use crate::private_etcd::Diagnosis;
 use crate::runtime::RuntimeDirectory;
@@ -25,8 +27,8 @@ const CONFIG_DIRECTORY: &str = "/etc/vip-elector";
 pub(crate) struct StoppedDaemon {
     /// The warning for the operator.
     pub(crate) reason: Reason,
-    /// The daemon's config file, if it is one of the [`installed_files`].
-    pub(crate) file: Option<PathBuf>,
+    /// The flags that name the daemon's configuration, if it is known.
+    pub(crate) flags: Option<Flags>,
     /// Whether the daemon runs in Patroni mode.
     pub(crate) is_follower: bool,
 }
@@ -98,39 +100,45 @@ pub(crate) fn failed_starts() -> Vec<String> {
     units().iter().filter_map(failed_start).collect()
 }
 
-/// Returns the systemd units that are enabled but not running, and the other daemons that [have
-/// exited](has_exited). Returns `None` if systemd cannot be queried.
+/// Returns the systemd units that are enabled but not running or, without systemd, the daemons that
+/// [have exited](has_exited). Returns `None` if systemd cannot be queried.
 pub(super) fn stopped_daemons() -> Option<Vec<StoppedDaemon>> {
-    let files = installed_files();
-    let mut daemons = stopped_units(&files)?;
-    for file in files {
-        if daemons
-            .iter()
-            .all(|daemon| daemon.file.as_ref() != Some(&file))
-            && has_exited(&file)
-        {
-            let what = format!("the daemon for {} is not running", file.display());
-            let remedy = "start the daemon; if it is no longer needed, remove that file";
-            daemons.push(StoppedDaemon {
-                reason: State::AtRisk.because(Kind::NoStandby, what, remedy),
-                is_follower: file.starts_with(FOLLOWER_FILES),
-                file: Some(file),
-            });
-        }
+    let mut files = installed_files();
+    if has_systemd() {
+        return stopped_units(&files);
     }
-    Some(daemons)
+    // Use only the newest file of each trigger key, because the others are probably backups.
+    files.sort_by_cached_key(|file| {
+        Reverse(file.metadata().and_then(|about| about.modified()).ok())
+    });
+    let mut keys = BTreeSet::new();
+    let daemons = files.into_iter().filter_map(|file| {
+        let is_follower = file.starts_with(FOLLOWER_FILES);
+        let key = Group::key_in_file(&file, is_follower)?;
+        let what = format!("the daemon for {} is not running", file.display());
+        let remedy = "start the daemon; if it is no longer needed, remove that file";
+        (has_exited(&key) && keys.insert(key)).then(|| StoppedDaemon {
+            reason: State::AtRisk.because(Kind::NoStandby, what, remedy),
+            flags: Some(flags_of_file(file)),
+            is_follower,
+        })
+    });
+    Some(daemons.collect())
 }
 
-/// Returns whether a daemon has run the group of `file` since the last boot, and none runs it now.
+fn flags_of_file(file: PathBuf) -> Flags {
+    let mut flags = Flags::default();
+    flags.vip_manager_config.push(file);
+    flags
+}
+
+/// Returns whether a daemon has run the group `key` since the last boot, and none runs it now.
 ///
-/// A group's lock file outlives its daemon, unless systemd removes the runtime directory. A spare
-/// config file, or one that another container uses, has no lock file here.
-fn has_exited(file: &Path) -> bool {
-    let Some(key) = Group::key_in_file(file, file.starts_with(FOLLOWER_FILES)) else {
-        return false;
-    };
+/// A group's lock file outlives its daemon. A spare config file, or one that another container
+/// uses, has no lock file here.
+fn has_exited(key: &str) -> bool {
     // With Consul, the daemon drops the key's leading slashes.
-    let names = [key.as_str(), key.trim_start_matches('/')];
+    let names = [key, key.trim_start_matches('/')];
     let (mut has_run, mut may_run) = (false, false);
     for directory in RuntimeDirectory::all(None) {
         for name in names {
@@ -147,7 +155,7 @@ fn has_exited(file: &Path) -> bool {
 }
 
 fn stopped_units(files: &[PathBuf]) -> Option<Vec<StoppedDaemon>> {
-    if RuntimeDirectory::variable().is_some() || !has_systemd() {
+    if RuntimeDirectory::variable().is_some() {
         return Some(Vec::new());
     }
     // Also list each config file's unit by name, because a glob pattern matches only the units that
@@ -162,9 +170,14 @@ fn stopped_units(files: &[PathBuf]) -> Option<Vec<StoppedDaemon>> {
     let daemons = units.iter().filter_map(|unit| {
         let name = unit.get("Id").trim_end_matches(".service");
         let is_its_file = |file: &&PathBuf| unit_of(file).as_deref() == Some(name);
+        let file = files.iter().find(is_its_file).cloned();
+        // Ignore the command line of an instance whose file is missing or an unedited template.
+        let own = unit_flags(unit)
+            .filter(|flags| flags.config_dir.is_some() || !flags.vip_manager_config.is_empty());
+        let own = own.filter(|_| file.is_some() || unit.get("Id") == DAEMONS[0]);
         Some(StoppedDaemon {
             reason: stopped(unit)?,
-            file: files.iter().find(is_its_file).cloned(),
+            flags: own.or_else(|| file.map(flags_of_file)),
             is_follower: name.starts_with("vip-elector-follow@"),
         })
     });
@@ -239,23 +252,33 @@ fn why(unit_state: &Unit) -> Option<String> {
         None if unit_state.get("ActiveState") == "activating" => Some(format!(
             "{unit} is starting; if it hangs, see `systemctl status {word}`"
         )),
-        // The package installs this unit on every host, so do not report it as stopped unless its
-        // config file exists.
-        None if unit == DAEMONS[0] && !Path::new("/etc/vip-manager.yml").exists() => None,
+        // The package installs this unit on every host, so do not report it as stopped unless it is
+        // enabled or its config file exists.
+        None if unit == DAEMONS[0]
+            && !unit_state.is_enabled()
+            && !Path::new("/etc/vip-manager.yml").exists() =>
+        {
+            None
+        }
         None => Some(format!(
             "{unit} is not running; run `systemctl start {word}`"
         )),
     }
 }
 
-/// Returns the `check-config` command for a unit's config files. Most of the unit's other flags are
-/// omitted, because they may contain secrets.
-fn check(unit_state: &Unit) -> Option<String> {
+/// Returns the flags on a unit's command line.
+fn unit_flags(unit_state: &Unit) -> Option<Flags> {
     // Skip `$VARIABLE` arguments, which only systemd can expand.
     let words = unit_state
         .command_line()?
         .filter(|word| !word.starts_with('$'));
-    let flags = cli::parse(words.map(Into::into)).ok()?.flags;
+    Some(cli::parse(words.map(Into::into)).ok()?.flags)
+}
+
+/// Returns the `check-config` command for a unit's config files. Most of the unit's other flags are
+/// omitted, because they may contain secrets.
+fn check(unit_state: &Unit) -> Option<String> {
+    let flags = unit_flags(unit_state)?;
     let word = |path: &PathBuf| shell_word(&path.to_string_lossy());
     let files = flags.vip_manager_config.iter();
     let files = files.map(|path| format!(" --vip-manager-config={}", word(path)));

@@ -26,8 +26,8 @@ use super::control::directories;
 use super::daemons::{RunningDaemon, running};
 use super::service::{self, StoppedDaemon, installed_files, why_no_daemon};
 use crate::cli::{self, Cli, Command};
-use crate::config::options::TRIGGER_KEY;
-use crate::config::process_environment;
+use crate::config::options::{DCS_TYPE, TRIGGER_KEY, TRIGGER_VALUE};
+use crate::config::{Flags, process_environment};
 use crate::operate::text::one_line;
 use crate::operate::{pick, warn};
 use crate::process::privileges::{self, FileRights};
@@ -126,14 +126,22 @@ impl Settings {
         Self::of_daemon(daemon, typed, &cli)
     }
 
-    /// Returns the settings of a command that uses `file`, the config file of a stopped daemon.
-    pub(crate) fn of_file(mut cli: Cli, file: PathBuf) -> Self {
-        cli.add_files(vec![file]);
+    /// Returns the settings of a command for a stopped daemon, whose command line has `flags`.
+    pub(crate) fn of_stopped(mut cli: Cli, flags: Flags) -> Self {
+        for name in [DCS_TYPE.name, TRIGGER_VALUE.name] {
+            if cli.flags.get(name).is_none() {
+                // Only systemd can expand a variable.
+                cli.flags
+                    .set(name, flags.get(name).filter(|value| !value.contains('$')));
+            }
+        }
+        cli.flags.vip_manager_config = flags.vip_manager_config;
+        cli.flags.config_dir = flags.config_dir;
         Self { cli, daemon: None }
     }
 
     /// Falls back to this host's only installed config file, and warns that no daemon is running.
-    fn of_installed_file(cli: Cli) -> Result<Self, SettingsError> {
+    fn of_installed_file(mut cli: Cli) -> Result<Self, SettingsError> {
         let (why, files) = (why_no_daemon(), installed_files());
         let [file] = files.as_slice() else {
             let lines = files
@@ -143,7 +151,8 @@ impl Settings {
             return Err(SettingsError::NoDaemon(why, lines.collect()));
         };
         warn(&format!("{why}; using {}", file.display()));
-        Ok(Self::of_file(cli, file.clone()))
+        cli.add_files(files);
+        Ok(Self { cli, daemon: None })
     }
 
     /// Returns the settings of each local daemon that knows one of the groups or hosts named in
@@ -161,9 +170,26 @@ impl Settings {
         if names_a_group(cli) || cli.daemon.is_some() || found.len() < 2 {
             return Ok(Vec::new());
         }
-        let (mut each, mut unknown) = (Vec::new(), cli.groups().to_vec());
+        let mut names = cli.groups().to_vec();
+        if cli.command == Some(Command::Switchover) && !names.is_empty() {
+            // Resolve the names across all daemons, so that an exact match in one daemon rules out
+            // a partial match in another.
+            let keys = Vec::from_iter(found.iter().flat_map(RunningDaemon::groups));
+            let named = pick::named(&keys, &names);
+            let named = named.map_err(|_| SettingsError::NoSuchDaemon(listed(&found)))?;
+            names = named.into_iter().cloned().collect();
+        }
+        let (mut each, mut unknown) = (Vec::new(), names.clone());
         for daemon in &found {
-            let known = daemon.known_among(cli.groups());
+            let known = match cli.command {
+                Some(Command::Switchover) => Vec::from_iter(
+                    daemon
+                        .groups()
+                        .into_iter()
+                        .filter(|key| names.contains(key)),
+                ),
+                Some(_) | None => daemon.known_among(&names),
+            };
             unknown.retain(|name| !known.contains(name));
             if cli.groups().is_empty() {
                 each.push(Self::of_daemon(daemon.clone(), typed, cli)?);

@@ -223,3 +223,30 @@ fn doctor_waits_once_for_unreachable_stores() {
         assert!(text.contains(&format!("\ngroup vip/{number}\n")), "{text}");
     }
 }
+
+#[test]
+fn switchover_prefers_exact_key_to_suffix_in_another_daemon() {
+    let keys = ["mail", "svc/mail"];
+    let (consul, directory) = (Consul::with(led(&keys)), config_dir([]));
+    let (url, directory) = (&consul.url, directory.path());
+    let _daemons = keys.map(|key| {
+        let name = key.replace('/', "-");
+        let text = format!("dcs-type: consul\ndcs-endpoints: [{url}]\ntrigger-key: {key}\n");
+        write(directory, &name, &text);
+        let daemon = spawn(command(
+            directory,
+            &[&format!("--vip-manager-config={name}.yml")],
+        ));
+        super::edited::wait_for_output(directory, &["--complete", "groups"], key);
+        daemon
+    });
+    if !is_root(directory) {
+        return;
+    }
+    let (_, text) = run(directory, &["switchover", "web3", "mail"]);
+    assert_eq!(
+        written(&consul, "/switchover"),
+        ["mail/switchover"],
+        "{text}"
+    );
+}

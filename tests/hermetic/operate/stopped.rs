@@ -111,6 +111,17 @@ fn commands_cover_dead_daemon_until_its_file_is_removed() {
         assert_covered(consul, false);
         drop(start("b"));
         assert_covered(consul, true);
+        // An older copy of the file is not a second daemon.
+        let backup = format!("{FILES}/b-old.yml");
+        fs::copy(format!("{FILES}/b.yml"), &backup).unwrap();
+        let copy = fs::File::open(&backup).unwrap();
+        copy.set_modified(std::time::UNIX_EPOCH).unwrap();
+        let (_, text) = run(&["resume"]);
+        assert!(
+            text.contains("/b.yml") && !text.contains("b-old.yml, because"),
+            "{text}"
+        );
+        fs::remove_file(backup).unwrap();
         fs::remove_file(format!("{FILES}/b.yml")).unwrap();
         assert_covered(consul, false);
     });
@@ -119,6 +130,8 @@ fn commands_cover_dead_daemon_until_its_file_is_removed() {
 #[test]
 fn commands_cover_stopped_service_until_it_is_disabled() {
     on_own_host(|consul| {
+        // The lock file of a trial run must not count on a host with systemd.
+        drop(start("b"));
         for (state, is_covered) in [("enabled", true), ("disabled", false)] {
             install_systemd("vip-elector@b.service", state);
             assert_covered(consul, is_covered);
@@ -136,5 +149,24 @@ fn stopped_service_without_known_file_fails_drain_and_resume() {
             assert!(text.contains("vip-elector@other.service"), "{text}");
         }
         assert!(!consul.changes().contains(&"vip/a/drain/web2".to_owned()));
+    });
+}
+
+#[test]
+fn commands_cover_config_directory_of_stopped_main_service() {
+    on_own_host(|consul| {
+        let groups = format!("{FILES}/groups");
+        fs::create_dir(&groups).unwrap();
+        let url = &consul.url;
+        let text = format!("dcs-endpoints: [{url}]\ntrigger-key: vip/b\n");
+        write(Path::new(&groups), "b", &text);
+        fs::remove_file(format!("{FILES}/b.yml")).unwrap();
+        let flags = format!("--config-dir={groups} --dcs-type=consul --trigger-value=web2");
+        for (state, is_covered) in [("enabled", true), ("disabled", false)] {
+            let state =
+                format!("{state}\nExecStart={{ argv[]=vip-elector {flags} $MANAGE_VIP ; }}");
+            install_systemd("vip-elector.service", &state);
+            assert_covered(consul, is_covered);
+        }
     });
 }
