@@ -219,8 +219,9 @@ pub(crate) fn run(
     }
 }
 
-/// Runs the checks and prompts of `drain` for the `named` host, or else this one, but writes
-/// nothing. Returns the consent for the real drain, so that the operator is not prompted twice.
+/// Does a dry run of `drain` for the `named` host, or else this one: runs its checks and prompts,
+/// but writes nothing. Returns the `Consent` to pass to the real drain, so that the operator is not
+/// prompted twice.
 ///
 /// # Errors
 ///
@@ -234,7 +235,8 @@ pub(crate) fn check_drain(
     wording::choose(config.wording());
     let active = active_groups(config, config_errors, command_context.has_daemon);
     let operator = Operator {
-        // A client's connections belong to one runtime, so the real drain cannot share this client.
+        // Create a separate store client for this dry run. A client's connections are tied to one
+        // Tokio runtime, and the real drain runs on another.
         inspector: Inspector::new(store::client(config)?),
         groups: &active.groups,
         context: command_context,
@@ -256,7 +258,8 @@ fn active_groups(
     config_errors: Option<&Problems>,
     has_daemon: bool,
 ) -> ActiveGroups {
-    // In Patroni mode there is only the configured group, so the daemon is not queried.
+    // Ask the local daemon which groups it runs. Skip that in Patroni mode, where a daemon only
+    // ever has the one configured group.
     let elected = config.groups.iter().filter(|_| config.follow.is_none());
     let keys = Vec::from_iter(elected.map(|group| group.name()));
     let reports = local::reports(&directories(), &keys);

@@ -38,7 +38,8 @@ use watch::{Change, Watch};
 use crate::error::{Error, KernelFeature, Operation};
 use crate::link::Link;
 
-/// How often the fence is polled for damage that causes no nftables notification.
+/// How often to check that our VIPs are still in the fence's nftables sets. Changes to tables,
+/// chains and rules are detected through notifications instead.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The nftables rules that drop a VIP's packets once its lease expires, in the network namespace of
@@ -58,8 +59,8 @@ pub struct Fence {
     ruleset: Ruleset,
     renewals: Renewals,
     watch: Watch,
-    /// The VIP for which `hold` last failed. `restore` retries with a test address of the same
-    /// family.
+    /// The VIP that the kernel last refused to add to the fence, with its interface. When the fence
+    /// is restored, the operation is retried with a test address of the same family.
     refused: Mutex<Option<(Link, IpAddr)>>,
 }
 
@@ -80,8 +81,9 @@ impl Fence {
             renewals: open_renewals()?,
             refused: Mutex::default(),
         };
-        // An intact fence is left as it is, so that other processes are not disturbed. The exception
-        // is a host that was upgraded from 0.4 without a reboot: `make` deletes the old chains.
+        // Create the nftables rules only if they are missing or modified, so that other daemons
+        // that share them are not disturbed. Also do so if chains of version 0.4 are left from an
+        // upgrade without a reboot; recreating the rules deletes them.
         if !matches!(fence.is_intact(), Ok(true)) || fence.ruleset.has_earlier_chains() {
             fence.ruleset.make(|| Operation::OpenFence)?;
         }
@@ -159,9 +161,10 @@ impl Fence {
             }
         }
         ruleset.change_while(tables, |entry| !entry.is_pinned, Elements::pin, operation)?;
-        // A killed daemon older than 0.4 leaves its VIP muted in the `netdev` table. Remove the VIP
-        // there last, so that one of the two fences always has it. The table itself must stay: it
-        // may still mute the VIP of another group.
+        // Versions before 0.4 used a `netdev` table, in which a killed daemon may have left this
+        // VIP blocked. Remove the VIP from that table only now that the current tables cover it, so
+        // that it is never unprotected. Keep the old table itself, which may still block another
+        // group's VIP.
         ruleset.remove(iter::once(Elements::earlier(address)), address)
     }
 
@@ -261,7 +264,9 @@ impl Fence {
         self.renewals.live().into_iter().any(|address| {
             let is_lacking = |entry: Entry| !(entry.is_pinned && entry.is_live);
             let lacks = self.ruleset.finds(Elements::of(address), is_lacking);
-            // A missing element is no damage if the lease expired while the set was read.
+            // The VIP is missing from a set, or has an unexpected timeout. That shows outside
+            // interference only if its lease is still running; otherwise it may just have expired
+            // while we read the set.
             matches!(lacks, Ok(true)) && self.renewals.lasts(address, Duration::ZERO)
         })
     }
@@ -274,8 +279,9 @@ impl Fence {
     pub fn restore(&self, held: &[(Link, IpAddr, Duration)]) -> Result<(), Error> {
         let start = Instant::now();
         self.ruleset.make(|| Operation::RestoreFence)?;
-        // After a failed `hold`, intact rules do not prove that the fence works again. Retry with a
-        // test address, because a failure with the real VIP would mute it.
+        // If the kernel refused to add a VIP to the fence earlier, check that adding works again;
+        // intact rules alone do not prove that. Use a test address, because a failure with the real
+        // VIP would block its traffic.
         let refused = self.refused().take();
         if let Some((link, address)) = refused {
             let stand_in = self_test::stand_in(&self.ruleset.commits, address);

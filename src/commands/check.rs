@@ -50,8 +50,8 @@ pub(super) fn description(cli: &Cli, host_name: &str) -> anyhow::Result<String> 
         let mut cli = cli.clone();
         cli.add_files(vec![file.clone()]);
         match load_config::load(&cli, host_name) {
-            // Skip an unused copy of another config file. The output for the file that a service
-            // does use warns about the copy.
+            // This file duplicates another config file, and no systemd service uses it, so skip it.
+            // The output for the other file already warns about the duplicate.
             Err(problems)
                 if problems.repeated_file().is_some()
                     && !config::has_service(&file, &config::list_directory) => {}

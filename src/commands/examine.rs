@@ -53,8 +53,8 @@ fn examine_several(
     cli: &Cli,
     host_name: &str,
 ) -> anyhow::Result<(Report, ExitCode)> {
-    // Prepare the daemons sequentially, because doing so switches the whole process to the Unix
-    // groups of each daemon's user.
+    // Read the daemons' files one daemon at a time. Each daemon's files are read with its user's
+    // permissions, and switching the supplementary groups affects all threads.
     let prepared =
         Vec::from_iter(all.iter().filter_map(|settings| {
             Some((settings, prepare(settings, cli, host_name).transpose()?))
@@ -103,8 +103,8 @@ fn unchecked(error: anyhow::Error) -> Report {
     }
 }
 
-/// Reads the files of one configuration. Returns `None` if `--before` is given and no check could
-/// block the restart.
+/// Reads the files of one configuration, as the first stage of `doctor`. Returns `None` if there is
+/// nothing to check: `--before upgrade` only looks for TLS problems, and TLS is not configured.
 fn prepare(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Option<Prepared>> {
     let find = |purpose| target::find(settings, purpose, host_name);
     let files = find(Purpose::Examine)?;
@@ -112,8 +112,10 @@ fn prepare(settings: &Settings, cli: &Cli, host_name: &str) -> anyhow::Result<Op
     let mistakes = files
         .as_ref()
         .map_or_else(Some, |files| files.config_errors.as_ref());
-    // If the daemon cannot use the files on disk, check the configuration that it still uses. An
-    // unreadable file gets its own advice, and `--before` asks about the next process.
+    // Choose between the files on disk and the configuration that the running daemon has loaded.
+    // Check the loaded one if the daemon has refused a reload, or if the files have errors. There
+    // are two exceptions for errors: a file that is merely unreadable gets its own advice, and
+    // `--before` asks whether a restart would work, which depends on the files.
     let has_typo = mistakes.is_some_and(|mistakes| !mistakes.lack_permission());
     let mut reports = settings.reports().into_iter();
     let is_refused = reports.any(|report| report.refused_reload.is_some());
@@ -155,7 +157,7 @@ fn examine(prepared: Prepared, cli: &Cli, host_name: &str) -> anyhow::Result<(Re
         false => doctor::failed_start_findings(&operate::failed_starts()),
     };
     report.findings.splice(..0, of_services);
-    // Call no group ready while a config file on this host is invalid.
+    // Drop the findings that report a group as ready if a config file on this host is invalid.
     report
         .findings
         .retain(|finding| prepared.are_files_valid || !finding.is_ready);

@@ -66,14 +66,14 @@ fn host_verdicts(cli: &Cli) -> anyhow::Result<Verdicts> {
     let host_name = prepare(cli)?;
     let cli = &target::resolve_vips(cli, &host_name);
     let all = Settings::of_all(&load_config::arguments(), cli)?;
-    // If no daemon is running, `all` already describes the stopped service, so do not report that
-    // service twice.
+    // Find the services that should run but are stopped. Skip this if no daemon runs at all: the
+    // command then falls back to the stopped service's config file, and would report it twice.
     let stopped = match all.iter().any(Settings::has_daemon) {
         true => operate::stopped_services(cli),
         false => Some(Vec::new()),
     };
-    // Load the configurations sequentially, because doing so switches the whole process to the Unix
-    // groups of each daemon's user.
+    // Load the configurations one at a time. Each daemon's files are read with its user's
+    // permissions, and switching the supplementary groups affects all threads.
     let targets = Vec::from_iter(all.iter().map(|settings| {
         anyhow::Ok((
             settings,
@@ -104,8 +104,8 @@ fn daemon_verdicts((settings, target): (&Settings, Target)) -> anyhow::Result<Ve
         .clone()
         .filter(|_| target.config_errors.is_none());
     let mut verdicts = target.into_reader(settings)?.verdicts(None)?;
-    // Report invalid config files from here, because the daemon rechecks them only occasionally,
-    // and never if it has many groups.
+    // If a config file on disk is invalid, add that warning to every group's result. The daemon may
+    // not have noticed: it rechecks its files only occasionally, and never if it has many groups.
     if let Some((mut risk, group)) = risk.zip(first) {
         risk.what = format!("{}: {}", group.trigger_value, risk.what);
         for (_, verdict) in &mut verdicts {

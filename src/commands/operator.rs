@@ -38,7 +38,8 @@ pub(super) fn run(
         command,
         OperatorCommand::Drain(_) | OperatorCommand::Resume(_)
     );
-    // If no daemon is running, `all` already has the only installed config file.
+    // Include the groups of stopped daemons. If no daemon runs at all, there is nothing to add,
+    // because the command has already fallen back to the host's only config file.
     let is_complete = match covers_stopped && all.iter().any(Settings::has_daemon) {
         true => add_stopped(&mut all, cli),
         false => true,
@@ -123,7 +124,8 @@ fn execute_for_several(
                 {
                     return Err(error).context(NOTHING_DRAINED);
                 }
-                // Without `--unless-last`, one daemon's error must not keep the others from draining.
+                // The check failed for this daemon, but the others must still be drained. Only
+                // `--unless-last` makes the drain all-or-nothing.
                 Err(_) => {}
             }
         }

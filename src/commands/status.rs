@@ -56,8 +56,8 @@ fn show_all<'a, T>(
     show: impl FnOnce(&[T]) -> Result<bool, operate::Error>,
 ) -> anyhow::Result<ExitCode> {
     let (mut sources, mut code) = (Vec::new(), ExitCode::SUCCESS);
-    // Load the configurations sequentially, because doing so switches the whole process to the Unix
-    // groups of each daemon's user.
+    // Load the configurations one at a time. Each daemon's files are read with its user's
+    // permissions, and switching the supplementary groups affects all threads.
     for settings in all {
         match prepare(settings) {
             Ok(source) => sources.push(source),
@@ -75,8 +75,9 @@ fn show_all<'a, T>(
 fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusReader<'a>> {
     let target = match target::find(settings, Purpose::Operate, host_name)? {
         Ok(target) => target,
-        // The files on disk are unusable, and the daemon's loaded copy is unavailable because it
-        // has no control socket or this user may not connect. Show only the daemon's own report.
+        // A daemon is running, but its config files have errors, so we do not know how to reach the
+        // store. Fetching the daemon's in-memory copy of the files has failed too (no control
+        // socket, or no permission). Show only the status that the daemon itself reports.
         Err(problems) if settings.has_daemon() => {
             let cause = local_problem().map(|trouble| trouble + "\n\n");
             let why = format!(
@@ -91,7 +92,8 @@ fn reader<'a>(settings: &'a Settings, host_name: &str) -> anyhow::Result<StatusR
     // so it needs their configuration.
     let prints_commands = target.config.wording().is_private && !settings.cli.follows();
     let managed = prints_commands.then(|| target::managed(settings, host_name));
-    // Invalid files cause a warning with their errors, which `--watch` clears from the screen.
+    // If a config file is invalid, its errors have already been printed as a warning, so the report
+    // need not repeat them. With `--watch` it must, because redrawing erases the warning.
     let has_warned = target.invalid_file.is_some() && !settings.cli.watch;
     let reader = target
         .into_reader(settings)?

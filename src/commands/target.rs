@@ -18,8 +18,8 @@ use crate::status::GroupReport;
 use crate::status::verdict::{Reason, drift};
 use crate::wording;
 
-/// The purpose for which a command loads the configuration, which determines the version that it
-/// gets.
+/// Why a command loads the configuration. This decides whether it gets the files on disk or the
+/// copy that the running daemon has loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// To check this host. Uses the config files as they are on disk, including their VIP settings.
@@ -95,7 +95,8 @@ pub(super) fn find(
     let sources = load_config::sources(host_name, &environment, &read, &networks);
     let mut loaded = settings.with_permissions(|| config::load_usable(&cli.flags, &sources))?;
     let mistakes = loaded.as_ref().map_or_else(Some, |(_, some)| some.as_ref());
-    // Ignore permission errors, because the daemon may have had more privileges at startup.
+    // Warn if errors in the files would make a restart of the daemon fail. Permission errors do not
+    // count, because the daemon may have more privileges at startup than it has now.
     let broken_file = mistakes
         .filter(|problems| !problems.lack_permission())
         .and_then(drift::broken_file);
@@ -104,7 +105,8 @@ pub(super) fn find(
         let loaded_config =
             operate::loaded_configuration(settings, &typed, &cli, &sources, mistakes);
         if let Some((config, warning)) = loaded_config {
-            // `doctor` reports the state of the files among its findings.
+            // Warn that the files on disk differ from the daemon's configuration. `doctor` skips
+            // the warning, because its report covers that.
             if purpose == Purpose::Operate {
                 operate::warn(&warning);
             }
@@ -128,8 +130,9 @@ pub(super) fn find(
     }))
 }
 
-/// Returns `cli` with each VIP that is used as a group or `--daemon` name replaced by its trigger
-/// key, as known to a running daemon.
+/// Lets an operator name a group by its VIP. Returns a copy of `cli` in which each such VIP, as an
+/// argument or in `--daemon`, is replaced by the group's trigger key. The keys are looked up in the
+/// running daemons.
 pub(super) fn resolve_vips(cli: &Cli, host_name: &str) -> Cli {
     let mut resolved = cli.clone();
     let key_of = |settings: &Settings, vip: IpAddr| {
@@ -148,8 +151,8 @@ pub(super) fn resolve_vips(cli: &Cli, host_name: &str) -> Cli {
         if let Ok(vip) = name.parse()
             && !operate::names_a_group(cli)
         {
-            // Use `status` in place of the real subcommand, because `reload` rejects the daemon's
-            // flags.
+            // Get the running daemons' settings by combining their flags with a dummy `status`
+            // command line. The real subcommand may be `reload`, which does not accept those flags.
             let status = ["vip-elector", "status"].map(Into::into);
             let running = Settings::of_running(&status, cli);
             if let Some(key) = running.iter().find_map(|settings| key_of(settings, vip)) {

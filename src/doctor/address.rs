@@ -28,8 +28,8 @@ pub(crate) struct VipFacts {
     pub vip_copies: Vec<VipCopy>,
     /// The process ID of the local daemon for the VIP's group, if one is running.
     pub daemon: DaemonProcess,
-    /// Describes the local vip-elector process that has claimed the VIP under any trigger key, for
-    /// example `process 7`.
+    /// The local vip-elector process that has reserved this VIP, possibly for a different group, as
+    /// text such as `process 7`. `None` if there is none.
     pub claimed_by: Option<String>,
     pub leadership: Leadership,
     /// Whether another machine answered a probe for the VIP. `None` if no probe was sent or the
@@ -334,8 +334,9 @@ fn evaluate_probe_reply(facts: &VipFacts, findings: &mut Findings) {
 
 fn evaluate_other_programs(facts: &VipFacts, findings: &mut Findings) {
     let (address, interface) = (facts.vip.address, &facts.vip.interface);
-    // Skip these findings if the VIP is really this host's own IP address, which is reported
-    // separately.
+    // Report other programs' config files that mention the VIP. Skip this if the configured VIP
+    // turns out to be this host's own IP address: that mistake is reported separately, and those
+    // files are then correct.
     let foreign = |assigned: &&VipCopy| assigned.ours == Some(false);
     let mut assigned = facts.vip_copies.iter().filter(foreign);
     if !assigned.any(|assigned| own_address_reason(facts, assigned).is_some()) {

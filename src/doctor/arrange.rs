@@ -90,8 +90,8 @@ fn arrange<'a>(
 ) -> Vec<Section<'a>> {
     let mut sections: Vec<Section<'a>> = Vec::new();
     for finding in findings {
-        // Of a set of duplicates, the first finding takes the list of groups. The later ones find
-        // the list empty and are skipped.
+        // Print a finding that many groups share only once. Its first occurrence takes the list of
+        // those groups out of the map, so later occurrences find an empty list and are skipped.
         let groups = match shared.get_mut(&kind(finding)).map(mem::take) {
             Some(groups) if groups.is_empty() => continue,
             Some(groups) => groups,

@@ -20,7 +20,8 @@ pub(super) fn evaluate(
     daemon: Option<&GroupReport>,
     findings: &mut Findings,
 ) {
-    // While the files have errors, a refused reload would only repeat them.
+    // Report a refused reload only if the config files are valid. Otherwise its reason would just
+    // repeat the file errors that are reported below.
     if mistakes.is_none() {
         evaluate_reload(config, rejected, daemon, findings);
     }

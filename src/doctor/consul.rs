@@ -29,8 +29,8 @@ pub(crate) struct ConsulFacts {
     pub token: Result<Option<Token>, Failure>,
     /// Whether the token is read from a file, and so can be replaced while the daemon runs.
     pub token_from_file: bool,
-    /// True if `doctor` was given no token, but a daemon that may have one could be running on this
-    /// host.
+    /// True if `doctor` was run without an ACL token while a daemon may be running on this host. A
+    /// denied request then says nothing about the daemon's own token.
     pub lacks_daemons_token: bool,
     /// The ACL rules that the daemon needs, each with whether the token has it.
     pub rights: Vec<RuleCheck>,
@@ -50,8 +50,8 @@ pub(crate) struct ConsulFacts {
     /// The local Consul agent's command line and config files; `None` if no agent process was
     /// found.
     pub agent_startup: Option<agent::AgentFacts>,
-    /// Whether the client has stopped sending the token from vip-manager's config file, because
-    /// Consul only accepts the requests without it.
+    /// True if the client took an ACL token from vip-manager's config file, but has stopped sending
+    /// it, because Consul denied requests with that token and accepts them without.
     pub omits_token: bool,
 }
 

@@ -30,8 +30,8 @@ pub(super) struct ElectionFacts {
     pub(super) node: Option<String>,
     /// The sessions in the store that `doctor` is allowed to read.
     pub(super) sessions: Arc<Vec<Session>>,
-    /// True if `doctor` was given no credentials, but a daemon that may have some could be running
-    /// on this host.
+    /// True if `doctor` was run without store credentials while a daemon may be running on this
+    /// host. A denied request then says nothing about the daemon's own credentials.
     pub(super) lacks_daemons_token: bool,
     pub(super) vouching: Vouching,
 }
@@ -117,8 +117,9 @@ fn possible_voters(entries: &GroupRead) -> impl Iterator<Item = (&str, Option<&s
     const NO_PORT: &str = "on that host, remove --peer-watch=off; if its log reports that the UDP port is in use, free the port or change --peer-listen";
     const NO_MACHINE: &str =
         "on that host, remove --vouch=off, and check that /etc/machine-id has a valid ID";
-    // The store entry of an unfit or drained host does not show whether `--manage-vip` is set, so
-    // this advice lists every possible cause.
+    // Advice for an unfit or drained host that cannot extend the leader's lease. It lists every
+    // possible cause, because such a host's key in the store does not show whether `--manage-vip`
+    // is set.
     const EITHER: &str =
         "that host needs --manage-vip, an id in /etc/machine-id, and no --vouch=off";
     let candidates = entries.candidates.iter().map(|host| {
@@ -305,8 +306,8 @@ fn evaluate_vouching(
             "run `systemd-machine-id-setup`, then restart the daemon",
         ),
         (Vouching::On, Some((other, remedy))) => {
-            // If the leader has a voter list, the remaining hosts still vouch for it, as when one
-            // host merely lacks its UDP port.
+            // One host cannot vouch for the leader (extend its lease), for example because its UDP
+            // port is taken. If other hosts still do, the consequence is milder, so say only that.
             let cost = if has_voters {
                 "the leader has one voter fewer"
             } else {

@@ -59,8 +59,9 @@ pub(super) fn evaluate(
             None => evaluate_endpoint(endpoint, reached, max_response_time, findings),
         }
     }
-    // Old etcd versions can expire live sessions, but a leader with voters survives that. On the
-    // private etcd, missing voters are reported separately.
+    // Warn about old etcd versions that can expire a live session. Skip this if every leader has
+    // voters (peers that extend its lease), because it then keeps the VIP anyway. Also skip it on
+    // the private etcd, where a lack of voters gets its own warning.
     if !is_vouched && !facts.is_private {
         evaluate_versions(&facts.endpoints, findings);
     }
@@ -201,7 +202,8 @@ const fn stall_bug_upgrade_advice(
 }
 
 fn evaluate_permissions(EtcdFacts { user, rights, .. }: &EtcdFacts, findings: &mut Findings) {
-    // The shell in which the role was created often still has `ETCDCTL_USER` set to root.
+    // Warn if `doctor` logged in as root, which passes every permission check. This happens easily:
+    // the shell in which the role was created often still has `ETCDCTL_USER` set to root.
     if user.as_deref() == Some("root") {
         findings.warning(
             Subject::User,

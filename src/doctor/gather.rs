@@ -33,7 +33,8 @@ use crate::runtime::RuntimeDirectory;
 use crate::wording;
 
 /// How long to wait before re-reading a group in which no peer answers the leader's heartbeats.
-/// That state is temporary after an election, or while a dead host is still listed.
+/// Reading again avoids a false warning, because that state is normal just after an election, or
+/// while a dead host is still listed.
 const REREAD_DELAY: Duration = Duration::from_secs(5);
 
 /// How many groups are examined concurrently. Probing the VIP of a leaderless group takes over a

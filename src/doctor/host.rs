@@ -40,7 +40,8 @@ pub(crate) struct HostFacts {
     pub heartbeats: Option<(SocketAddr, Option<bool>)>,
     /// Whether the running daemon owns the heartbeat port; `None` if that cannot be determined.
     pub daemon_has_port: Option<bool>,
-    /// The process ID of the vip-elector daemon of other groups that owns the heartbeat port, if any.
+    /// The process ID of another vip-elector daemon, serving different groups, that occupies the
+    /// UDP port for heartbeats, if any.
     pub other_daemon_on_port: Option<u32>,
     /// Whether this host supports a fast takeover from a dead leader; `None` if that does not
     /// apply, as when the daemon manages no VIP.

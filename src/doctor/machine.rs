@@ -5,7 +5,8 @@ use super::report::{Findings, Level, Subject};
 use crate::private_etcd::{Effect, EtcdProblem};
 use crate::status::verdict::{Reason, Verdict};
 
-/// Returns `verdict` without the reasons that this machine's `problems` already explain.
+/// Returns a copy of the group's failover assessment, `verdict`, without the entries that are only
+/// symptoms of `problems`, the faults found in this machine's etcd member.
 pub(super) fn without_explained(verdict: &Verdict, problems: &[EtcdProblem]) -> Verdict {
     let mut rest = verdict.clone();
     rest.explain_by(problems, false);
@@ -25,8 +26,9 @@ pub(super) fn evaluate(problems: &[EtcdProblem], mut others: Findings) -> Findin
             Effect::DaemonDown => findings.problem(Subject::Machine, what, remedy),
             Effect::LockedOut | Effect::MemberDown => {
                 findings.problem(Subject::Machine, what, remedy);
-                // Drop the etcd endpoint errors, which are symptoms of this fault. The group's
-                // verdict lists any other machines that are down.
+                // This machine's fault has been reported, so drop the errors about unreachable etcd
+                // endpoints, which are its symptoms. Other machines that are down still appear in
+                // the group's findings.
                 others.retain(|other| other.about != Subject::Etcd || other.level == Level::Ok);
             }
         }

@@ -9,8 +9,9 @@ use super::report::{Findings, Subject};
 use crate::config::duration::Go;
 use crate::status::GroupReport;
 
-/// The safety margin by which the lock-delay should exceed a process pause. The lease is shorter
-/// than the lock-delay, and a pause may have begun before its measurement did.
+/// How much longer than the daemon's longest measured pause the lock-delay should be. The margin is
+/// needed because the leader's lease ends before the lock-delay does, and the real pause may be
+/// longer than the measured one.
 const MARGIN: Duration = Duration::from_millis(500);
 
 /// Adds a finding about the longest process pause that `daemon` reports. `params` are the parameters

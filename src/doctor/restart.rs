@@ -6,8 +6,9 @@ use super::finding::{Finding, Level};
 use super::subject::Subject;
 use crate::cli::Restart;
 
-/// The subjects that concern access to the trigger key. `Health` is excluded, because a failing
-/// health check must not block a restart for renewed credentials.
+/// The kinds of findings that show whether the store can be accessed. A problem of these kinds
+/// blocks the restart that loads renewed credentials. `Health` is excluded, because a failing
+/// health check must not block that restart.
 const ACCESS: [Subject; 7] = [
     Subject::Consul,
     Subject::Etcd,
@@ -21,8 +22,8 @@ const ACCESS: [Subject; 7] = [
 /// Returns whether the daemon may be restarted. If any findings block the restart, all others are
 /// removed from `findings`.
 pub(crate) fn evaluate(restart: Restart, findings: &mut Vec<Finding>) -> bool {
-    // Ignore the failover verdict: it describes the running process, whose problems the restart is
-    // meant to fix.
+    // Ignore the findings on whether a failover would work. They describe the running process,
+    // whose problems the restart is meant to fix.
     findings.retain(|finding| finding.about != Subject::Verdict);
     // Renewed credentials may be only partly written. Only a successful read from the store shows
     // that they are valid.
@@ -35,7 +36,9 @@ pub(crate) fn evaluate(restart: Restart, findings: &mut Vec<Finding>) -> bool {
             finding.level == Level::Problem && ACCESS.contains(&finding.about)
                 || finding.level >= Level::Warning && finding.causes.iter().any(Cause::is_tls)
         }
-        // A new version may refuse a CA that the old one accepts. A server that does not answer does not block an upgrade.
+        // Block an upgrade only for a CA certificate that this version rejects, since the old
+        // version may have accepted it. Other problems, such as an unreachable server, do not block
+        // it.
         Restart::Upgrade => finding.causes.contains(&Cause::UnfitCa),
     };
     if findings.iter().any(is_obstacle) {

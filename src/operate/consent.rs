@@ -33,8 +33,9 @@ impl<S: Admin> Operator<'_, S> {
         let open = |views: &[GroupView]| {
             let waits =
                 self.context.consent != Consent::Given && refuse::may_get_ready(views, host);
-            // Do not wait for an unhealthy standby to recover if the drain would go ahead anyway,
-            // with only a warning.
+            // Count the groups that the drain would leave without a leader. Also count those left
+            // with only unhealthy standbys, unless this is a script: its drain proceeds with a
+            // warning anyway, so waiting for a standby to recover is pointless.
             let may_refuse = self.context.consent != Consent::Assumed;
             let is_open = |view: &&GroupView| {
                 refuse::leaves_no_leader(view, host)
@@ -93,7 +94,9 @@ impl<S: Admin> Operator<'_, S> {
         let mut consent = self.context.consent;
         for host in self.hosts(named) {
             let mut views = self.views_before_drain(host).await?;
-            // The real drain reports foreign keys and an unknown host. Neither puts a VIP at risk.
+            // Skip groups whose trigger key belongs to another program, and hosts that no group
+            // knows. Neither puts a VIP at risk, and the real drain reports both after this dry
+            // run.
             views.retain(|view| refuse::foreign_key(view).is_ok());
             if refuse::drain(&views, host).is_err() {
                 continue;

@@ -27,8 +27,8 @@ use super::{Error, MAX_LISTED_GROUPS, Operator, refuse, warn};
 /// write.
 const MAX_ATTEMPTS: usize = 10;
 
-/// How long to wait for the daemon to react to the host-wide drain key before falling back to
-/// per-group keys, which every version supports.
+/// How long to wait for a daemon to react to the single key that drains its host in all groups.
+/// After that, the command writes one drain key per group, which every version supports.
 const HOST_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<S: Admin> Operator<'_, S> {
@@ -189,8 +189,11 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Writes per-group drain keys unless `host` is seen to react to the host-wide key. `all` has
-    /// one item for each of `views`. Returns the groups that `host` has not been seen to leave.
+    /// Waits briefly for `host` to react to the key that drains it in all groups. If it does not,
+    /// as with an older daemon, writes one drain key per group.
+    ///
+    /// `all` has one item for each of `views`. Returns the groups that `host` has not been seen to
+    /// leave.
     async fn drain_each_unless_applied<'s>(
         &self,
         views: &[GroupView],
@@ -206,8 +209,9 @@ impl<S: Admin> Operator<'_, S> {
                 false => unable.push(succession),
             }
         }
-        // If the host is not a leader or candidate anywhere, its reaction to the host-wide key
-        // cannot be observed, so always write per-group keys.
+        // Wait for the host to withdraw from the groups in which it is leader or candidate, which
+        // shows that its daemon honours the host-wide drain key. If there are no such groups,
+        // nothing can be observed, so go straight to writing per-group keys.
         if has_host_key && !left.is_empty() {
             left = self
                 .settle(HOST_DRAIN_TIMEOUT, left, |one, now| {
@@ -215,7 +219,8 @@ impl<S: Admin> Operator<'_, S> {
                 })
                 .await?;
             if left.is_empty() {
-                // The host may have become a candidate in these groups before the key was written.
+                // The daemon has reacted. Return the groups in which the host was no candidate at
+                // our first read: it may have become one just before the drain was written.
                 return Ok(unable);
             }
         }

@@ -96,8 +96,9 @@ impl<S: Admin> Operator<'_, S> {
         }
     }
 
-    /// Returns the groups that are in a safety wait, and an explanation for each group in which a
-    /// failover is refused.
+    /// Finds the groups that `failover` can unblock: those that hold back a VIP because another
+    /// machine may still have it. Also returns an explanation for each group in which a failover is
+    /// refused.
     async fn waits<'a>(
         &self,
         groups: &'a [Arc<Group>],
@@ -118,8 +119,9 @@ impl<S: Admin> Operator<'_, S> {
             let new = daemon.and_then(|daemon| plan::new_vip_wait(&read.entries.read, daemon));
             let voters = read.entries.read.voters.as_ref().map(|read| &read.voters);
             match plan::wait(&lock, voters, daemon, &group.unmanaged, has_address) {
-                // Force a new VIP only if its group was named alone, so that failing over from a
-                // dead leader cannot do so by accident.
+                // The daemon is holding back a newly configured VIP until it is sure that no other
+                // machine uses it. End that wait only if the operator named exactly this group, so
+                // that it is not ended as a side effect of failing over from a dead leader.
                 Ok(None) | Err(Refusal::Held(_))
                     if new.is_some() && is_named && groups.len() == 1 =>
                 {
@@ -132,9 +134,9 @@ impl<S: Admin> Operator<'_, S> {
                 Err(why) => failed.push(refused(key, &why)),
             }
         }
-        // Force a group whose VIP is in use before its first election only if all selected groups
-        // are in that state. Its trigger key may be mistyped, so it must not be forced as a side
-        // effect.
+        // Some groups may never have had a leader, and be waiting because another machine answers
+        // for their VIP. That suggests a mistyped trigger key, so they must not be forced as a side
+        // effect. Refuse them unless all selected groups are in that state.
         let occupied = waits.iter().filter(|(_, wait)| wait.occupied.is_some());
         if occupied.count() < groups.len() {
             let first = waits.extract_if(.., |(_, wait)| wait.occupied.is_some());

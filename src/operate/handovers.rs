@@ -112,8 +112,10 @@ impl Request {
         };
         let outcome = match self.succession.removal {
             Removal::NotSeen => outcome,
-            // Keep waiting even if the request is gone. A leader that refuses deletes the request
-            // and restores its name in separate transactions.
+            // The leader is waiting for vip-manager to remove the VIP, so keep polling even if the
+            // request key is gone. If the leader gives up, it deletes that key and only then writes
+            // its name back to the trigger key. We need that second write to report the right
+            // error.
             Removal::Awaited => return true,
             Removal::Failed => Err(HandoverError::VipNotRemoved(self.succession.from.clone())),
         };
@@ -185,8 +187,9 @@ impl<S: Admin> Operator<'_, S> {
         Ok(requests.into_iter().map(Request::into_outcome).collect())
     }
 
-    /// Like [`settle`](Self::settle), but extends the time limit while any leader is waiting for
-    /// vip-manager to remove the VIP. Returns the groups that are still pending.
+    /// Polls the groups in `open` until `is_open` is false for all of them, or the time limit
+    /// expires. The limit is extended while any leader is waiting for vip-manager to remove the
+    /// VIP. Returns the groups that are still pending.
     pub(super) async fn wait_for_leaders<T: AsRef<str>>(
         &self,
         mut open: Vec<T>,

@@ -17,7 +17,8 @@ use crate::wording;
 #[error("{what}{quoted}")]
 pub(super) struct SwitchoverRefusal {
     what: String,
-    /// The end of the sentence, which quotes the group's state and may contain times and addresses.
+    /// The variable end of the message, such as a host's health text. It is kept separate because
+    /// it may contain times and addresses, which are ignored when refusals are grouped.
     quoted: String,
 }
 
@@ -188,7 +189,7 @@ pub(super) fn expected_successor<'a>(view: &'a GroupView, host: &str) -> Option<
         .find(|other| *other != host)
 }
 
-/// Returns the [`eligible_hosts`] hosts that are either the leader or healthy enough to be a switchover
+/// Returns the undrained hosts that are either the leader or healthy enough to be a switchover
 /// target.
 fn healthy_hosts(view: &GroupView) -> impl Iterator<Item = &str> {
     eligible_hosts(view).filter(|name| {

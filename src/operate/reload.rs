@@ -61,8 +61,9 @@ impl Reload {
     /// # Errors
     /// When no daemon runs, or it refuses the configuration, or does not answer.
     pub(crate) fn run(&self) -> Result<String, Error> {
-        // SIGHUP terminates most programs. So signal a process without a vip-elector socket only if
-        // systemd's `MAINPID` names it.
+        // The PID given on the command line may not be vip-elector, and SIGHUP terminates most
+        // programs. If no vip-elector socket belongs to that PID, accept it only if it equals
+        // systemd's `MAINPID`, as under `ExecReload=`.
         let is_main = |pid: &u32| process_environment("MAINPID") == Some(pid.to_string());
         let Some(pid) = self.found.or(self.named.filter(is_main)) else {
             return Err(Error::Refused(match self.named {
@@ -81,8 +82,8 @@ impl Reload {
 
 fn find(cli: &Cli) -> Result<Option<u32>, SettingsError> {
     let daemons = running(&directories());
-    // A daemon without a group has no status socket, and one without a runtime directory has no
-    // control socket.
+    // Find daemons through both of their sockets, because either may be missing: a daemon without a
+    // group has no status socket, and one without a runtime directory has no control socket.
     let mut pids: BTreeSet<u32> = Control::all().iter().map(|control| control.pid).collect();
     pids.extend(daemons.seen.iter().map(|daemon| daemon.pid));
     let found = match cli.process() {

@@ -137,8 +137,8 @@ fn render(readings: &[Reading], cli: &Cli, layout: Layout) -> String {
     layout.wrap_lines(&layout.with_ages(&report.finish())) + &String::from_iter(commands)
 }
 
-/// Returns the text to print for an update. On a terminal, it replaces the one before;
-/// elsewhere, it follows it.
+/// Returns the text to print for a `--watch` update. On a terminal, it clears the screen first.
+/// Otherwise, a blank line separates it from the previous update.
 fn redrawn(text: &str, first: bool) -> String {
     match (io::stdout().is_terminal(), first) {
         // ECMA-48: move to the first line and clear the screen.

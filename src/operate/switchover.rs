@@ -90,8 +90,10 @@ impl<S: Admin> Operator<'_, S> {
         to: Option<&str>,
     ) -> Result<Vec<GroupView>, Error> {
         let passing = |views: &[GroupView]| {
-            // A host that is visible in another group may be about to appear in this one. With
-            // shared sessions, the store shows a host only where it is a candidate.
+            // Count the groups in which the switchover is impossible now, but may soon be possible.
+            // That includes a group that does not list the target host while another group does:
+            // the host's daemon is evidently running, and may not have registered as a candidate
+            // here yet.
             let shows = |view: &GroupView| to.is_none_or(|to| view.host(to).is_some());
             let is_there = views.iter().any(shows);
             let refused = views
@@ -104,8 +106,9 @@ impl<S: Admin> Operator<'_, S> {
         let poll = async || {
             let (views, _) = self.inspector.read_views(groups).await?;
             if let Some(to) = to {
-                // An explicit switchover overrides the target's hold-down after repeated VIP
-                // failures. Rewriting its `hosts/` key ends the hold-down.
+                // A host that has repeatedly failed to keep the VIP lets others lead for a while (a
+                // hold-down). An explicit switchover to that host overrides this: rewriting its
+                // `hosts/` key makes its daemon end the hold-down.
                 let is_pausing = |view: &&GroupView| {
                     view.host(to)
                         .is_some_and(|host| host.states.contains(&Reported::HoldDown))

@@ -1,5 +1,5 @@
-//! Driver: `retire --ip` writes a tombstone that stops all hosts from adding a VIP, and
-//! `resume --ip` deletes that tombstone.
+//! Driver: `retire --ip` writes a tombstone, a key in the store that stops all hosts from adding a
+//! VIP. `resume --ip` deletes that key.
 
 use std::net::IpAddr;
 
@@ -100,8 +100,9 @@ async fn change(
     }
     let set_tombstone = removed_key(group, address);
     if !is_retire {
-        // Another server may have taken the VIP while it was retired, so clear the group's record
-        // of it. The daemons then probe it like a new VIP.
+        // Before allowing the VIP again, delete the key that records it as served by this group.
+        // Another server may have taken the VIP while it was retired, and without that key the
+        // daemons first probe whether it is free.
         store
             .set_held(group, address, false, REQUEST_TIMEOUT)
             .await?;

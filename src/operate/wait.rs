@@ -16,9 +16,9 @@ use crate::config::Group;
 /// How long a daemon may take to act on a request, and how long the new leader may take to appear.
 pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// How long a host may take to become a candidate or a voter. This takes half a second after a
-/// handover. After a restart it takes Consul's lock-delay, which also applies to the candidate's
-/// key.
+/// How long a command waits for a host to become a candidate, or to start extending the leader's
+/// lease as a voter. After a handover, that takes half a second. After a restart it takes longer,
+/// because Consul blocks the host's candidate key for a lock-delay once the old session has ended.
 pub(super) const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The minimum pause between two polls, and therefore the resolution of measured handover times.

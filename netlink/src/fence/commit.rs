@@ -80,7 +80,8 @@ impl From<Errno> for Refusal {
 impl Commits {
     pub(super) fn open() -> io::Result<Self> {
         let socket = open(0)?;
-        // Best effort: the default send buffer limits a batch to restoring about 500 VIPs.
+        // Try to enlarge the send buffer, because a batch must fit into it. The default size is
+        // enough for restoring about 500 VIPs, so a failure is ignored.
         let _ = setsockopt(&socket, SndBufForce, &BATCH);
         let port = getsockname::<NetlinkAddr>(socket.as_raw_fd())?.pid();
         Ok(Self {
@@ -114,7 +115,9 @@ impl Commits {
         let mut done = false;
         let mut refused: Option<(u32, i32)> = None;
         self.read(|answer| {
-            // A response to an earlier request wraps around to an index far beyond this batch.
+            // Convert the response's sequence number to a position in this batch. For a stale
+            // response to an earlier request, the subtraction wraps around to a huge index, which
+            // is ignored below.
             let index = answer.number.wrapping_sub(first);
             match answer.error() {
                 Some(0) if index == count => done = true,

@@ -9,7 +9,9 @@ use super::attribute as at;
 use super::message::{Attribute, Message, values};
 use super::rules::{HELD, LIVE, Table};
 
-/// Identifies a VIP's elements in the nftables sets `held` and `live` of one table.
+/// Identifies a VIP's elements in the two nftables sets of one table: `held` (VIPs that the fence
+/// controls) and `live` (those with a valid lease). A VIP that is only in `held` has its packets
+/// dropped.
 #[derive(Clone, Copy)]
 pub(super) struct Elements {
     address: IpAddr,
@@ -28,8 +30,9 @@ impl Elements {
         })
     }
 
-    /// Returns the VIP's elements in the `netdev` table of versions before 0.4. That table survives
-    /// an upgrade without a reboot, and keeps muting the VIP of a killed leader.
+    /// Returns the VIP's elements in the `netdev` table that versions before 0.4 used. That table
+    /// survives an upgrade without a reboot, and keeps dropping the VIP's packets if the old daemon
+    /// was killed while it led.
     pub(super) const fn earlier(address: IpAddr) -> Self {
         let sets = if address.is_ipv4() {
             ["held4", "live4"]
@@ -54,16 +57,18 @@ impl Elements {
             .map(|set| self.message(libc::NFT_MSG_GETSETELEM, set, None))
     }
 
-    /// Returns the messages that put the VIP into the set `held` without a timeout. Rules cannot
-    /// add a timeout to such an element, so it stays until it is deleted.
+    /// Returns the messages that add the VIP permanently to `held`, the set of VIPs that the fence
+    /// controls. The element has no timeout, and the renewal rules cannot give it one, so it stays
+    /// until it is deleted.
     pub(super) fn pin(self) -> Vec<Message> {
         let never = Attribute::long(at::SET_ELEM_TIMEOUT, 0);
         let pinned = self.message(libc::NFT_MSG_NEWSETELEM, self.sets[0], Some(never));
         [self.delete(self.sets[0]), vec![pinned]].concat()
     }
 
-    /// Returns the messages that mute the VIP: they add it permanently to the set `held`, and
-    /// delete it from the set `live`.
+    /// Returns the messages that make the fence drop the VIP's packets. They add the VIP
+    /// permanently to `held` (the VIPs that the fence controls), and delete it from `live` (those
+    /// with a valid lease).
     pub(super) fn mute(self) -> Vec<Message> {
         [self.pin(), self.delete(self.sets[1])].concat()
     }

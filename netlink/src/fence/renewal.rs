@@ -25,8 +25,9 @@ use super::steps::{self, MUTE, Purpose};
 use crate::announce::{self, sending_socket};
 use crate::link::LOOPBACK;
 
-/// The maximum number of attempts to send a timeout that fits into the remaining lease. After that,
-/// the VIP is muted.
+/// The maximum number of attempts at one renewal. A retry is needed if the process was paused while
+/// sending, so that the timeout sent outlasts the remaining lease. If no attempt fits, the VIP's
+/// packets are blocked.
 const TRIES: usize = 3;
 
 /// How much earlier than its timeout a set element may expire, since the kernel counts in ticks.
@@ -41,7 +42,8 @@ pub(super) struct Renewals {
     /// The IPv6 socket, or the error from opening it on a kernel without IPv6.
     ipv6: Result<OwnedFd, Errno>,
     arp: OwnedFd,
-    /// For each VIP of this process, the time until which it is certain to be in the set `live`.
+    /// For each VIP of this process, the time until which the kernel is certain to keep it in
+    /// `live`, the nftables set of VIPs whose packets may pass.
     ends: Mutex<BTreeMap<IpAddr, Instant>>,
     /// Held from reading the remaining lease time until the renewal is sent, so that one thread
     /// cannot extend a lease that another has just shortened.
@@ -92,15 +94,17 @@ impl Renewals {
             }
             has_given = true;
         }
-        // Send the shortest timeout, unless that would extend an element that expires even sooner.
+        // The lease could not be renewed, so block the VIP soon by setting its timeout to the
+        // minimum of 20 ms. Skip this if the VIP expires even sooner, because it would then extend
+        // the lease.
         if has_given || self.lasts(address, MUTE.1) {
             self.send(address, Purpose::Renew, MUTE)?;
         }
         Ok(false)
     }
 
-    /// Sends one renewal with the given timeout, and returns whether the VIP is certain to be in
-    /// the set `live`.
+    /// Sends one renewal packet with the given timeout. Returns whether the VIP is now certain to
+    /// be in `live`, the nftables set of VIPs whose packets may pass.
     pub(super) fn send(
         &self,
         address: IpAddr,
@@ -108,8 +112,9 @@ impl Renewals {
         (step, length): (u8, Duration),
     ) -> io::Result<bool> {
         let end = Instant::now() + length.saturating_sub(TICK);
-        // A drop signals success, but the host's own firewall may also drop the packet. So a
-        // renewal is only trusted if the previous one has not expired.
+        // Our nftables rule drops the renewal packet after applying it, so a drop signals success.
+        // But the host's own firewall could also have dropped it. So trust a plain renewal only if,
+        // by our own records, the previous one has not expired yet.
         let is_live = self.is_dropped(address, &steps::packet(address, purpose, step))?
             && (purpose == Purpose::Hold || self.lasts(address, Duration::ZERO));
         if is_live {
@@ -160,7 +165,8 @@ impl Renewals {
             Err(Errno::EPERM) => Ok(true),
             sent => sent.map(|_| false),
         };
-        // IPv6 may be disabled on `lo` alone. Any other route also passes the output hook.
+        // Send towards loopback first. If that fails because IPv6 is disabled on `lo`, use another
+        // destination: on any route, the packet passes our rule in the output hook.
         Ok(towards(loopback).or_else(|_| towards(other))?)
     }
 

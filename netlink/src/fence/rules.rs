@@ -50,12 +50,14 @@ const SIZE: u32 = 4096;
 /// The sets' default timeout. It applies to elements loaded from a saved ruleset without one.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How much longer than its lease a VIP stays in the set `held`, until its element there is made
-/// permanent.
+/// How long a VIP stays in the set `held` after its lease has expired, during which its packets are
+/// dropped. This applies only until the daemon makes the VIP's element in that set permanent.
 const HELD_LONGER: Duration = Duration::from_secs(3);
 
-/// The `meta priority` values that tag incoming packets addressed to a muted VIP, and forwarded
-/// packets from one. Their low four bits are zero, which selects the default queue.
+/// The `meta priority` values with which an early chain tags packets for a later one. The first
+/// marks incoming packets addressed to a VIP whose lease has expired. The second marks forwarded
+/// packets that have such a VIP as their source. The low four bits are zero, which selects the
+/// default queue.
 const TO_MUTE: u32 = 0x7669_0010;
 const FROM_OTHERS: u32 = 0x7669_0020;
 
@@ -120,9 +122,11 @@ impl Table {
         Attribute::number(at::TABLE_FLAGS, 0)
     }
 
-    /// Returns the messages that create the table, or restore its rules. Sets for which `is_there`
-    /// returns true are left alone: `nft` loads saved sets with different flags, so the kernel
-    /// would reject our definition.
+    /// Returns the messages that create the table, or restore its rules.
+    ///
+    /// A set is created only if `is_there` reports it missing. An existing set may have been loaded
+    /// by `nft` from a saved ruleset, with different flags, and the kernel would then reject our
+    /// definition.
     pub(super) fn make(self, is_there: impl Fn(&Message) -> bool) -> Vec<Message> {
         const USERDATA_COMMENT: u8 = 0;
         let comment = [
@@ -166,8 +170,9 @@ impl Table {
         messages
     }
 
-    /// Returns the chains of version 0.4, which survive an upgrade without a reboot. They must be
-    /// deleted, because they also drop a muted VIP's packets that this host only forwards.
+    /// Returns the chains that version 0.4 created, which survive an upgrade without a reboot. They
+    /// must be deleted: once the lease has expired, they also drop the VIP's packets that this host
+    /// merely forwards.
     pub(super) fn earlier_chains(self) -> impl Iterator<Item = Chain> {
         let names = ["incoming", "outgoing", "renew", "steps"].into_iter();
         names.map(move |name| self.chain(name, None, Vec::new()))
@@ -191,8 +196,9 @@ impl Table {
         let hooked =
             |name, hook, rule: &[&[Attribute]]| self.chain(name, Some(hook), vec![rule.concat()]);
         let steps = self.chain(STEPS, None, self.steps());
-        // Version 0.8 expects this priority. It also runs before a leftover chain of 0.4, which has
-        // no rules for the longer timeouts.
+        // The chain that processes renewal packets runs just before our other chains. Version 0.8
+        // shares these rules and expects exactly this priority. It also puts the chain ahead of a
+        // leftover one from 0.4, which does not support the longer timeouts.
         let lease = |hook| self.chain("lease", Some((hook, FIRST - 1)), self.entry());
         let dropped = [drop()];
         if self == Self::Arp {
@@ -257,9 +263,10 @@ impl Table {
     /// Returns the rules that match the daemon's renewal packets. Packets from the network cannot
     /// reach these rules, and sending one locally needs `CAP_NET_RAW`.
     fn entry(self) -> Vec<Rule> {
-        // These rules add the VIP to both sets; the chain `lease-steps` then sets the real expiry
-        // times. Those never exceed the timeouts given here, because the kernel rejects an element
-        // whose expiry exceeds its timeout, which would make a saved ruleset file fail to load.
+        // A packet that starts a lease first adds the VIP to the sets `live` and `held`, with the
+        // maximum timeouts. The chain `lease-steps` then shortens them to the real expiry times.
+        // The maximum must come first: the kernel refuses to load an element whose expiry exceeds
+        // its timeout, so a saved ruleset would fail to load.
         let hold = [
             self.subject(),
             add(LIVE, steps::LONGEST),
@@ -291,8 +298,9 @@ impl Table {
         ]
     }
 
-    /// Returns one rule for each supported timeout. The rule renews the VIP and drops the packet;
-    /// the resulting `EPERM` shows the sender that the VIP was still in the set `live`.
+    /// Returns the rules that renew a lease, one for each supported timeout. If the VIP's lease has
+    /// not expired, the matching rule resets its timeout and drops the renewal packet. The sender
+    /// then gets `EPERM`, which it takes as the acknowledgement.
     fn steps(self) -> Vec<Rule> {
         let rules = steps::all().map(|(step, timeout)| {
             let is_step = match self {
@@ -300,8 +308,9 @@ impl Table {
                 Self::Ip6 => [field((7, 1)), equal(&[step])],
                 Self::Arp => [field(ARP_OPERATION), equal(&operation(step).to_be_bytes())],
             };
-            // Check `live` immediately before the update, which would otherwise re-add an element
-            // that has just expired.
+            // A renewal must not revive an expired lease, but nftables' `update` re-adds a missing
+            // element. So check that the VIP is still in the set `live` immediately before updating
+            // it.
             let renewal = [
                 is_in(LIVE),
                 update(LIVE, timeout),

@@ -98,8 +98,9 @@ impl Ruleset {
         }
     }
 
-    /// Applies `change` to each table for which `is_needed` is true, and repeats until none is
-    /// left. A renewal that races with the change can add a second element for the same VIP.
+    /// Applies `change` to the VIP's set elements in each table where `is_needed` is true, then
+    /// reads them again and repeats if necessary. One pass may not be enough, because a concurrent
+    /// lease renewal can add a second element for the same VIP.
     pub(super) fn change_while(
         &self,
         tables: impl Iterator<Item = Elements> + Clone,
@@ -205,7 +206,9 @@ impl Ruleset {
             };
             let is_missing = refusal.source.raw_os_error() == Some(libc::ENOENT);
             let kind = refusal.of(messages);
-            // Before Linux 6.8, an element can expire between the add and the delete of one batch.
+            // Retry if deleting a set element failed because it was missing. We add each element
+            // just before deleting it, but before Linux 6.8 it can still expire between those two
+            // messages of a batch.
             if is_missing && kind == Some(libc::NFT_MSG_DELSETELEM) && tries < TRIES {
                 tries += 1;
             } else if is_missing && !makes_table && !matches!(self.is_intact(), Ok(true)) {

@@ -23,8 +23,9 @@ pub(super) const MUTE: (u8, Duration) = (1, Duration::from_millis(STEPS[0]));
 
 pub(super) const LONGEST: Duration = Duration::from_millis(STEPS[STEPS.len() - 1]);
 
-/// The base of the ARP opcodes that select a timeout. A leftover table of a version before 0.4
-/// matches the opcodes from 1000 on.
+/// The first of the private ARP opcodes used in renewal frames: opcode 1100 + N selects timeout
+/// number N. The range from 1000 is avoided, because a leftover table from a version before 0.4
+/// matches it.
 const ARP_OPERATIONS: u16 = 1100;
 
 /// Whether a lease packet may add a VIP to the sets, or only renew it. The value is sent as the IP

@@ -30,8 +30,9 @@ impl Watch {
     /// Opens the socket on the current tokio runtime.
     pub(super) fn open() -> io::Result<Self> {
         let socket = commit::open(1 << (libc::NFNLGRP_NFTABLES - 1))?;
-        // In a user namespace, only the capped `SO_RCVBUF` works. That is still enough for the
-        // notifications from restoring the fence, and an overflow is detected.
+        // `SO_RCVBUFFORCE` fails in a user namespace, so fall back to `SO_RCVBUF`, which the kernel
+        // caps. The smaller queue still holds the notifications from restoring the fence, and an
+        // overflow is detected.
         if setsockopt(&socket, RcvBufForce, &BUFFER).is_err() {
             let _ = setsockopt(&socket, RcvBuf, &BUFFER);
         }
@@ -92,8 +93,9 @@ pub(super) enum Change {
 fn read(notification: &Answer<'_>, port: u32) -> Option<Change> {
     let (family, kind, about) = notification.of_nftables()?;
     let change = match kind {
-        // Loading a ruleset that was saved under a version before 0.4 may put our VIPs back into
-        // the `netdev` table, which would mute them.
+        // A rule was added to a `netdev` table, which versions before 0.4 used. If a ruleset saved
+        // back then is being loaded, it may block our VIPs. Treat this like a removed fence, so
+        // that the restore clears them from that table.
         libc::NFT_MSG_NEWRULE if family == libc::NFPROTO_NETDEV => Change::Removed,
         _ if family == libc::NFPROTO_NETDEV => return None,
         libc::NFT_MSG_DELTABLE => Change::Removed,

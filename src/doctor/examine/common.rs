@@ -47,8 +47,9 @@ impl Examination {
         }
     }
 
-    /// Removes from `verdict` this host's own report of invalid config files, which the findings
-    /// about the configuration give in more detail.
+    /// Avoids reporting this host's invalid config files twice. If `doctor` has found the errors
+    /// itself, removes the daemon's shorter warning about them from the group's failover
+    /// assessment, `verdict`.
     pub(super) fn omit_known_mistakes(&self, daemon: Option<&GroupReport>, verdict: &mut Verdict) {
         if let Some(daemon) = daemon.filter(|_| self.mistakes.is_some()) {
             let own = format!("{}: ", daemon.value);
@@ -73,8 +74,8 @@ impl Examination {
         for (name, unit) in gather::health::units(config) {
             health::evaluate_unit(name, &unit, findings);
         }
-        // In Patroni mode without a health check, the group's failover verdict already reports the
-        // host's health.
+        // Evaluate the host's health, except in Patroni mode without a configured health check.
+        // There, the findings on whether a failover would work already cover it.
         if config.follow.is_none() || config.probe.is_some() {
             let is_harmless = self.stops.is_empty();
             let facts = gather::health::gather(config, host, reports, self.user, is_harmless)?;

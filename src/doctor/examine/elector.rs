@@ -60,13 +60,16 @@ pub(in crate::doctor) fn run(
     }
     runtime.shutdown_background();
 
-    // A VIP that vip-elector did not add may be a deliberate manual override, which only the code
-    // of `status` can recognise.
+    // Note whether a VIP is present that vip-elector did not add. With the private etcd, an
+    // operator may have added it on purpose during an outage. Only the logic of `status` recognises
+    // that, so it is run below.
     let addresses = facts.groups.iter().flat_map(|group| &group.addresses);
     let mut copies = addresses.flatten().flat_map(|address| &address.vip_copies);
     let may_be_manual = is_private && copies.any(|copy| copy.ours == Some(false));
-    // If the store had no Raft leader, the reads above used a short timeout. Retry with the longer
-    // timeout of `status` before reporting the store as unreachable, unless it has timed out already.
+    // Evaluate the groups again as `status` would, if a group could not be read or a VIP may have
+    // been added manually. The first reads may have failed only because they use a short timeout
+    // while the store has no Raft leader. The retry waits longer, unless the store has already
+    // timed out.
     let is_unread = reads().any(|read| read.view.is_none());
     let retried = (is_unread || may_be_manual).then(|| examination.verdicts(short_timeout));
 

@@ -8,8 +8,9 @@ use crate::doctor::report::{Findings, Subject};
 use crate::doctor::{AS_ROOT, address, election, owner, verdict};
 use crate::status::verdict::{Kind, Verdict, removed};
 
-/// Appends one group's findings to `findings`, and removes advice that would be harmful in the
-/// situation that `verdict` describes.
+/// Appends one group's findings to `findings`. `verdict` is the group's failover assessment from
+/// `status`. It is used to suppress advice that would be harmful right now, for example during a
+/// migration from keepalived.
 pub(super) fn evaluate(
     facts: &GroupFacts,
     verdict: &Verdict,
@@ -26,34 +27,34 @@ pub(super) fn evaluate(
         election::evaluate(key, &facts.group.trigger_value, read, host, &mut own);
     }
     let has = |kinds: &[Kind]| is_ours && verdict.reasons.iter().any(|reason| reason.is_any(kinds));
-    // `Kind::ByHand` also covers a duplicate of the VIP on the leader, so check whether the group
-    // has a leader.
+    // A manually added VIP is reported in two cases: as an emergency measure while no host leads,
+    // and as a duplicate on the leader. Whether the group has a leader tells them apart.
     let is_led = read.view.iter().any(|view| view.leader.is_some());
-    // If an operator added the VIP manually while there is no leader, skip the VIP checks. The
-    // verdict gives the only safe steps for removing it.
+    // If an operator added the VIP manually while there is no leader, skip the VIP checks and their
+    // advice. Another finding gives the only safe steps for removing that VIP.
     let is_manual = !is_led && has(&[Kind::ByHand]);
     let removed = read.daemon.as_ref().map_or(&[][..], removed::addresses_of);
     for address in facts.addresses.iter().filter(|_| !is_manual) {
         match address {
-            // Skip a VIP that was removed from the group. The verdict already mentions it, and
-            // another machine may legitimately use it.
+            // Skip a VIP that an operator has removed from the group. Another finding already
+            // mentions it, and another machine may legitimately use it.
             Ok(address) if removed.contains(&address.vip.address) => {}
             Ok(address) => address::evaluate(address, &mut own),
             Err(why) => own.unknown(Subject::Address, why, AS_ROOT),
         }
     }
-    // The etcd findings advise starting the other machines, which would cause split brain while the
-    // VIP is assigned manually.
+    // While the VIP is assigned manually, drop the findings about etcd. They advise starting the
+    // other machines, one of which could then take the VIP too.
     if is_manual {
         findings.remove(&[Subject::Etcd]);
     }
-    // During initial setup or a migration from keepalived, it is too early to advise stopping the
-    // program that has the VIP.
+    // During initial setup or a migration from keepalived, another program is expected to have the
+    // VIP. Drop the findings that would advise stopping it.
     if has(&[Kind::BesideKeepalived, Kind::HalfSetUp]) {
         own.remove(&[Subject::Address, Subject::Rivals]);
     }
-    // Omit the read errors: the verdict, or a finding about this machine, already explains why the
-    // private etcd cannot be read.
+    // If the private etcd cannot be read, drop the resulting errors about the lock and the
+    // candidates. Another finding already explains the cause.
     if host.store.is_private && read.key.is_err() {
         own.remove(&[Subject::Lock, Subject::Candidates]);
     }

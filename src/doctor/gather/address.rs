@@ -126,8 +126,9 @@ fn from_kernel(
         Some(VipCopy {
             interface: link.name.clone(),
             prefix: shown.prefix,
-            // On kernels without protocol IDs, a VIP with a short lifetime may be ours even though
-            // no readable record shows that.
+            // Before Linux 5.18, an address cannot be tagged with the program that added it, so the
+            // daemon records its VIPs in files that we may be unable to read. The owner of an
+            // unrecorded VIP is then unknown if it has a short lifetime, as ours do.
             ours: match is_ours(shown) {
                 false if !supports_protocol_id() && !shown.outlasts_leases() => None,
                 known => Some(known),

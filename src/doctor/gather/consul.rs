@@ -45,7 +45,8 @@ pub(super) async fn gather(
     .await;
     let is_unreachable = endpoints.iter().all(|endpoint| endpoint.answer.is_err());
     let maintenance = match endpoints.first().map(|endpoint| &endpoint.answer) {
-        // This request has a long timeout of its own, so skip it if it cannot succeed.
+        // The maintenance-mode query has its own long timeout. If Consul is already known to be
+        // unreachable, reuse that error instead of waiting again.
         Some(Err(failure)) if is_unreachable => Err(failure.clone()),
         Some(_) | None => read_maintenance(config.common_check(), client).await,
     };

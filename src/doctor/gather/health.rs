@@ -73,8 +73,8 @@ pub(in crate::doctor) fn gather(
         probe: tried.transpose()?,
         is_daemons_user: host.is_daemons_user,
         runs,
-        // A missing report proves that the daemon is unresponsive only for root, since other users
-        // may lack permission to query it.
+        // A daemon is running but sent no status report. Call it unresponsive only if we are root,
+        // since other users may just lack permission to query it.
         is_unresponsive: runs && reports.is_empty() && Uid::effective().is_root(),
         is_about_check: report.is_some_and(|report| is_of_check(&report.health)),
         daemon: report.and_then(|report| Some((report.healthy?, report.health.clone()))),
@@ -113,8 +113,9 @@ fn try_as_daemon(
         // still compared with the daemon's.
         let _ = privileges::enter_mounts_of(pid);
     }
-    // Inspect the daemon's actual privileges rather than its `--keep-privileges` option, which a
-    // compromised daemon could forge.
+    // The health command may keep our privileges only if the daemon has kept its own. Check the
+    // daemon's actual privileges rather than its `--keep-privileges` option, which a compromised
+    // daemon could forge.
     let keeps = other_user.is_none() && daemon.is_some_and(privileges::is_unrestricted);
     if !keeps {
         privileges::forbid_new().map_err(io::Error::other)?;

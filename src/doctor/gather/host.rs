@@ -111,8 +111,8 @@ fn daemon_of(
     if let Some(why) = unseen {
         return Err(why);
     }
-    // A daemon may use a runtime directory that this process does not know, so look for one
-    // that reads the same files.
+    // No process holds the group's lock file, but a daemon may be using a runtime directory that we
+    // do not know. Look for one whose command line names the same config files.
     let files = || iter::once(&group.file).chain(&config.directory);
     let mut here = processes.iter().filter(|one| one.shown.is_here);
     let daemon = here.find(|one| one.is_daemon() && one.reads(files()));
@@ -259,7 +259,9 @@ fn holder(lock: &Path, locked: &[(FileId, u32)]) -> io::Result<Option<u32>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
-    // On Btrfs, `/proc/locks` and stat(2) report different devices.
+    // Returns whether a process has the lock file open. This is the fallback for Btrfs, where
+    // `/proc/locks` and stat(2) report different device numbers, so that only the inode can be
+    // compared.
     let has_open = |pid: u32| {
         let open = fs::read_dir(format!("/proc/{pid}/fd"))
             .into_iter()

@@ -54,8 +54,9 @@ async fn external_addresses(endpoint: &Endpoint) -> Option<Vec<(SocketAddr, Url)
     let listeners = sockets.filter_map(|socket| socket.is_listening.then_some(socket.address));
     let addresses = listeners.filter(is_outer).filter_map(|listener| {
         let mut url = url.clone();
-        // Connect to this listener's own IP address: it may require a client certificate even if
-        // the loopback listener does not.
+        // The configured endpoint is local, but the store also listens on an external address. Test
+        // that address itself, because it may require a client certificate even if the loopback
+        // listener does not.
         if !listener.ip().is_unspecified() {
             url.set_ip_host(listener.ip()).ok()?;
         }

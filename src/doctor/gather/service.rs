@@ -45,8 +45,8 @@ pub(in crate::doctor) fn gather(config: &Config, host: &host::HostFacts) -> Serv
     let own = Uid::effective();
     let closed_files = match rights {
         _ if files.is_empty() || daemon.is_none() && known.is_none() => Some(Vec::new()),
-        // Switch users only as root, or to our own user. Inside a systemd sandbox, the attempt
-        // could otherwise kill this process.
+        // Try to open the files as the service's user, but only if we are root or already that
+        // user. Otherwise a systemd sandbox could kill this process for trying to switch users.
         Some(rights) if own.is_root() || rights.user().0 == own.as_raw() => {
             rights.during(try_all).ok()
         }

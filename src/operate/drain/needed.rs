@@ -25,7 +25,8 @@ impl<S: Admin> Operator<'_, S> {
         self.quorum_without(host, &views).await.ok()?.err()
     }
 
-    /// Returns the hosts that must still be undrained when the drain is written, to lead or to keep the store's quorum.
+    /// Returns the other hosts that this drain relies on, to take over as leader or to keep the
+    /// store's quorum. The drain is written only if none of them has been drained in the meantime.
     pub(in crate::operate) async fn needed_hosts<'a>(
         &self,
         host: &str,

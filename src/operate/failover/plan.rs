@@ -1,5 +1,6 @@
-//! Pure: determines whether a group is in a safety wait that `failover` can end, and which daemons
-//! and VIPs must be probed first.
+//! Pure: plans `failover` for one group. Determines whether the group is holding back its VIP
+//! because another machine may still have it, and which daemons and VIPs to probe before ending
+//! that wait.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -32,7 +33,8 @@ pub(super) struct Wait {
     /// Describes the machine that answers for the VIP, if that is what blocks the group's first
     /// election.
     pub(super) occupied: Option<String>,
-    /// Whether the wait is only for `vips`, which are new to the group.
+    /// True if the group is only waiting to add `vips`, which were newly configured and may still
+    /// be in use elsewhere, rather than waiting for a lost leader.
     pub(super) is_for_new: bool,
 }
 
@@ -118,8 +120,10 @@ pub(super) fn wait(
         LockState::Held { value, .. } => return Err(Refusal::Held(one_line(value))),
         LockState::NotALock { .. } => return Err(Refusal::NotALock),
         LockState::Released { .. } => false,
-        // A stored voter list is enough to cause the wait: if the lock no longer refers to the
-        // list, the daemons restore that reference.
+        // The lock is free, but the old leader may still have the VIP if it had voters (peers that
+        // extend its lease), so standbys wait. The voters are listed in a separate key that the
+        // lock refers to. That key alone causes the wait, because the daemons restore a lost
+        // reference.
         LockState::Abandoned { .. } | LockState::Missing => {
             lock.list().is_some() || voters.is_some()
         }
@@ -128,8 +132,9 @@ pub(super) fn wait(
         .and_then(|daemon| daemon.occupied.as_ref())
         .filter(|_| !is_guarded)
     {
-        // Probe nothing in this case. The host waits precisely because the VIP answers, and a
-        // device doing proxy ARP may answer forever.
+        // The group's first election is blocked because another machine answers for the VIP. Return
+        // a wait with nothing to probe: a probe would only get the same answer and block the
+        // command, possibly forever if the answer comes from proxy ARP.
         return Ok(Some(Wait {
             index: lock.index(),
             occupied: Some(sentence(occupied)),
@@ -144,8 +149,8 @@ pub(super) fn wait(
     if let Some(leader) = leader.filter(|_| leader == followed) {
         return Err(Refusal::SessionlessLeader(one_line(leader)));
     }
-    // After the store was restored from a backup, the wait is visible only in the daemon's report,
-    // not in the lock.
+    // Check whether the local daemon reports that it is waiting for a lost leader. If the store was
+    // restored from a backup, the lock itself shows no trace of that leader.
     let waiting = daemon.filter(|daemon| daemon.unlisted_wait_left_ms.is_some());
     let leads_soon = daemon.is_some_and(|daemon| daemon.lock_delay_left_ms.is_some());
     if waiting.is_none() && (leads_soon || !is_guarded) {
@@ -156,8 +161,9 @@ pub(super) fn wait(
         return Err(Refusal::VipUnknown);
     }
     let mut processes = processes(voters.map_or(&[], |voters| &voters.hosts), leader);
-    // Do not probe this host's own daemon. A lock restored from a backup may name it, although it
-    // is waiting for a later leader.
+    // Exclude this host's own daemon from the probes for the old leader. A lock restored from a
+    // backup can name this host as leader, while its daemon is in fact waiting for a host that led
+    // after the backup was taken.
     processes
         .retain(|(host, at)| !waiting.is_some_and(|own| own.value == *host && is_own(at.ip())));
     Ok(Some(Wait {

@@ -223,10 +223,10 @@ fn flag_different_vips(hosts: &mut [HostView], holder: &SessionId, below: &Group
     }
 }
 
-/// Adds each host with a host-wide drain to the groups whose data does not mention it.
+/// Adds each host that is drained in all groups to the views from which it is missing.
 ///
-/// A drained host has no candidate entry, and its session, which several groups share, is named
-/// after only one of them.
+/// The store may show such a host in only one group: a drained host is not registered as a
+/// candidate, and the session that its groups share is named after just one of them.
 pub(crate) fn show_host_drains(groups: &mut [GroupView], drains: &BTreeMap<String, Attribution>) {
     for (value, attribution) in drains {
         let Some(known) = groups.iter().find_map(|group| group.host(value)).cloned() else {
@@ -249,7 +249,8 @@ pub(crate) fn show_host_drains(groups: &mut [GroupView], drains: &BTreeMap<Strin
     }
 }
 
-/// Returns the stored voter list if it is the one that the lock refers to.
+/// Returns the current list of the leader's voters (the peers that extend its lease). The list is
+/// stored in its own key, and is current only if the lock carries the list's number.
 fn active_voter_list<'a>(state: &LockState, data: &'a GroupData) -> Option<&'a Voters> {
     let (LockState::Held { list, .. } | LockState::Abandoned { list, .. }) = state else {
         return None;
@@ -275,8 +276,8 @@ fn view(
     data: &GroupData,
 ) -> HostView {
     let daemon = data.daemon.as_ref().filter(|_| here);
-    // Also consult the daemon's report: a shared session is named after one group only, so the
-    // store does not show it for the others.
+    // Trust the local daemon if it reports a session. Sessions are matched to groups by name, so a
+    // session that several groups share is found in the store for only one of them.
     let has_session = !part.sessions.is_empty() || daemon.is_some_and(|own| own.session.is_some());
     let role = if leads {
         HostRole::Leader
@@ -295,8 +296,8 @@ fn view(
     let own_report = daemon.filter(|daemon| (daemon.role == Own::Leader) == leads);
     let since = match own_report {
         Some(daemon) => Some(daemon.since.clone()),
-        // Prefer the time in the voter list. The time in the Consul service is when the process
-        // first led any of its groups.
+        // Determine since when the host has led. Prefer the time that it recorded for this group,
+        // in its voter list. Its Consul service only has the time at which it first led any group.
         None if leads => active_voter_list(&data.lock, data)
             .and(data.led_since.clone())
             .or_else(|| part.leads_since.clone()),
@@ -351,8 +352,9 @@ fn health(
     let check = part.node.as_ref().and_then(|node| data.checks.get(node));
     match (check_id, check) {
         (Some(id), Some(Some(check))) if check.state == CheckState::Critical => {
-            // Consul does not report when a check became critical. If the check cost the host its
-            // session, use the time that its daemon has published.
+            // Work out since when the check has been critical, which Consul does not report. If the
+            // host has lost its session to the check, use the time that its daemon published with
+            // its reason for not leading.
             let word = part
                 .why_not_leading
                 .as_ref()
@@ -361,8 +363,9 @@ fn health(
             let state = format!("check {id} is critical{}", since.unwrap_or_default());
             return (false, with(&state, &check.output).into());
         }
-        // Report an invisible check only for hosts that cannot lead. On a leader or candidate the
-        // check must exist, so it is merely hidden from our token.
+        // Consul did not return the health check for this host's node. Report that only for hosts
+        // that cannot lead. A leader or candidate must have the check, so there our token just
+        // cannot see it.
         (Some(id), Some(None)) if matches!(role, HostRole::Standby | HostRole::Absent) => {
             return plain(
                 false,
@@ -419,8 +422,9 @@ fn why_unfit(
             let text = since_when(&sentence(&word.why), &word.since);
             return Statement::read(&text, &word.codes);
         }
-        // Do not guess a cause. A session outlives a killed daemon for a while, and a passing
-        // liveness check may belong to another daemon on the same host.
+        // The host has published no reason, so state only what is known. Its daemon may even be
+        // dead: a session outlives a killed daemon for a while, and a passing liveness check may
+        // belong to another daemon on the same host.
         (_, HostRole::Standby, _) => {
             "not a standby, and has reported no reason; run `vip-elector status` on that host"
         }

@@ -74,8 +74,9 @@ pub(crate) struct HostData {
 }
 
 impl HostData {
-    /// Returns whether there is no sign that the host's daemon is running. The liveness check takes
-    /// precedence over a `members/` key, which can outlive the daemon.
+    /// Returns whether the host's daemon appears not to be running: it has no session, and its
+    /// Consul liveness check fails. If there is no such check, the absence of the host's `members/`
+    /// key decides instead. That key is weaker evidence, because it can outlive the daemon.
     pub(crate) fn is_off(&self) -> bool {
         self.sessions.is_empty() && !self.alive.unwrap_or(self.is_member)
     }
@@ -149,7 +150,8 @@ pub(crate) fn host_data(group: &str, data: &GroupData) -> BTreeMap<String, HostD
         .iter_mut()
         .filter(|(_, part)| part.alive.is_none())
     {
-        // The host's Consul service may be named after another group of the same process. Prefer a
+        // No Consul service was found for this host under this group's name. A daemon with several
+        // groups may have named its service after another one, so search by host and node. Prefer a
         // live service, because that of a dead process remains for a while.
         let shared = data.known_services().filter(|service| {
             let is_same_node = part

@@ -83,8 +83,9 @@ impl<S: Admin> Inspector<S> {
         Ok(views(groups, self.read_groups(groups).await?, None))
     }
 
-    /// Like `read_views`, but also checks the store's servers, without which no group can be
-    /// reported as ready. An unreachable server delays the result.
+    /// Reads the current state of `groups` and the host-wide drains, and also checks the health of
+    /// the Consul or etcd servers. That check is needed to report a group as ready for failover. An
+    /// unreachable server delays the result.
     pub(crate) async fn read_views_with_servers(
         &self,
         groups: &[Arc<Group>],
@@ -94,8 +95,8 @@ impl<S: Admin> Inspector<S> {
         let has_waited = servers
             .as_ref()
             .is_ok_and(|health| !ServerFaults::of(health, None).all_commit());
-        // If the local daemon sees no such server fault, check again: a few lost packets can make a
-        // new connection time out.
+        // If our check found a faulty store server but the local daemon reports none, check once
+        // more. Our connections are new, and a few lost packets can make them time out.
         if servers
             .as_ref()
             .is_ok_and(|health| has_unreported_fault(health, &seen.0))
@@ -108,8 +109,9 @@ impl<S: Admin> Inspector<S> {
         if !has_waited || first.0.iter().all(|view| view.verdict.state != State::Down) {
             return Ok(first);
         }
-        // A failover may have completed while we were waiting for the dead host's store server, so
-        // read the groups again.
+        // A group appears to be down, but that data may be stale: the server check was slow because
+        // a server did not respond, and a failover may have completed meanwhile. Read the groups
+        // again.
         match tokio::time::timeout(checks::TIMEOUT / 3, self.read_groups(groups)).await {
             Ok(Ok(seen)) => Ok(views(groups, seen, Some(&servers))),
             Ok(Err(_)) | Err(_) => Ok(first),
@@ -190,8 +192,10 @@ impl<S: Admin> Inspector<S> {
             .await
     }
 
-    /// Returns `key`, or reads the trigger key again if it refers to a different voter list than
-    /// `entries` contains. That happens if the leader replaced the list between the two reads.
+    /// Returns a trigger key that is consistent with `entries`, the keys below it, which were read
+    /// later. The lock carries the number of the leader's current voter list. If `entries` has a
+    /// different list, the leader replaced it between the two reads, so the trigger key is read
+    /// again.
     async fn matching_key(
         &self,
         group: &str,

@@ -54,8 +54,9 @@ pub(crate) fn why_not_leader(view: &GroupView) -> Option<String> {
         Some(daemon) => {
             let why = sentence(daemon.why.as_ref()?);
             match daemon.lock_delay_left_ms {
-                // No advice is needed here: if the group has no leader, another remark explains how
-                // to end this wait.
+                // This host is waiting for a lost leader's lease to run out. Do not suggest
+                // `failover --force` here, because a separate remark does so whenever the group has
+                // no leader.
                 Some(left) if daemon.unlisted_wait_left_ms.is_some() => format!(
                     "waiting until the unreachable previous leader must have released the VIP, about {} left",
                     seconds(left)

@@ -47,8 +47,8 @@ pub struct GroupView {
     /// milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lock_delay_ms: Option<u64>,
-    /// Whether a fast takeover is available: the lock-delay then runs from the leader's last
-    /// heartbeat, not from when its failure is detected.
+    /// Whether the fast takeover is available: a standby may take over one lock-delay after the
+    /// leader's last heartbeat, without waiting for the leader's session to expire.
     #[serde(rename = "direct", skip_serializing_if = "std::ops::Not::not")]
     pub is_direct: bool,
     /// The leader change that installed the current or most recent leader, if it was recorded.
@@ -56,7 +56,8 @@ pub struct GroupView {
     pub last_move: Option<Move>,
     /// The hosts of the group, sorted by trigger value.
     pub hosts: Vec<HostView>,
-    /// The hosts that cannot lead at present, but can still extend the leader's lease as voters.
+    /// The unfit or drained hosts whose daemons are running. They cannot lead, but can still extend
+    /// the leader's lease by replying to its heartbeats.
     #[serde(skip)]
     pub members: Vec<String>,
     /// Human-readable notes: why there is no leader, why this host is not the leader, and anything

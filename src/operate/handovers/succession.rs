@@ -57,8 +57,9 @@ pub(crate) enum Successor {
     NoHost,
 }
 
-/// Which records the old leader wrote to the store. The new leader is expected to write the same
-/// kinds, which shows that it is alive.
+/// Which optional records the old leader wrote to the store: a list of its voters, and an entry in
+/// the history of moves. The new leader is expected to write the same kinds, which proves that it
+/// is alive.
 #[derive(Clone, Copy, Debug, Default)]
 struct ActivityRecords {
     lists_voters: bool,
@@ -82,8 +83,9 @@ impl ActivityRecords {
         list.is_none()
             && match &now.entries.last_move {
                 Some(newest) if newest.to != *value => true,
-                // If the old leader wrote no history entry, this entry may be from an earlier
-                // tenure, so wait for a voter list instead.
+                // The newest history entry names the new lock holder. But if no entry named the old
+                // leader, this one may date from an earlier time that the same host led. In that
+                // case it proves nothing, so wait for the new holder to write its voter list.
                 Some(_) => self.lists_voters && !self.records_move,
                 None => self.lists_voters,
             }
@@ -137,13 +139,15 @@ impl Succession {
             now.lock.holder().is_some(),
             self.activity_records.are_missing(now),
         );
-        // If a host writes neither a voter list nor history entries, the only evidence that it is
-        // alive is that it keeps the lock throughout the wait.
+        // The new lock holder may be one that never writes a voter list or a history entry, our
+        // usual proof that it is alive. If the old leader had no voters either, accept the first
+        // new holder as long as it still has the lock.
         let first = self.first_handover.as_ref().map(|(session, _)| session);
         let may_outlast = !self.activity_records.lists_voters && first == now.lock.holder();
         self.successor = match leader(&now.lock).map(one_line) {
-            // A successor whose session has ended is more likely to be dead than to be leading
-            // without a session.
+            // The lock names a successor, but it has shown no sign of life, or its session has
+            // already ended. A leader can outlive its session, but a new one is more likely to be
+            // dead.
             Some(host) if !is_held || lacks_sign && !may_outlast => Successor::Unconfirmed(host),
             Some(host) => Successor::Leads(host),
             None => Successor::NoHost,

@@ -36,8 +36,9 @@ pub(crate) fn groups(
     let groups = config.groups.iter();
     let mut groups: Vec<Arc<Group>> = groups
         .map(|group| match reports.remove(group.name()) {
-            // Prefer the daemon's name for this host. It can depend on flags that this command
-            // lacks, and on the host name at the daemon's startup.
+            // If the running daemon uses another name (trigger value) for this host than we derived
+            // from the file, use the daemon's. The name can depend on the daemon's flags, and on
+            // the host name at its startup.
             Some(report) if report.value != group.trigger_value => Arc::new(Group {
                 trigger_value: report.value,
                 ..Group::clone(group)

@@ -37,8 +37,8 @@ pub(crate) fn loaded_configuration(
 ) -> Option<(Config, String)> {
     let controls = match settings.pid() {
         Some(pid) => Vec::from_iter(Control::of(pid)),
-        // If the operator named the files explicitly, use them as they are unless they contain
-        // errors.
+        // The operator named the config files explicitly. Ask the running daemons for their loaded
+        // copies only if those files contain errors.
         None => mistakes.map(|_| Control::all())?,
     };
     controls.iter().find_map(|control| {
@@ -54,8 +54,9 @@ pub(crate) fn loaded_configuration(
         let config = if settings.has_daemon() || control.user == nix::unistd::geteuid().as_raw() {
             files.load(settings, &cli, sources)?
         } else {
-            // A daemon of another user could have forged the files, so load them with that daemon's
-            // permissions and environment instead of ours.
+            // These file contents come from a daemon that runs as another user, who could have
+            // forged them to make us read a secret. So load them with that daemon's permissions and
+            // environment instead of ours.
             let mut running = Settings::of_running(typed, &cli).into_iter();
             let settings = running.find(|settings| settings.pid() == Some(control.pid))?;
             let named = std::mem::replace(&mut cli.flags, settings.cli.flags.clone());
@@ -90,8 +91,9 @@ impl DaemonFiles {
         edited.map(|(path, _)| path.as_path())
     }
 
-    /// Returns `cli` with its config paths rewritten to the daemon's spelling. Returns `None` if
-    /// `cli` names no config file, or one that this daemon has not loaded.
+    /// Returns a copy of `cli` in which each config path is replaced by the path under which the
+    /// daemon loaded the same file. Returns `None` if `cli` names no config file, or one that this
+    /// daemon has not loaded.
     fn named_by(&self, cli: &Cli) -> Option<Cli> {
         let mut cli = cli.clone();
         for named in &mut cli.flags.vip_manager_config {

@@ -79,8 +79,8 @@ impl ShownOutputs {
             .extend(Quote::find(sentence).map(|quote| quote.output.to_owned()));
     }
 
-    /// Returns the lines of `text` without the outputs that were shown before, and records the
-    /// other outputs.
+    /// Returns `text` with any health check output removed that the report has already shown.
+    /// Output that appears for the first time is kept, and remembered.
     pub(super) fn omit_repeats(&mut self, text: &str) -> String {
         let mut kept = String::new();
         for line in text.lines() {
@@ -96,9 +96,12 @@ impl ShownOutputs {
         kept
     }
 
-    /// Returns the message without its output; `None` if that output has not been shown.
+    /// Returns the status message without the health check output that it quotes, if that output
+    /// has already been shown. Otherwise returns `None`.
     fn without_repeat(&self, quote: &Quote<'_>) -> Option<String> {
-        // An output without quotation marks extends to the end of the line, so it may include a time.
+        // Split off a trailing "since" timestamp, which must be kept. If the check's output is not
+        // in quotation marks, it was parsed up to the end of the line and so includes that
+        // timestamp.
         let (output, time) = match quote.output.rfind(Since::Parenthetical.separator()) {
             Some(start) if quote.rest.is_empty() => quote.output.split_at(start),
             Some(_) | None => (quote.output, ""),

@@ -14,8 +14,9 @@ pub(super) fn forecasts(view: &GroupView) -> Vec<String> {
     } else {
         of_other_leader(view)
     };
-    // Skip the forecasts if the store is already unreachable and the leader depends on its voters.
-    // The verdict reports that, and no takeover is possible.
+    // Add the "what if" lines for this host, unless the store is already unreachable and the leader
+    // keeps the VIP only through its peers' support. That outage is reported elsewhere, and no
+    // takeover is possible during it.
     if let Some(daemon) = own.filter(|daemon| daemon.on_voters_since.is_none()) {
         lines.extend(without_store(daemon));
         if view.verdict.replaces_leader || !leads {
@@ -26,7 +27,8 @@ pub(super) fn forecasts(view: &GroupView) -> Vec<String> {
 }
 
 fn of_other_leader(view: &GroupView) -> Vec<String> {
-    // For a sessionless leader, the table already names the voters.
+    // Name the voters (the peers that would keep the leader's lease alive), unless the leader has
+    // already lost its session. In that case the host table names them.
     let is_vouched = !view.voters.is_empty() && view.lock != Lock::Abandoned;
     let Some(leader) = view.leader.as_ref().filter(|_| is_vouched) else {
         return Vec::new();
@@ -78,7 +80,8 @@ fn takeover(daemon: &GroupReport) -> Vec<String> {
     let mut lines = vec![format!(
         "if this host dies, another host takes over {delay} {when}"
     )];
-    // Skip this warning for the private etcd, which elects a new Raft leader within the lock-delay.
+    // Warn if this host also runs the store's Raft leader, since losing both slows the failover.
+    // The private etcd is exempt, because it elects a new Raft leader within the lock-delay.
     if daemon.beside_raft_leader && !wording::store().has_known_timers {
         lines.push(format!(
             "{0}'s raft leader also runs on this host; if both die, the failover takes seconds longer while {0} elects a new one. To avoid that, run `vip-elector switchover`",

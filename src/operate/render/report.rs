@@ -90,8 +90,8 @@ impl Report {
             None if wording::store().is_private => {
                 ("no daemon runs on this host".to_owned(), String::new())
             }
-            // With neither the store nor a daemon available, there is nothing to add to the
-            // command's error message.
+            // Neither the store nor the local daemon could be read. Print nothing for this group;
+            // the command's error message says why.
             None => return,
         };
         let group = layout.style.paint(Colour::Bold, &one_line(&view.group));
@@ -173,8 +173,8 @@ fn headline(view: &GroupView, layout: Layout) -> String {
                 None => leads,
             }
         }
-        // Do not claim that there is no leader: the previous one may still be leading without a
-        // session, which only its voters know.
+        // The lock is free but was not released. Do not print "no leader": the previous leader may
+        // have lost only its session, and still hold the VIP with its peers' support.
         None if view.lock == Lock::Abandoned => {
             layout.style.paint(Colour::Red, "no host holds the lock")
         }

@@ -206,8 +206,9 @@ fn problems<'a>(
                 Quoted(format!("{}: {}", host.host, host.health)),
             );
         }
-        // Report a host that is active in most groups but absent from this one. With shared
-        // sessions, the store shows a host only in the groups where it has an entry.
+        // Report a host that is active in most groups but does not appear in this one, usually
+        // because its daemon has not loaded this group's config file. The session that a host's
+        // groups share does not reveal which groups it runs; only its per-group keys do.
         for host in expected.iter().filter(|host| group.host(host).is_none()) {
             let is_here = hosts.get(host).is_some_and(|host| host.here);
             let why = match is_here && has_daemon {

@@ -38,8 +38,9 @@ pub(crate) async fn read_view(
     }
     .with_choice(seen.as_ref().ok());
     if patroni.is_for_replicas {
-        // Prefer the local daemon's report, because only the daemons know whether the first
-        // matching replica was skipped.
+        // Determine which replica has the VIP. If the local daemon reports that it has, believe it.
+        // Patroni's member list only tells us the first eligible replica, which the daemons may
+        // have skipped.
         let holder = view
             .daemon
             .as_ref()

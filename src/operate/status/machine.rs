@@ -80,13 +80,14 @@ pub(super) async fn manual_vip_instructions(
         .iter()
         .find(|group| group.name() == view.group && !group.vips.is_empty())?;
     let serves = !manual_vips(view).await.is_empty();
-    // Probe the VIPs here, because a daemon with no reachable neighbour cannot report whether
-    // another machine answers for them.
+    // Show the instructions only if the VIP was already added manually, or if this may be the last
+    // host and no machine answers for the VIP. Send our own probes, because a daemon that reaches
+    // no neighbour cannot report that.
     if !(serves || may_be_last(view, config) && is_unanswered(&group.vips).await) {
         return None;
     }
-    // Drop the "cut off" warning: the `MANUAL_VIP_INSTRUCTIONS` text that is printed with the commands already
-    // covers that case.
+    // Drop the warning that this host may be cut off from the network. The instructions printed
+    // below already warn about a broken cable or switch port.
     view.verdict
         .reasons
         .retain(|reason| !reason.is(Kind::CutOff));
@@ -141,8 +142,8 @@ fn passes_checks(daemon: &GroupReport) -> bool {
 }
 
 async fn manual_vips(view: &GroupView) -> Vec<IpAddr> {
-    // Do not search on a leader: old kernels cannot tag the daemon's VIPs, so they would appear to
-    // be manually assigned.
+    // Do not look for manually added VIPs while this host leads. Old kernels cannot tag an address
+    // with its owner, so the daemon's own VIPs would be mistaken for manual ones.
     if view
         .daemon
         .as_ref()
@@ -152,9 +153,9 @@ async fn manual_vips(view: &GroupView) -> Vec<IpAddr> {
     }
     let present = manual::present(&view.addresses).await.ok();
     let present = present.filter(|_| !may_be_keepalived(view));
-    // Normally a VIP is attributed to a running keepalived or vip-manager. Not while the store is
-    // down: keepalived may only be running virtual servers, and the undo instructions must still be
-    // shown.
+    // A VIP on this host that the daemon did not add counts as manually added, unless keepalived or
+    // vip-manager is running and may own it. While the store is down it always counts, so that the
+    // instructions for removing it are shown; keepalived may be running only for load balancing.
     present
         .filter(|present| {
             !present.is_empty() && (view.lock == Lock::Unknown || !runs_predecessor())

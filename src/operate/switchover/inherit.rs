@@ -18,9 +18,9 @@ use crate::status::Role;
 use crate::status::reported::{Reported, Statement};
 
 impl<S: Admin> Operator<'_, S> {
-    /// Prepares the host `to`, and waits until its daemon would add the VIPs as soon as the other
-    /// program removes them. Returns `false`, without writing anything, if no other program holds a
-    /// VIP on `to`.
+    /// Prepares the host `to` to take the VIPs over from another program on that host, such as
+    /// keepalived. Waits until its daemon is ready to add them as soon as that program removes
+    /// them. Returns `false`, without writing anything, if no other program holds a VIP on `to`.
     pub(crate) async fn inherit(&self, groups: &[Arc<Group>], to: &str) -> Result<bool, Error> {
         let groups = self.held_by_another_program(groups, to).await?;
         if groups.is_empty() {
