@@ -46,7 +46,8 @@ pub(crate) fn installed_files() -> Vec<PathBuf> {
             .flat_map(|directory| list_directory(Path::new(directory)))
             .flatten(),
     );
-    // The packaged template has these keys only in comments.
+    // A config file counts as filled in if it sets `ip` or `trigger-key`. The packaged template has
+    // these keys only in comments.
     let is_filled = |line: &str| {
         ["ip:", "trigger-key:"]
             .iter()
@@ -137,7 +138,8 @@ fn flags_of_file(file: PathBuf) -> Flags {
 /// A group's lock file outlives its daemon. A spare config file, or one that another container
 /// uses, has no lock file here.
 fn has_exited(key: &str) -> bool {
-    // With Consul, the daemon drops the key's leading slashes.
+    // The daemon's lock file and socket are named after the trigger key. Try it with and without
+    // leading slashes, because the daemon drops them when the store is Consul.
     let names = [key, key.trim_start_matches('/')];
     let (mut has_run, mut may_run) = (false, false);
     for directory in RuntimeDirectory::all(None) {

@@ -399,8 +399,9 @@ impl Startup {
                 variables.into_iter().filter_map(variable).collect(),
                 fs::read_link(about.join("cwd"))?,
             ),
-            // Root in a container lacks `CAP_SYS_PTRACE`, so it cannot read this. But commands
-            // there get the same environment and directory as PID 1, so use our own.
+            // Reading the daemon's environment from `/proc` fails in a container, where root lacks
+            // `CAP_SYS_PTRACE`. Use our own environment and directory instead: commands in a
+            // container get the same ones as PID 1.
             Err(_) if is_container => (env::vars_os().collect(), env::current_dir()?),
             Err(error) => return Err(error),
         };
@@ -419,8 +420,8 @@ impl Startup {
         let flags = self.arguments.len().checked_sub(own.ignored)?;
         let mut all = self.arguments[..flags].to_vec();
         if own.follows() {
-            // Turn the daemon's `follow` subcommand into a flag, since only this command's
-            // subcommand may remain.
+            // The daemon's arguments and ours are parsed as one command line, which can have only
+            // one subcommand. So replace the daemon's `follow` subcommand with the equivalent flag.
             *all.iter_mut().skip(1).find(|word| *word == "follow")? = cli::FOLLOW.into();
         }
         let mut cli = cli::parse(all.into_iter().chain(typed.iter().skip(1).cloned())).ok()?;

@@ -200,8 +200,9 @@ impl<'a> StatusReader<'a> {
                 daemon.refused_reload = None;
             }
         }
-        // For a follower, or with an unreadable config file, `status HOST` selects no group when the
-        // leader is unknown. That must still exit with 1.
+        // Check for failed groups before filtering by name. In Patroni mode, or if the config file
+        // is unreadable, the leader may be unknown. `status HOST` then matches no group, but must
+        // still exit with 1.
         let has_single_verdict = is_follower || unreadable_configuration.is_some();
         let is_served = if is_follower { follows } else { leads };
         let has_hidden_failure = has_single_verdict && !groups.iter().all(is_served);
@@ -218,8 +219,8 @@ impl<'a> StatusReader<'a> {
                     commands.extend(machine::manual_vip_instructions(view, config).await);
                 }
             }
-            // With the private etcd, the verdict already explains the store failure, so do not
-            // report it as an error too.
+            // The group's report already explains why the private etcd is unreachable, so do not
+            // also return that as an error.
             failure = None;
         }
         let is_healthy = groups.iter().all(is_served) && !(groups.is_empty() && has_hidden_failure);
