@@ -247,7 +247,8 @@ async fn publish_sums(
         publish(group, None, health, sender);
         for (check, sender) in subscriptions.borrow_and_update().iter() {
             let health = with(check);
-            // Log only changes specific to this check; host-wide changes were logged above.
+            // Log this Consul check's health only if the change is specific to the check. A change
+            // that affects the whole host was already logged above, so pass it on silently.
             if common.is_none()
                 && matches!(of_host, Health::Good | Health::Failing { .. })
                 && (was_same || health != of_host)
@@ -258,7 +259,9 @@ async fn publish_sums(
             }
         }
         let [probe, maintenance, drains] = &mut parts;
-        // Only `sources` can be closed while this future runs, so only its error needs handling.
+        // Wait for any input to change. The results can be ignored, because these channels stay
+        // open while this future runs. The exception is `sources`, whose branch is disabled once it
+        // closes.
         tokio::select! {
             _ = probe.changed() => {}
             _ = maintenance.changed() => {}

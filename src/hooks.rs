@@ -121,9 +121,9 @@ pub async fn run(
         let mut newest = state.borrow_and_update().clone();
         had_state |= newest.is_some();
         if had_state && newest.is_none() {
-            // The state becomes `None` when another program has the VIP, and may undo the last
-            // hook's work. Forget the last report, unless it was `on-leader`, which still needs its
-            // `on-standby`.
+            // The state has become `None`: another program has the VIP on this host, and may undo
+            // what the last hook did. So forget which hook ran last, to let it run again later. The
+            // exception is `on-leader`, which must first be followed by `on-standby`.
             reported.take_if(|last| last.role != HookKind::Leader);
             newest = reported.as_ref().map(state::after_leading);
         }

@@ -27,8 +27,8 @@ pub(crate) use self::repeats::Repeats;
 use self::standard::{Standard, Writer};
 use crate::config::{Log, LogFormat};
 
-/// The target of warnings that report a transition, or tell an administrator why a change was
-/// refused. They are always written, however often one is repeated.
+/// The log target for warnings that report a change of state, or tell an administrator why a change
+/// was refused. Unlike other warnings, they are never rate-limited.
 pub(crate) const TRANSITION: &str = "vip_elector::transition";
 
 /// The log target for recovery messages, which can repeat as often as the warning that they follow.

@@ -214,8 +214,9 @@ impl Address {
         self.valid.is_none_or(|left| left > longest)
     }
 
-    /// Returns whether `other` is equal, ignoring the creation time and differences between
-    /// remaining lifetimes of at most 15 s.
+    /// Returns whether `other` is the same apart from changes that a routine refresh causes. The
+    /// creation time is ignored. Remaining lifetimes count as equal if both are at most 15 s, or
+    /// both are longer.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let without_time = |one: &Self| Self {
             valid: Some(Duration::ZERO).filter(|_| !one.outlasts_leases()),

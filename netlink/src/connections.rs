@@ -268,8 +268,8 @@ struct Listing {
     filter: Vec<u8>,
 }
 
-/// The message type `TCPDIAG_GETSOCK`, followed by the size of `inet_diag_req` and the offsets of
-/// its port and state fields.
+/// The message type `TCPDIAG_GETSOCK`. The next three constants are the size of its request
+/// (`struct inet_diag_req`), and the offsets of the port and state fields in it.
 const LISTING: u16 = 18;
 const LISTING_LENGTH: usize = 60;
 const LISTING_PORT: usize = 4;

@@ -172,13 +172,14 @@ pub enum Operation {
     /// Opening [`crate::Fence`].
     #[error("creating the nftables table vip-elector")]
     OpenFence,
-    /// Opening the sockets through which the fence renews leases.
+    /// Opening the packet sockets that send renewal packets through `lo`. Each such packet restarts
+    /// the nftables timeout that lets a VIP's traffic pass.
     #[error("opening a packet socket for lease renewals")]
     OpenRenewals,
     /// Adding a VIP to the fence's nftables sets, before it is added to the named interface.
     #[error("adding {0} on {1} to the nftables fence")]
     Fence(IpAddr, String),
-    /// Renewing the lease of a fenced address.
+    /// Restarting the nftables timeout that lets this VIP's traffic pass.
     #[error("renewing the lease of {0} through lo")]
     Renew(IpAddr),
     /// Removing a VIP from the fence's nftables sets.
@@ -214,7 +215,8 @@ impl Operation {
             | Self::Unfence(_)
             | Self::CheckFence
             | Self::RestoreFence => Some("CAP_NET_ADMIN"),
-            // For resets and renewals, `EPERM` may mean that a firewall dropped the packet.
+            // These operations are not blamed on a capability. Reads need none, and when sending a
+            // TCP reset or a lease renewal, `EPERM` may mean that a firewall dropped the packet.
             Self::Open
             | Self::Watch
             | Self::List

@@ -29,8 +29,9 @@ fn flags(interface: &str, new: Option<i32>) -> Option<i32> {
     }
     let operation = new.map_or(libc::SIOCGIFFLAGS, |_| libc::SIOCSIFFLAGS);
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-    // SAFETY: the socket is open, and the pointer is to a whole `ifreq` that lives through the call. The kernel ends the name
-    // itself. The flags are the member of the union that was written above, and that both operations use.
+    // SAFETY: the socket is open, and the pointer is to a whole `ifreq` that lives through the
+    // call. The kernel NUL-terminates the interface name itself. `ifru_flags` is the union member
+    // that was initialised above, and that both ioctls use.
     unsafe {
         (libc::ioctl(socket.as_raw_fd(), operation as _, &raw mut request) == 0)
             .then(|| request.ifr_ifru.ifru_flags.into())

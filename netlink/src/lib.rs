@@ -1,7 +1,7 @@
 //! Manages virtual IPs (VIPs) on Linux: addresses with a lifetime, link state, and ARP and NDP.
 //!
 //! This crate is the only place that uses rtnetlink, packet sockets and `/proc/sys/net`. It makes
-//! no decisions. It reads the kernel's state ([`Netlink::look`]), performs single operations
+//! no decisions. It reads the kernel's state ([`Netlink::read_fresh`]), performs single operations
 //! ([`Netlink::add`], [`Netlink::refresh`], [`Netlink::remove`]), signals changes
 //! ([`Netlink::changes`]), announces VIPs to the neighbours ([`Announcer`]), and receives the
 //! neighbours' ARP and NDP packets ([`Listener`]). [`Connections`] and [`Resets`] close the TCP

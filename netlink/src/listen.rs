@@ -65,15 +65,16 @@ impl Listener {
             .map_err(refused)
     }
 
-    /// Sets [`Claim::is_answer`] for the reply to any ARP request, and not only to a probe.
+    /// Makes this listener set [`Claim::is_answer`] for every unicast ARP reply. By default, the
+    /// flag is set only for a reply to an ARP probe, which is a request from 0.0.0.0.
     #[must_use]
     pub const fn marking_all_answers(mut self) -> Self {
         self.marks_all_answers = true;
         self
     }
 
-    /// Waits for the next claim, and returns it with the index of the interface on which it
-    /// arrived.
+    /// Waits for the next frame that maps an IP address to a MAC address. Returns that mapping, and
+    /// the index of the interface on which it arrived.
     ///
     /// Cancel safe.
     ///

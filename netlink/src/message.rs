@@ -90,8 +90,8 @@ pub(crate) fn add_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMe
 pub(crate) fn refresh_message(index: u32, vip: Vip, lifetime: Lifetime) -> AddressMessage {
     let mut message = add_message(index, vip, lifetime);
     let mut joins = AddressFlags::Mcautojoin;
-    // Without this flag, the subnet route would get the VIP's short lifetime too, although other
-    // addresses need that route.
+    // Keep the kernel from changing the route to an IPv6 VIP's subnet. It would otherwise give that
+    // route the VIP's short lifetime, although other addresses need the route.
     if vip.address().is_ipv6() && vip.prefix() < Vip::host(vip.address()).prefix() {
         joins |= AddressFlags::Noprefixroute;
     }
@@ -165,8 +165,8 @@ pub(crate) fn lease_age(message: &RouteNetlinkMessage, now: u32) -> Option<(Addr
         .wrapping_sub(times.tstamp)
         .saturating_sub(1);
     let whole = times.ifa_valid.saturating_add(age / 100);
-    // Allow one extra second: the kernel removes addresses late, and time has passed since the
-    // dump.
+    // Accept a total lifetime up to one second over the maximum that we set, because the kernel
+    // removes addresses late, and time has passed since the dump.
     let is_lease = whole <= Lifetime::MAX.as_secs()? + 1;
     is_lease.then_some((
         address_key(message)?,
@@ -238,8 +238,8 @@ pub fn address(message: &AddressMessage) -> Option<Address> {
         protocol,
         tentative: flags.contains(AddressFlags::Tentative),
         dad_failed: flags.contains(AddressFlags::Dadfailed),
-        // For an IPv4 address, `Secondary` only means that another address of its network was there
-        // first.
+        // Only IPv6 addresses can be transient. For IPv6, the flag `Secondary` marks a temporary
+        // address. For IPv4, it only means that another address of the subnet was added first.
         is_transient: message.header.family == AddressFamily::Inet6
             && flags.intersects(AddressFlags::Secondary | AddressFlags::Deprecated),
     })

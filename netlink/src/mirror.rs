@@ -152,7 +152,8 @@ impl Mirror {
             Some((key, now.checked_sub(age)?))
         });
         state.tables.set_leases(leases.collect());
-        // The dump is recent enough for this call, even if notifications are lost again here.
+        // Apply the notifications that arrived during the dump. Even if some were lost, the tables
+        // can be used for this call, because the dump is newer than the call.
         state.catch_up(&self.socket)?;
         Ok(read(&state.tables))
     }
@@ -181,7 +182,8 @@ impl Mirror {
         }
     }
 
-    /// Records that an address was removed. Marks the cache as stale if it still has the address.
+    /// Brings the cache up to date after this process has removed an address. If the cache still
+    /// lists the address afterwards, it is marked as stale, so that the next read makes a new dump.
     pub(crate) fn removed(&self, key: &AddressKey) {
         let mut state = self.lock();
         let caught_up = state.catch_up(&self.socket);
@@ -248,8 +250,8 @@ impl State {
                 Ok(Some(length)) => self.read_messages(length),
                 Ok(None) => {}
                 Err(Errno::EAGAIN) => return Ok(self.fresh),
-                // The kernel drops new notifications until all queued ones have been read, so these
-                // are read first.
+                // The socket has overflowed, so notifications were lost. Keep reading anyway,
+                // because the kernel drops all new notifications until the queue has been emptied.
                 Err(Errno::ENOBUFS) => self.mark_stale(),
                 Err(Errno::EINTR) => {}
                 Err(_) => {
@@ -359,7 +361,8 @@ impl Drop for PendingAddress<'_> {
             Outcome::Added(_) if caught_up && state.tables.has(&self.key) => {
                 state.tables.claim(self.key);
             }
-            // The add succeeded and no removal has been reported since, so the address exists.
+            // The kernel has acknowledged the add, but its notification has not arrived yet. No
+            // removal has been reported either, so put the address into the cache ourselves.
             Outcome::Added(address) if caught_up && fate == Some(PendingStatus::Unnotified) => {
                 state.apply_change(TableChange::Address(self.key, address));
             }

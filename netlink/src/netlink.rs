@@ -85,7 +85,8 @@ impl Netlink {
         self.mirror.read_cached(read)
     }
 
-    /// Treats an address without our protocol ID as ours from now on. This only changes the cache.
+    /// Marks an address that another program added as ours from now on. Only our cache changes; the
+    /// address in the kernel gets no tag (`IFA_PROTO`).
     pub fn claim(&self, link: &Link, vip: Vip) {
         self.mirror.claim(AddressKey::exact(link.index, vip));
     }
@@ -173,7 +174,8 @@ impl Netlink {
     /// or [`Error::NoAnswer`].
     pub fn add_route(&self, link: &Link, network: Vip) -> Result<(), Error> {
         let request = RouteNetlinkMessage::NewRoute(route::to_network(link, network));
-        // Another address on this host may already provide a route to the same subnet.
+        // For IPv4, append the route, because another address on this host may already have a route
+        // to the same subnet.
         let flags = match network.address() {
             IpAddr::V4(_) => NLM_F_CREATE | NLM_F_APPEND,
             IpAddr::V6(_) => NLM_F_CREATE,

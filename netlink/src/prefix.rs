@@ -4,10 +4,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::address::{Address, Vip};
 
-/// Returns whether `address` is in the subnet of one of `others`, the addresses of an interface.
+/// Returns whether `address` is in the subnet of any of `others`, which are an interface's
+/// addresses.
 ///
-/// An entry for `address` itself is ignored, so that adding it does not change the result. A /32 or
-/// /128 covers no other address, so it is enough to pass [`crate::Tables::networks`].
+/// If `others` contains `address` itself, that entry is skipped, so the result is the same before
+/// and after a VIP is added. Callers may leave out /32 and /128 addresses, as
+/// [`crate::Tables::networks`] does, since their subnets contain no other address.
 pub fn is_covered<'a>(address: IpAddr, mut others: impl Iterator<Item = &'a Address>) -> bool {
     let brings = |other: &Address| {
         Vip::new(other.address, other.prefix).is_some_and(|network| covers(network, address))

@@ -31,9 +31,12 @@ const LASTS: u32 = 60;
 /// The bit of `RTAX_LOCK` that keeps path MTU discovery from changing `RTAX_MTU`.
 const LOCK_MTU: u32 = 1 << 2;
 
-/// The `RTAX_LOCK` bit for `RTAX_UNSPEC`, which locks nothing. It tags a route with a custom
-/// protocol as ours, since IPv4 compares this bit before deleting a route (Linux
-/// `fib_metrics_match`). IPv6 does not, and distinguishes routes by their metric.
+/// An unused bit of the route metric `RTAX_LOCK` (that for `RTAX_UNSPEC`), which marks a route as
+/// ours if the operator has given it another protocol ID.
+///
+/// For IPv4, the kernel compares this bit before deleting a route (`fib_metrics_match`), so we
+/// cannot delete another program's route. For IPv6, it does not, and tells routes apart by their
+/// metric.
 const LOCK_TAG: u32 = 1;
 
 /// Builds the route to the subnet of `vip`, which must carry the subnet's prefix length.
@@ -156,8 +159,8 @@ impl Route {
             self.via.map(|via| RouteAttribute::Gateway(via.into())),
             self.source
                 .map(|source| RouteAttribute::PrefSource(source.into())),
-            // IPv6 defaults to metric 1 here, because routes with equal metrics would share the
-            // traffic.
+            // Give an IPv6 route the metric 1 unless one is configured. With the kernel's default,
+            // it could tie with an existing route, and the two would share the traffic.
             self.metric
                 .or(is_ipv6.then_some(1))
                 .map(RouteAttribute::Priority),

@@ -10,7 +10,8 @@ use nix::time::{ClockId, clock_getres};
 pub(crate) fn now() -> Option<u32> {
     let tick = clock_getres(ClockId::CLOCK_MONOTONIC_COARSE).ok()?;
     let tick = u64::try_from(tick.tv_nsec()).ok()?;
-    // Jiffies start five minutes before their 32-bit overflow (`INITIAL_JIFFIES`).
+    // Compute the counter's value at boot, in hundredths of a second. It is not zero: the kernel
+    // starts jiffies five minutes before their 32-bit overflow (`INITIAL_JIFFIES`).
     let at_boot = ((tick << 32) / 10_000_000).checked_sub(300 * 100)?;
     // SAFETY: Linux allows a null pointer here, and then writes nothing.
     let count = unsafe { libc::times(std::ptr::null_mut()) };

@@ -24,7 +24,8 @@ pub struct Tables {
     /// The addresses that we own, each with its creation time. The protocol ID alone is not enough,
     /// because it is cleared when another program modifies the address.
     own: BTreeMap<AddressKey, Option<u32>>,
-    /// The values of [`Self::leased_at`].
+    /// When each address with a short lifetime was last refreshed, according to the last dump; see
+    /// [`Self::leased_at`].
     leases: BTreeMap<AddressKey, SystemTime>,
     /// The value of [`Link::notify_peers_count`], for the interfaces where it is not zero.
     moves: BTreeMap<u32, u32>,
@@ -80,11 +81,11 @@ impl Tables {
         candidates.peek().is_some() && candidates.all(|link| !link.carrier)
     }
 
-    /// Returns whether the IPv4 /32 `address` was added before all the interface's other IPv4
-    /// addresses that have a subnet. Returns false if there are none.
+    /// Returns whether the IPv4 /32 `address` is older than every IPv4 address of the interface
+    /// that has a subnet. Returns false if the interface has no such address.
     ///
-    /// The kernel uses the first address as the source if no route or subnet selects one, as for
-    /// multicast.
+    /// The order matters because the kernel uses the oldest address as the source when no route or
+    /// subnet selects one, as for multicast. A VIP should not be used for that.
     pub fn comes_first(&self, index: u32, address: IpAddr) -> bool {
         let number = |key: &AddressKey| self.numbers.get(key).copied();
         let wide = self
@@ -122,9 +123,12 @@ impl Tables {
         self.links.values().any(|link| link.mac == Some(mac))
     }
 
-    /// Returns when an address with a short lifetime (at most [`crate::Lifetime::MAX`]) was last
-    /// refreshed. Returns `None` if it has changed since the last dump. This is meant for VIPs left
-    /// by an earlier process.
+    /// Returns when an address's lifetime was last refreshed, if that lifetime is short (at most
+    /// [`crate::Lifetime::MAX`]). This is used to recognise VIPs that an earlier process left
+    /// behind.
+    ///
+    /// The time comes from the last full dump, so the result is `None` if the address has changed
+    /// since.
     pub fn leased_at(&self, index: u32, address: &Address) -> Option<SystemTime> {
         let key = AddressKey::exact(index, Vip::new(address.address, address.prefix)?);
         self.leases.get(&key).copied()
@@ -153,7 +157,8 @@ impl Tables {
         self.own.get(key).is_some_and(same)
     }
 
-    /// Returns empty tables for a new dump, keeping the counters and ownership that a dump lacks.
+    /// Returns empty tables, to be filled from a new dump. They keep what a dump cannot tell: the
+    /// event counters, and which addresses this process added.
     pub(crate) fn emptied(&self) -> Self {
         Self {
             moves: self.moves.clone(),

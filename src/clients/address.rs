@@ -12,8 +12,8 @@ use crate::peers::wire::list::{self, Connection, Head, Part};
 /// The delay before a connection is reset a second time; it doubles after each further reset.
 /// Resets are repeated because the client's network may be slow to learn the VIP's new location.
 ///
-/// The delay exceeds 500 ms because a client responds to at most one such packet in that time, and
-/// may have ignored the first one for that reason.
+/// The delay exceeds 500 ms because a client responds to at most one of our reset-provoking packets
+/// in that time. It may have ignored the first one because of that limit.
 const RESET_RETRY_DELAY: Duration = Duration::from_millis(600);
 
 /// The total number of resets sent for each connection, spread over 38 s. Repeats are harmless: a
@@ -24,13 +24,14 @@ const RESET_COUNT: u32 = 7;
 /// address only shortly after it has acknowledged adding it.
 const SETTLING: Duration = Duration::from_millis(3);
 
-/// The delay between removing the VIP and sending the final connection list, so that building the
-/// list does not compete for CPU with the handover of the lock.
+/// After removing the VIP, this host sends the other hosts a final list of its client connections.
+/// It waits this long first, so that building the list does not compete for CPU with the handover
+/// of the lock.
 const LAST_LIST: Duration = Duration::from_millis(5);
 
-/// The delay between removing the VIP and closing its remaining local sockets, by which time the
-/// next leader has announced the VIP. Over IPv6, closing a socket still reaches the client, which
-/// would otherwise try to reconnect to this host.
+/// The delay between removing the VIP and closing its remaining local sockets. It gives the next
+/// leader time to announce the VIP. Over IPv6, the client notices the close and reconnects at once,
+/// and would otherwise try this host again.
 const END: Duration = Duration::from_millis(200);
 
 /// The maximum number of previous leaders whose connection lists are kept. The least recently
@@ -61,8 +62,8 @@ pub(super) enum Stage {
     Away,
     /// The VIP is on this host and has been announced.
     Here,
-    /// The VIP was removed from this host at `at`. `listed` is set once the final connection list
-    /// was built.
+    /// The VIP was removed from this host at `at`. `listed` is set once the connections that were
+    /// open at that point have been listed for the next leader.
     Left { at: Timestamp, listed: bool },
 }
 
@@ -207,8 +208,8 @@ impl Address {
         }
     }
 
-    /// Stores the connections in this host's final list, so that they can be reset if the VIP later
-    /// returns to this host.
+    /// Stores the connections that were open when this host lost the VIP, so that they can be reset
+    /// if the VIP later returns to this host.
     pub(super) fn has_listed_last(&mut self, now: Timestamp, own: Vec<Connection>) {
         if let Stage::Left { at, .. } = self.stage {
             self.stage = match own.is_empty() {
@@ -220,8 +221,9 @@ impl Address {
         }
     }
 
-    /// Returns when to close the VIP's remaining local sockets. This is `None` until another host
-    /// leads (`replaced`), since the VIP may come back and the connections continue.
+    /// Returns when to close the sockets that remain on this host after it has lost the VIP.
+    /// Returns `None` until another host leads (`replaced`), because until then the VIP may come
+    /// back, and the connections could continue.
     pub(super) fn end_at(&self, replaced: bool) -> Option<Timestamp> {
         match self.stage {
             Stage::Left { at, listed: true } if replaced => Some(at + END),
@@ -236,9 +238,11 @@ impl Address {
 }
 
 impl ReceivedLists {
-    /// Stores one datagram of a leader's connection list. By the time a leader sends its second
-    /// list, it has reset the clients of earlier leaders, so their lists are dropped. Until then,
-    /// it is unknown which leader is the latest, and all lists are kept.
+    /// Stores one datagram of a leader's list of client connections.
+    ///
+    /// A first list does not show that its sender is the latest leader, so other leaders' lists are
+    /// kept. When the same sender starts another list, the older lists are dropped, because by then
+    /// it has reset the clients on them.
     fn take(&mut self, now: Timestamp, part: Part) {
         let is_of_sender =
             |list: &List| list.head().is_some_and(|head| head.from == part.head.from);

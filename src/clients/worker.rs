@@ -28,9 +28,9 @@ const INTERVAL: Duration = Duration::from_millis(1500);
 /// them took. This limits the work to a sixtieth of one CPU.
 const LIST_COST_FACTOR: u32 = 60;
 
-/// How many times an unchanged connection list is sent at the normal interval, since a copy may be
-/// lost, or arrive before the receiver knows the leader. After that it is sent only every
-/// `REPEATED`, because there may be a thousand groups.
+/// How many times an unchanged connection list is sent at the normal interval. It is repeated
+/// because a copy may be lost, or arrive before the receiver knows the leader. After that, it is
+/// sent only every 5 s, to limit the traffic of a thousand groups.
 const TIMES: u32 = 3;
 const REPEATED: Duration = Duration::from_secs(5);
 
@@ -50,9 +50,9 @@ const LOCATE_TRIES: u32 = 50;
 /// The interval at which to check whether another host leads, after this host has given up a VIP.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After scanning all VIPs, the thread waits at least this multiple of the scan's CPU time before a
-/// command can trigger another scan. Otherwise it would rescan for each of thousands of groups that
-/// start or move at once.
+/// Limits the CPU time spent on scanning all VIPs for due work. After a scan that took 1 ms, a
+/// command cannot trigger the next one for 39 ms. Otherwise the thread would rescan for each of
+/// thousands of groups that start or move at once.
 const SCAN_COST_FACTOR: u32 = 39;
 
 /// The maximum number of connection-list datagrams stored for all VIPs together, which is about 24
@@ -92,8 +92,8 @@ struct ListedAddress {
     listed: usize,
     /// The last list that was sent to the other hosts.
     last_sent: Option<SentList>,
-    /// The connections that existed when the VIP was removed, kept until that final list has been
-    /// sent a second time.
+    /// The connections that were open when the VIP was removed. They are sent to the other hosts
+    /// then, and kept so that they can be sent again once another host leads.
     last_list: Vec<Connection>,
 }
 
@@ -191,8 +191,8 @@ impl Worker {
         }
     }
 
-    /// Does all work that is due. Returns two times for the next call: the earliest one allowed if
-    /// a command arrives, and the regular one otherwise.
+    /// Does all work that is due. Returns two times for the next call: the earliest at which an
+    /// incoming command may trigger it, and the time at which it is due without a command.
     fn work(&mut self) -> (Timestamp, Timestamp) {
         if self.reset() {
             return (Timestamp::ZERO, clock::now() + PAUSE);
@@ -200,8 +200,9 @@ impl Worker {
         let begun = clock::thread_cpu_time();
         let of_connections = self.scan();
         let next = self.next();
-        // Exclude the time spent on connections from the throttling, so that a large number of
-        // clients does not delay the final list or the resets.
+        // The pause before the next scan is proportional to this scan's CPU time. Leave out the
+        // time spent on listing and closing connections, so that having many clients does not delay
+        // their resets.
         let of_addresses = clock::thread_cpu_time().saturating_sub(begun + of_connections);
         let now = clock::now();
         (now + of_addresses * SCAN_COST_FACTOR, next.max(now + PAUSE))
@@ -350,9 +351,9 @@ impl Worker {
         sent >= RESETS
     }
 
-    /// Returns whether the VIP is on more interfaces than the `ours` that this daemon added it to,
-    /// as on a backend of a load balancer. Its connections may then survive here after the VIP
-    /// moves.
+    /// Returns whether another program has also added the VIP on this host, as on `lo` of a load
+    /// balancer's backend. Its connections may then survive here after the VIP moves. `ours` is the
+    /// number of copies that this daemon has added, 0 or 1.
     fn is_on_other_interfaces(&self, ip: IpAddr, ours: usize) -> bool {
         for _ in 0..LOCATE_TRIES {
             if let Some(all) = self.netlink.read_cached(|tables: &Tables| tables.count(ip)) {
@@ -439,8 +440,8 @@ impl Worker {
             let Some(listed_address) = self.addresses.get_mut(ip) else {
                 continue;
             };
-            // Send the final list again, because the outage that made this host lose the VIP may
-            // also have dropped the first copy.
+            // Send the next leader the list of this host's former connections once more. The outage
+            // that made this host lose the VIP may also have dropped the first copy.
             let last_list = std::mem::take(&mut listed_address.last_list);
             sent = listed_address.send_list(clock::now(), *ip, &last_list, sent);
             listed_address.address.ended();
@@ -525,8 +526,11 @@ impl ListedAddress {
         sent
     }
 
-    /// Sends a sorted connection list, unless it is unchanged and was sent often and recently
-    /// enough. `sent` and the result count datagrams, as in [`Self::update_list`].
+    /// Sends a sorted connection list to the other hosts. An unchanged list is skipped if it has
+    /// been sent often and recently enough.
+    ///
+    /// Sending pauses after each burst of datagrams. `sent` is the number sent since the last
+    /// pause, and the updated number is returned.
     fn send_list(
         &mut self,
         now: Timestamp,

@@ -30,7 +30,8 @@ pub(crate) struct Cluster {
     pub(crate) times: Times,
     /// When the request for the current member list was sent; `None` if there is no list yet.
     pub(crate) listed_at: Option<Timestamp>,
-    /// Whether the member list has been read, or is known to be unavailable from the store.
+    /// Whether the wait for the first member list is over: the list has been read, or it is known
+    /// that the store cannot provide it.
     pub(crate) is_settled: bool,
     /// The error from the last attempt to list the members, if it failed.
     pub(crate) unlisted: Option<Explanation>,

@@ -63,8 +63,8 @@ struct Driver {
     last_cluster: Option<Arc<Cluster>>,
     last_fence: bool,
     replicas: Replicas,
-    /// Whether this process has seen another member lead while this host was listed, so the member
-    /// list can be trusted to name every possible VIP holder.
+    /// Whether Patroni's member list can be trusted to name every host that may have the VIP. It is
+    /// set once this process has seen another member lead while this host was on the list.
     knows_members: bool,
 }
 
@@ -221,8 +221,8 @@ impl Driver {
         self.machine.position(now)
     }
 
-    /// Returns events for state changes (fence, pause, members) that the state machine must see
-    /// before the next input.
+    /// Returns an event for each change since the last call in the nftables fence, Patroni's pause
+    /// mode or its member list. The state machine must see these before its next input.
     fn pending_events(&mut self, source: &Source, cluster: &Arc<Cluster>) -> Vec<Event> {
         let (mut pending_events, network) = (Vec::new(), self.world.network.as_ref());
         if self.machine.desired_vip_state().target == VipTarget::Kept
@@ -257,8 +257,9 @@ impl Driver {
         {
             self.requests
                 .push(refreshing.map(|_| (Event::DeadlineReached, None)).boxed());
-            // Two daemons that cannot reach each other may both have added the replica VIP. Probe
-            // for a duplicate, so that at least the one whose name sorts later removes it.
+            // With a VIP for a replica, two daemons that cannot reach each other may both have
+            // added it. So if this host has the VIP, probe for a duplicate, and give the VIP up if
+            // one replies. At least the daemon whose member name sorts later runs this check.
             if matches!(self.machine.position(now), Position::Holding { .. }) {
                 let probing = Arc::clone(network)
                     .is_taken(None)
@@ -291,8 +292,9 @@ impl Driver {
                     has_fence: self.last_fence,
                     allows_stale_read: self.machine.is_stale_read(sent),
                 };
-                // An unfit replica declines the VIP, because another replica can serve instead. The
-                // primary has no substitute.
+                // If the VIP is for a replica and this host is unhealthy, act as if another member
+                // had been chosen, because another replica can serve instead. This does not apply
+                // to the primary's VIP, since no other member can serve that.
                 let declines = source.settings().is_for_replicas && !self.reporter.is_fit();
                 async move {
                     let read = match declines {
@@ -329,8 +331,9 @@ impl Driver {
                 let hosts = cluster
                     .known()
                     .flat_map(|(_, member)| member.addresses.iter().chain(&member.database));
-                // For a replica VIP, this probe is the only protection against split brain, so a
-                // reply from any machine blocks the takeover.
+                // Decide whose ping reply keeps this host from taking the VIP: only a Patroni
+                // member's, or any machine's. For a replica's VIP it is any machine's, because this
+                // ping is the only protection against split brain.
                 let members_only =
                     (members_only || self.knows_members) && !source.settings().is_for_replicas;
                 let hosts =

@@ -68,7 +68,8 @@ impl Memory {
             failover: record.failover,
         };
         (cluster.name, cluster.settings.pause) = (Some(record.name), record.is_paused);
-        // Mark the restored member list as stale, so that it cannot justify taking a replica VIP.
+        // Give the restored member list the oldest possible timestamp. Taking a replica's VIP
+        // requires a recent list, and one from disk must not count as such.
         cluster.listed_at = Some(Timestamp::ZERO);
         record.was_holder
     }
@@ -79,7 +80,9 @@ impl Memory {
         let (Some(name), Some(_), None) = (&cluster.name, cluster.listed_at, &self.writing) else {
             return;
         };
-        // Keep only the former members that may still have a lease, because the next process waits for each one.
+        // Of the members that have left Patroni's cluster, save only those that may still be
+        // entitled to the VIP. The next process waits for each saved member before it takes the
+        // VIP.
         let former = cluster
             .former
             .iter()

@@ -47,7 +47,8 @@ impl Network {
         found.is_some()
     }
 
-    /// Returns whether the probe of `is_taken` would reach this member.
+    /// Returns whether this member replies to the kind of ping that is used to find the VIP's
+    /// holder. If it does not, such a ping could miss the VIP on that member.
     pub(super) async fn reaches(&self, member: &Member) -> bool {
         let hosts = BTreeSet::from_iter(member.addresses.iter().chain(&member.database));
         for vip in &self.vips {
@@ -70,7 +71,8 @@ impl Network {
     pub(super) fn is_muted(&self) -> bool {
         self.vips.iter().any(|vip| match &self.kernel.fence {
             Some(fence) => fence.mutes(vip.address),
-            // This process has no fence, but the previous one may have left the VIP muted.
+            // This process does not use the nftables fence, but an earlier one may have left an
+            // entry that drops the VIP's packets.
             None => leftovers::is_mute(vip.address),
         })
     }

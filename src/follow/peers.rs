@@ -119,8 +119,9 @@ impl Peers {
         bytes: &[u8],
         from: SocketAddr,
     ) -> ReceiveOutcome {
-        // Without a secret, check the source port: any user on a member can send from its IP, but
-        // only its daemon can send from this port.
+        // Without a shared secret, signatures prove nothing, so check the source port instead. Any
+        // local user on a member can send from that member's IP, but only its daemon can send from
+        // our port, because it has bound it.
         if !self.has_secret && from.port() != self.port {
             return ReceiveOutcome::Nothing;
         }

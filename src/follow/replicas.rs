@@ -1,8 +1,11 @@
-//! Driver: decides which members to skip when a replica VIP goes to the first replica by name.
+//! Driver: decides which Patroni members cannot get a VIP that is meant for a replica.
 //!
-//! A member is skipped if its daemon declines the VIP. If its daemon is unreachable, only the ping
-//! probe prevents split brain. So that member is skipped only if the probe would reach it, or if
-//! its Patroni is unreachable too.
+//! Such a VIP goes to the first replica in name order, but a member is skipped if its daemon
+//! declines the VIP.
+//!
+//! A member whose daemon is unreachable may still have the VIP, and only a ping of the VIP would
+//! reveal that. So it is skipped only if it responds to pings, or if its Patroni has become
+//! unreachable too.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -18,8 +21,9 @@ use super::source::Source;
 
 #[derive(Default)]
 pub(super) struct Replicas {
-    /// Members whose daemon is unreachable, and that may hold the VIP behind a firewall that blocks
-    /// probes. They are identified during the initial wait before taking the VIP.
+    /// The members that may have the VIP without this host noticing: their daemon is unreachable,
+    /// and a firewall may be blocking our pings. This set is first filled while this host waits to
+    /// take the VIP.
     hidden: Arc<Mutex<BTreeSet<String>>>,
 }
 
@@ -42,8 +46,9 @@ impl Replicas {
             .collect()
     }
 
-    /// Returns a future that updates `hidden` for the members that sort before this host and whose
-    /// daemon is unreachable. Returns `None` if there are none.
+    /// Returns a future that checks which members may have the VIP unnoticed, because they are
+    /// running but ignore pings. It checks only members whose name sorts before this host's and
+    /// whose daemon is unreachable. Returns `None` if there are none.
     pub(super) fn refresh(
         &self,
         now: Timestamp,

@@ -186,8 +186,9 @@ impl Reporter {
             name,
             why,
             term: match seen {
-                // The term is only known from the store, since Patroni's API has no monotonic
-                // counter.
+                // The term is a number that rises with each leader. It is taken from the index of
+                // Patroni's leader key in the store. Without the store it is 0, since Patroni's API
+                // has no such counter.
                 Some(Seen::Own { index }) if machine.params().source == Source::Key => *index,
                 Some(_) | None => 0,
             },
@@ -286,7 +287,8 @@ impl Reporter {
             }
             (false, false)
                 if logged.why != *reason
-                    // A failing check is logged once, where it is detected. Its message may change with each try.
+                    // Do not log a failing health check here. It is logged once where it is
+                    // detected, and its message may change with each run.
                     && *cause != Cause::Unhealthy
                     && status.problem.is_none()
                     && status.phase == Phase::Standby =>
@@ -296,7 +298,8 @@ impl Reporter {
             (_, _) => {}
         }
         logged.why.clone_from(reason);
-        // Do not warn just because Patroni answered before the store did.
+        // Warn that the VIP is kept without the store only if a read from the store has failed. The
+        // other members' agreement may simply have arrived before the store's response.
         let on_failsafe = status.voter_support.is_some() && matches!(self.read, Some((_, Some(_))));
         if !std::mem::replace(&mut logged.on_failsafe, on_failsafe) && on_failsafe {
             warn!(

@@ -140,9 +140,10 @@ impl Source {
                 Ok(Seen::Other(Some(documents::name(&key.value))))
             }
             (Some(key), None) => {
-                // Guard against a config file copied from another member. This is only needed while
-                // the local Patroni is down; otherwise its HTTP 503 stops this host from taking the
-                // VIP.
+                // The leader key has our configured name, but the config file may have been copied
+                // from another member. So check that the named member's address is this host's.
+                // This is needed only while the local Patroni is down; otherwise its HTTP 503 stops
+                // this host from taking the VIP.
                 let member = cluster
                     .members
                     .get(&self.value)

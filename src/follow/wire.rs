@@ -48,7 +48,8 @@ pub(super) enum Kind {
     /// Patroni has chosen the sender, which requests that the other daemons give up their lease on
     /// the VIP.
     Question = 2,
-    /// The sender has given up its lease, in response to the `Question` with the same number.
+    /// The sender has given up its right to the VIP, in response to the handover request
+    /// (`Question`) that had the same number.
     Yours = 3,
     /// The sender has removed the VIP.
     Notice = 4,
@@ -180,7 +181,8 @@ impl Codec {
         Some((*kind, body))
     }
 
-    /// Returns the secret that signs the client lists sent in answer to the hello with this `number`.
+    /// Derives the secret for signing the lists of client connections that are sent to one daemon.
+    /// `number` is the random ID from that daemon's hello datagrams.
     pub(super) fn secret_for(&self, number: u128) -> Secret {
         let tag = hmac::sign(&self.key, &number.to_be_bytes());
         Secret(tag.as_ref().try_into().unwrap_or_default())

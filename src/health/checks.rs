@@ -29,8 +29,9 @@ const MIN_READ_INTERVAL: Duration = Duration::from_millis(200);
 /// The retry delay after a failed request to Consul.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// After this many failed initial reads, this host proceeds without seeing its checks. That applies
-/// only if the check is bound to the session, where only maintenance mode would be missed.
+/// If this many reads of the Consul checks fail at startup, this host carries on without them. It
+/// does so only if the configured check is bound to the session. Consul then enforces the check
+/// itself, so only maintenance mode would go unnoticed.
 const TRIES: u32 = 3;
 
 /// The retry delay after Consul denies a request. It is long, because an operator must fix the
@@ -186,9 +187,11 @@ async fn read_on(
     }
 }
 
-/// Returns the name of this host's Consul node. It is taken from the agent's checks if possible,
-/// since few tokens may read it from the agent directly. If access is denied and there is no check
-/// yet, this retries once, because the daemon's own liveness check may soon appear.
+/// Returns the name of this host's Consul node.
+///
+/// The name is taken from one of the agent's checks if possible, since few tokens may ask the agent
+/// for it directly. If there is no check and the direct request is denied, this waits and looks at
+/// the checks once more, because the daemon may be about to register one.
 async fn own_node(wanted: &Wanted, client: &Client, report: &Report) -> Result<String, Failure> {
     if let Some(node) = client.node_of_checks(CALL_TIMEOUT).await? {
         return Ok(node);

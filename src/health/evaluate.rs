@@ -96,9 +96,11 @@ impl Shown {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Warning {
     pub(crate) what: Explanation,
-    /// Whether this is a script check. A script gets `warning` by exiting with 1, which is how most
-    /// programs fail, so it is treated as a failure under `health-mode: prefer`. Other checks warn
-    /// of load, as with HTTP 429, and moving the VIP would only move that load.
+    /// Whether the warning counts as a failure under `health-mode: prefer`, which is true for
+    /// script checks.
+    ///
+    /// Consul reports `warning` for a script that exits with 1, which is how most programs fail.
+    /// Other checks warn of load, as with HTTP 429, and moving the VIP would only move that load.
     pub(crate) is_failure: bool,
     /// The time between two runs of a script, if the agent reports it.
     pub(crate) interval: Option<Duration>,
@@ -216,11 +218,12 @@ pub(super) fn missing(id: &str) -> Health {
     Health::Bad(about_check(id, &state).into())
 }
 
-/// Returns a message if `serfHealth` or the session's check is missing from `checks`. Consul before
-/// 1.11 silently hides checks that a token may not read. Every node with an agent has `serfHealth`,
-/// so if it is hidden, others may be too.
+/// Returns a warning if Consul seems to hide some of this node's checks. Before 1.11, it silently
+/// omits those that the token may not read.
 ///
-/// Returns `None` if [`checks`] already reports the missing check as bad health.
+/// There are two signs of that: `serfHealth` is missing, although every node with an agent has it;
+/// or the check that is bound to the session is missing. A missing check that we poll gives no
+/// warning here, because [`checks`] reports it as bad health.
 pub(super) fn unseen(checks: &[Check], wanted: &Wanted) -> Option<String> {
     let sees = |id: &str| checks.iter().any(|check| check.id == id);
     if !sees(SERF_HEALTH) {

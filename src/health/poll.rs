@@ -21,15 +21,18 @@ use crate::config::CheckMode;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GroupCheck {
     pub(crate) id: String,
-    /// Whether the poll only needs to detect the `warning` state, because the groups' sessions
-    /// enforce the rest. That is so unless voters can keep the leader going without the store. Such
-    /// a group can continue through another agent if the polled one is down.
+    /// Whether polling is used only to detect the check's `warning` state. Consul handles the
+    /// `critical` state itself, by invalidating the groups' sessions. Such a group can therefore
+    /// continue through another agent if the polled one is down.
+    ///
+    /// This is false if the leader can keep the VIP without Consul, with the other hosts' support,
+    /// since a lost session would not stop it.
     pub(crate) only_warns: bool,
 }
 
 impl GroupCheck {
-    /// Returns the polled `health` as it applies to these groups. With `only_warns`, anything but
-    /// `Failing` is treated as good.
+    /// Returns the health that these groups get from the polled result. If they poll only to detect
+    /// warnings, every result other than `Failing` is treated as good.
     pub(super) fn counted(&self, health: Option<&Health>) -> Health {
         match health {
             Some(failing @ Health::Failing { .. }) => failing.clone(),
@@ -68,8 +71,8 @@ impl GroupChecks {
         self.warnings.borrow().get(id).cloned()
     }
 
-    /// Returns whether the session-bound check `id` is invisible, so that its warnings go
-    /// unnoticed.
+    /// Returns whether the check `id` is bound to a session, but listed by neither the Consul agent
+    /// nor the catalog. Its `warning` state then goes unnoticed.
     pub(crate) fn is_hidden(&self, id: &str) -> bool {
         self.hidden.borrow().contains(id)
     }

@@ -20,8 +20,8 @@ pub(super) struct PolledCheck {
     blip_since: Option<Timestamp>,
     /// The check's warning in the last accepted response from the agent, if any.
     warning: Option<Warning>,
-    /// Whether this session-bound check is listed by neither the agent nor the catalog, so that its
-    /// warnings go unnoticed. Catalog-only checks are never listed by an agent, and are not hidden.
+    /// Whether this check is bound to the session, but listed by neither the Consul agent nor the
+    /// catalog. Its `warning` state then goes unnoticed.
     pub(super) is_hidden: bool,
 }
 
@@ -50,7 +50,8 @@ impl PolledCheck {
         listed: &Listed,
     ) {
         if shown.is_none() && mode == CheckMode::Watch && self.tracker.was_seen() {
-            // A watched check that can no longer be read becomes stale.
+            // The agent now denies access to a check that it showed before. Record nothing, so that
+            // the last result becomes stale over time.
             return;
         }
         let state = shown.and_then(|shown| shown.states.get(&self.id));
@@ -112,8 +113,9 @@ impl PolledCheck {
             Seen::Critical { output } => output.is_empty(),
             Seen::Missing => true,
         };
-        // A reloading agent does not update the catalog, so a state that the catalog confirms is
-        // real.
+        // A check that seems missing or has no result may only mean that the agent is reloading.
+        // But a reloading agent does not update the catalog, so if the catalog shows the same
+        // state, it is real.
         let in_catalog = self.own(listed).and_then(|listed| listed.seen.as_ref());
         has_no_result && in_catalog != Some(seen) && self.tracker.verdict(now) == Verdict::Passing
     }

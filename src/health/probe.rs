@@ -60,8 +60,9 @@ pub(super) async fn follow(
 ) {
     let mut known = report.borrow().clone();
     if let Health::Failing { reason: why, .. } = known {
-        // A `Failing` host may be leading. If a reload has made the probe mandatory, start from
-        // `Unknown`, so that the first result decides.
+        // `Failing` means that the probe failed in `prefer` mode, in which this host may still be
+        // leading. If a reload has since made the probe mandatory, do not carry that failure over.
+        // Start from `Unknown`, so that the first new result decides.
         known = if probe.only_prefers {
             Health::Bad(why)
         } else {

@@ -186,8 +186,9 @@ fn stopping_lines(text: &str) -> Vec<usize> {
                 .any(|signal| text.contains(signal));
         let stops = kills || is_managed && has(&["stop", "--now"]);
         let then_fails = !has_fallback && statements.peek().is_some_and(|next| fails(next.text));
-        // A stop is acceptable if the script then fails. A restart never is, since it would start
-        // keepalived again.
+        // Report a line that stops keepalived, unless the script exits with a failure right
+        // afterwards, which vip-elector does notice. Always report a restart, since that would
+        // start keepalived again.
         if stops && !then_fails || is_managed && has(&["restart"]) {
             lines.push(line);
         }

@@ -1,5 +1,5 @@
 //! Applier: checks, without running them, whether the `on-leader` and `on-address` hooks are
-//! executable. The result feeds the failover readiness verdict.
+//! executable. The status uses the result to report whether a failover would work.
 
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, UNIX_EPOCH};

@@ -70,7 +70,8 @@ pub(super) fn after_leading(led: &HookState) -> HookState {
 #[derive(Debug, Default)]
 pub(crate) struct Follower {
     state: Option<HookState>,
-    /// The term in which this host last led. It is kept while `state` is `None`.
+    /// The term (the lock's index in the store) of this host's last time as leader. It is stored
+    /// separately so that it survives while the hook state is unknown.
     term: Option<u64>,
     /// Whether another program has had the VIP on this host, and it is not yet decided which host
     /// gets it next.
@@ -114,8 +115,9 @@ impl Follower {
         held: Option<bool>,
     ) -> Option<HookState> {
         if self.may_inherit {
-            // Clear any fault state, so that its end does not run `on-standby` on a host that is
-            // about to lead.
+            // Another program has just had the VIP here, and this host may be about to take it
+            // over. Forget the previous state. If that was a fault, its end would otherwise run
+            // `on-standby`, which might stop the service.
             self.state = None;
         }
         if let Some((role, reason, leader)) = self.role(own, status, term, held) {

@@ -33,8 +33,9 @@ type Named = Vec<(&'static str, Value)>;
 /// A tracing layer that writes Go-compatible log lines to standard output.
 pub(super) struct Go {
     out: Standard,
-    /// The fields from each group's start event, because the Go implementation repeats some of them
-    /// in later lines. Groups that started before a reload enabled this format have no entry.
+    /// For each group, the fields of the log event with which it started. They are kept because the
+    /// Go implementation repeats some of them in later lines. A group has no entry if it started
+    /// before a reload switched to this format.
     beginnings: Mutex<BTreeMap<String, Named>>,
 }
 

@@ -108,7 +108,8 @@ type Location = (&'static str, u32);
 #[derive(Debug, Default)]
 struct Account(BTreeMap<(Location, String), Kind>);
 
-/// One kind of warning, in its current window.
+/// The rate-limiting state of one kind of warning: how many were written and how many suppressed
+/// since the current one-minute window began.
 #[derive(Debug)]
 struct Kind {
     level: Level,
@@ -178,7 +179,8 @@ impl Account {
         }
     }
 
-    /// Ends the window of each kind that has suppressed warnings, and returns their numbers.
+    /// Returns a summary for each kind of warning of which some were suppressed, and starts a new
+    /// rate-limiting window for those kinds.
     fn close(&mut self, now: Instant) -> Vec<Sum> {
         let held = self.0.values_mut().filter(|kind| kind.held > 0);
         held.map(|kind| Sum {

@@ -44,8 +44,9 @@ const REMOVED_VARIABLES: [&str; 11] = [
 /// number of threads is limited.
 static START_PERMIT: Semaphore = Semaphore::const_new(1);
 
-/// How long a command's result waits for the `cat` that drains its pipe to start. That takes a
-/// millisecond unless the disk hangs.
+/// After a command exits, a `cat` process is started to drain the output of its background
+/// processes. This is how long the command's result waits for that start, which takes a millisecond
+/// unless the disk hangs.
 const READER_STARTS_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long the search for a command's descendants may take before its process group is killed
@@ -116,7 +117,9 @@ impl Running {
         }
         let ended = self.child.wait().await;
         if let Some(mut guard) = self.guard.take() {
-            // Kill the guard before its stdin closes, which would make it kill the process group.
+            // The command has ended, so kill the helper process that would clean up after it if the
+            // daemon died. Do so before the helper's stdin closes, or it would kill the command's
+            // process group, including any background processes.
             let _ = guard.start_kill();
         }
         ended.map_err(|error| format!("cannot be waited for: {error}"))
@@ -255,10 +258,12 @@ fn spawn_here(mut shell: Command, command: &str, starter: Starter) -> Result<Run
     })
 }
 
-/// Starts a helper that kills the command's process group when the daemon dies, which it detects by
-/// its stdin closing. With the drop-in `scripts.conf`, systemd does not kill the command, so an old
-/// hook would keep running without a timeout alongside the next daemon's. The command runs even if
-/// the helper cannot be started.
+/// Starts a helper process that kills the command's process group if the daemon dies. The helper
+/// detects that by its stdin closing.
+///
+/// It is needed with the drop-in `scripts.conf`, under which systemd does not kill the daemon's
+/// children. An old hook would otherwise keep running without a timeout, alongside the next
+/// daemon's hooks. The command runs even if the helper cannot be started.
 fn start_guard(command: &Child) -> Option<Child> {
     let mut guard = new_shell(None);
     guard.process_group(i32::try_from(command.id()?).ok()?);

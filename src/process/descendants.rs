@@ -22,11 +22,13 @@ pub(super) const VARIABLE: &str = "_RUN_ID";
 /// forking.
 const MAX_SCANS: usize = 16;
 
-/// The commands that are stopped and wait to be killed, by the pid of their shell. One search
-/// serves all of them, since the hooks of thousands of groups may time out together.
+/// The commands that have been sent SIGSTOP and are waiting to be killed, each with the PID of its
+/// shell. One scan of `/proc` finds the descendants of all of them, since the hooks of thousands of
+/// groups may time out together.
 static PENDING: Mutex<Vec<(Pid, RunId)>> = Mutex::new(Vec::new());
 
-/// Held during a search, so that searches occupy at most two threads.
+/// Held while `/proc` is scanned for descendants. At most two threads are then busy with that: one
+/// that scans, and one that waits with the next batch of commands.
 static SEARCH: Mutex<()> = Mutex::new(());
 
 /// A random text that identifies one run of a command.
@@ -116,7 +118,8 @@ fn kill_all(commands: &[(Pid, RunId)]) {
             break;
         }
     }
-    // The shells come last, because the end of a shell allows the next run of its command.
+    // Kill the shells last. Once a shell has exited, its command may be run again, and the old
+    // run's descendants must be dead by then.
     for pid in stopped.difference(&shells) {
         let _ = kill(*pid, Signal::SIGKILL);
     }

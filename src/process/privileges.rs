@@ -135,8 +135,9 @@ pub(crate) fn reads_all_files(pid: u32) -> bool {
             "CapEff:",
         )
     });
-    // Any user can gain capabilities in a new user namespace. A process cannot leave one, so
-    // checking the namespace last avoids a race.
+    // Count the capability only if the process is in our user namespace, since any user can gain
+    // capabilities in a new one. Check the namespace last: a process cannot return from a new
+    // namespace, so it cannot switch between the two checks to fool us.
     sets.any(|set| set & Capability::CAP_DAC_READ_SEARCH.bitmask() != 0) && shares("user", pid)
 }
 

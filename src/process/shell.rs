@@ -23,8 +23,9 @@ const VARIABLE: &str = "_0";
 pub(super) fn pass(shell: &mut Command, command: &str) {
     shell.arg("-c");
     if is_one_program(command) && replaces_itself(Path::new(shell.get_program())) {
-        // The shell will exec the program, so no shell remains for `pgrep` to match. With `eval` it
-        // would remain, and the program would not be its process group's leader.
+        // Pass a simple command directly. This shell replaces itself with the program, so no shell
+        // process remains whose command line `pgrep -f` could match. With `eval`, the shell would
+        // remain, and the program would not lead its process group.
         shell.arg(command);
     } else {
         shell.arg(format!("eval \"unset {VARIABLE}; ${VARIABLE}\""));
@@ -32,8 +33,9 @@ pub(super) fn pass(shell: &mut Command, command: &str) {
     }
 }
 
-/// Masks the command in a line of output, if the line is one of the two diagnostics in which bash
-/// repeats its command: for a syntax error, and for a child that was killed by a signal.
+/// Replaces the command's text with `***` in a line of output, since it may contain a secret. Only
+/// the two messages in which bash repeats its command are affected: that for a syntax error, and
+/// that for a child killed by a signal.
 pub(super) fn mask_command(line: &mut Vec<u8>) {
     let text = String::from_utf8_lossy(line);
     let diagnostic = text

@@ -15,8 +15,9 @@ use crate::driver;
 /// The file name extension of session files.
 const KIND: &str = "session";
 
-/// A group's session file in the runtime directory, with the identity of this process that is
-/// written to and compared with its records.
+/// The file in the runtime directory that records a group's store session. This value also holds
+/// the identity of this process, which is saved with each record, and compared with that of a
+/// record from an earlier process.
 #[derive(Clone, Debug)]
 pub struct SessionFile {
     directory: RuntimeDirectory,
@@ -93,8 +94,8 @@ impl SessionFile {
         self.classify(&LastRecord(super::read(&self.path)))
     }
 
-    /// Classifies the session in `last` as adoptable or as a leftover to clean up. A record from
-    /// another host or container is ignored.
+    /// Decides what to do with the session that the previous process recorded in `last`: continue
+    /// using it, or clean it up. A record from another host or container is ignored.
     pub(crate) fn classify(&self, last: &LastRecord) -> PreviousSession {
         let Some(record) = last.0.clone() else {
             return PreviousSession::Nothing;
@@ -167,8 +168,9 @@ pub(crate) struct SessionWriter {
     pub disk: Disk,
 }
 
-/// With `None`, nothing is recorded. That is used when the group's file lock is not held, because a
-/// second process could then read the record and adopt a live session.
+/// Records sessions on disk, or does nothing if this is `None`. A process that does not hold the
+/// group's file lock uses `None`. Otherwise a second process could read the record, and take over a
+/// session that is still in use.
 impl driver::SessionRecorder for Option<SessionWriter> {
     fn remember(
         &mut self,

@@ -39,8 +39,9 @@ pub(super) fn of(addresses: &[IpAddr]) -> Vec<u8> {
     [head.as_flattened(), &program].concat()
 }
 
-/// Returns an instruction that falls through for sockets in the common prefix of `addresses`, and
-/// skips the next instruction for all others. An IPv4 condition also matches dual-stack sockets.
+/// Returns a filter instruction that tests whether a socket's local IP is in the longest prefix
+/// that `addresses` have in common. On a match, execution continues with the next instruction;
+/// otherwise it skips that one. An IPv4 test also matches dual-stack sockets.
 fn condition<'a>(mut addresses: impl Iterator<Item = &'a IpAddr>) -> Option<Vec<u8>> {
     let first = addresses.next()?;
     let (family, bytes, size) = match first {

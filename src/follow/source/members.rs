@@ -19,8 +19,9 @@ use super::{Source, is_own};
 use crate::config::LOCAL_API;
 use crate::follow::cluster::{Cluster, Member};
 
-/// The minimum interval between member lookups, and the usual intervals for the store and for
-/// `/cluster`. The last is longer because each request makes Patroni query the store.
+/// The pauses between reads of Patroni's member list: the minimum, the usual one when reading from
+/// the store, and the usual one when reading from Patroni's `/cluster` endpoint. The last is
+/// longest because each such request makes Patroni query the store.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 const STORE_PAUSE: Duration = Duration::from_secs(5);
 const CLUSTER_PAUSE: Duration = Duration::from_secs(30);
@@ -152,7 +153,8 @@ impl Source {
         if let Some(times) = documents::times(&config) {
             (cluster.settings, cluster.times) = (Settings::parse(&config), times);
         }
-        // Patroni leaves the `failsafe` key in place when failsafe mode is turned off.
+        // Read the members in Patroni's `failsafe` key only while failsafe mode is on. Patroni
+        // leaves the outdated key in place when the mode is turned off.
         let mut all = match cluster.settings.failsafe_mode {
             true => documents::failsafe(&failsafe),
             false => Members::new(),

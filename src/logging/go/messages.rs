@@ -23,7 +23,8 @@ pub(super) struct LogEvent {
     pub(super) level: Level,
     pub(super) message: String,
     pub(super) fields: Named,
-    /// The fields from the start event of this event's group.
+    /// The fields that were logged when this event's group started. They supply values that the Go
+    /// format needs, but that this event lacks.
     pub(super) beginning: Named,
 }
 
@@ -170,8 +171,9 @@ pub(super) fn refused(problem: &Problem) -> Line {
 }
 
 impl LogEvent {
-    /// Removes a field and returns its value, so that it is not also written under our name. A
-    /// missing field falls back to the group's start event, and then to an empty string, as in Go.
+    /// Returns a field's value for use under its Go name, and removes the field so that it is not
+    /// written twice. If the event lacks the field, the value logged at the group's start is used,
+    /// or else an empty string, as in Go.
     fn take(&mut self, name: &str) -> Value {
         let mut known = self.fields.iter().chain(&self.beginning);
         let value = known.find(|(known, _)| *known == name);
