@@ -90,23 +90,23 @@ pub struct GroupReport {
     /// `drained`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub why_codes: Vec<String>,
-    /// Since when the current problem has kept this host from leading, even if its description has
-    /// changed. `None` if nothing is wrong and another host simply leads.
+    /// Since when the current problem has kept this host from leading. A change in the problem's
+    /// wording does not reset it. `None` if this host leads, or is simply a standby.
     pub why_since: Option<String>,
     /// The remaining time, in milliseconds, for which this host waits out a failed leader's
     /// lock-delay before it tries to take the lock.
     pub lock_delay_left_ms: Option<u64>,
-    /// The remaining time, in milliseconds, of the wait of up to 10 minutes after a leader fails.
-    /// It applies only to hosts that were not among that leader's voters.
-    /// `vip-elector failover --force` ends it.
+    /// How many more milliseconds this host must wait before it may replace a failed leader. This
+    /// wait of up to 10 minutes applies only if the host was not among the peers that extended that
+    /// leader's lease. `vip-elector failover --force` ends it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlisted_wait_left_ms: Option<u64>,
     /// The address of another host that uses the same name (trigger value) as this one, such as a
     /// clone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub twin: Option<SocketAddr>,
-    /// Describes the machine that already uses a VIP of a group that has never had a leader. While
-    /// this is set, this host does not lead.
+    /// Set if the group has never had a leader and another machine already answers for its VIP.
+    /// Describes that machine. While this is set, this host does not lead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub occupied: Option<String>,
     /// Describes the machine that still replies for a VIP although the store would let this host
@@ -125,8 +125,8 @@ pub struct GroupReport {
     pub voters: Option<Vec<String>>,
     /// Why this leader has no voters, the hosts that would extend its lease during a store outage.
     pub no_voters: Option<String>,
-    /// On a leader, the candidates that do not reply to its heartbeats. On a standby, the leader if
-    /// its heartbeats are missing.
+    /// The hosts with which heartbeats are failing. A leader lists the candidates that do not
+    /// reply. A standby lists the leader if it receives no heartbeats.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent_hosts: Vec<String>,
     /// Since when this leader has relied on its voters alone to extend its lease, because the store
@@ -135,8 +135,9 @@ pub struct GroupReport {
     /// How long the other hosts would wait before taking over from this leader, in milliseconds.
     /// `None` on a standby, and without `--manage-vip`.
     pub lock_delay_ms: Option<u64>,
-    /// Why fast takeover is unavailable, so that the lock-delay starts only once the leader's death
-    /// has been detected. On a standby: why its kernel would rule out fast takeover if it led.
+    /// Why fast takeover is unavailable. Without it, a failover is slower, because the lock-delay
+    /// starts only once the leader's death has been detected. A standby reports only what its own
+    /// kernel lacks for fast takeover.
     pub not_quick: Option<String>,
     /// Whether this host leads and also runs the store's raft leader. If such a host fails, the
     /// takeover must wait for a raft election.
@@ -173,8 +174,8 @@ pub struct GroupReport {
     /// Another machine that has recently claimed one of the VIPs that this host holds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflict: Option<AddressConflict>,
-    /// Set if probes of the leader's VIP go unanswered: on a leader, those of some of its standbys;
-    /// on a standby, its own.
+    /// Set if the leader's VIP does not reply to probes. A leader reports the results of its
+    /// standbys' probes, and a standby reports its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unanswered: Option<UnansweredAddress>,
     /// Why Hetzner has not confirmed that it routes the VIP to this leader, as a sentence.
@@ -206,14 +207,16 @@ pub struct GroupReport {
 }
 
 impl GroupReport {
-    /// Returns why this host does not lead or, if it leads, why no other host extends its lease.
+    /// Returns this host's status message with its machine-readable states. On a non-leader, the
+    /// message says why it does not lead. On a leader, it says why no peer extends its lease, if
+    /// none does.
     pub(crate) fn statement(&self) -> reported::Statement {
         let text = self.why.as_deref().or(self.no_voters.as_deref());
         reported::Statement::read(text.unwrap_or_default(), &self.why_codes)
     }
 
-    /// Returns whether this host is not the leader and shares its name with another host. A leader
-    /// with this host's name must then be that other host.
+    /// Returns whether another host uses this host's name, and this host is not the leader. If the
+    /// store then shows that name as leader, it means the other host.
     pub(crate) fn is_idle_twin(&self) -> bool {
         self.twin.is_some() && self.role != Role::Leader
     }

@@ -43,8 +43,8 @@ pub(crate) struct Checks {
     pub(crate) links: Links,
     /// The members of the private etcd that are missing from this host's configured endpoints.
     pub(crate) unlisted: Vec<String>,
-    /// The codes of the problems that have persisted in some group for long enough to advise a
-    /// repair. `None` if this daemon does not track that.
+    /// The codes of the problems that have lasted, in any group, long enough that the verdict
+    /// advises a repair instead of waiting. `None` if this daemon does not track that.
     pub(crate) persistent_codes: Option<BTreeSet<String>>,
     pub(crate) certificates: Vec<Certificate>,
     /// Problems with this host's access to the store. `unchecked` lists what could not be checked.
@@ -56,8 +56,8 @@ pub(crate) struct Checks {
     pub(crate) of_groups: BTreeMap<String, Vec<Reason>>,
     /// The VIPs that vip-manager has left on this host although another host leads, by group.
     pub(crate) stray_vips: BTreeMap<String, IpAddr>,
-    /// The warning of each group's Consul check, by group, if the warning does not cause a
-    /// failover.
+    /// For each group whose Consul check is in the `warning` state, the check's message. Includes
+    /// only warnings that do not cause a failover.
     pub(crate) warnings: BTreeMap<String, String>,
     pub(crate) machine: Option<MachineId>,
     /// The active settings that hosts compare with each other, by group. `of_settings` lists
@@ -109,8 +109,9 @@ const LONG_LIFE_DAYS: u16 = 360;
 /// Returns the start of validity, in Unix seconds, for a certificate that `init` issues for `days`
 /// days.
 ///
-/// These certificates are backdated to 1970, which would hide their intended lifetime. So a
-/// short-lived one encodes its number of days as that second.
+/// These certificates are backdated to 1970, so their dates do not show the intended lifetime,
+/// which the expiry warning needs. A short-lived certificate therefore encodes it in the start
+/// time: a 30-day certificate starts 30 seconds after the epoch.
 pub(crate) fn backdated_start(days: u32) -> u16 {
     u16::try_from(days)
         .ok()
@@ -118,8 +119,9 @@ pub(crate) fn backdated_start(days: u32) -> u16 {
         .unwrap_or(0)
 }
 
-/// Returns a certificate's intended lifetime, which for certificates of `init` is encoded in
-/// `from`. See [`backdated_start`].
+/// Returns a certificate's intended lifetime, normally from `from` to `until`. A short-lived
+/// certificate of `init` is backdated to 1970, and encodes its days as seconds after the epoch; see
+/// [`backdated_start`].
 fn life(from: SystemTime, until: SystemTime) -> Duration {
     let start = from
         .duration_since(SystemTime::UNIX_EPOCH)

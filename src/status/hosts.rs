@@ -21,9 +21,9 @@ const FORGET_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 /// witnesses.
 const MAX_HOSTS: usize = 2 * GroupRead::MAX_CANDIDATES;
 
-/// A role that a host has for less than this time is omitted from the history, unless the host led.
-/// Such roles are transient: a host's entries appear and disappear one at a time, and a leader
-/// whose session has ended may continue with its peers' support.
+/// A role that lasts for less than this is omitted from a host's history, unless the role was
+/// leader. Such brief roles are artefacts. For example, a host's keys in the store change one at a
+/// time, and a leader that loses its session may carry on with its peers' support.
 const MIN_SHOWN_DURATION: Duration = Duration::from_secs(1);
 
 /// The maximum lengths, in bytes, of a stored host name and of a stored reason.
@@ -57,10 +57,11 @@ pub(crate) struct Host {
     pub since: SystemTime,
     /// Whether the host already had its current role when this daemon first saw it.
     pub already: bool,
-    /// The host's role according to the entries below the trigger key, regardless of who leads.
+    /// The role that the host has registered in the store, such as standby or drained. Unlike
+    /// `part`, this ignores who holds the lock.
     entry: HostState,
-    /// The previous values of `part`, `since` and `already`, which are restored if a change turns
-    /// out to be transient.
+    /// The host's previous role, with its `since` and `already`. They are restored if the host
+    /// returns to that role within a second.
     before: (HostState, SystemTime, bool),
 }
 
@@ -147,8 +148,8 @@ impl Hosts {
         self.record(at, entries(read), why);
     }
 
-    /// Updates each host's role, regardless of who leads. Known hosts that are missing from
-    /// `entries` become `HostState::Out`.
+    /// Records the role that each host has registered in the store, such as standby or drained.
+    /// Known hosts that are missing from `entries` become `HostState::Out`.
     pub(super) fn record(
         &mut self,
         at: SystemTime,

@@ -7,8 +7,8 @@ use vip_core::election::voters::{ListNumber, Voters};
 
 use super::{GroupReport, Role};
 
-/// The caller of `current_leader`. This determines whether the lock or the daemon's report is the more
-/// recent source.
+/// Who is asking for the leader. This decides which source is trusted as more recent: the lock in
+/// the store, or the local daemon's report.
 #[derive(Clone, Copy)]
 pub(crate) enum Viewer<'a> {
     /// The daemon. Its election state is at least as recent as its last read of the lock.
@@ -38,8 +38,8 @@ pub(crate) fn current_leader<'a>(
     let elected = daemon.and_then(|daemon| daemon.leader.as_deref());
     let daemon_of = |host: &str| daemon.filter(|daemon| daemon.value == host);
     match (viewer, lock) {
-        // Fall back to the lock's value, because a standby reports no leader while it is verifying
-        // the lock's holder.
+        // Another host holds the lock. If the daemon reports no leader, as a standby does while it
+        // verifies the holder, use the name in the lock.
         (Viewer::Daemon, Some(LockState::Held { value, .. })) if daemon_of(value).is_none() => {
             elected.or(Some(value))
         }
@@ -55,8 +55,9 @@ pub(crate) fn current_leader<'a>(
             let owner = hosts.iter().find(|host| host.has_lock);
             let holder = owner.map_or(value.trim(), |host| host.value);
             let is_unresponsive = match daemon_of(holder) {
-                // Compare the sessions, too: a daemon that has just gained or lost the lock may
-                // still report its previous role.
+                // The lock names this host, but its daemon says that it is a standby. Believe that
+                // only if the daemon's session is the lock's: a daemon that has just gained or lost
+                // the lock may still report its previous role.
                 Some(own) => {
                     own.role == Role::Standby && own.session.as_deref() == Some(by.as_str())
                 }
@@ -73,11 +74,11 @@ pub(crate) fn current_leader<'a>(
     }
 }
 
-/// Returns whether a leader whose session has ended is still leading, because its voters extend its
-/// lease.
+/// Returns whether a leader whose session has ended is still leading, because its peers (voters)
+/// extend its lease.
 ///
-/// The leader's daemon and its voters know this first-hand. If this host's daemon is neither, the
-/// leader's service registration in the store decides.
+/// If the local daemon is that leader or one of those peers, it knows the answer. Otherwise, this
+/// relies on the role in the leader's service registration in the store.
 fn is_sessionless_leader(
     leader: &str,
     list: ListNumber,
@@ -95,8 +96,8 @@ fn is_sessionless_leader(
         _ if leader == VACANT => false,
         Some(daemon) if daemon.leader.as_deref() == Some(leader) => true,
         Some(daemon) if daemon.value == leader || is_listed(daemon) => false,
-        // Ignore the service registration if another machine has the leader's name, since it may
-        // belong to that replacement.
+        // Another machine now runs under the leader's name. The service registration may be that
+        // machine's, so it cannot show that the old leader still leads.
         _ if entries.candidates.iter().any(has_same_name) => false,
         Some(_) | None => hosts
             .iter()
@@ -104,8 +105,9 @@ fn is_sessionless_leader(
     }
 }
 
-/// Returns whether this host's daemon is on the leader's voter list. The daemon's entry in the
-/// store supplies the machine ID and address to match.
+/// Returns whether the local daemon is among the peers that the leader has listed as extending its
+/// lease. The list identifies hosts by machine ID and address, which are taken from the daemon's
+/// entry in the store.
 fn lists_daemon(list: &Voters, daemon: &GroupReport, below: &GroupRead) -> bool {
     let mut entries = below.candidates.iter().chain(&below.witnesses);
     match entries.find(|entry| daemon.session.as_deref() == Some(entry.session.as_str())) {

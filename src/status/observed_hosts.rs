@@ -17,10 +17,11 @@ pub struct ObservedHosts {
     hosts: Arc<Hosts>,
     /// Why the previous leader stopped leading, if the lock was free at the last read.
     free: Option<&'static str>,
-    /// The number of the voter list that the lock refers to, if any.
+    /// The version number that the lock records for the leader's voter list (the peers that extend
+    /// its lease), if there is such a list.
     guard: Option<ListNumber>,
-    /// The number of the last voter list that was read, and since when the leader that wrote it has
-    /// led.
+    /// The version number of the voter list (the peers that extend the leader's lease) as last
+    /// read, and the start of the leader's tenure, which is stored with that list.
     list: Option<(ListNumber, Arc<String>)>,
 }
 
@@ -70,8 +71,8 @@ impl ObservedHosts {
         };
     }
 
-    /// Records the voter list from `read`. Returns whether that list or any host's role has
-    /// changed.
+    /// Records the version of the leader's voter list (the peers that extend its lease) from
+    /// `read`. Returns whether that list or any host's role has changed.
     pub(super) fn record_entries(&mut self, read: &GroupRead) -> bool {
         let list = read.voters.as_ref();
         let list = list.and_then(|list| Some((list.voters.number, list.since.clone()?)));
@@ -90,8 +91,8 @@ impl ObservedHosts {
         is_known && self.hosts.is_new_leader(leader)
     }
 
-    /// Records changes of the leader and of the hosts' roles. `own` is this host's name, with why
-    /// it has stopped leading or cannot lead.
+    /// Records changes of the leader and of the hosts' roles. `own` is a pair: this host's name,
+    /// and why it has stopped leading or cannot lead.
     pub(super) fn update(
         &mut self,
         at: SystemTime,

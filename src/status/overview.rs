@@ -107,8 +107,8 @@ pub(crate) struct Details {
     pub here: String,
     /// Whether a failover would work.
     pub verdict: Verdict,
-    /// The verdict's reasons, grouped by underlying fault, the worst first. Notes that belong to
-    /// one of these faults are moved here from `verdict`.
+    /// The verdict's problems, grouped by underlying fault, the worst first. A note about one of
+    /// these faults appears here instead of in `verdict`.
     pub problems: Vec<Problem>,
     /// The group's hosts, sorted by name.
     pub hosts: Vec<HostDetails>,
@@ -293,8 +293,8 @@ impl Details {
             .extend(hosts.iter().filter_map(|host| host.why.clone()));
         let mut changes =
             Vec::from_iter(group.observed_hosts.hosts().changes().map(ChangeLine::from));
-        // Remove repeated text only from this host's reasons, since only they include a health
-        // check's output.
+        // Shorten the reasons that repeat text which the page already shows. Only this host's
+        // reasons need that, since only they include a health check's output.
         let newest_first = changes.iter_mut().rev();
         for change in newest_first.filter(|change| change.host == group.about.value) {
             change.why = change.why.take().and_then(|why| shown.add_if_new(&why));

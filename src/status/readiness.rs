@@ -37,8 +37,8 @@ pub(super) fn readiness(group: &Snapshot) -> Result<String, String> {
 }
 
 fn ready_as(group: &Snapshot) -> Option<&'static str> {
-    // If the token lacks the permission to register candidates, a standby is ready anyway, because
-    // it can still lead when no host is registered.
+    // A standby is normally ready only once it has registered as a candidate. If the store's ACL
+    // forbids that, count it as ready anyway, because it can still lead when no host is registered.
     let without = group.status.lost.contains_key(&Feature::Candidates);
     let may_lead = matches!(group.status.health, Health::Good | Health::Failing { .. });
     match group.role {

@@ -10,8 +10,8 @@ use vip_store::entries::MAX_KNOWN;
 /// store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Roster {
-    /// The other registered hosts that have no entry in the store. Drained hosts are excluded,
-    /// because they are expected to be away.
+    /// The other hosts that are registered as belonging to the group, but show no sign of running.
+    /// Drained hosts are excluded, because they are expected to be away.
     pub(crate) missing: Arc<[String]>,
     /// The running hosts that are not registered yet.
     pub(crate) new: Arc<[String]>,
@@ -21,8 +21,9 @@ impl Roster {
     /// Computes the differences from a read of the group's keys. `own` is this host's name.
     pub(crate) fn of(read: &GroupRead, own: &str) -> Self {
         let known: BTreeSet<&String> = read.known.iter().map(|entry| &entry.value).collect();
-        // Ignore entries below `members/` here. They outlive their hosts, and would re-register a
-        // host that has just been retired.
+        // Count only candidates and witnesses as running, because their keys vanish with their
+        // sessions. A key below `members/` outlives its host, so counting it would register a host
+        // again that an operator has just retired.
         let live: BTreeSet<&String> = read
             .candidates
             .iter()

@@ -82,8 +82,8 @@ fn ready(view: &View, _: Timestamp) -> Response {
     of_each(view, readiness)
 }
 
-/// Serves `/leader` with a status code and an empty body. Its clients read only the code, and
-/// vip-manager never closes a response body.
+/// Serves `/leader` with a status code and an empty body. Clients read only the code, and the body
+/// must be empty because one of them, vip-manager, never closes a response body.
 fn leader(view: &View, now: Timestamp) -> Response {
     if view.groups.is_empty() {
         return Response::text(Status::NotFound, "this daemon has no group yet\n");

@@ -59,7 +59,7 @@ pub struct About {
     pub address_counters: Arc<AddressCounters>,
     /// The counters of successful and failed hook runs.
     pub hooks: Arc<HookRuns>,
-    /// The conditions on this host that can slow down a takeover if it fails as leader.
+    /// The conditions on this host that would slow down the failover if it died while leading.
     pub obstacles: Obstacles,
 }
 
@@ -89,10 +89,12 @@ pub struct Snapshot {
     pub observed_hosts: ObservedHosts,
     /// Whether the kernel has confirmed that at least one VIP is up and was added by us.
     pub held: bool,
-    /// Whether another program has added the VIP on this host. Kept here because `status` omits
-    /// this between each command to the VIP task and its next report.
+    /// Whether another program has added the VIP on this host. The election's status has this too,
+    /// but clears it whenever the VIP's desired state changes, until the kernel has been read
+    /// again. This copy has no such gaps.
     pub(crate) has_foreign_address: bool,
-    /// Whether keepalived runs on this host, while the host cannot lead because the VIP is in use.
+    /// Whether keepalived runs on this host. Checked only while another program or machine has the
+    /// VIP, and otherwise false.
     pub(crate) runs_with_keepalived: bool,
     /// Whether another host has got the lock since this host last led.
     pub replaced: bool,
@@ -111,13 +113,13 @@ pub struct Snapshot {
     /// What the group's probes have found out about other machines that use its VIPs. The status
     /// code only reads this.
     pub(crate) others: Arc<Mutex<OtherMachines>>,
-    /// Whether this host's health checks pass. `status` does not show this while the host is
-    /// drained, or cannot read whether it is drained.
+    /// Whether this host's health checks pass. Kept separately because the election's status hides
+    /// the result while the host is drained, or cannot read whether it is drained.
     pub(crate) passes_checks: bool,
     /// The highest value of `term` that this host has had. A new term must exceed it.
     highest_term: u64,
-    /// When this leader last began to rely on its voters, rather than the store, to extend its
-    /// lease.
+    /// When the store last stopped confirming this leader's lock, leaving only its peers (voters)
+    /// to extend its lease.
     on_voters_since: SystemTime,
     /// Since when some host's probes of the leader's VIP have gone unanswered.
     unanswered_since: SystemTime,
@@ -126,7 +128,8 @@ pub struct Snapshot {
     /// In Patroni mode, why this host does not hold the VIP. The election's reasons do not apply in
     /// that mode.
     why_not: Option<String>,
-    /// The lock as last read. `entries` has the keys below the trigger key.
+    /// The state of the lock at the last read from the store. `entries` is the last read of the
+    /// keys below the lock's key.
     lock: Option<LockState>,
     entries: Option<Arc<GroupRead>>,
     /// The network reports of the other hosts, parsed from `entries`. They are cached because every
@@ -135,12 +138,13 @@ pub struct Snapshot {
     pub(crate) waits_for_new_addresses: bool,
     /// When the store last confirmed that this host holds the lock.
     confirmed_at: Timestamp,
-    /// The session of the last leader that reported an unreachable store, and when it did.
+    /// The last notification from a leader that it cannot reach the store: that leader's session,
+    /// and the time of receipt.
     last_store_notice: Option<(SessionId, Timestamp)>,
     /// In Patroni mode, the member that Patroni has chosen, once that is known.
     chosen: Option<Seen>,
-    /// The results of the daemon's periodic checks. Only filled in on the copies that `StatusRegistry::look`
-    /// returns.
+    /// The results of the daemon's periodic checks. Only filled in on the copies that
+    /// `StatusRegistry::view` returns.
     pub(super) checks: Arc<Checks>,
 }
 
@@ -210,8 +214,8 @@ impl Snapshot {
     /// Resets the snapshot for a restart of the group. The counters keep their values.
     pub fn restart(&mut self, about: About, at: SystemTime, now: Timestamp) {
         self.leave(Role::Joining, at);
-        // Clear the route errors: a crashed VIP task has not done so, and the new task may have
-        // different VIPs.
+        // Forget the routes that the kernel had refused. The task that manages the VIPs may have
+        // crashed without clearing them, and its replacement may have different VIPs.
         lock(&about.address_counters.refused_routes).clear();
         self.about = about;
         self.loop_ran_at = now;
@@ -266,8 +270,8 @@ impl Snapshot {
         Some(lease)
     }
 
-    /// Returns the length of the lease right after a confirmation from the store. With fast
-    /// takeover, it is shorter than the configured one.
+    /// Returns the full length of the leader's lease, as it is right after a renewal. The short
+    /// lease of fast takeover makes this less than the configured length.
     pub(super) fn whole_lease(&self) -> Duration {
         let lease_params = self.lease().map_or(&self.about.lease_params, Lease::params);
         lease_params.span().saturating_sub(lease_params.margin())
@@ -287,8 +291,8 @@ impl Snapshot {
         }
     }
 
-    /// Returns whether another host leads, or at least holds the lock according to the last, still
-    /// unverified read.
+    /// Returns whether another host leads. A host that held the lock at the last read counts too,
+    /// even if the election has not verified it as leader yet.
     pub(crate) fn is_led_elsewhere(&self) -> bool {
         let leader = match &self.lock {
             Some(LockState::Held { value, .. }) => self.leader().or(Some(value)),

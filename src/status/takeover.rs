@@ -1,5 +1,5 @@
-//! Pure: reports how long the other hosts would wait to replace a dead leader, and why fast
-//! takeover is unavailable if it is.
+//! Pure: reports how long the other hosts would wait to replace a dead leader, and what, if
+//! anything, prevents a fast takeover (one that does not wait for the leader's session to end).
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

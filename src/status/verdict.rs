@@ -48,7 +48,8 @@ pub(crate) fn evaluate(facts: &VerdictFacts<'_>) -> Verdict {
     verdict
 }
 
-/// Computes the verdict with all repair advice included, even for problems that may be transient.
+/// Computes the verdict, and leaves it to the caller to withhold repair advice for problems that
+/// may be transient.
 fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
     let mut verdict = Verdict::default();
     if let Some(daemon) = facts.daemon {
@@ -59,8 +60,9 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
         verdict.unchecked.clone_from(&own.unchecked);
     }
     if let Some(why) = facts.store_error {
-        // Return only this reason. Any others would be mere symptoms of the unreachable store, or
-        // of probing a VIP that this host has itself.
+        // If the store is unreachable while this host still runs keepalived, report only the next
+        // setup step. Other problems would be mere symptoms of the missing store, or of probing a
+        // VIP that this host has itself.
         if let Some(reason) = setup_hints::without_store(facts, why) {
             return Verdict::of(reason);
         }
@@ -77,7 +79,7 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
             if let Some(reason) = removed::of_group(facts, election) {
                 return Verdict::of(reason);
             }
-            // Hide reasons that advise a switchover, since there is no leader to switch over from.
+            // There is no leader, so hide the problems whose remedy is a switchover.
             verdict.hide_symptoms(Kind::NoLeader);
             if let Some(reason) = setup_hints::next_setup_step(facts, election) {
                 verdict.reasons.insert(0, reason);
@@ -98,8 +100,8 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
             return verdict.conclude(None);
         }
     };
-    // Skip the store's risks while it is unknown whether the VIP is served, because `AtRisk` would
-    // imply that it is.
+    // Stop before checking the store if it is unknown whether the VIP is served. A store problem
+    // would make the verdict `AtRisk`, which implies that the VIP is served.
     let is_unknown = |reason: &Reason| reason.state == State::Unknown;
     let may_be_unserved = facts.patroni.is_some() || facts.leader.is_none();
     if takeover.is_none() && may_be_unserved && verdict.reasons.iter().any(is_unknown) {

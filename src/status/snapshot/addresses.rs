@@ -38,11 +38,12 @@ impl Snapshot {
         self.held && !lock(&self.others).leaves_out(address)
     }
 
-    /// Returns the VIPs that the group serves, but that the store records neither as served nor as
-    /// removed.
+    /// Returns the VIPs for which this host should write a "served" record to the store: those that
+    /// are up, and have neither that record nor a removal marker.
     ///
-    /// A leader reports its own VIPs. A standby reports those of a leader that does not probe new
-    /// VIPs, because such a leader may not write these records itself.
+    /// A leader returns its own VIPs. A standby returns the leader's VIPs if the leader's report
+    /// shows that it adds new VIPs without probing them first, because such a leader may not write
+    /// the records itself.
     pub(crate) fn unrecorded_addresses(&self) -> Vec<IpAddr> {
         let Some(read) = self.entries.as_deref() else {
             return Vec::new();
@@ -68,15 +69,16 @@ impl Snapshot {
         held
     }
 
-    /// Returns the new VIPs that this host still has to record in the store as not being served.
+    /// Returns the newly configured VIPs for which this host has yet to write a "not served" record
+    /// to the store.
     pub(crate) fn unserved_addresses(&self) -> Vec<IpAddr> {
         let others = lock(&self.others);
         let new = others.new_addresses();
         [&new.unserved[..], &new.contested].concat()
     }
 
-    /// Returns whether this host is configured with a VIP that is new to the group, or the store
-    /// has any VIP record for the group.
+    /// Returns whether the group's set of VIPs may have changed: this host has a newly configured
+    /// VIP, or the store already tracks which VIPs the group serves.
     pub(crate) fn has_changed_addresses(&self) -> bool {
         !lock(&self.others).new_addresses().all.is_empty()
             || self.entries.as_deref().is_some_and(has_records)
@@ -93,7 +95,8 @@ impl Snapshot {
             return Vec::new();
         };
         let mut named = read.vips.of(&holder.session).to_vec();
-        // The leader's entry also lists new VIPs that it has not added yet, so exclude those.
+        // The leader publishes all of its configured VIPs, including new ones that it has not added
+        // yet. Exclude those, which the store records as not served.
         if named.len() > 1 {
             named.retain(|address| was_held(read, *address) != Some(false));
         }

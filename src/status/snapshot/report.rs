@@ -16,9 +16,9 @@ use crate::status::why::NotLeading;
 use crate::status::{AddressConflict, GroupReport, UnansweredAddress, mistakes};
 use crate::wording;
 
-/// How long a VIP conflict is reported after the other machine's last claim, unless that machine is
-/// found to be gone. Two holders respond to each other at least once a minute, and a quiet one is
-/// probed as often.
+/// How long a VIP conflict stays reported after the other machine last claimed the VIP, unless that
+/// machine is found to be gone. A lasting conflict is seen again at least once a minute, either by
+/// the other machine's reply to our announcement or by a probe.
 const CONFLICT_MAX_AGE: Duration = Duration::from_secs(150);
 
 impl GroupReport {

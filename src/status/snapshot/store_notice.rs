@@ -46,8 +46,9 @@ impl Snapshot {
         }
     }
 
-    /// Returns a problem for the verdict if this host can reach the store but the leader has
-    /// recently reported that it cannot. One lost notification is tolerated.
+    /// Returns a problem for the verdict if the leader has recently notified this host that it
+    /// cannot reach the store, while this host can. The problem lasts for three notification
+    /// intervals, so that one lost datagram does not clear it.
     pub(super) fn of_store_notice(&self, now: Timestamp) -> Option<Reason> {
         let (session, at) = self.last_store_notice.as_ref()?;
         let leader = self.status.holder.as_ref()?;

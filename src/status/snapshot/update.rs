@@ -21,7 +21,8 @@ use crate::status::roster::Roster;
 use crate::status::why::NotLeading;
 use crate::status::{Role, TRANSITIONS, Transition};
 
-/// What the snapshot needs to remember about an event while the election consumes it.
+/// The details of an event that are needed to update the snapshot afterwards. They are extracted
+/// first, because the election's state machine consumes the event.
 #[derive(Debug, Default)]
 #[must_use]
 pub struct EventSummary {
@@ -122,8 +123,8 @@ impl Snapshot {
         if !self.relies_on_voters() {
             self.confirmed_at = self.loop_ran_at;
         }
-        // Compare host names rather than sessions, because the lock's holder may be this host's own
-        // previous process.
+        // Determine whether another host has taken over. Compare host names rather than sessions,
+        // because a different session may belong to this host's own previous process.
         let holder = self.status.holder.as_ref();
         let another = holder.is_some_and(|holder| holder.value != self.about.value)
             || self.status.handed_to.is_some();

@@ -44,8 +44,8 @@ impl Snapshot {
         self.report(now).verdict.unwrap_or_default().state
     }
 
-    /// Like [`report`](Self::report), but with the given check results. `unfit` maps other hosts to
-    /// the reasons why they cannot lead.
+    /// Returns the group's report for `/status`, with a verdict that is computed from `checks`.
+    /// `unfit` maps other hosts to the reasons why they cannot lead.
     pub(crate) fn report_with_verdict(
         &self,
         now: Timestamp,
@@ -117,7 +117,8 @@ impl Snapshot {
         report
     }
 
-    /// Returns why the keys below the trigger key are unavailable to this session, if they are.
+    /// Returns the error, if any, that keeps this host from using the keys below the trigger key,
+    /// where the candidates register.
     fn without_entries(&self) -> Option<&String> {
         self.status.lost.get(&Feature::Candidates)
     }
@@ -146,9 +147,9 @@ impl Snapshot {
             .collect()
     }
 
-    /// Returns this host's VIPs that the leader is not configured with, as happens while a new VIP
-    /// is rolled out. Returns none if the leader lists none of this host's VIPs, which is
-    /// inconclusive.
+    /// Returns the VIPs that are configured on this host but not on the leader, as while a new VIP
+    /// is rolled out. The result is empty if the leader lists none of this host's VIPs, because
+    /// that is inconclusive.
     pub(crate) fn unknown_to_leader(&self) -> Vec<IpAddr> {
         let Some(entries) = &self.entries else {
             return Vec::new();
@@ -163,9 +164,9 @@ impl Snapshot {
         rest
     }
 
-    /// Returns whether the previous leader may still be serving without the lock, while this host
-    /// neither extends its lease nor is about to take over. `status` is the status that is about to
-    /// be published.
+    /// Returns whether this host is a bystander to a leader that has lost its lock but may still
+    /// serve the VIP. That is, this host neither extends that leader's lease nor is about to take
+    /// over. `status` is the status that is about to be published.
     pub(crate) fn waits_for_lost_leader(&self, status: &Status) -> bool {
         let terms = &self.about.lease_params;
         let is_guarded = matches!(self.lock, Some(LockState::Abandoned { list: Some(_), .. }));
@@ -178,8 +179,9 @@ impl Snapshot {
         }
     }
 
-    /// Returns whether `host` is the leader or, if this host leads, a candidate. Always false while
-    /// this host has a problem with the store.
+    /// Returns whether this host should test its network path to `host`: a standby tests the
+    /// leader, and the leader tests each standby. Always false while this host has a problem with
+    /// the store.
     pub(crate) fn is_counterpart(&self, host: &str) -> bool {
         let is_standby =
             self.role == Role::Leader && self.ready.iter().any(|(name, _)| name == host);
@@ -189,17 +191,17 @@ impl Snapshot {
     /// Returns this host's serialized report if it should be written to the store, because the
     /// stored one differs or is due for renewal.
     pub(crate) fn report_to_write(&self, now: Timestamp, checks: &Checks) -> Option<Vec<u8>> {
-        // Write only if the group has a leader and this host takes part, which shows that the
-        // trigger key is not another program's.
+        // The report is stored below the trigger key, which could be another program's. So write
+        // only once the group has a leader and this host is the leader, a candidate or a witness.
         let entries = self.leader().and(self.entries.as_deref())?;
         let mut live = entries.candidates.iter().chain(&entries.witnesses);
         let takes_part = self.status.session.as_ref().is_some_and(|session| {
             self.role == Role::Leader || live.any(|host| host.session == *session)
         });
         let stored = HostReport::stored(entries, &self.about.value);
-        // A host that does not take part writes only to report, or to clear, a VIP that vip-manager
-        // has left behind. Its earlier report, or its key below `hosts/`, then shows that the
-        // trigger key is ours.
+        // As an exception, a drained or unfit host may write in order to report a VIP that
+        // vip-manager has left on it, or to clear that report. It needs other proof that the
+        // trigger key is ours: its earlier report, or its registration below `hosts/`.
         let has_stray_vip = self.stray_vip(checks).is_some();
         let must_update =
             |stored: &HostReport| has_stray_vip || stray_vip::reasons_in(stored).next().is_some();
@@ -278,8 +280,8 @@ impl Snapshot {
             reasons.push(AtRisk.because(Kind::SameName, what, IF_SAME_NAME));
         }
         reasons.extend(checks.of_settings.iter().chain(&checks.of_files).cloned());
-        // Prefix each reason with this host's name, except those about a server's certificate: all
-        // hosts report these identically, so they are shown once.
+        // Prefix each problem with this host's name, except those about a server's certificate. All
+        // hosts report those in the same words, so that the duplicates can be merged.
         for reason in reasons
             .iter_mut()
             .filter(|reason| !checks.of_servers.contains(reason))
@@ -370,10 +372,12 @@ impl Snapshot {
         reasons
     }
 
-    /// Returns the entry under this host's name, if another machine holds it.
+    /// Returns the candidate or witness entry that another machine has registered under this host's
+    /// name, if any.
     ///
-    /// The election detects duplicate names by the hosts' heartbeat addresses. But a host has none
-    /// if its file was copied with the other host's `peer-listen`, so this compares machine IDs.
+    /// The election detects a duplicate name by comparing heartbeat addresses. That fails if a
+    /// host's file was copied with the other host's `peer-listen`, which leaves it without an
+    /// address. So this function compares machine IDs.
     fn same_name_entry(&self, own_machine: &str) -> Option<&Candidate> {
         let (entries, name) = (self.entries.as_deref()?, &self.about.value);
         let mut live = entries.candidates.iter().chain(&entries.witnesses);
@@ -381,8 +385,8 @@ impl Snapshot {
             if entry.value != *name || self.status.session.as_ref() == Some(&entry.session) {
                 return false;
             }
-            // An entry has a machine ID only if its host has vouching enabled, so fall back to the
-            // host's report.
+            // The entry may lack a machine ID, which is published there only if the host extends
+            // other leaders' leases (vouching). Take the ID from the host's report in that case.
             let machine = entry.machine.map(|id| id.to_string()).or_else(|| {
                 let report = HostReport::stored(entries, name)?;
                 report

@@ -50,8 +50,9 @@ impl Snapshot {
         Some(until.since(now))
     }
 
-    /// Returns the remainder of the wait of up to 10 minutes that applies after a leader fails, if
-    /// this host was not one of that leader's voters.
+    /// Returns how much longer this host must wait before it may replace a failed leader. This wait
+    /// of up to 10 minutes applies only if the host was not among the peers that extended that
+    /// leader's lease.
     pub(in crate::status) fn unlisted_wait_left(&self, now: Timestamp) -> Option<Duration> {
         match self.status.lock_delay? {
             LockDelay::Unlisted(until) => Some(until.since(now)),
@@ -59,9 +60,9 @@ impl Snapshot {
         }
     }
 
-    /// Returns why this host cannot lead, for publication in Consul's service metadata or etcd's
-    /// `vip-elector/daemons/`. More clients can read those than the keys below the trigger key, so
-    /// a health check's output is omitted.
+    /// Returns why this host cannot lead, for publication in Consul's service metadata or below
+    /// etcd's `vip-elector/daemons/`. A health check's output is omitted, because more clients can
+    /// read those places than the group's own keys.
     pub fn public_reason(&self) -> Option<NotLeadingReason> {
         Some(NotLeadingReason {
             why: self

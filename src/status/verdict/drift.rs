@@ -23,8 +23,8 @@ const COPY_FILE_ADVICE: &str = "if the hosts share one file, copy it to all of t
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub(crate) struct Settings {
-    /// The configured lock-delay. The effective one is unsuitable for comparison, because it
-    /// changes briefly whenever a host joins.
+    /// The lock-delay as configured. Hosts do not compare the lock-delay that is in effect, because
+    /// that changes briefly whenever a host joins.
     lock_delay_ms: Option<u64>,
     sets_lock_delay: bool,
     /// The names of the health check options that are set on the host. `None` on a witness.
@@ -85,8 +85,8 @@ fn lock_delays(hosts: &BTreeMap<&str, &Settings>) -> Option<Reason> {
             users.entry(millis).or_default().push(*host);
         }
     }
-    // Ignore differing defaults: the default depends on whether a host uses vip-manager, and hosts
-    // migrate from it one at a time.
+    // Report different lock-delays only if some host sets one explicitly. The default differs
+    // between hosts with and without vip-manager, and both kinds coexist during a migration.
     let differ = users.len() > 1 && hosts.values().any(|settings| settings.sets_lock_delay);
     let each = users.iter().map(|(millis, hosts)| {
         let delay = Go(Duration::from_millis(*millis));
@@ -101,8 +101,8 @@ fn lock_delays(hosts: &BTreeMap<&str, &Settings>) -> Option<Reason> {
     })
 }
 
-/// Returns a reason for each health check that targets a VIP. For a URL, the message includes only
-/// the IP address and port.
+/// Returns a problem for each health check that connects to a VIP instead of this host's own
+/// address. For a URL, the message includes only the IP address and port.
 pub(crate) fn checks_of_address(config: &Config) -> Vec<Reason> {
     // Skip hosts that run no health check, such as witnesses.
     let warnings = config.warnings.iter().filter(|_| config.probe.is_some());
@@ -123,8 +123,8 @@ pub(crate) fn checks_of_address(config: &Config) -> Vec<Reason> {
     reasons.collect()
 }
 
-/// Returns the reason for a host whose configuration files are invalid. The message locates the
-/// first problem, but quotes no values.
+/// Returns the problem to report if this host's configuration files are invalid. The message
+/// locates the first error, but quotes no values.
 pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
     let first = problems.0.first()?;
     let location = match &first.origin {
@@ -147,9 +147,9 @@ pub(crate) fn broken_file(problems: &Problems) -> Option<Reason> {
     ))
 }
 
-/// Returns the reason for a host whose `file` was edited but not reloaded, so that a restart would
-/// switch to the settings `next`. `was_refused` is true if a reload of exactly these files was
-/// refused.
+/// Returns the problem to report if the configuration `file` was edited but not reloaded. `next`
+/// has the settings that a restart would load. `was_refused` is true if the daemon has already
+/// refused to reload exactly these files.
 pub(crate) fn edited_file(
     file: &Path,
     active: &Config,

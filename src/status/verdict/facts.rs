@@ -41,8 +41,9 @@ pub(crate) struct VerdictFacts<'a> {
     pub(crate) endpoints: String,
     /// Additional problems that the caller has found itself.
     pub(crate) found: &'a [Reason],
-    /// Whether a host whose Consul check fails is indistinguishable from one that is off, because
-    /// it has no session and no liveness check.
+    /// Whether a host that fails its Consul health check looks the same as one that is powered off.
+    /// Such a host has no session, so only the daemon's own liveness check in Consul could show
+    /// that it runs. This is true if that check could not be registered.
     pub(crate) hides_failing_check: bool,
 }
 
@@ -83,16 +84,17 @@ pub(crate) struct Patroni {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 pub struct HostReport {
-    /// The session of the daemon that wrote the report. The report's key outlives the daemon, so
-    /// the report is valid only while this session holds the host's entry or the lock.
+    /// The session of the daemon that wrote this report. The report stays in the store after the
+    /// daemon exits, so readers trust it only while this session still holds the lock or the host's
+    /// candidate or witness key.
     pub(crate) session: String,
-    /// When the report was written, in Unix seconds. A daemon that has lost access to the store may
-    /// keep its session, so an old report is the only sign of that.
+    /// When the report was written, in Unix seconds. Other hosts use its age to detect a daemon
+    /// that can no longer write to the store, because such a daemon may still keep its session.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) at: Option<u64>,
     pub(crate) leads: bool,
-    /// A hash of the machine ID, which distinguishes another host with the same name from this
-    /// host's previous process.
+    /// A hash of the machine ID. A daemon that finds a report under its own name uses this to tell
+    /// whether its previous process wrote it, or another machine with the same name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) machine: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -112,22 +114,23 @@ pub struct HostReport {
     /// Findings about the host that are worth showing, but do not put the group at risk.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) notes: Vec<Reason>,
-    /// Why the host's health check fails, under `health-mode: prefer`. The fact that it fails is
-    /// taken from the priority in the host's entry, which is updated sooner.
+    /// Why the host's health check fails under `health-mode: prefer`, where a failure only lowers
+    /// the host's priority. Readers detect the failure itself from that priority, which reaches the
+    /// store sooner than this report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failing: Option<String>,
     /// The warning of the host's Consul check, if the warning does not cause a failover.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) warning: Option<String>,
-    /// Whether the VIP replies to this host's probes from another host of the group. Not written to
-    /// the store.
+    /// Whether this host's probes of the VIP get replies, and the replies come from another host of
+    /// the group. Not written to the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) address_answers: bool,
-    /// Whether the host passes its health checks but is not reported as healthy, because it is or
-    /// may be drained. Not written to the store.
+    /// Whether the host passes its health checks although its status does not say "healthy". That
+    /// happens while it is drained, or cannot read whether it is drained. Not written to the store.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) passes_checks: bool,
-    /// The codes of the problems that have [persisted](super::patience) long enough to advise a
+    /// The codes of the problems that have [persisted](super::repair_delay) long enough to advise a
     /// repair. `None` if the daemon does not track that. Not written to the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) lasting: Option<BTreeSet<String>>,
@@ -149,8 +152,8 @@ pub struct HostReport {
 pub(super) type Reports<'a> = BTreeMap<&'a str, HostReport>;
 
 impl<'a> VerdictFacts<'a> {
-    /// Creates the facts from the report of this host's daemon and this process's store type. The
-    /// caller adds what it has read from the store.
+    /// Creates the verdict's inputs from the local daemon's report, with the wording for the store
+    /// in use. The caller adds what it has read from the store.
     pub(crate) fn of(daemon: Option<&'a GroupReport>) -> Self {
         let settings = daemon.and_then(|daemon| daemon.host_report.as_ref()?.settings.as_ref());
         Self {
@@ -197,8 +200,8 @@ impl<'a> VerdictFacts<'a> {
     /// written under the host's current session.
     pub(super) fn reports(&self) -> Reports<'a> {
         let stored = self.election.into_iter().flat_map(|election| {
-            // Include the lock's holder explicitly, because a leader that is cut off from the
-            // network has no entry.
+            // Add the lock's holder to the running hosts explicitly. A leader that is cut off from
+            // the VIP's network keeps the lock, but is no longer registered as a candidate.
             let leader = self.leader.zip(election.lock.holder());
             let live = election
                 .live()
@@ -208,15 +211,16 @@ impl<'a> VerdictFacts<'a> {
                 (report.session == session.as_str()).then_some((host, report))
             })
         });
-        // Do not use the local report if this host shares its name with another and does not lead,
-        // because it could replace the leader's report.
+        // Add the local daemon's own report, unless this host is a non-leader that shares its name
+        // with another host. Reports are keyed by name, so ours could then replace the leader's.
         let daemon = self.daemon.filter(|daemon| !daemon.is_idle_twin());
         let own = daemon.and_then(|daemon| Some((&*daemon.value, daemon.host_report.clone()?)));
         stored.chain(own).collect()
     }
 
-    /// Returns the store servers whose machines are known to be running. The local server is
-    /// identified by this host's name if its IP address is no longer on this host.
+    /// Returns the store servers whose machines are known to be running. If the daemon has not
+    /// recognised a local server by its IP address, as after an address change, the server with
+    /// this host's name is assumed to be local.
     pub(super) fn running(&self, reports: &Reports<'_>) -> Running<'a> {
         let live = self.election.into_iter().flat_map(Election::live);
         let running = live.filter_map(|entry| self.server_on(&entry.value, reports));
@@ -228,8 +232,8 @@ impl<'a> VerdictFacts<'a> {
         }
     }
 
-    /// Returns the members of the private etcd on whose machines this group has never run. Every
-    /// such machine is expected to run it.
+    /// Returns the etcd servers on whose machines vip-elector has never run this group. Applies
+    /// only to the etcd that `join` installs, where every server's machine should run the group.
     pub(super) fn newcomers(&self) -> Vec<&'a Server> {
         let health = self.store_health().filter(|_| self.store.is_private);
         let Some((election, health)) = self.election.zip(health) else {
@@ -247,8 +251,9 @@ impl<'a> VerdictFacts<'a> {
         servers.filter(|server| !taken.contains(server)).collect()
     }
 
-    /// Returns whether to suggest `retire` for a host that is gone. A member of the private etcd
-    /// must be replaced instead, because it is part of the quorum.
+    /// Returns whether messages may suggest `vip-elector retire` for a host that is gone. They must
+    /// not if the host runs a member of the etcd that `join` installs: that member counts towards
+    /// the quorum, and must be replaced instead.
     pub(crate) fn may_retire(&self, host: &str) -> bool {
         !self.store.is_private
             || matches!(self.servers, Some(Ok(_)))
@@ -270,8 +275,9 @@ impl<'a> VerdictFacts<'a> {
     }
 }
 
-/// Returns the server that runs on `host`. The host may have no report, or one that does not name
-/// the server because the server runs in a container.
+/// Returns the store server that runs on `host`, if any. It is matched by the server name in the
+/// host's report, else by the host's name, or by the host's IP address. The report may be missing,
+/// or name no server if the server runs in a container.
 pub(super) fn server_on<'a>(
     servers: &'a Servers,
     host: &str,
@@ -302,8 +308,8 @@ fn published_address(entries: &GroupRead, host: &str) -> Option<IpAddr> {
 }
 
 impl HostReport {
-    /// The age in seconds at which a host rewrites its report even if nothing has changed. After
-    /// `OUTDATED` seconds, other hosts consider it stale.
+    /// The age in seconds at which a host rewrites its report in the store even if nothing has
+    /// changed. Other hosts consider a report stale after `OUTDATED` seconds.
     pub(crate) const RENEWED: u64 = 60;
     pub(super) const OUTDATED: u64 = 150;
 
@@ -326,8 +332,8 @@ impl HostReport {
 }
 
 impl<'a> Election<'a> {
-    /// Returns the entries of the candidates and witnesses, which exist only while their hosts have
-    /// a session.
+    /// Returns the store entries of the running hosts: those that are fit to lead (candidates), and
+    /// those that only support the leader (witnesses). An entry disappears with its host's session.
     pub(super) fn live(self) -> impl Iterator<Item = &'a Candidate> + Clone {
         self.entries
             .candidates
@@ -335,7 +341,9 @@ impl<'a> Election<'a> {
             .chain(&self.entries.witnesses)
     }
 
-    /// Returns the leader's voter list, if it is the one that the lock refers to.
+    /// Returns the stored list of hosts that extend the leader's lease (its voters). Returns `None`
+    /// if the list's number differs from the one recorded in the lock, because the list is then not
+    /// in effect.
     pub(super) fn list(self) -> Option<&'a Voters> {
         let list = &self.entries.voters.as_ref()?.voters;
         (Some(list.number) == self.lock.list()).then_some(list)
@@ -355,8 +363,8 @@ impl Patroni {
         Self { has_leader, ..self }
     }
 
-    /// If the VIP is for replicas and this host is not eligible for it, returns another member that
-    /// is.
+    /// For a VIP that belongs on a Patroni replica, returns another member that qualifies for it.
+    /// Returns `None` unless this host is known not to qualify.
     pub(crate) fn replica(&self, seen: Option<&Seen>) -> Option<&str> {
         let (name, _) = self
             .members

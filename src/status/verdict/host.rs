@@ -16,17 +16,18 @@ use crate::wording::Wording;
 
 const NOT_UP: &str = "check the leader's log, or move the VIP with `vip-elector switchover`";
 
-/// Returns the problems that this host publishes in the store. They can remain there for up to two
-/// seconds after they are resolved.
+/// Returns the problems that this host publishes in the store for the other hosts. The published
+/// copy can lag by up to two seconds.
 pub(crate) fn reasons_to_share(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
     let mut reasons = reasons(store, daemon);
-    // Only the leader reports the VIP as down, because it receives the probe results of all
-    // standbys. The exception is a VIP that vip-manager has left behind, which only its host can
-    // see.
+    // Only the leader publishes problems of severity `Down`, because it has the probe results of
+    // all standbys. The exception is a VIP that vip-manager has left on this host, which no other
+    // host can see.
     reasons.retain(|reason| {
         daemon.role == Role::Leader || reason.state != Down || reason.is(Kind::StrayVip)
     });
-    // Drop "store unreachable": it is no longer true once this report has been written.
+    // Never publish "store unreachable": if other hosts can read this report, then this host has
+    // reached the store.
     reasons.retain(|reason| !reason.is(Kind::StoreSilent));
     // Do not report a new leader's missing VIP as down yet, because adding it always takes a
     // moment.
@@ -54,8 +55,8 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         let state = if leads { Down } else { AtRisk };
         add(state, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
     } else if leads && network.is_some_and(|network| network.reaches_neighbour == Some(false)) {
-        // Report only `Unknown`: without a standby's report, there may simply be no other machine
-        // on that network.
+        // No neighbour replies to this leader, and no standby reaches its VIP. Report only
+        // `Unknown`, because there may simply be no other machine on that network.
         add(Unknown, Kind::CutOff, CUT_OFF, IF_CUT_OFF);
     }
     if let Some(port) =
@@ -69,8 +70,9 @@ pub(crate) fn reasons(store: &Wording, daemon: &GroupReport) -> Vec<Reason> {
         let remedy = format!("open the port in the firewall of {host}{or_move}");
         add(state, Kind::Firewall, &what, &remedy);
     }
-    // A leader that deliberately holds back a VIP has already reported why, so do not also advise
-    // moving the group.
+    // A leader may leave a VIP down on purpose, because the VIP is newly configured or another
+    // machine uses it. Its report already says so. Skip the generic "VIP is not up" problem then,
+    // which would advise a switchover.
     let reported = report.map_or(&[][..], |report| &report.reasons);
     let withholds = reported.iter().any(|reason| {
         reason.state == Down && reason.is(Kind::NoAddress) || reason.is(Kind::NewAddress)

@@ -1,16 +1,17 @@
-//! Pure: the kinds of reasons in a verdict, and how each is handled. Code must match on these
-//! kinds, never on message text.
+//! Pure: the kinds of problems that a failover verdict can report, and how each is handled. Code
+//! must match on these kinds, never on message text.
 
-/// How the verdict handles one kind of reason.
+/// How one kind of problem is reported: its code, whether its repair advice is delayed, and which
+/// symptoms it hides.
 #[derive(Clone, Copy)]
 pub(super) struct Rules {
     /// The kind's code in JSON. Programs depend on it, so it must not change.
     pub(super) code: &'static str,
-    /// Whether this kind is always inferred from missing replies, and so may be transient. Its
-    /// repair advice is then [delayed](super::patience).
+    /// Whether the repair advice is [delayed](super::repair_delay) until the problem has persisted.
+    /// True for problems that are inferred from missing replies, which may be transient.
     pub(super) waits: bool,
-    /// The kind under which this one's duration is tracked, if not its own. One fault may appear
-    /// under several codes in succession.
+    /// Another kind whose timer also measures how long this problem has lasted. One fault may show
+    /// up as several kinds in succession, and that must not restart the delay before repair advice.
     pub(super) shares_timer_with: Option<Kind>,
     /// The kinds that are mere symptoms of this one, and are hidden while it is present.
     pub(super) hides: &'static [Kind],
@@ -78,8 +79,8 @@ kinds! {
     UnreadFile => code("unread-file"),
     UnsupportedVersion => code("unsupported-version"),
 
-    // The following kinds are special cases of those above. JSON has only the code, so another
-    // process reads each of them as the general kind.
+    // The following kinds are special cases of those above, and share their codes. Only the code is
+    // serialized, so another process reads `NotUp`, for example, as `NoAddress`.
 
     /// The leader has not added the VIP.
     NotUp => NoAddress.rules(),
@@ -96,14 +97,14 @@ kinds! {
     BesideKeepalived => NoLeader.rules(),
     /// The group has never had a leader, and does not run on all of its machines yet.
     HalfSetUp => NoLeader.rules(),
-    /// The store is unreachable because most of its servers are failing. This also explains missing
-    /// heartbeats from those machines.
+    /// The store is unreachable because most of its servers are failing. Hides the "closed port"
+    /// problem, because the failed machines also explain missing heartbeats.
     MostServersFail => StoreSilent.rules().hides(&[ClosedPort]),
     /// The VIP was added on this host manually, not by a daemon.
     ServedByHand => ByHand.rules().hides(&[NoAddress, NoLeader, CutOff, ClosedPort, StoreQuorum, StoreSilent]),
 
-    // The following kinds are problems that a command finds on its own machine, if that is a member
-    // of the private etcd.
+    // The following kinds are problems that a CLI command finds by inspecting its own machine, if
+    // that machine runs a member of the etcd that `join` installs.
 
     LockedOut => Certificate.rules().hides(&[Certificate, StoreSilent, StoreTrouble, StoreQuorum]),
     MemberDown => StoreQuorum.rules().hides(&[StoreQuorum]),
@@ -115,8 +116,8 @@ kinds! {
 }
 
 impl Kind {
-    /// Returns the general kind with this code, or `None` for an unknown code, such as one from a
-    /// later version.
+    /// Returns the kind with this JSON code. If several share the code, returns the general one
+    /// rather than a special case. `None` for an unknown code, such as one from a later version.
     pub(super) fn of_code(code: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.code() == code)
     }

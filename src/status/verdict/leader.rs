@@ -50,11 +50,12 @@ fn how_to_end_wait(state: &LockState) -> String {
     )
 }
 
-/// Returns the reason for a group without a leader. It is `Down` only if this host has no sign that
-/// any machine answers for the VIP.
+/// Returns the problem to report for a group without a leader. Its severity is `Down` only if this
+/// host has no sign that any machine still answers for the VIP.
 pub(super) fn no_leader(facts: &VerdictFacts<'_>, election: Election<'_>) -> Reason {
     let daemon = facts.daemon;
-    // The machine that has answered may be a leader that uses another key or another store.
+    // If another machine answers for the VIP, report `Unknown` instead of `Down`. That machine may
+    // be a leader that uses another key or another store.
     if let Some(occupied) = daemon.and_then(|daemon| daemon.occupied.as_ref()) {
         let what = format!("no leader: {occupied}");
         return Unknown.because(Kind::NoLeader, what, IF_OCCUPIED);
@@ -63,14 +64,15 @@ pub(super) fn no_leader(facts: &VerdictFacts<'_>, election: Election<'_>) -> Rea
         let what = format!("no leader in this store; {STILL_HELD}: {holder}");
         return Unknown.because(Kind::TwoHolders, what, IF_STILL_HELD);
     }
-    // Ignore hosts in hold-down: their reason describes a foreign VIP that they had earlier, not
-    // one that they have now.
+    // Find the hosts on which another program has added the VIP. Skip hosts that are only serving a
+    // penalty after repeatedly losing the VIP (hold-down): their message describes an earlier
+    // cause, not the present state.
     let mut foreign = election
         .unfit
         .iter()
         .filter(|(_, why)| why.is_inheritable() && !why.has(Reported::HoldDown));
-    // Do not advise bringing the previous leader back while the VIP has been added manually on
-    // another host.
+    // The previous leader is lost, and the VIP has been added manually on another host. The usual
+    // advice to bring that leader back could now cause a split brain, so give different advice.
     if let LockState::Abandoned { list: Some(_), .. } = election.lock
         && let Some((host, _)) = foreign.clone().find(|(host, _)| facts.own != Some(host))
     {
@@ -86,9 +88,9 @@ pub(super) fn no_leader(facts: &VerdictFacts<'_>, election: Election<'_>) -> Rea
     reason
 }
 
-/// Returns the reason for the long wait after a leader has lost its session, during which it may
-/// still serve with its voters' support. The state depends on whether the VIP replies to the
-/// daemon's probes.
+/// Returns the problem to report while hosts wait up to 10 minutes for a leader that has lost its
+/// session. That leader may still serve the VIP as long as its peers extend its lease, so the
+/// severity depends on whether the VIP replies to probes.
 fn long_wait(facts: &VerdictFacts<'_>, lock: &LockState, what: &str, remedy: &str) -> Reason {
     if facts.vip_responds() {
         return without_session(
@@ -96,12 +98,13 @@ fn long_wait(facts: &VerdictFacts<'_>, lock: &LockState, what: &str, remedy: &st
             lost_leader(lock).unwrap_or("the previous leader"),
         );
     }
-    // A reply from an unknown machine is inconclusive, because it may come from a gateway with
-    // proxy ARP.
+    // No host of the group is known to answer for the VIP. If some unknown machine does, that is
+    // inconclusive, because it may be a gateway with proxy ARP.
     let network = facts.own_report().and_then(|own| own.network.as_ref());
     let is_answered = network.is_some_and(|network| network.answered_by != Answerer::NoMachine);
-    // Also report `Down` once the wait has lasted without any reply, because a daemon that cannot
-    // probe, or is isolated, never gets a definite result.
+    // Report `Down` if the probes have definitely failed, or if the group has been leaderless for a
+    // while without any reply. The second case covers a daemon that cannot probe or is isolated,
+    // which never gets a definite result.
     let is_down = facts.daemon.is_some_and(|daemon| {
         daemon.unanswered.is_some() || !is_answered && !is_new(Kind::NoLeader.code(), facts.daemon)
     });
@@ -183,8 +186,8 @@ fn next_leader(facts: &VerdictFacts<'_>, election: Election<'_>, why: &str) -> R
         };
         return down(&format!("no leader: {why}"), remedy);
     }
-    // A host is not a candidate while it is still probing a newly configured VIP. The lock does not
-    // show that, so check the host's own reasons.
+    // No host is a candidate. This host may merely be checking that a newly configured VIP is
+    // unused, during which it cannot lead. If so, report that as the cause.
     let mut own_reasons = facts.own_reasons().iter();
     if let Some(wait) = own_reasons.find(|reason| reason.is(Kind::NewAddress)) {
         return down(&format!("no leader: {}", wait.what), &wait.remedy);
@@ -200,8 +203,8 @@ fn next_leader(facts: &VerdictFacts<'_>, election: Election<'_>, why: &str) -> R
     down(&what, "start vip-elector on the hosts").caused_by(cause.as_ref())
 }
 
-/// Describes a lock that is free while the previous leader may still be serving with the support of
-/// its voters.
+/// Returns the message for a lock that no session holds, while the previous leader may still have
+/// the VIP because its peers (voters) extend its lease.
 fn guarded(state: &LockState) -> String {
     let Some(leader) = lost_leader(state) else {
         return "no host holds the lock because the trigger key was deleted or overwritten; the \

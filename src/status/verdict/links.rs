@@ -31,7 +31,8 @@ pub(super) fn between(one: &str, other: &str, tried: &BTreeMap<&str, &Links>) ->
     if ends == [Some(Link::Unreached); 2] {
         return Some(Link::Closed);
     }
-    // `Open` wins over `Unreached`: one end has not yet noticed that the other machine is back.
+    // If the two ends disagree, return the first match in this list. `Open` precedes `Unreached`,
+    // because one end may not have noticed yet that the other machine is back.
     [Link::Closed, Link::Stuck, Link::Open, Link::Unreached]
         .into_iter()
         .find(|link| ends.contains(&Some(*link)))

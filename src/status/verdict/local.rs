@@ -22,9 +22,9 @@ impl From<Effect> for Kind {
 }
 
 impl Verdict {
-    /// Returns whether a locally found problem is consistent with the verdict. It may not be: an
-    /// etcd member that crashed a moment ago may be back, and a daemon may be running outside its
-    /// systemd unit.
+    /// Returns whether a problem that a command has found on its own machine is consistent with
+    /// this verdict. The finding can be wrong: an etcd member that has just crashed may be back, or
+    /// the daemon may run outside its systemd unit.
     pub(crate) fn agrees_with(&self, problem: &EtcdProblem, has_daemon: bool) -> bool {
         let of_store = [Kind::StoreQuorum, Kind::StoreSilent, Kind::StoreTrouble];
         let mut all = self.reasons_and_notes();
@@ -40,7 +40,8 @@ impl Verdict {
     /// Adds this machine's problems to the verdict, ahead of their consequences, and hides their
     /// symptoms.
     pub(crate) fn explain_by(&mut self, problems: &[EtcdProblem], is_store_unreachable: bool) {
-        // Keep an `Unknown` state, because `AtRisk` would imply that the VIP is served.
+        // If the verdict is `Unknown`, give the added problems that severity too. `AtRisk` would
+        // imply that the VIP is served.
         let is_unknown = self.state == Unknown;
         let risk = if is_unknown { Unknown } else { AtRisk };
         let state = match is_store_unreachable {
@@ -104,9 +105,11 @@ impl Verdict {
         self.rank();
     }
 
-    /// Replaces the advice to wait with advice about credentials, for a command that the store has
-    /// refused. The daemon may not be affected, in which case the delayed advice would never
-    /// appear.
+    /// Adjusts the verdict after the store has refused this command: replaces "check again in a few
+    /// seconds" with advice about credentials.
+    ///
+    /// The real advice normally appears once the daemon has seen the problem for a while. That
+    /// never happens if only the command is refused.
     pub(crate) fn explain_refusal(&mut self) {
         for reason in &mut self.reasons {
             if reason.is(Kind::StoreSilent) && reason.postponed.take().is_some() {

@@ -11,8 +11,8 @@ use super::kind::Kind;
 use super::value::State::Unknown;
 use super::value::{Reason, Verdict};
 
-/// The remedy while a network check has no result yet. A fault that prevents the result is reported
-/// as a separate reason.
+/// The advice while a network check has no result yet. If a real fault prevents the result, the
+/// verdict lists that fault separately.
 pub(super) const WAIT: &str =
     "this is normal just after a start or a leader change; check again in a few seconds";
 
@@ -24,8 +24,8 @@ pub(crate) struct NetworkReport {
     pub(crate) macs: Vec<String>,
     pub(crate) address: Option<IpAddr>,
     pub(crate) service_port: Option<u16>,
-    /// Whether `service_port` was taken from the health check rather than configured. Such a port
-    /// is never probed at the VIP.
+    /// Whether `service_port` was inferred from the health check instead of being configured. An
+    /// inferred port is probed only at the hosts' own addresses, never at the VIP.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_health_port: bool,
     /// Whether the service appears to listen at `address` and `service_port`. False if even the
@@ -36,14 +36,15 @@ pub(crate) struct NetworkReport {
     /// What kind of machine replies to this standby's probes of the leader's VIP.
     #[serde(with = "AnswererName")]
     pub(crate) answered_by: Answerer,
-    /// Whether this host can send probes, but no leader's VIP has replied yet. One reply verifies
-    /// the interface for all groups.
+    /// Whether this host is still waiting for the first reply to its probes of a leader's VIP. A
+    /// reply for any group on the same interface ends the wait. False if the host cannot send
+    /// probes.
     pub(crate) awaits_answer: bool,
-    /// Whether any neighbour replies to this leader. The leader probes neighbours only while no
-    /// standby gets replies from its VIP; otherwise this is `None`.
+    /// Whether any other machine on the VIP's network replies to this leader. `None` if that was
+    /// not tested: the leader tests it only while no standby gets replies from the VIP.
     pub(crate) reaches_neighbour: Option<bool>,
-    /// Whether this host's service port is unreachable from another host, although the same port is
-    /// reachable in the opposite direction.
+    /// Whether a firewall appears to block this host's service port: another host cannot connect to
+    /// it, although this host can connect to the same port there.
     pub(crate) is_closed: bool,
     /// The VIPs that this host does not add because other machines use them, each with that
     /// machine's MAC address.
@@ -116,8 +117,9 @@ pub(super) fn evaluate(
         of_standby.passes_to(leader),
         of_leader.and_then(|report| report.passes_to(standby)),
     ];
-    // Treat a failed probe of the standby's port as pending, because the standby itself reports
-    // that once it has read the leader's report.
+    // The port check is pending if the leader has not probed the standby yet. It is also pending if
+    // the leader's probe has failed but the standby has not reported its port as blocked, which it
+    // does after reading the leader's result.
     let is_pending = of_leader.is_some_and(|report| !report.passes.contains_key(standby))
         || of_standby.listens && directions == [Some(true), Some(false)] && !of_standby.is_closed;
     if of_standby.service_port.is_none() {

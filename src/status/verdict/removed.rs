@@ -1,4 +1,4 @@
-//! Pure: the reasons for a host that is still configured with a VIP that was removed from its
+//! Pure: reports a host whose configuration still lists a VIP that an operator has removed from the
 //! group.
 
 use std::net::IpAddr;
@@ -32,8 +32,9 @@ pub(super) fn of_host(store: &Wording, daemon: &GroupReport) -> Option<Reason> {
     (!removed.is_empty()).then(|| reason(store, State::AtRisk, &daemon.value, removed, result))
 }
 
-/// Returns the reason for a leaderless group whose VIPs were all removed. It must be the verdict's
-/// only reason, because any other would advise bringing the group back.
+/// Returns the problem to report if a group has no leader because an operator has removed all of
+/// its VIPs. The caller must report nothing else, because other problems would advise bringing the
+/// group back.
 pub(super) fn of_group(facts: &VerdictFacts<'_>, election: Election<'_>) -> Option<Reason> {
     let daemon = facts.daemon?;
     let all = Vec::from_iter(daemon.addresses.iter().map(|vip| vip.address));

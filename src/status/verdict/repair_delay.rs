@@ -17,8 +17,9 @@ use crate::status::GroupReport;
 /// which a dead host drops out of its group.
 pub(crate) const REPAIR_DELAY: Duration = Duration::from_secs(10);
 
-/// The placeholder for delayed advice. It points to `doctor`, which gives advice at once, because a
-/// command may keep seeing a problem that the daemon never sees.
+/// The advice that is shown until a problem has lasted long enough for repair advice. Only the
+/// daemon measures that time, so it never elapses for a problem that only a command sees. The text
+/// therefore points to `doctor`, which gives advice at once.
 const CHECK_AGAIN: &str = "this may be temporary; check again in a few seconds, and run \
     `vip-elector doctor` if it persists";
 
@@ -62,8 +63,8 @@ pub(super) fn postpone(mut reason: Reason, daemon: Option<&GroupReport>) -> Reas
     reason
 }
 
-/// Delays the repair advice of each recent reason whose kind is inferred from missing replies, and
-/// so may be transient.
+/// Replaces the repair advice with "check again" for recent problems that are inferred from missing
+/// replies, since those may be transient.
 pub(super) fn postpone_transient(verdict: &mut Verdict, daemon: Option<&GroupReport>) {
     for reason in &mut verdict.reasons {
         if reason.kind().is_some_and(|kind| kind.rules().waits) {

@@ -56,10 +56,12 @@ impl ServerFaults {
         }
     }
 
-    /// Merges in the link states that the daemons on the servers' machines have probed (`probed`).
+    /// Updates the list of servers with broken links, using the port probes that daemons run
+    /// between the servers' machines (`probed`).
     ///
-    /// For a probed link, the store's own report of a broken link is used only if both ends agree,
-    /// because one late request failure makes an etcd member consider a healthy peer lost.
+    /// The store also reports which servers have lost a peer, but etcd does so after a single late
+    /// request failure. So a successful probe overrides the store, unless both ends of the link
+    /// report a lost peer.
     pub(super) fn with_links(
         mut self,
         health: &StoreHealth,
@@ -86,8 +88,8 @@ impl ServerFaults {
                         broken.extend([one, other])
                     }
                     Some(Link::Open) => {}
-                    // A link to the raft leader needs no probe, because a commit through the
-                    // follower has shown that it works.
+                    // An unprobed link to the raft leader is fine: the health check's write through
+                    // the follower has shown that it works.
                     None if [one, other]
                         .map(Some)
                         .contains(&health.raft_leader.as_ref()) => {}
@@ -145,8 +147,9 @@ impl ServerFaults {
         });
         let (deaf, sound): (Vec<_>, Vec<_>) =
             left.partition(|server| self.deaf.contains(&server.name));
-        // If exactly two servers have lost a peer, they are the ends of one broken link, and either
-        // one can still form a quorum with the rest.
+        // Servers that have lost a peer normally do not count towards the quorum. But if there are
+        // exactly two, they are the ends of one broken link, so count one of them: either can form
+        // a quorum with the rest.
         let one_end = usize::from(self.deaf.len() == 2 && !deaf.is_empty());
         2 * (sound.len() + one_end) > servers.voters.len()
     }
@@ -217,8 +220,8 @@ impl ServerFaults {
     }
 }
 
-/// The store servers whose machines are known to be running, used to choose the right advice for a
-/// server that is down.
+/// The store servers whose machines are known to be running. If such a server is down, the advice
+/// is to start it, rather than to power on its machine.
 #[derive(Default)]
 pub(super) struct Running<'a> {
     pub(super) own: Option<&'a str>,

@@ -47,8 +47,8 @@ pub(super) fn next_setup_step(facts: &VerdictFacts<'_>, election: Election<'_>) 
     if !election.unfit.is_empty() {
         return None;
     }
-    // Any machine on which the group has not run yet may be keepalived's master, so the state is
-    // `Unknown`.
+    // If vip-elector has not run on some machines yet, one of them may be serving the VIP with
+    // keepalived. So report `Unknown` rather than `Down`.
     let occupied = facts.daemon.and_then(|daemon| daemon.occupied.as_ref());
     let begin = occupied.map_or_else(
         || "the group has never had a leader".to_owned(),
@@ -61,8 +61,9 @@ pub(super) fn next_setup_step(facts: &VerdictFacts<'_>, election: Election<'_>) 
         );
         return Some(Unknown.because(Kind::HalfSetUp, format!("{begin}; {what}"), remedy + or));
     }
-    // Infer an incomplete setup from an unfit host, because a daemon does not read why other hosts
-    // cannot lead, and a witness does not probe the VIP.
+    // Look for another host that runs vip-elector but cannot lead, and suggest that keepalived has
+    // the VIP there. This is a guess: a daemon does not read why other hosts cannot lead, and a
+    // witness does not even probe the VIP.
     let is_own = |host: &str| facts.own == Some(host);
     let is_witness = election
         .entries
@@ -84,8 +85,8 @@ pub(super) fn next_setup_step(facts: &VerdictFacts<'_>, election: Election<'_>) 
 /// Returns the next setup step if this host is keepalived's master and the store is unreachable, as
 /// it is before a second machine has joined.
 pub(super) fn without_store(facts: &VerdictFacts<'_>, why: &str) -> Option<Reason> {
-    // Only a daemon that is still joining and knows of no leader qualifies. If the group has a
-    // leader, keepalived holding the VIP is a split brain instead.
+    // Assume an unfinished setup only if the daemon is still getting its first session and knows of
+    // no leader. If the group has a leader, keepalived holding the VIP is a split brain instead.
     let daemon = facts.daemon.filter(|daemon| {
         daemon.role == Role::Joining && daemon.occupied.is_none() && facts.leader.is_none()
     })?;

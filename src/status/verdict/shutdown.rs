@@ -9,8 +9,11 @@ use super::facts::{HostReport, server_on};
 use super::servers::{Running, ServerFaults};
 use crate::wording::Wording;
 
-/// Returns those of `others` whose store servers must stay up while `host` is off. The flag in
-/// `others` is true for a drained host, which may be switched off at any moment.
+/// Checks that the store keeps its quorum while `host` is powered off. Returns those of `others`
+/// that run a store server and must stay up meanwhile.
+///
+/// Each item of `others` is a host's name and whether it is drained. A drained host counts as off,
+/// because it may be switched off at any moment.
 ///
 /// # Errors
 ///
@@ -33,8 +36,8 @@ pub(crate) fn relies_on<'a>(
         return Err(unknown("no servers are listed"));
     }
     let server_of = |host: &str| {
-        // Fall back to the local daemon's report, because a process with more than 100 groups
-        // writes none to the store.
+        // A host's report names its store server. If the store has no report for this host, use the
+        // local daemon's: a daemon with more than 100 groups writes none to the store.
         let entry = entries.candidates.iter().find(|entry| entry.value == host);
         let local = daemon
             .filter(|report| entry.is_some_and(|entry| entry.session.as_str() == report.session));
@@ -56,8 +59,8 @@ pub(crate) fn relies_on<'a>(
         }
     }
     let live = entries.candidates.iter().chain(&entries.witnesses);
-    // Use only the reports of hosts that have an entry. A drained host has none, and its report is
-    // stale.
+    // Use only the reports of hosts that are currently registered as candidates or witnesses. A
+    // drained host is not, and its last report is stale.
     let reports = Vec::from_iter(live.clone().filter_map(|entry| {
         HostReport::stored(entries, &entry.value)
             .filter(|report| report.session == entry.session.as_str())

@@ -26,8 +26,8 @@ const TAKEOVER_ALLOWANCE: Duration = Duration::from_millis(500);
 /// stopped.
 const DETECTION_ALLOWANCE: Duration = Duration::from_millis(1500);
 
-/// Adds the problems of the leader's standbys and voters to `verdict`. Returns the estimated
-/// failover time, or `None` if there is no standby.
+/// Adds to `verdict` the problems of the hosts that could replace the leader or extend its lease.
+/// Returns the estimated failover time, or `None` if there is no standby.
 pub(super) fn evaluate(
     facts: &VerdictFacts<'_>,
     election: Election<'_>,
@@ -49,8 +49,9 @@ pub(super) fn evaluate(
     });
     let has_reported =
         |host| HostReport::stored(entries, host).is_some_and(|report| report.network.is_some());
-    // Expect reports only if the leader's is recent. Processes that grow beyond 100 groups stop
-    // writing reports, and leave their last ones behind.
+    // Expect the standbys to write status reports only if the leader has written one recently.
+    // Daemons stop writing reports once they run more than 100 groups, and their last reports stay
+    // in the store.
     let shares_reports = HostReport::stored(entries, leader)
         .and_then(|report| report.at)
         .is_some_and(|at| election.at.saturating_sub(at) <= HostReport::OUTDATED);
@@ -64,8 +65,9 @@ pub(super) fn evaluate(
             let what = format!("port, firewall and hooks of {standby}");
             verdict.unchecked.push(what);
         } else if !is_reporting && has_reported(standby) && shares_reports {
-            // The standby has just started or been resumed. Its previous process wrote reports, so
-            // a new one is pending.
+            // The standby's stored report is from an earlier session, so the host has just
+            // restarted or been resumed. Treat its network checks as pending until it writes a new
+            // report.
             verdict.push(network::awaits_answer(standby));
         }
     }
@@ -87,13 +89,14 @@ pub(super) fn evaluate(
     ))
 }
 
-/// Returns the reason for a leader without a standby, with the remedy for the first `absent` host.
+/// Returns the problem to report if no standby could replace the leader. `absent` explains why each
+/// other host cannot lead, and its first item supplies the remedy.
 fn no_standby(facts: &VerdictFacts<'_>, leader: &str, mut absent: Vec<Reason>) -> Reason {
     absent.extend(lacking(facts));
     let why = String::from_iter(absent.iter().map(|reason| format!("; {}", reason.what)));
     let what = format!("there is no standby to take over from {leader}{why}");
-    // With the private etcd, do not advise copying the file: `join` writes the machine's own name
-    // and address into it.
+    // Normally the advice is to use the same file on a second host. That is wrong on a site set up
+    // with `join`, which writes each machine's own name and address into its file.
     let remedy = match facts.store.is_private {
         true => {
             "start vip-elector on a second host that has joined, or add one with `init --update --add-host`"
@@ -104,8 +107,8 @@ fn no_standby(facts: &VerdictFacts<'_>, leader: &str, mut absent: Vec<Reason>) -
     reason.caused_by(absent.first()).if_lost(leader)
 }
 
-/// Returns the worst-case failover time. If that relies on assumed raft timers, says so in
-/// `verdict.unchecked`.
+/// Returns the worst-case failover time. If the estimate has to assume the store's default raft
+/// timers, adds that caveat to `verdict.unchecked`.
 fn failover_time(
     facts: &VerdictFacts<'_>,
     election: Election<'_>,
@@ -117,14 +120,15 @@ fn failover_time(
     let list = election.list();
     let store = facts.store;
     let wait = match list {
-        // The first round of the store's raft election overlaps with the lock-delay. Allow for a
-        // second round in case of a split vote.
+        // With fast takeover and known raft timers, assume that the store's raft leader dies
+        // together with ours. The first round of the raft election runs during the lock-delay. Add
+        // a second round in case of a split vote.
         Some(list) if list.is_direct && store.has_known_timers => {
             let round = store.election / 2;
             return list.lock_delay.max(round) + round + TAKEOVER_ALLOWANCE;
         }
-        // Assume the long lock-delay, because a single late reply from a voter disables fast
-        // takeover.
+        // Fast takeover is available now, but one late heartbeat reply from a peer disables it. So
+        // assume the slower path: detecting the failure, then waiting for the long lock-delay.
         Some(list) if list.is_direct => DETECTION_ALLOWANCE + lock_delay.max(list.lock_delay),
         Some(list) => election.ttl + list.lock_delay,
         None => election.ttl + lock_delay,
@@ -137,8 +141,9 @@ fn failover_time(
         Some(report) => report.beside_raft_leader,
         None => facts.server_on(leader, reports).is_some(),
     };
-    // Leave out the raft election only if the leader has voters and does not run the raft leader.
-    // Without voters, the loss of the raft leader on any machine takes the VIP down.
+    // The estimate can omit the store's raft election only if two conditions hold. The leader must
+    // not run the raft leader itself. And it must have peers that extend its lease, or losing the
+    // raft leader on any machine would take the VIP down.
     if list.is_some() && !hosts_raft_leader {
         return wait + TAKEOVER_ALLOWANCE;
     }
@@ -150,8 +155,8 @@ fn failover_time(
     store.election + wait + TAKEOVER_ALLOWANCE
 }
 
-/// Downgrades this standby's unanswered probes of the VIP from `Down` to `AtRisk`, if another
-/// standby gets replies to the same kind of probe.
+/// Lowers "the VIP does not respond" from `Down` to `AtRisk` if only this standby has the problem,
+/// that is, if another standby gets replies to the same kind of probe.
 fn downgrade_local_probe_failure(
     facts: &VerdictFacts<'_>,
     leader: &str,
@@ -175,8 +180,9 @@ fn downgrade_local_probe_failure(
     }
 }
 
-/// Adds the hosts whose health check fails under `health-mode: prefer`, which only lowers their
-/// priority. A failing standby is just a note if the `best` standby is healthy.
+/// Reports the hosts whose health check fails under `health-mode: prefer`, where a failure only
+/// lowers the host's priority. An unhealthy standby is only a note if the standby that would take
+/// over (`best`) is healthy.
 fn add_failing(
     entries: &GroupRead,
     leader: &str,
@@ -187,7 +193,8 @@ fn add_failing(
     let candidates = entries.candidates.iter();
     let demoted = candidates.filter(|entry| is_demoted(entry.priority));
     let mut hosts = BTreeSet::from_iter(demoted.map(|entry| entry.value.as_str()));
-    // Check the leader's report as well, because a leader may have no candidate entry.
+    // A lowered priority shows which candidates are unhealthy. The leader may not be registered as
+    // a candidate, so check its report as well.
     if reports.get(leader).is_some_and(|own| own.failing.is_some()) {
         hosts.insert(leader);
     }
@@ -331,8 +338,9 @@ fn evaluate_vouching(
     verdict: &mut Verdict,
 ) {
     let store = facts.store.title;
-    // Skip these checks if any host has vouching disabled, because the failover estimate then
-    // already includes the store's raft election.
+    // The following checks test whether peers can keep the leader's lease alive while the store is
+    // unavailable (vouching). Skip them if any host has vouching disabled, because the failover
+    // estimate then already allows for a raft election in the store.
     if election.live().any(|entry| entry.machine.is_none()) {
         return;
     }
@@ -352,8 +360,9 @@ fn evaluate_vouching(
             format!("run `vip-elector status` on {leader} to see which hosts do not respond");
         verdict.push(AtRisk.because(Kind::ClosedPort, what, remedy));
     }
-    // A sole voter that also runs a store server is a risk: that server may become raft leader at
-    // any time, and the host remains the only voter even then.
+    // Report a risk if only one peer extends the leader's lease, and that peer also runs a store
+    // server. The server may become raft leader at any time. If that machine then fails, the leader
+    // loses both the store and its only peer, and drops the VIP.
     let voters = others.iter().map(|entry| entry.value.as_str());
     if let [only] = Vec::from_iter(voters.filter(|host| *host != leader))[..]
         && facts.server_on(only, reports).is_some()

@@ -65,9 +65,11 @@ pub(super) fn evaluate_unreachable(facts: &VerdictFacts<'_>, why: &str, verdict:
     }
 }
 
-/// Returns whether the lock is the only evidence of a leader, which may well not hold the VIP. A
-/// store that is too slow to renew leases and accept reports can still serve a read that has a long
-/// timeout.
+/// Returns whether the lock names a leader, but there is reason to doubt that the leader holds the
+/// VIP.
+///
+/// A store can be too slow to renew leases and accept reports, and yet answer a read that has a
+/// long timeout. The lock in that read proves little, unless this host leads or the VIP responds.
 pub(super) fn shows_only_lock(facts: &VerdictFacts<'_>, reports: &Reports<'_>) -> bool {
     let cannot_commit = facts.store_health().is_some_and(|health| {
         !ServerFaults::of(health, None).leave_quorum(&health.servers, &[], true)
@@ -84,8 +86,8 @@ pub(super) fn shows_only_lock(facts: &VerdictFacts<'_>, reports: &Reports<'_>) -
 /// Returns the cause and remedy of a store outage, if the state of the store's servers explains it.
 pub(super) fn outage_cause(facts: &VerdictFacts<'_>) -> Option<(String, String)> {
     let (store, faults) = (facts.store, faults(facts)?);
-    // Do not infer from other hosts' entries that their machines are running, because the entries
-    // may be stale.
+    // Do not assume that a machine is running just because its daemon has a session. During a store
+    // outage, that information may be stale.
     let running = Running {
         with_session: Vec::new(),
         ..facts.running(&Reports::new())
@@ -209,8 +211,9 @@ fn evaluate_quorum(
     all.len() == 1 && leader.is_none()
 }
 
-/// Records that the store's servers could not be checked. Returns whether the group can be ready
-/// anyway, which is so in Patroni mode, where the daemon has permissions only for Patroni's keys.
+/// Records that the store's servers could not be checked, and returns whether the verdict may still
+/// be `Ready`. It may only in Patroni mode, where the daemon's permissions cover only Patroni's
+/// keys.
 fn not_checked(facts: &VerdictFacts<'_>, why: &str, verdict: &mut Verdict) -> bool {
     let title = facts.store.title;
     let what = format!("whether the store's quorum would survive a server failure: {why}");
@@ -229,8 +232,8 @@ fn not_checked(facts: &VerdictFacts<'_>, why: &str, verdict: &mut Verdict) -> bo
         _ => facts.store.show_servers,
     };
     let reason = Unknown.because(Kind::StoreQuorum, format!("cannot check {what}"), remedy);
-    // If the store responds but hides all of its servers, a permission is missing. That is not
-    // transient, so do not delay the advice.
+    // If the store lists its servers but shows the state of none, a permission is missing. That
+    // will not clear by itself, so give the repair advice at once.
     let may_pass = hidden == 0 || hidden < voters.len();
     let daemon = facts.daemon.filter(|_| may_pass);
     verdict.reasons.push(postpone(reason, daemon));

@@ -1,9 +1,10 @@
 //! Pure: reports the split brain that results if vip-manager leaves the VIP on a host that no
 //! longer leads.
 //!
-//! Only that host can see the stray VIP. It is often drained or unhealthy, and then has no entry in
-//! the store to validate its report. So it writes the report anyway, and the other hosts trust the
-//! report for as long as it is recent.
+//! Only that host can see the stray VIP, so it must tell the others through its report in the
+//! store. Normally a report counts only while its host is registered as a candidate or witness. But
+//! this host is often drained or unhealthy, and so not registered. The other hosts therefore accept
+//! a report of a stray VIP for as long as it is recent.
 
 use std::net::IpAddr;
 
@@ -15,8 +16,8 @@ use super::value::State::Down;
 /// The interval, in seconds, at which a host rewrites its report while it has a stray VIP.
 pub(crate) const RENEWAL_SECS: u64 = 10;
 
-/// How many seconds a report of a stray VIP stays valid if its host has no entry in the store. The
-/// host may have been switched off since.
+/// How many seconds other hosts believe a report of a stray VIP from a drained or unhealthy host.
+/// Such a host has no session-bound key that would show whether it is still running.
 const VALIDITY_SECS: u64 = 60;
 
 /// Returns the reason that the host with the stray `vip` reports.
@@ -30,15 +31,17 @@ pub(crate) fn reason(vip: IpAddr) -> Reason {
     )
 }
 
-/// Returns the reasons in `report` that are about a stray VIP. JSON has only their code,
-/// `two-holders`, but a host that does not lead publishes that code for no other cause.
+/// Returns the problems in another host's `report` that are about a stray VIP. In JSON they have
+/// only the general split-brain code, `two-holders`. That is enough, because a non-leader publishes
+/// this code only for a stray VIP.
 pub(crate) fn reasons_in(report: &HostReport) -> impl Iterator<Item = &Reason> {
     let reasons = report.reasons.iter();
     reasons.filter(|reason| !report.leads && reason.is(Kind::TwoHolders))
 }
 
-/// Returns the stray VIPs recently reported by hosts that have no entry in the store, and are
-/// therefore missing from `reports`.
+/// Returns the stray VIPs that drained or unhealthy hosts have recently reported. `reports` covers
+/// only the leader, candidates and witnesses, so this reads the remaining reports from the store's
+/// entries.
 pub(super) fn on_unfit_hosts(
     election: Election<'_>,
     leader: &str,

@@ -13,8 +13,8 @@ use super::kind::Kind;
 /// health checks and other hosts.
 const MAX_SENTENCE: usize = 600;
 
-/// The kinds of reasons that, in the state `Unknown`, mean that it is uncertain whether clients are
-/// being served.
+/// The kinds of problems that concern whether clients reach the VIP right now. If one of them has
+/// the state `Unknown`, the verdict must not claim that the VIP is served.
 const OF_SERVICE: &[Kind] = &[
     Kind::CutOff,
     Kind::Firewall,
@@ -55,8 +55,8 @@ pub struct Reason {
     /// The host or store server, if any, whose failure would take the VIP down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub machine: Option<String>,
-    /// The repair advice that is withheld until the problem has [persisted](super::patience).
-    /// `remedy` holds a placeholder meanwhile.
+    /// The repair advice that is withheld until the problem has [persisted](super::repair_delay).
+    /// Meanwhile, `remedy` only tells the operator to check again.
     #[serde(skip)]
     pub(crate) postponed: Option<String>,
     /// The exact kind, which may be more specific than `code`. `None` if the reason was parsed from
@@ -251,15 +251,18 @@ impl Verdict {
         let is_service_unknown =
             |reason: &Reason| reason.state == State::Unknown && reason.is_any(OF_SERVICE);
         if self.reasons.iter().any(is_service_unknown) {
-            // List an unreachable store first. The last running machine of a site reaches no
-            // neighbour either, although its own network port works.
+            // List an unreachable store first, ahead of "no neighbour replies". If all other
+            // machines of a site are off, this host sees both problems, but its own network port is
+            // fine.
             let is_cause =
                 |reason: &Reason| reason.state == State::Unknown && reason.is(Kind::StoreSilent);
             self.reasons
                 .sort_by_key(|reason| (!is_cause(reason), !is_service_unknown(reason)));
             self.drop_risks();
         }
-        // Hide the advice to continue rolling out a new VIP until that VIP is known to be free.
+        // While a newly configured VIP is still being probed, hide the "hosts have different VIPs"
+        // problem. Its advice is to continue the rollout, which must wait until the VIP is known to
+        // be free.
         if self.has(Kind::NewAddress) {
             self.hide_symptoms(Kind::NewAddress);
         }
@@ -323,8 +326,8 @@ pub(crate) fn check_line(all: &[(String, Verdict)]) -> (String, u8) {
             more.len()
         ),
     };
-    // Also mention a manually added VIP in any other group, because it must be removed before
-    // following advice to switch a host on.
+    // The line describes only the worst group, but also mention a manually added VIP in any other
+    // group. The operator must remove that VIP before following any advice to power on a host.
     let mut others = all.iter().filter(|(other, _)| other != group);
     if let Some(manual) = others.find_map(|(_, verdict)| verdict.find(Kind::ByHand)) {
         what += &format!("; also, {manual}");

@@ -1,7 +1,7 @@
 //! Pure: finds running hosts whose version is too old to share a group with this one.
 //!
-//! Such a host is only reported. If the newer hosts refused to lead alongside it, the VIP would go
-//! to the host with the known faults.
+//! Newer hosts report such a host, but still take part in the election. If they refused, the VIP
+//! would go to the old version, with its known faults.
 
 use super::facts::VerdictFacts;
 use super::kind::Kind;
@@ -10,11 +10,10 @@ use super::value::{Reason, State};
 /// The major and minor number of the oldest release that may run in a group with this one.
 const OLDEST_SUPPORTED: [u32; 2] = [0, 8];
 
-/// Returns a reason for each running host that is known to be older than [`OLDEST_SUPPORTED`].
+/// Returns a problem for each running host that is known to be older than [`OLDEST_SUPPORTED`].
 ///
-/// The store has a host's version only while a session holds its candidate or witness entry. The
-/// version of a drained or unfit host, or of one in Patroni mode, is visible only to a command on
-/// that host.
+/// Only candidates and witnesses publish their version in the store. An old version on a drained or
+/// unfit host, or in Patroni mode, is detected only by a command that runs on that host.
 pub(super) fn unsupported_hosts(facts: &VerdictFacts<'_>) -> Vec<Reason> {
     // Skip this daemon's own entry: after adopting a session, it may still show the previous
     // process's version.
