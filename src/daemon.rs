@@ -89,8 +89,9 @@ pub(crate) enum Error {
     /// Another process already runs the groups of `--config-dir`.
     #[error(transparent)]
     DirectoryTaken(#[from] instance_lock::DirectoryTaken),
-    /// `--kernel-lease=off` is set, but the kernel cannot tag addresses with a protocol ID. Without
-    /// that tag, a later process could not recognise a VIP that has no lifetime as ours.
+    /// `--kernel-lease=off` is set, but the kernel cannot tag addresses with a protocol ID. In that
+    /// mode a VIP never expires, and after a crash the next process needs the tag to recognise the
+    /// VIP as ours.
     #[error(
         "--kernel-lease=off needs Linux 5.18 or later, which can tag VIPs as added by \
          vip-elector; omit the option, or set it to auto"

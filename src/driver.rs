@@ -39,8 +39,8 @@ use crate::peers::{PeerUpdate, Peers, Received, UNKNOWN_LEADER};
 use crate::status::snapshot::{EventSummary, NOTICE_INTERVAL, Snapshot};
 use crate::system::keepalived;
 
-/// The maximum number of cached call results that one step feeds back into the machine. Each result
-/// may cause another call, so the chain must be bounded.
+/// The maximum number of store calls per step that are answered from cache and fed straight back
+/// into the state machine. Each result may cause another call, so the chain must be bounded.
 const MAX_KNOWN_RESULTS: usize = 4;
 
 /// The dependencies and channels that one group's driver uses.
@@ -142,11 +142,12 @@ struct Driver<S, C, M, O> {
     stop: oneshot::Receiver<()>,
     /// Whether the request to stop has been received.
     stopping: bool,
-    /// While the request to stop is held back, the deadline for passing it to the machine. See
+    /// If a request to stop is being delayed, the time at which it is passed to the state machine
+    /// at the latest. The delay lets a leader that depends on this host switch to a long lease; see
     /// [`Pacing::stop_notice`].
     stop_deadline: Option<Timestamp>,
-    /// Whether the machine has been sent `Event::Withdraw`, which announces the delayed request to
-    /// stop.
+    /// Whether the state machine has been told, by `Event::Withdraw`, that a delayed stop is
+    /// coming.
     has_withdrawn: bool,
     pacing: Arc<Pacing>,
     published_at: Timestamp,
@@ -160,8 +161,8 @@ struct Driver<S, C, M, O> {
     snapshot_tx: watch::Sender<Snapshot>,
     handover_permits: Arc<Semaphore>,
     handover_permit: Option<HandoverPermit>,
-    /// Receives the machines that claim one of the VIPs. Set only while such a claim would make
-    /// this leader step down.
+    /// Receives a message whenever another machine claims one of the VIPs over ARP or NDP. Set only
+    /// while such a claim would make this leader step down, and during that step-down.
     claims: Option<mpsc::Receiver<Occupant>>,
 }
 
@@ -169,8 +170,8 @@ struct Driver<S, C, M, O> {
 /// deferred.
 #[derive(PartialEq, Eq)]
 enum Effect {
-    /// The step at most sent datagrams and extended the lease. It made no request, and no other
-    /// change to the VIP's desired state.
+    /// The step did nothing beyond sending datagrams and extending the lease: no store request, and
+    /// no other change to the VIP's desired state.
     OnlyDatagrams,
     More,
 }
@@ -241,8 +242,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             if matches!(event, Some(Event::Health(_))) {
                 self.record_checks();
             }
-            // The shared socket may have vouched for the leader on this group's behalf. The machine
-            // must learn of that promise before it decides anything.
+            // While this task slept, the process's peer socket may have answered the leader's
+            // heartbeats for it, each time promising not to take the lock for one lock-delay. The
+            // state machine must learn of the latest promise before it decides anything.
             if self.runner.peers.take_proxy_back() {
                 let at = self.runner.peers.vouched_at();
                 let at = at.unwrap_or_else(|| self.clock.now());
@@ -256,9 +258,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Returns whether `deadline` is only the leader's heartbeat timeout, and the process's shared
-    /// socket will report that timeout. The group then needs no timer; otherwise thousands of
-    /// groups would each wake several times a second.
+    /// Returns whether the group can sleep past `deadline`, because that is only the timeout for
+    /// the leader's heartbeats and the process's shared socket will wake the group if they stop.
+    /// With their own timers, thousands of groups would each wake several times a second.
     fn is_silence_reported(&self, deadline: Option<(Timestamp, DeadlineReason)>) -> bool {
         let is_for_silence = matches!(deadline, Some((_, DeadlineReason::Silence)));
         let leader = self.machine.listens_to().filter(|_| is_for_silence);
@@ -272,8 +274,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         let pulse = now + self.pacing.loop_interval;
 
         let wake_at = [deadline, self.stop_deadline].into_iter().flatten();
-        // The machine may return a deadline that has long passed. Clamp it, so that it is not
-        // recorded as a pause of the process.
+        // The state machine may return a deadline that has long passed. Clamp it to now, because
+        // any lateness after `wake_at` is recorded as a pause of the process.
         let wake_at = wake_at.fold(pulse, Timestamp::min).max(now);
         let event = self.event_before(wake_at).await;
         self.snapshot_tx.send_if_modified(|snapshot| {
@@ -325,11 +327,12 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Handles the request to stop. If `stop_notice` is set, the request is held back, so that a
-    /// leader which depends on this voter can first switch to a long lease.
+    /// Handles the request to stop. Returns `Event::Stop` unless the stop must be delayed.
     ///
-    /// Returns `Event::Stop` if the request is not held back. Otherwise returns the leader's newest
-    /// unprocessed heartbeat, if any, which shows whether its lease is short.
+    /// If `stop_notice` is set, this host first tells its peers that it is stopping, and delays the
+    /// stop. A leader whose short lease depends on this host's heartbeat replies can then switch to
+    /// a long lease. In that case, returns the leader's newest unprocessed heartbeat, if any, which
+    /// shows whether its lease is short.
     fn announce_stop(&mut self) -> Option<Event> {
         let Some(notice) = self.pacing.stop_notice else {
             return Some(Event::Stop);
@@ -381,8 +384,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         } else {
             Duration::ZERO
         };
-        // Most of a leader's steps only send a heartbeat, or extend the lease from the voters'
-        // replies. Publishing the status is deferred for those.
+        // Most of a leader's steps only send a heartbeat, or extend the lease from the peers'
+        // replies. Such steps need not publish the full status at once.
         let status_delay = match self.step(now, event) == Effect::OnlyDatagrams && is_beat {
             true => self.pacing.datagram_status_delay,
             false => status_delay,
@@ -403,9 +406,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         self.send_store_notice(now);
     }
 
-    /// Notifies the other hosts if this leader cannot reach the store. A process with many groups
-    /// skips this, because it shares no probe results and the notifications would wake thousands of
-    /// groups.
+    /// If this host leads but cannot reach the store, tells the other hosts so by datagram. A
+    /// process with more than 100 groups skips this: its groups exchange no probe reports, and the
+    /// datagrams would wake thousands of groups.
     fn send_store_notice(&mut self, now: Timestamp) {
         if now >= self.store_notice_due
             && !self.pacing.has_worker_threads
@@ -424,8 +427,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         let (rank, standbys) = self.machine.rank_among_standbys(status.holder.as_ref());
         self.runner.peers.set_rank(rank, standbys);
         let problem = status.problem.as_ref();
-        // Probe without a known leader only during an outage or a long wait, not just before a
-        // takeover. A proxy's late reply could be mistaken for a reply to the takeover's own probe.
+        // With no known leader, probe the VIP only during a store outage or a long wait for a lost
+        // leader. Do not probe just before a takeover: a late proxy ARP reply could be mistaken for
+        // a reply to the takeover's own probe, which checks that the VIP is free.
         let is_unknown = status.holder.is_none()
             && !matches!(status.phase, Phase::Leading(_))
             && (problem.is_some_and(|problem| problem.kind == FailureKind::Unavailable)
@@ -437,8 +441,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 .found_without_store
                 .map(|found| found == Reachability::Answers);
         }
-        // Also probe a leader that has lost its session. It keeps the VIP while this host vouches,
-        // and this host stops vouching if the leader's network port is dead.
+        // Also probe the VIP of a leader that has lost its session but stays leader because this
+        // host extends its lease. If the probes show that the leader's network port is dead, this
+        // host stops extending the lease.
         let vouched = status.vouches_for.as_ref().and(self.machine.listens_to());
         let leader = status
             .holder
@@ -472,9 +477,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
         }
     }
 
-    /// Passes an event to the machine, performs the resulting actions, and publishes the VIP's
-    /// desired state. Results of calls that need no request are fed back to the machine
-    /// immediately.
+    /// Passes an event to the state machine, performs the resulting actions, and publishes the
+    /// VIP's desired state. If a store call can be answered from cache, its result is fed back to
+    /// the machine immediately.
     fn step(&mut self, now: Timestamp, event: Event) -> Effect {
         let works = self.fence_works();
         self.machine.observe(Observation::Fence { works });
@@ -529,8 +534,9 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
 
     fn listen_for_claims(&mut self) {
         if !self.machine.heeds_claims() {
-            // Keep the receiver while stepping down. Claims come in bursts, and dropping it would
-            // let the rest of a burst trigger an announcement while the VIP is being removed.
+            // Stop listening for other machines' claims to the VIP, but not until the step-down has
+            // finished. Without a listener, this host answers a claim by announcing the VIP. Claims
+            // come in bursts, so it would announce a VIP that it is just removing.
             self.claims.take_if(|_| !self.machine.uses_permit());
         } else if self.claims.is_none() {
             self.claims = self
@@ -552,8 +558,8 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             return;
         };
         self.snapshot_tx.send_if_modified(|snapshot| {
-            // Do not update a lease whose parameters have changed. The log must detect that change
-            // by comparing the next full status with this one.
+            // Leave the published lease alone if its parameters have changed. The transition log
+            // detects that change by comparing the next full status with the published one.
             if let Phase::Leading(shown) = &mut snapshot.status.phase
                 && shown.params() == lease.params()
             {

@@ -25,8 +25,9 @@ pub(crate) struct Wording {
     pub(crate) name: &'static str,
     /// The store's name in messages.
     pub(crate) title: &'static str,
-    /// Whether the store is the private etcd that `join` installs. Its operator has no client for
-    /// it other than vip-elector's commands.
+    /// Whether the store is the etcd that `join` installs for vip-elector alone. Messages then
+    /// avoid suggesting etcdctl, because the operator has only vip-elector's commands for that
+    /// etcd.
     pub(crate) is_private: bool,
     /// What the store grants permissions to: a "token" or a "user".
     pub(crate) account: &'static str,
@@ -66,7 +67,7 @@ pub(crate) struct Wording {
     /// The maximum commit latency of a store server. Beyond it, the server is reported as slow,
     /// because the failover estimate would not hold.
     pub(crate) commit_limit: Duration,
-    /// Whether the Go-compatible log format calls a session a "lease".
+    /// Whether the log format that imitates the earlier Go tool calls a session a "lease".
     pub(crate) go_logs_lease: bool,
     /// The store-specific terms for the messages of [`vip_core`].
     pub(crate) core: StoreNouns,

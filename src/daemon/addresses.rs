@@ -33,8 +33,8 @@ pub(super) struct GroupAddresses {
     /// Access to the kernel. `None` if this daemon does not manage the VIPs, in which case no task
     /// is started.
     pub(super) kernel: Option<Arc<SharedKernel>>,
-    /// Whether to run the watchdog task, which renews the nftables fence that mutes the VIPs when
-    /// the lease ends, whatever the lock-delay is.
+    /// Whether to run the watchdog task, which passes the end of the lease to the nftables rules
+    /// that then mute the VIPs. If set, the task runs regardless of the lock-delay.
     pub(super) is_watched: bool,
     /// The value of the option `address-lifetime`, if it is set.
     pub(super) lifetime: Option<Duration>,
@@ -158,7 +158,8 @@ impl RunningAddresses {
             let ended = tokio::select! {
                 biased;
                 ended = driving.join_next() => ended,
-                // In a normal shutdown the driver ends first, so the branch above wins.
+                // A VIP task has ended before the driver, which is a failure. In a normal shutdown
+                // the driver ends first.
                 Some(_) = tasks.join_next() => None,
             };
             // Without the VIP task, the state of the VIPs is unknown, so fail and let the group be

@@ -40,8 +40,8 @@ use crate::vip::probe::Manager;
 use crate::vip::shared_kernel::SharedKernel;
 use crate::wording;
 
-/// The interval between checks of other machines. While one of them has a fault, they are checked
-/// as often as this host, every `LOCAL_CHECK_INTERVAL`.
+/// The interval between checks of the store's servers and Patroni's members. While one of them has
+/// a fault, `LOCAL_CHECK_INTERVAL` applies instead.
 pub(super) const REMOTE_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 pub(super) const LOCAL_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -151,17 +151,17 @@ impl ServerMemory {
     /// lasted for `took`.
     ///
     /// Each check makes every server write to disk, so a slow store is checked less often. A store
-    /// that only lacks a quorum is not treated as slow: it lists its servers at once, so the check
-    /// takes only half of its timeout.
+    /// without a quorum commits nothing either, but must not count as slow. It is recognised by a
+    /// shorter check: it lists its servers at once, so the check takes only half of its timeout.
     fn min_pause(&mut self, health: Option<&StoreHealth>, took: Duration) -> Duration {
         if let Some(StoreHealth { servers, slow, .. }) = health {
             let is_fast =
                 |server: &Server| server.is_up != Some(false) && !slow.contains(&server.name);
             let works = !slow.is_empty() || took > TIMEOUT * 2 / 3;
             let is_slow = works && !servers.voters.iter().any(is_fast);
-            // Require two slow checks in a row, since one may be due to a pause of this machine.
-            // Only in Patroni mode is one slow disk result enough, because an elector's `ready`
-            // verdict depends on the disks.
+            // Back off only after two slow checks in a row, since one may be due to a pause of this
+            // machine. In Patroni mode, one report of a slow disk is enough. Election mode cannot
+            // afford that, because its verdict needs fresh disk results to become `ready`.
             let is_confirmed = self.was_slow || self.follows && !slow.is_empty();
             (self.was_slow, self.spares) = (is_slow, is_slow && is_confirmed);
         }
@@ -172,8 +172,9 @@ impl ServerMemory {
         }
     }
 
-    /// Returns `links` without those that have failed for the first time, since a single failure
-    /// may be due to a pause of this machine. `confirmed` is the previous result.
+    /// Returns the probed `links` between store servers, leaving out each failure that is seen for
+    /// the first time. A single failure may be due to a pause of this machine. `confirmed` is this
+    /// function's previous result.
     fn confirm(&mut self, mut links: Links, confirmed: &Links) -> Links {
         let last = std::mem::replace(&mut self.last_links, links.clone());
         links.retain(|name, link| {
@@ -252,8 +253,8 @@ fn is_here(server: &Server) -> bool {
     server.addresses.iter().any(is_own)
 }
 
-/// Returns the names of the private etcd's members whose addresses are missing from this host's
-/// configured endpoints.
+/// Returns the etcd members that are missing from this host's `dcs-endpoints`. Applies only to the
+/// etcd that `join` installs.
 fn unlisted(reach: &Reach, health: &StoreHealth) -> Vec<String> {
     // Skip the check if any endpoint is a DNS name: the operator keeps such names up to date.
     let listed: Option<Vec<_>> = reach.endpoints.iter().map(Endpoint::ip).collect();
@@ -335,8 +336,9 @@ pub(super) async fn of_host(
     let mut interval = WriteThrottle::default();
     let (mut stray_vips, mut manager) = (StrayVips::default(), VipManagerWatch::default());
     loop {
-        // Track how long each problem has lasted only if this host writes reports. That would take
-        // too long with more than 100 groups, and Patroni mode has different problems.
+        // Track how long each problem has lasted, so that repair advice can be delayed. Do so only
+        // if this host writes reports to the store. Otherwise it either has over 100 groups, where
+        // tracking is too slow, or is in Patroni mode, which has different problems.
         let lasting = store
             .is_some()
             .then(|| symptoms.persistent_codes(&verdicts(&registry), clock::now()));
@@ -379,8 +381,8 @@ pub(super) async fn of_host(
                 sleep(REMOTE_CHECK_INTERVAL).await;
             }
         }
-        // Wake up early when another check has a new result, because the other hosts are waiting
-        // for it.
+        // Wake up early when another check has a new result, so that it reaches the other hosts
+        // promptly through this host's report.
         tokio::select! {
             () = tick(LOCAL_CHECK_INTERVAL) => {}
             Ok(()) = findings.changed(), if store.is_some() => {
@@ -428,11 +430,13 @@ async fn write_reports(registry: &StatusRegistry, store: &AdminClient, reports: 
     refusal.is_some()
 }
 
-/// Returns the problems of a host on which vip-manager manages the VIP. A missing VIP is reported
-/// only if `checks_vip` is set; the verdict uses that problem only while the host leads.
+/// Returns the problems of a host on which vip-manager manages the VIP: vip-manager is stopped or,
+/// if `checks_vip` is set, the VIP is not on this host. The verdict ignores a missing VIP unless
+/// this host leads.
 fn of_vip_manager(group: &Group, is_stopped: bool, checks_vip: bool) -> Vec<Reason> {
-    // A VIP that we cannot see may still be on the host, if this process has its own network
-    // namespace.
+    // A missing VIP counts as down only if vip-manager is stopped and the VIP is not routed by a
+    // provider. Otherwise it may be on the host but invisible to us, as when this process has its
+    // own network namespace.
     let state = match is_stopped && !group.is_routed {
         true => State::Down,
         false => State::Unknown,

@@ -40,9 +40,9 @@ use crate::vip::shared_kernel::SharedKernel;
 /// The maximum number of groups in a process that hand over their locks concurrently. The other
 /// groups keep leading meanwhile, so each VIP is down only during its own handover.
 ///
-/// This is as many handovers as fit into the transactions that may be in flight. Each handover
-/// takes four operations: check the successor's entry, release the lock, lock the key for the
-/// successor, and delete our own entry.
+/// The limit is the number of handovers that fit into the store transactions that may be in flight
+/// at once. Each handover takes four operations: check the successor's entry, release the lock,
+/// lock the key for the successor, and delete our own entry.
 pub(super) const HANDOVERS: usize = CHANGES * (OPERATIONS / 4);
 
 /// The resources that all groups of the process share: those that a reload never replaces, and
@@ -55,8 +55,8 @@ pub(super) struct ProcessContext {
     pub(super) store: StoreConnection,
     /// A random ID of this process, which is part of its session names.
     pub(super) process: u64,
-    /// This machine's ID, or `None` if vouching (keeping a leader alive through store outages) is
-    /// disabled or the machine has no ID.
+    /// This machine's ID, which hosts need in order to extend each other's leases during a store
+    /// outage (vouching). `None` if that feature is disabled or the machine has no ID.
     pub(super) machine: Option<MachineId>,
     pub(super) kernel: Option<Arc<SharedKernel>>,
     pub(super) prober: Arc<Prober>,
@@ -101,8 +101,8 @@ impl ProcessContext {
     /// Creates a group's runtime without starting it. The runtime publishes its state through
     /// `snapshot_tx`.
     ///
-    /// `last` is the previous process's session record. It is `None` unless this process holds the
-    /// group's lock file, and the runtime then saves no state to disk.
+    /// `last` is what the previous process saved on disk about its session. It is `None` if this
+    /// process does not hold the group's lock file; the runtime then saves no state to disk.
     pub(super) async fn create_group_runtime(
         &self,
         plan: GroupPlan,
@@ -111,8 +111,9 @@ impl ProcessContext {
         snapshot_tx: &watch::Sender<Snapshot>,
     ) -> Result<GroupRuntime, Error> {
         let secret = match last {
-            // Only a host that vouches for leaders needs to keep its secret, so that its peers
-            // recognise it after a restart.
+            // Load or create the secret that authenticates peers' datagrams. It is kept on disk
+            // only if this host extends leaders' leases, so that they still recognise it after a
+            // restart.
             Some(_) if plan.options.machine.is_some() => {
                 let file = SecretFile::of(&self.directory, plan.group.name());
                 self.disk.run(move || file.get()).await.flatten()

@@ -72,8 +72,8 @@ pub(super) async fn supervise(
         reach,
         false,
     ));
-    // A process with more than 100 groups writes no host reports, because they would double the
-    // number of keys that every host reads.
+    // A process with more than 100 groups, recognised by its separate network thread, writes no
+    // status reports to the store. They would double the number of keys that every host reads.
     let reporting = network.is_none().then(|| store.admin());
     services.start_checks(&config, reporting, common.checks.clone());
     services.open_control().await;
@@ -119,8 +119,8 @@ pub(super) async fn supervise(
     };
     writing.abort();
     let last_write = async {
-        // Do not write the history after an error, because the trigger key may belong to another
-        // program.
+        // Write the final leader history only after a clean stop. The error may be that the trigger
+        // key belongs to another program, and nothing may then be written below it.
         if ended.is_ok() {
             history.finish().await;
         }
@@ -256,8 +256,9 @@ async fn run_groups(
     }
 }
 
-/// Returns this machine's ID, which hosts need in order to vouch for each other's leaders. Returns
-/// `None` if vouching is disabled or `/etc/machine-id` is empty.
+/// Returns this machine's ID, which hosts need in order to extend each other's leases during a
+/// store outage (vouching). Returns `None` if vouching is disabled, or `/etc/machine-id` is missing
+/// or invalid.
 fn machine(config: &Config) -> Option<MachineId> {
     if !config.vouches() {
         return None;

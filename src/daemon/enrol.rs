@@ -38,8 +38,9 @@ pub(super) async fn run(registry: StatusRegistry, store: impl Admin) {
     }
 }
 
-/// Returns the unregistered hosts, each with those of its groups that this host leads. Only a
-/// leader can be sure that the trigger key does not belong to another program.
+/// Returns the running hosts that are not yet registered in the store, each with the groups to
+/// register it in. Covers only groups that this host leads, because only a leader can be sure that
+/// the trigger key is not another program's.
 fn new_hosts(registry: &StatusRegistry) -> BTreeMap<String, Vec<String>> {
     let mut hosts: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for group in &registry.groups().borrow().present {

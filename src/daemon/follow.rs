@@ -178,9 +178,9 @@ impl ClusterWatch {
         )
     }
 
-    /// Takes over any VIP that another program has added, and starts a task that keeps doing so. If
-    /// this daemon manages no local VIPs, starts the task that routes a Hetzner failover IP
-    /// instead.
+    /// Takes over the group's VIPs that another program has added on this host, and starts a task
+    /// that keeps doing so. If this daemon does not add VIPs to interfaces, starts the task that
+    /// routes a Hetzner failover IP instead.
     async fn take_over(
         &self,
         services: &mut Services,

@@ -59,8 +59,8 @@ pub(super) struct GroupRuntime {
     pub(super) snapshot_tx: watch::Sender<Snapshot>,
     /// Limits the number of concurrent handovers across all groups of the process.
     pub(super) handover_permits: Arc<Semaphore>,
-    /// Holds the result of an early read of the group's lock, which may be made before the group
-    /// starts to run.
+    /// Receives the result of a read of the group's lock that is made while other groups are still
+    /// being prepared, so that the election need not read it again at startup.
     pub(super) lock: LockToConfirm,
 }
 

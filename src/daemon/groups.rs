@@ -24,12 +24,12 @@ use crate::status::registry::GroupSnapshots;
 use crate::status::snapshot::Snapshot;
 use crate::status::totals::Totals;
 
-/// In a process with more than 100 groups, how long the other groups wait for the first one to get
-/// a session.
+/// How long the other groups wait at startup for the first group to get a session, which they can
+/// then share. Applies only to a process with more than 100 groups.
 const FIRST_SESSION: Duration = Duration::from_millis(500);
 
-/// The maximum number of concurrent lock reads at startup. Each needs its own connection, and
-/// groups are prepared faster than Consul responds.
+/// The maximum number of concurrent reads of the groups' locks at startup. Each read needs its own
+/// connection, and without a limit they would pile up faster than Consul responds.
 const MAX_LOCK_READS: usize = 6;
 
 /// The groups of this process.
@@ -117,9 +117,9 @@ impl Groups {
         }
         self.publish();
         prepared?;
-        // Start the groups only after all are prepared, so that they can batch their requests. Do
-        // not stagger the start if any group is adopting a session, because it may still hold its
-        // VIP and must not be delayed.
+        // Start the groups only after all are prepared, so that they can batch their requests. With
+        // many groups, the first gets a head start to create a session for all. Skip that delay if
+        // any group is resuming the previous process's session, because it may still hold its VIP.
         let is_adopting = new.iter().any(GroupSupervisor::is_adopting);
         let mut new = new.into_iter();
         if self.common.pacing().staggers_start
@@ -178,8 +178,8 @@ impl Groups {
         let (store, lock_reads) = (self.common.store.clone(), Arc::clone(&self.lock_reads));
         self.common.store.spawn(async move {
             let _permit = lock_reads.acquire().await;
-            // Skip the read if all of these groups have started by now: they have dropped their
-            // references, and read their locks themselves.
+            // Skip the read if no group needs the result any more. A group that has started drops
+            // its reference to the result, and reads its lock itself.
             if locks
                 .iter()
                 .any(|lock| Arc::strong_count(&lock.confirmation) > 1)

@@ -63,8 +63,9 @@ impl HistoryWriter {
             let mut moves = Vec::new();
             let again = self.write(&mut moves).await;
             if moves.iter().any(|(_, change)| change.cause.is_none()) {
-                // The previous leader writes why it stepped down at about the same time, so wait
-                // and read the history again.
+                // The cause of some leader change is still unknown. The previous leader writes it
+                // at about the same time as we write our takeover, so wait and read the history
+                // again.
                 sleep(quiet * 2).await;
                 self.read_again(&mut moves).await;
             }

@@ -41,9 +41,9 @@ use crate::runtime::{RuntimeDirectory, lock};
 /// The pause after each connection to the socket through which other processes identify this one.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The maximum number of locks per process: two for each group up to the recommended number of
-/// groups, and one for the configuration directory. Further locks are skipped, because the kernel
-/// scans a linear list for each one.
+/// The maximum number of host-wide locks that a process takes. It allows two per group for the
+/// recommended maximum of groups, and one for the configuration directory. Any further locks are
+/// skipped, because the kernel keeps them in a linear list.
 const MAX_LOCKS: usize = 2 * MANY_GROUPS + 1;
 
 /// This process's locks against other vip-elector processes on the host, and the Unix socket
@@ -182,8 +182,8 @@ impl HostLocks {
         let (Ok(path), Ok(about)) = (directory.canonicalize(), directory.metadata()) else {
             return Ok(None);
         };
-        // Include the host's name in the lock, because processes that act as different hosts may
-        // share a directory.
+        // Make the lock specific to the host name under which this process runs. Two processes that
+        // act as different hosts may legitimately share a directory.
         let host = match config.groups.first() {
             Some(group) => names::participant(&group.trigger_value, &config.access.endpoints),
             None => runtime.path().display().to_string(),

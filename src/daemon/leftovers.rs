@@ -1,9 +1,9 @@
-//! Applier: removes VIPs from the nftables fence that a killed process left muted there, and that
-//! are no longer configured.
+//! Applier: cleans up after a killed process, by removing VIPs that are no longer configured from
+//! the nftables rules that drop their packets (the fence).
 //!
-//! A VIP may be unmuted only if it is on no interface and no process can still add it. Any process
-//! that could add it holds its host-wide lock or, within this process, its reservation. So this
-//! task takes both before it checks the kernel and unmutes the VIP.
+//! That is safe only if the VIP is on no interface and nothing can still add it. Another process
+//! that could add it holds the VIP's host-wide lock, and a group of this process holds its
+//! reservation. So this task takes both before it checks the kernel and unmutes the VIP.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -50,8 +50,9 @@ async fn unmute(
         }
         tick(LOCAL_CHECK_INTERVAL).await;
         for &address in &left {
-            // Check that the VIP is gone before locking it, too. Otherwise our lock could block the
-            // start of a daemon that is about to adopt the VIP.
+            // Check that the VIP is on no interface both before and after locking it. Without the
+            // first check, our lock could block the start of a daemon that is about to adopt the
+            // VIP.
             if is_gone(&kernel, address).await
                 && let Some(_reserved) = reservations.take(&[address])
                 && let Some(_locked) = locks.take_free(address).await

@@ -51,8 +51,8 @@ impl Known {
         self.group.vips.first().map_or("", |vip| &vip.interface)
     }
 
-    /// Returns whether this host must probe a neighbour to verify its own connectivity: it leads,
-    /// and no standby reports replies from its VIP.
+    /// Returns whether this host must probe a neighbour to verify its own connectivity. Only a
+    /// leader must, and only if no standby already reports getting replies from the VIP.
     fn needs_neighbour(&self) -> bool {
         self.leads
             && self
@@ -86,9 +86,9 @@ impl NetworkChecks {
             // because every host's verdict waits for these results.
             tokio::select! {
                 () = tick(LOCAL_CHECK_INTERVAL) => {}
-                // Pause briefly, so that our report does not compete with the handover for the
-                // store. With a longer pause, a `status` right after a `switchover` would see
-                // outdated reports.
+                // After a role change, pause briefly so that writing our report does not slow down
+                // the handover's store requests. The pause must be short, or `status` right after a
+                // `switchover` would show outdated reports.
                 Some(()) = change_of_roles(&registry, roles.as_ref()) => sleep(WATCH_DELAY_AFTER_CHANGE).await,
                 Some(()) = first_answer, if awaits_answer => {}
             }

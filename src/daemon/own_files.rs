@@ -23,11 +23,11 @@ pub(crate) type Reread =
 
 pub(super) struct OwnFiles {
     registry: StatusRegistry,
-    /// The time until the files are next checked. `None` disables the check in a process with more
-    /// than 100 groups, where it would take too long.
+    /// The time until the configuration files are next compared with the active settings. `None` if
+    /// they never are, because with more than 100 groups that would take too long.
     pause: Option<Duration>,
-    /// Whether rereading the files has ever succeeded. It may be impossible, because the process
-    /// drops privileges after startup.
+    /// Whether rereading the configuration files has ever succeeded. It may never succeed, because
+    /// the process drops its privileges after startup.
     has_read: bool,
     /// The contents of the configuration files at the last refused reload.
     refused: Option<Arc<Texts>>,
@@ -98,9 +98,10 @@ impl OwnFiles {
                 (risk, drift::unread_files(&config), is_edited)
             }
             Err(error) => {
-                // Report the error only if it cannot be due to dropped privileges: either an
-                // earlier read succeeded, or the error is a duplicated file. A service for such a
-                // copy may be enabled right after startup.
+                // Rereading can fail merely because the process has dropped its privileges, so
+                // report only errors that are certainly real. That is so if an earlier reread
+                // succeeded, or if one file duplicates another. A service for such a duplicate may
+                // be enabled right after startup, before any reread.
                 let is_definite =
                     |problems: &&Problems| self.has_read || problems.repeated_file().is_some();
                 let problems = error.downcast_ref::<Problems>().filter(is_definite);

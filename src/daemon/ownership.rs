@@ -23,7 +23,8 @@ pub(super) struct Ownership {
     /// `None` if the lock file cannot be used. The group then runs without this protection.
     lock: Option<GroupLock>,
     _socket: Option<Arc<SocketPath>>,
-    /// The previous process's session record, cached until `last_record` is first called.
+    /// What the previous process saved about its session. Read when the lock file is taken, and
+    /// kept until `last_record` is first called.
     first_record: Option<Box<LastRecord>>,
 }
 

@@ -46,8 +46,9 @@ const STORE_LEADER_INTERVAL: Duration = Duration::from_secs(2);
 /// The socket and state that all groups of a process share to communicate with other hosts.
 pub(super) struct PeerNetwork {
     socket: Option<PeerSocket>,
-    /// The heartbeat interval, and the secret that signs heartbeats sent to this host. `None`
-    /// unless several groups share their heartbeats.
+    /// The heartbeat interval, and the one secret that signs all heartbeats sent to this host. Set
+    /// only if the process combines the heartbeats of its groups; otherwise each group has its own
+    /// secret.
     shared: Option<(Duration, OnceLock<Secret>)>,
     own: Arc<OwnContact>,
     /// Probes whether the VIPs of leaders on other hosts respond. `None` if this host manages no
@@ -65,7 +66,8 @@ struct OwnContact {
     vips: Mutex<Arc<BTreeSet<IpAddr>>>,
     store_addresses: Vec<IpAddr>,
     store: StoreConnection,
-    /// Whether this host is a witness, which never leads and so need not be on the VIP's network.
+    /// Whether this host is a witness: it only helps to extend the leader's lease. It never leads,
+    /// so it need not be on the VIP's network.
     is_witness: bool,
     /// The contact details that each running group publishes.
     published: Mutex<Vec<Weak<Published>>>,
@@ -145,7 +147,8 @@ impl PeerNetwork {
     /// Updates the list of VIPs that this host may hold, and the service ports at which they are
     /// probed.
     pub(super) fn set_vips(&self, groups: &[Arc<Group>]) {
-        // A witness does not probe the service port, because firewalls need not allow it access.
+        // A witness, which never leads, does not probe the service port, because the leader's
+        // firewall need not admit it.
         if let Some(answers) = self.answers.as_ref().filter(|_| !self.own.is_witness) {
             answers.set_ports(groups);
         }
@@ -271,11 +274,11 @@ impl OwnContact {
         true
     }
 
-    /// Returns the destinations whose routes determine this host's own address: the store's
-    /// addresses and, on a witness, the VIPs.
+    /// Returns the destinations whose routes supply the source address that this host publishes as
+    /// its own. They are the store's addresses and, on a witness (which never leads), the VIPs.
     ///
-    /// A witness may have only a local Consul and no default route, but it can always reach the
-    /// hosts that hold the VIP.
+    /// A witness may have only a local Consul agent and no default route, but it always has a route
+    /// to the hosts that hold the VIP.
     fn towards(&self) -> Vec<IpAddr> {
         let mut towards = self.store_addresses.clone();
         if self.is_witness {
@@ -314,9 +317,9 @@ impl OwnContact {
                     let on_interface = contact::on_interface(listen, vip.address, &vips, own);
                     let vrf = netlink.read_fresh(|tables| tables.link(&vip.interface)?.table);
                     let is_in_vrf = matches!(vrf.await, Ok(Some(_)));
-                    // Fall back to the source address of the route to the store if the interface
-                    // has no address of its own, or is in a VRF, from which the socket receives
-                    // nothing.
+                    // Prefer this host's address on the VIP's interface. Use the source address of
+                    // the route to the store if that interface has no address of its own, or is in
+                    // a VRF, from which our socket receives nothing.
                     on_interface.filter(|_| !is_in_vrf).or_else(|| {
                         let sources = sources.get_or_insert_with(|| own::sources(&self.towards()));
                         sources.retain(|source| !vips.contains(source));
@@ -431,8 +434,9 @@ impl Peers for GroupPeers {
 
     async fn next_update(&mut self, leader: Option<SessionId>) -> PeerUpdate {
         tokio::select! {
-            // Report a change of our address first. The leader still sends to the old address then,
-            // so missing heartbeats must not be blamed on the leader.
+            // Poll in order, so that a change of this host's address is reported before missing
+            // heartbeats. The leader is still sending to the old address then, and must not be
+            // taken for dead.
             biased;
             Ok(()) = self.contact.changed() => PeerUpdate::Moved(*self.contact.borrow()),
             news = self.inbox.next_update(leader) => news,
@@ -458,8 +462,9 @@ impl Peers for GroupPeers {
 
     fn follow_address(&mut self, leader: Option<&SessionId>) {
         if let Some(answers) = &self.answers {
-            // A witness does not probe a known leader's VIP: it has no slot among the probing
-            // standbys, and its result would be ignored.
+            // A witness (a host that never leads) probes the VIP only while the leader is unknown.
+            // Otherwise the standbys take turns probing it; a witness has no turn, and its result
+            // would be ignored.
             let is_probed =
                 |leader: &&SessionId| !self.own.is_witness || leader.as_str() == UNKNOWN_LEADER;
             answers.follow(leader.filter(is_probed));
@@ -496,9 +501,10 @@ impl Peers for GroupPeers {
             };
             match found {
                 Some(peer::Neighbours::Others(_) | peer::Neighbours::LeaderHost) => found,
-                // Treat a store on another machine in that network as a neighbour that has replied.
-                // A leader is deposed only after the store has named it as leader since its
-                // heartbeats stopped, so the store has responded during that time.
+                // No neighbour has replied. If the store is on another machine and is reached
+                // through this interface, count it as a neighbour that has. That is safe: this host
+                // ends a silent leader's session only after the store has answered a read since the
+                // heartbeats stopped.
                 Some(peer::Neighbours::NoReplies | peer::Neighbours::Alone) | None => {
                     let store = own.store.answered_from();
                     store

@@ -25,8 +25,8 @@ use crate::runtime::checksum;
 pub(super) struct Host<'a> {
     /// The configuration at startup. Read only those settings from it that a reload cannot change.
     pub(super) config: &'a Config,
-    /// This machine's ID, or `None` if vouching (keeping a leader alive through store outages) is
-    /// disabled or the machine has no ID.
+    /// This machine's ID, which hosts need in order to extend each other's leases during a store
+    /// outage (vouching). `None` if that feature is disabled or the machine has no ID.
     pub(super) machine: Option<MachineId>,
     /// Whether the kernel supports the nftables fence, which drops a VIP's packets when its lease
     /// ends.
@@ -62,16 +62,18 @@ pub(super) struct GroupPlan {
     pub(super) lease_params: LeaseParams,
     /// Whether the group's VIPs should be protected by the nftables fence, if the host has one.
     pub(super) wants_fence: bool,
-    /// The setting that rules out the short lease of a fast takeover, if any.
+    /// The setting, if any, that rules out fast takeover by preventing the short lease that it
+    /// needs.
     pub(super) obstacle: Option<ShortLeaseObstacle>,
     /// The options of the election's state machine. This host's contact address and health are
     /// filled in when the group starts.
     pub(super) options: Options,
-    /// The Consul check to poll for this group, in addition to binding it to the session.
+    /// The Consul health check that this daemon polls for the group, although the check is also
+    /// bound to the group's session.
     ///
-    /// Polling is needed because a session ignores warnings, and a leader supported by its peers
-    /// outlives its session. `None` if the check is watched instead, as part of the whole host's
-    /// health.
+    /// The binding alone is not enough. A session survives a check's `warning` state, and a leader
+    /// whose peers extend its lease survives the end of its session. `None` if the check is watched
+    /// instead, as part of the whole host's health.
     pub(super) polled_check: Option<GroupCheck>,
     /// The ID of the Consul check that is bound to the session, if any.
     bound_check: Option<String>,
@@ -88,8 +90,8 @@ impl GroupPlan {
         Self::decide(host, pacing, Arc::clone(configured), group)
     }
 
-    /// Returns one copy of the group for each set of default timings that a previous process may
-    /// have used.
+    /// Returns the group's settings once for each default TTL and lock-delay that a previous
+    /// process may have used. Those defaults depend on the number of groups.
     pub(super) fn possible_times(&self) -> Vec<Arc<Group>> {
         let longer = LongTimes::all().map(|times| times.apply(&self.configured));
         let usual = Arc::clone(&self.configured);
@@ -137,8 +139,9 @@ impl GroupPlan {
             true => lease_params(config, &group),
             false => unfenced_lease_params(config, &group),
         };
-        // With hundreds of groups, skip the fence if the VIP's lifetime is protection enough.
-        // Otherwise each VIP of a mass failover would wait for its own nftables update.
+        // With hundreds of groups, do without the nftables fence if the kernel's expiry of the VIP
+        // already prevents a split brain. With the fence, each VIP of a mass failover would wait
+        // for its own nftables update.
         let wants_fence = pacing.allows_short_lease || !usual.kernel_suffices();
         let lease_params = match (
             host.has_fence && wants_fence,
@@ -195,11 +198,11 @@ fn addresses_id(group: &Group) -> Option<AddressesId> {
     (!sorted.is_empty()).then(|| AddressesId(checksum(&format!("{{{list}}}"))))
 }
 
-/// Describes the settings that a session is created with. The next process adopts the session only
-/// if it computes the same text. Otherwise the session's VIP is removed, or expires, during the old
-/// lock-delay.
+/// Returns a fingerprint of the settings that a session is created with, as text.
 ///
-/// The text must match that of the previous release byte for byte, or an upgrade causes a failover.
+/// After a restart, the new process resumes the old session only if it computes the same text.
+/// Otherwise the session's VIP is removed, or expires, during the old lock-delay. So the text must
+/// match that of the previous release byte for byte, or an upgrade causes a failover.
 pub(super) fn session_settings(config: &Config, group: &Group) -> String {
     let Session {
         ttl,
@@ -241,9 +244,9 @@ pub(crate) fn lease_params(config: &Config, group: &Group) -> LeaseParams {
 
 /// Returns the lease parameters of a group on a host without the nftables fence.
 ///
-/// On such a host, only the VIP's lifetime removes a dead daemon's VIP, so the lock-delay must
-/// exceed that lifetime. [`session_settings`] keeps the configured value, so that the session stays
-/// adoptable.
+/// On such a host, a dead daemon's VIP answers until the kernel expires it, so the lock-delay is
+/// raised to exceed the VIP's lifetime. [`session_settings`] still uses the configured lock-delay,
+/// so that the next process can resume the session.
 pub(crate) fn unfenced_lease_params(config: &Config, group: &Group) -> LeaseParams {
     match config.relies_on_kernel_lease() {
         true => LeaseParams::managed(group.session.long_lock_delay(), group.session.ttl),

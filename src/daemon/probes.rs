@@ -34,18 +34,21 @@ pub(super) struct GroupProbes {
     pub(super) prober: Arc<Prober>,
     pub(super) group: Arc<Group>,
     pub(super) others: Arc<Mutex<OtherMachines>>,
-    /// Wakes the VIP task when the set of removed or newly configured VIPs changes.
+    /// Wakes the task that adds the VIPs when the set of VIPs that it must not add changes. These
+    /// are the VIPs that were removed from the group, and new ones that are still being probed.
     pub(super) withheld_changed: Arc<Notify>,
     pub(super) new_address_check: NewAddressCheck,
-    /// The MAC addresses that the group's other hosts had reported when a leader was last known.
+    /// The MAC addresses of the group's other hosts, from their reports, used to tell who has
+    /// replied to a probe. The map is not updated while there is no leader, unless it is empty.
     pub(super) host_macs: Arc<Mutex<BTreeMap<[u8; 6], ReplySource>>>,
     /// The results of probing the leader's VIPs. `None` if this host sends no such probes.
     pub(super) answers: Option<Arc<Mutex<LeaderWatch>>>,
 }
 
 impl GroupProbes {
-    /// Returns the prober with which the VIP task detects VIPs that other machines use. `None` if
-    /// the group never leads without one of its VIPs.
+    /// Returns the prober that detects which of the group's VIPs other machines already use, so
+    /// that a leader can leave those out and serve the rest. `None` if this group never leads with
+    /// only some of its VIPs.
     pub(super) fn duplicate_watch(&self, lock_delay: Duration) -> Option<Box<DuplicateWatch>> {
         Some(Box::new(DuplicateWatch {
             prober: self
@@ -155,8 +158,9 @@ impl Probes for GroupProbes {
     }
 
     fn record_tombstones(&self, removed: Option<&[IpAddr]>, new: &NewAddresses) {
-        // A VIP may move between the lists of removed and new VIPs. Update both under one lock, so
-        // that no other thread finds it on neither list and adds it.
+        // A VIP must not be added while it is listed as removed or as new, and it may move from one
+        // list to the other. Update both under one lock, so that no other thread finds it on
+        // neither.
         let (has_removed_changed, has_new_changed) = {
             let mut others = lock(&self.others);
             (others.record_removed(removed), others.record_new(new))
@@ -198,7 +202,8 @@ impl Probes for GroupProbes {
         let Some(answers) = &self.answers else { return };
         let mut report = LeaderReport::default();
         if snapshot.status.holder.is_none() {
-            // A standby that is merely rereading the lock keeps its information about the leader.
+            // No lock holder is known. If we are still probing a particular leader, this standby is
+            // merely rereading the lock, so keep what we know about that leader.
             if lock(answers).leader().map(SessionId::as_str) != Some(UNKNOWN_LEADER) {
                 return;
             }

@@ -182,8 +182,9 @@ impl<A: Send + 'static> Reloading<A> {
         self.active_config = config;
         self.refused.send_replace(None);
         info!("the configuration was reloaded");
-        // If the new health check fails, wait for the handover before reporting success. The
-        // standby may be reloaded next, and must know by then that it is the last fit host.
+        // If the new health check fails here, wait for the handover before reporting success. The
+        // operator may reload the standby next, and it must know by then that it is the last
+        // healthy host, so that it refuses the same check.
         tokio::time::sleep(handover).await;
         Ok(failing)
     }

@@ -1,8 +1,8 @@
 //! Applier: prevents a reload from taking a VIP down by activating a health check that fails.
 //!
-//! A failing check is accepted only if another host leads or could take over. A standby may be
-//! reloaded with the same file at the same moment, so a leader first waits long enough for that
-//! standby to become unfit, too.
+//! A failing check is accepted only if another host leads or could take over. But the standby may
+//! be reloaded with the same faulty file at the same moment. So a leader first waits as long as
+//! that check would take to fail there, and accepts it only if a standby remains.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

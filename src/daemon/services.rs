@@ -58,8 +58,9 @@ pub(super) struct Services {
 }
 
 impl Services {
-    /// Installs the signal handlers and creates the shared state. Opens no status or control socket
-    /// yet, because a duplicate process must fail at a lock before it touches those.
+    /// Installs the signal handlers and creates the shared state. The status and control sockets
+    /// are opened later, so that a second daemon with the same configuration fails to get its locks
+    /// before it can disturb the first one's sockets.
     pub(super) fn open(
         config: &mut Config,
         reread: Reread,

@@ -85,10 +85,11 @@ impl Shutdown {
         }
     }
 
-    /// Waits for pending kernel operations before an immediate exit.
+    /// Waits for pending kernel operations on the VIPs, before a forced exit.
     ///
-    /// A process cannot exit anyway while one of its threads waits for a kernel lock, and a VIP
-    /// that is removed meanwhile would otherwise stay in the nftables fence.
+    /// Otherwise a VIP whose removal is still in progress would be left behind in the nftables
+    /// fence. The wait costs nothing, because a process cannot exit anyway while one of its threads
+    /// waits for a kernel lock.
     pub(super) async fn settle(&self) {
         if let Some(SharedKernel {
             runtime,

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::common::HANDOVERS;
 use crate::systemd::{Notification, Systemd};
 
-/// How long the groups that this host leads wait for the other groups to stop first. A group that
-/// takes longer is blocked on the store.
+/// At shutdown, how long this host waits for its standby groups to stop before it stops the groups
+/// that it leads. A standby group that takes longer is blocked on the store.
 const STANDBY_STOP_WAIT: Duration = Duration::from_secs(1);
 
 /// How long a shutdown may go on without any group ending. After that the process exits anyway: the
@@ -24,18 +24,17 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const STOP_TIMEOUT_PER_GROUP: Duration = Duration::from_millis(5);
 const MAX_STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The minimum timeout extension that is requested from systemd, at most once per `EXTENSION_INTERVAL`.
-/// It equals the units' `TimeoutStopSec=`, which leaves time for the hooks after
-/// `MAX_STOP_TIMEOUT`.
+/// The minimum time by which a shutdown that makes progress asks systemd to extend its stop
+/// timeout, at most once per `EXTENSION_INTERVAL`. It equals `TimeoutStopSec=` in our units, and
+/// exceeds `MAX_STOP_TIMEOUT` to leave time for the hooks.
 const EXTENSION: Duration = Duration::from_secs(30);
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Stops the groups in which this host does not lead (`others`) first, and then those in which it
-/// does (`leaders`).
+/// does (`leaders`), which keep their VIPs meanwhile.
 ///
-/// The store refuses a handover to a host that is not a candidate. So if two hosts stop together,
-/// the one that hands over first cannot receive a lock from the other. The leading groups keep
-/// their VIPs meanwhile.
+/// The order matters if hosts A and B stop together. By the time A hands its locks over, it is no
+/// longer a candidate in B's groups, so the store refuses B's attempt to hand a lock to A.
 pub(super) async fn in_order<G>(
     leaders: &[watch::Sender<Option<G>>],
     others: &[watch::Sender<Option<G>>],

@@ -35,9 +35,9 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The maximum restart delay. The backoff is reset if a group has run for longer than this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-/// How long a leader delays its restart after a configuration change, so that the standbys restart
-/// first. If no standby is back by then, it waits for up to `STANDBYS_LATE` more, which thousands
-/// of groups can need.
+/// How long a leader delays restarting its group after a configuration change, so that standbys
+/// with the same change restart first. If no standby is back by then, the leader waits for up to
+/// `STANDBYS_LATE` more, which a host with thousands of groups may need.
 const STANDBYS_FIRST: Duration = Duration::from_secs(2);
 const STANDBYS_LATE: Duration = Duration::from_secs(20);
 

@@ -20,10 +20,13 @@ use vip_netlink::heap;
 use crate::config::Config;
 use crate::process::privileges;
 
-/// The number of blocking threads. Each kind of work that may hang has its own share, so that it
-/// cannot block other work: four for DNS lookups (`store/src/names.rs`), and one each for spawning
-/// commands (`command.rs`), the token file, the configuration and checking hook programs. The last
-/// thread is left for short jobs.
+/// The number of threads for blocking work. It is the sum of what each kind of work that may hang
+/// can occupy, so that no kind can starve the others:
+///
+/// - four for DNS lookups (`store/src/names.rs`);
+/// - one each for spawning commands, reading the token file, reading the configuration, and
+///   checking hook programs;
+/// - one for short jobs.
 const COUNT: usize = 9;
 
 /// How long to wait for each thread to start. Threads normally start at once, except on a very busy
@@ -73,8 +76,9 @@ impl WorkerThreads {
 /// Configures the allocator to limit heap fragmentation. Call this before the first thread starts.
 pub(crate) fn set_up_heap(config: &Config) {
     heap::return_large_blocks();
-    // Share one heap only with many groups. Fewer groups need little memory, and their leases may
-    // be too short to wait for another thread's heap lock.
+    // With many groups, save memory by making all threads share one malloc arena. With few groups
+    // there is little to save, and leases may be too short to risk waiting for another thread's
+    // arena lock.
     if config.pacing().has_worker_threads {
         heap::share_among_threads();
     }

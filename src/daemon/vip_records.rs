@@ -15,11 +15,12 @@ use super::enrol::{CALL_TIMEOUT, ENROL_INTERVAL};
 use super::store::AdminClient;
 use crate::status::registry::StatusRegistry;
 
-/// Keeps the store's records of served VIPs up to date, until the future is dropped.
+/// Keeps the store's records of which VIPs each group serves up to date, until the future is
+/// dropped.
 ///
-/// With more than 100 groups (`is_large`), recording every group would greatly increase what each
-/// host reads. So unless `machine-file` is set, only groups whose VIPs have changed are recorded
-/// then.
+/// With more than 100 groups (`is_large`), a record for every group would greatly increase what
+/// each host reads. Such a process records only the groups whose VIPs have changed, unless
+/// `machine-file` is set.
 pub(super) async fn run(
     registry: StatusRegistry,
     store: AdminClient,

@@ -25,17 +25,18 @@ use crate::peers::Peers;
 use crate::status::counters::Timed;
 use crate::status::snapshot::Snapshot;
 
-/// How long a store request waits for the session record to be written to disk. The write takes
-/// microseconds, unless the disk hangs.
+/// How long a store request waits for the session record to be written to disk. That record tells
+/// the next process which session this one used. The write takes microseconds, unless the disk
+/// hangs.
 ///
 /// Only two kinds of request wait for the record. Confirmations of the lease, heartbeats and
 /// changes of the VIP never do.
 ///
-/// - A *release* is sent only after the machine knows that the session is recorded as spent, so
-///   that no process leads with it again. Otherwise the next process might lead with a session
-///   whose release is still in flight. A write that times out is treated as failed, and no release
-///   is sent. The session is destroyed instead, and every host waits out the lock-delay. The record
-///   may still be written later, which is harmless.
+/// - A *release* of the lock is sent only after the record says that the session must never lead
+///   again. Otherwise the next process might lead with a session whose release is still in flight.
+///   A write that times out is treated as failed, and no release is sent. The session is destroyed
+///   instead, and every host waits out the lock-delay. The record may still be written later, which
+///   is harmless.
 /// - A session is *created* once its name has been recorded, or after this timeout. The next
 ///   process uses the name to find the session. Without the name, the session may last until its
 ///   TTL expires, which only costs time.
@@ -46,8 +47,8 @@ pub trait SessionRecorder: Send {
     /// Replaces the saved session record. Records are written in the order of the calls, even if
     /// the returned future is dropped.
     ///
-    /// The future returns whether the next process will find either this record or none at all, and
-    /// an error message if anything failed.
+    /// The future returns a flag and, if anything failed, an error message. The flag is true if the
+    /// old record is gone, so that the next process will find either the new record or none.
     fn remember(
         &mut self,
         session_record: SessionRecord,
@@ -65,8 +66,11 @@ pub trait Probes: Send {
     /// Probes these VIPs, and returns one reply for each VIP that another machine uses.
     fn probe(&self, addresses: &[IpAddr], is_urgent: bool) -> BoxFuture<'static, Vec<ProbeReply>>;
 
-    /// Performs [`Action::ProbeForHolder`]. `met` is the result of
-    /// [`Machine::hosts_if_duplicates`].
+    /// Performs [`Action::ProbeForHolder`]: checks before a takeover whether another machine still
+    /// answers for the VIP.
+    ///
+    /// `met` lists the group's known hosts. If it is given, any other machine that has only some of
+    /// the VIPs does not block the takeover; see [`Machine::hosts_if_duplicates`].
     fn old_holder(
         &self,
         hosts: Option<Vec<IpAddr>>,
@@ -74,11 +78,12 @@ pub trait Probes: Send {
         last: Option<Occupant>,
     ) -> BoxFuture<'static, Event>;
 
-    /// Performs [`Action::CheckAddress`], and returns the fields of [`Event::AddressChecked`].
+    /// Performs [`Action::CheckAddress`]: checks whether a VIP that vip-manager manages is still on
+    /// this host. Returns the fields of [`Event::AddressChecked`].
     fn check_local_vip(&self) -> (Option<Duration>, bool);
 
-    /// Subscribes to the machines that claim one of the VIPs from now on. While the receiver
-    /// exists, this host does not defend the VIPs against such claims.
+    /// Subscribes to other machines' ARP or NDP claims to the group's VIPs. While the receiver
+    /// exists, claims are passed to it instead of being answered with our own announcement.
     fn claims(&self) -> Option<mpsc::Receiver<Occupant>>;
 
     /// Records the VIPs that have been removed from the group (`None` until they are known), and
@@ -220,8 +225,9 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
                     op,
                     record: session_record,
                 } => {
-                    // Drop a `Creating` record that is still unwritten. No request followed it,
-                    // because another group had already created the session.
+                    // Discard a pending "about to create a session" record instead of writing it.
+                    // If it is still unwritten, no such request was sent, because another group had
+                    // already created the shared session.
                     let is_needless = |(_, session_record): &mut _| {
                         matches!(session_record, SessionRecord::Creating { .. })
                     };

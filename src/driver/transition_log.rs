@@ -17,17 +17,18 @@ use crate::status::mistakes::{
 };
 use crate::wording;
 
-/// How late the process must wake up for an expired lease to be blamed on a pause. This is most of
-/// the slack that a short lease has.
+/// If the leader's lease expires and the process has woken up at least this late, the log blames a
+/// pause of the process. A short lease tolerates little more delay than this.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How long a host that is not a voter waits for a free lock before the wait is first logged;
-/// usually a voter frees or takes the lock sooner. `COUNTDOWN_STEP` is the interval of later
-/// messages.
+/// How long this host waits for a lost leader before it first logs that wait. Usually one of that
+/// leader's voters (the peers that extended its lease) frees or takes the lock sooner. Later
+/// messages follow every `COUNTDOWN_STEP`.
 const COUNTDOWN_BEGINS: Duration = Duration::from_secs(5);
 const COUNTDOWN_STEP: Duration = Duration::from_secs(60);
 
-/// Periodically logs the remaining wait of a host that was not a voter of the failed leader.
+/// Periodically logs how much longer this host must wait before it may replace a failed leader. The
+/// wait applies to hosts that were not among the peers that extended that leader's lease.
 #[derive(Debug, Default)]
 pub(super) struct Countdown {
     next: Option<Timestamp>,
@@ -296,7 +297,8 @@ fn log_unanswered(group: &str, before: &Status, after: &Status) {
     }
 }
 
-/// Logs when a leader starts or stops depending on its voters, and when it has no voters.
+/// Logs when a leader starts or stops depending on its peers (voters) instead of the store to
+/// extend its lease, and when it has no such peers.
 fn log_voter_support(group: &str, before: Option<&VoterSupport>, after: Option<&VoterSupport>) {
     let needed = |support: Option<&VoterSupport>| match support {
         Some(VoterSupport::Voters { needed, .. }) => *needed,
@@ -491,9 +493,9 @@ fn log_store_problem(group: &str, before: &Status, after: &Status) {
         | FailureKind::LockDelayed
         | FailureKind::Changed => match problem.operation {
             StoreOperation::Joining => error!(group, error, "Failed to create session"),
-            // Without a session, the failed request was the liveness check's registration. With
-            // one, it was a refresh of the check, which keeps the session alive and is logged like
-            // a renewal.
+            // A request for the daemon's liveness check has failed. Before there is a session, that
+            // request registers the check. Later it refreshes the check, which keeps the session
+            // alive, so the next arm logs it like a failed renewal.
             StoreOperation::Living if after.phase == Phase::Joining => {
                 warn!(name: code::REQUEST_FAILED, group, error, "{store} {RETRYING}");
             }

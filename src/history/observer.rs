@@ -15,8 +15,9 @@ use vip_store::history::{Event, MOVES, Move, PreviousEnd};
 use super::Histories;
 use crate::wording;
 
-/// A health check that is found failing within this time after a lost session is recorded as the
-/// likely cause. Consul does not report which check ended a session.
+/// If a health check is found failing within this time after the leader lost its session, the
+/// history names that check as the likely cause. Consul does not report which check ended a
+/// session.
 const CHECK_BLAME_WINDOW: Duration = Duration::from_secs(5);
 
 /// The state that one group keeps in order to explain its next leader change.
@@ -29,10 +30,11 @@ pub(crate) struct MoveObserver {
     sign: PreviousEnd,
     /// Whether this host has become leader, but its VIP is not up yet.
     is_beginning: bool,
-    /// When this host lost the lock in the store. Cleared once a failing check has been recorded as
-    /// the cause.
+    /// When the store took the lock away from this host, as by ending its session. Used to blame a
+    /// health check that fails soon afterwards, and cleared once that is recorded.
     lost_at: Option<SystemTime>,
-    /// The index of the switchover request in the last read of the group.
+    /// The store index of the pending switchover request, if any, as of the last read of the
+    /// group's keys.
     pub(crate) request: Option<u64>,
     /// The leader changes seen in Patroni mode, newest last.
     pub(crate) followed: Vec<Move>,
@@ -61,8 +63,9 @@ impl MoveObserver {
             LockState::Missing => PreviousEnd::Lost,
             LockState::Abandoned { value, .. } if value == FORCED => PreviousEnd::Forced,
             LockState::Abandoned { value, .. } => {
-                // The key may have named this leader for a long time. Use the epoch, so that any
-                // recorded leader change takes precedence.
+                // An abandoned lock still names its last leader, but not when that host led. Date
+                // it to the Unix epoch, so that any leader change in the stored history counts as
+                // more recent.
                 self.see_leader(value, SystemTime::UNIX_EPOCH);
                 PreviousEnd::Lost
             }
@@ -106,8 +109,9 @@ impl MoveObserver {
         }
         if let Some((leader, silence)) = &after.deposed {
             self.sign = self.sign.max(PreviousEnd::Unreachable);
-            // Record that we deposed the leader. Another host may take the freed lock, and could
-            // not tell this from a normal release.
+            // This host has ended an unresponsive leader's tenure without becoming leader itself.
+            // Record that, because the host that takes the freed lock could not tell it from a
+            // normal release.
             if !leads {
                 record(Event::Deposed {
                     leader: leader.value.clone(),
@@ -116,8 +120,8 @@ impl MoveObserver {
             }
         }
         self.is_beginning |= leads && !led;
-        // Also record a leader that stepped down before its VIP was up, because its successor's
-        // entry refers to it.
+        // Record the start of this host's tenure once its VIP is up. Also record it if the host
+        // steps down before then, because its successor's history entry refers to this one.
         if self.is_beginning && (is_up || !leads) {
             (self.is_beginning, self.lost_at) = (false, None);
             let (after, sign) = (self.leader.replace((host.to_owned(), at)), self.sign);
@@ -188,8 +192,8 @@ fn step_down_event(host: &str, step_down: &StepDownReason, request: Option<u64>)
             format!("{host} could not hold the VIP: {}", wording::of_core(why))
         }
         StepDownReason::Unhealthy(why) => {
-            // The text may be Consul's refusal of a session, which can arrive before the check is
-            // seen failing, so summarize it.
+            // Record only a summary of the cause. The text may be Consul's raw refusal of a
+            // session, which can arrive before the health check itself is seen failing.
             let why = Explanation::summary_of(&why.text, &why.causes);
             format!("{host} was unhealthy: {why}")
         }

@@ -1,7 +1,7 @@
 //! Driver: decides when a daemon in Patroni mode takes over a VIP that vip-manager has added.
 //!
-//! It takes over only while it can determine Patroni's leader. Otherwise it would remove a working
-//! VIP from the primary.
+//! The daemon takes over only while it knows Patroni's leader. Without that knowledge it could not
+//! keep the VIP, and so would remove a working VIP from the primary.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -72,8 +72,9 @@ impl Takeover {
         Ok(())
     }
 
-    /// Takes over a VIP whenever a vip-manager that is still running adds it. A VIP that cannot be
-    /// taken over blocks this host, which the VIP task reports.
+    /// Watches the interfaces, and takes over a VIP whenever a vip-manager that is still running
+    /// adds it. Failures are ignored here: the task that manages the VIPs reports the foreign VIP
+    /// as a reason why this host cannot hold it.
     pub(super) async fn go_on(self) {
         let changes = self
             .group
@@ -96,11 +97,11 @@ impl Takeover {
         }
     }
 
-    /// Fails if Patroni's keys are not in the configured store. A misconfigured migration thus
-    /// fails on the first replica, before vip-manager is stopped.
+    /// Fails if Patroni has a leader, but its keys are not in the configured store. A wrong store
+    /// setting thus shows up on the first replica that is migrated, before vip-manager is stopped.
     async fn check_store(&self) -> Result<(), Error> {
-        // Skip the check if the previous process left a VIP here, because its lifetime must be
-        // refreshed immediately.
+        // Skip this check if the previous process left a VIP on this host. The check can take a
+        // while, and that VIP would expire unless it is refreshed at once.
         if self.group.vips.iter().any(|vip| has_address(vip.address)) {
             return Ok(());
         }

@@ -39,11 +39,12 @@ pub(super) struct Holder(pub(super) Option<i32>);
 /// Another process's lock on the namespace file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lock {
-    /// [`INVISIBLE`] for a holder in another container, and -1 for an open file description lock,
-    /// which no daemon takes.
+    /// The pid of the lock's holder. It is [`INVISIBLE`] for a holder in another container. It is
+    /// -1 for an open file description (OFD) lock, which vip-elector never takes.
     pid: i32,
     start: i64,
-    /// The length of the locked range, which a daemon sets to the number of its socket.
+    /// The length of the locked range. A daemon uses it to identify itself: a length of N points to
+    /// its Unix socket `vip-elector/N`.
     socket_number: i64,
 }
 
@@ -65,10 +66,10 @@ struct SocketOwner {
     has_net_admin: bool,
 }
 
-/// Returns the daemon that has locked the range at `start`, if there is one.
+/// Returns the vip-elector daemon that has locked the range at `start`, if there is one.
 ///
-/// `first` is the lock that `F_GETLK` has reported for the range. The kernel reports only one lock
-/// that way, so if `first` is ignored, the others are read from `/proc/locks`. That file omits
+/// `first` is the one lock that `F_GETLK` has reported for the range. If that lock is not a trusted
+/// daemon's, it may hide one that is, so the others are read from `/proc/locks`. That file omits
 /// holders in other containers. `what` names the locked object in the log.
 pub(super) async fn find(namespace: &File, start: i64, first: Lock, what: &str) -> Option<Holder> {
     if let Some(holder) = verify(first, start).await {
@@ -114,7 +115,8 @@ async fn verify(lock: Lock, start: i64) -> Option<Holder> {
 }
 
 fn is_trusted(holder_pid: i32, owner: SocketOwner, own_uid: u32) -> bool {
-    // The capabilities of a process in another container cannot be read.
+    // The capabilities of a process in another container cannot be read, so assume that it has
+    // `CAP_NET_ADMIN`.
     let may_manage_vips = owner.has_net_admin || owner.pid == INVISIBLE;
     holder_pid == owner.pid
         && (owner.uid == 0

@@ -11,8 +11,8 @@ use vip_store::access::Endpoint;
 
 use crate::runtime::checksum;
 
-/// The length of each name's range in bytes. It also limits the number of vip-elector processes on
-/// a host.
+/// The number of bytes of the lock file that are reserved for each lock name. A lock's length
+/// encodes its process's number, so this also limits the number of vip-elector processes on a host.
 pub(super) const RANGE_SIZE: i64 = 1 << 16;
 
 /// Returns the offset at which the range of `name` starts.
@@ -40,10 +40,10 @@ pub(super) fn participant(trigger_value: &str, store: &[Endpoint]) -> String {
     format!("{trigger_value} {}", endpoints(store))
 }
 
-/// Names a configuration directory as used by one `participant`.
+/// Returns the lock name for a configuration directory, as used by the host `participant`.
 ///
-/// Neither the path nor the inode is enough: in containers one path may be several directories, and
-/// the inode of a deleted directory is reused.
+/// The name includes both the path and the inode. The same path may be different directories in
+/// different containers, and the inode of a deleted directory is reused.
 pub(super) fn directory(path: &Path, device: u64, inode: u64, participant: &str) -> String {
     format!("{path:?} {device}:{inode} {participant}")
 }

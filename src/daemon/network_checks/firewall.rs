@@ -1,8 +1,9 @@
 //! Applier: detects a host whose firewall blocks the service's TCP port.
 //!
-//! A standby can be probed only at its own address, which a correct firewall may block by admitting
-//! only the VIP or the clients. So the leader and each standby probe each other, and a port is
-//! reported as closed only if the probe in the opposite direction succeeds.
+//! A standby can be probed only at its own address, and a correct firewall may block that by
+//! admitting only the VIP or only the clients. Such a rule would apply to all hosts. So the leader
+//! and each standby probe each other, and a port is reported as blocked only if the probe in the
+//! opposite direction succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -22,8 +23,9 @@ use crate::status::verdict::network::NetworkReport;
 /// The maximum number of concurrent port probes.
 const AT_ONCE: usize = 8;
 
-/// How long a port stays reported as closed once probes no longer confirm it. By then, a dead host
-/// has dropped out of the group.
+/// How long this host's service port stays reported as blocked after probes stop confirming that.
+/// If they stopped because the probing host died, that host has left the group within this time,
+/// and the finding is then kept.
 const SUSPECTED_FOR: Duration = Duration::from_secs(16);
 
 type PortProbeResults = BTreeMap<SocketAddr, Result<(), ErrorKind>>;
@@ -77,8 +79,9 @@ pub(super) fn port_of(check: &ProbeTarget) -> Option<u16> {
     }
 }
 
-/// Returns the socket addresses to probe. Only hosts with the same service port as ours are
-/// included, so that write access to the store does not allow choosing the probed port.
+/// Returns the service addresses to probe: those of the other hosts, and this host's own. Hosts
+/// that report a different service port than ours are skipped, so that a forged report in the store
+/// cannot make us probe an arbitrary port.
 pub(super) fn services(own: &NetworkReport, others: &Others) -> impl Iterator<Item = SocketAddr> {
     let alike = others
         .values()
