@@ -244,9 +244,9 @@ impl Machine {
         }
     }
 
-    /// Returns whether this host would step down if another machine claimed the VIP. Only a first
-    /// leader that has skipped its wait does so. The caller reports such a claim as
-    /// [`Event::Probed`].
+    /// Returns whether this host would step down if another machine claimed the VIP. That is so
+    /// only for a group's first leader that an operator has let skip the initial wait for an unused
+    /// VIP. The caller reports such a claim as [`Event::Probed`].
     pub fn heeds_claims(&self) -> bool {
         self.core.first_leader.skips_wait() && self.leads()
     }
@@ -263,17 +263,18 @@ impl Machine {
         self.deadlines().into_iter().min()
     }
 
-    /// Like `deadline`, but without the deadline for missed heartbeats. The caller must monitor the
-    /// leader's heartbeats itself, and report [`Observation::Listened`] before the next step.
+    /// Returns the next deadline, ignoring the one for a timeout of the leader's heartbeats. This
+    /// is for a caller that monitors those heartbeats itself. It must report
+    /// [`Observation::Listened`] before the next step.
     pub fn deadline_without_heartbeats(&self) -> Option<(Timestamp, DeadlineReason)> {
         let mut deadlines = self.deadlines();
         deadlines.retain(|(_, reason)| *reason != DeadlineReason::Silence);
         deadlines.into_iter().min()
     }
 
-    /// Returns whether, until the next step, this host's only reaction to the leader's heartbeats
-    /// would be to vouch (to promise not to take the lock). The caller may then vouch on the
-    /// machine's behalf, and must report [`Observation::Vouched`] before the next step.
+    /// Returns whether the caller may answer the leader's heartbeats itself, without stepping the
+    /// machine. It may if the machine would do nothing but reply with its promise not to take the
+    /// lock. The caller must report such replies as [`Observation::Vouched`] before the next step.
     pub fn only_vouches(&self) -> bool {
         self.is_voter()
             && self.sees_leader()
@@ -287,8 +288,9 @@ impl Machine {
         let Some(voters) = self.core.last_list_with_us() else {
             return false;
         };
-        // Prefer the last heartbeat, which is newer than the voter list. A host that is not a
-        // candidate stores no heartbeat, and falls back on the list.
+        // Find out whether the leader's lease is short. Its last heartbeat is the freshest
+        // evidence. A host that is not a candidate keeps no heartbeats, so it uses the lock-delay
+        // that the leader has published in the store instead.
         let is_quick = self.core.listener.leader_has_short_lease(&self.core.params);
         let is_quick =
             is_quick.unwrap_or(voters.lock_delay < self.core.params.lease_params.lock_delay());
@@ -324,14 +326,15 @@ impl Machine {
         self.core.vip.desired()
     }
 
-    /// Returns whether this group is waiting for a permit ([`Event::Permit`]) to give up its lock or
-    /// its candidacy. The group keeps both until the permit arrives.
+    /// Returns whether this group wants to give up its lock or its candidacy, but is waiting for
+    /// its turn ([`Event::Permit`]). Only a limited number of a process's groups may do so at a
+    /// time.
     pub const fn wants_permit(&self) -> bool {
         self.core.departure.wants_permit()
     }
 
-    /// Returns whether this group is still using its permit, because its handover or withdrawal is
-    /// in progress.
+    /// Returns whether this group's handover or withdrawal is still in progress, and so counts
+    /// against the process's limit on concurrent handovers.
     pub fn uses_permit(&self) -> bool {
         let leading = self.member.leading();
         matches!(&self.state, State::Resigning(resigning) if resigning.uses_permit())
@@ -524,8 +527,9 @@ impl Machine {
     /// Handles a leader's datagram as a voter. Replies to a vouch request with the promise not to
     /// take the lock, unless this host has to stop supporting that leader.
     fn vouch(&mut self, now: Timestamp, to: SocketAddr, datagram: &Datagram) {
-        // A leader that is shutting down does not vouch for its successor. The successor would put
-        // this host on its voter list, and then wait for seconds for replies that never come.
+        // A leader that is shutting down ignores its successor's heartbeats. If it replied, the
+        // successor would come to rely on its replies to extend the lease, and would wait for them
+        // for seconds after this process has exited.
         let has_led = matches!(&self.state, State::Resigning(resigning) if resigning.has_led());
         let is_gone =
             has_led && self.core.departure.is_stopping() || matches!(self.state, State::Stopped(_));

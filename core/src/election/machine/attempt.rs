@@ -56,8 +56,8 @@ impl Attempt {
 /// The maximum number of requests that a [`Series`] has in flight if the store responds to none.
 const MAX_IN_FLIGHT: u32 = 8;
 
-/// A repeated request like [`Attempt`], but the next request is sent without waiting for the
-/// response to the previous one.
+/// A periodic store request, of which several may be in flight: the next one is sent without
+/// waiting for the response to the previous one.
 ///
 /// Abandoning and resending a slow request would never get a response from a store that is always
 /// slow. Waiting for the response first would waste time in which a second request could have

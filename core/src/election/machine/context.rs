@@ -74,8 +74,8 @@ pub(crate) struct MachineContext {
     // The voters
     pub(super) voter_support: VoterSupport,
     pub(super) vouching: Vouching,
-    /// The tenure of a sessionless leader: `Some` while this host keeps leading although its
-    /// session has ended.
+    /// Set while this host keeps leading although its store session has ended. Its peers make that
+    /// safe by promising not to take the lock.
     pub(super) sessionless: Option<SessionlessLeader>,
 
     // The heartbeats

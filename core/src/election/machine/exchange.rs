@@ -33,7 +33,8 @@ pub enum Event {
     },
     /// The VIP task has reported the VIP's state in the kernel.
     Vip(VipReport),
-    /// A session record was written to disk, or could not be written.
+    /// The file that tells the next process about this process's session was written, or the write
+    /// has failed.
     Remembered {
         /// The id from [`Action::Remember`].
         op: OpId,
@@ -52,8 +53,8 @@ pub enum Event {
         /// The datagram.
         received: Datagram,
     },
-    /// Voters have replied to this leader's heartbeats, promising not to take the lock. All queued
-    /// replies form one event, because each step iterates over all voters.
+    /// Peers have replied to this leader's heartbeats, promising not to take the lock. All queued
+    /// replies are batched into one event, because a step per reply would be expensive.
     Vouched(Vec<VoterAnswer>),
     /// The result of [`Action::ProbeNeighbours`].
     Neighbours(Neighbours),
@@ -74,9 +75,9 @@ pub enum Event {
     AddressChecked {
         /// How long vip-manager may need to remove the VIP. `None` if the VIP is not on this host.
         stays_for: Option<Duration>,
-        /// Whether the VIP was seen on this host, where it would conflict with the next leader's.
-        /// Always `false` if the config file names no VIP, with Hetzner, and for a copy on `lo` or
-        /// a dummy interface.
+        /// Whether the VIP was actually seen on this host, where it would conflict with the next
+        /// leader's copy. A copy on `lo` or on a dummy interface does not count. Always `false` if
+        /// the config file names no VIP, or if vip-manager moves the VIP through Hetzner's API.
         is_seen: bool,
     },
     /// The result of this standby's probes of the leader's VIP.
@@ -85,26 +86,26 @@ pub enum Event {
         leader: SessionId,
         /// Whether the VIP replies. `None` if this host cannot tell.
         found: Option<Reachability>,
-        /// Whether neither the leader's VIP nor any other machine replies. This host then withdraws
-        /// its candidacy, and lets other hosts take a free lock first. It still vouches for the
-        /// leader.
+        /// Whether this standby seems cut off: neither the leader's VIP nor any other machine
+        /// replies. It then withdraws its candidacy, and lets other hosts take a free lock first.
+        /// It still answers the leader's heartbeats.
         is_isolated: bool,
-        /// Whether the VIP has missed the last probe although another machine replied. That makes
-        /// the leader check its own network port. If `found` also reports the VIP as silent, the
-        /// port is considered dead.
+        /// Whether the last probe got a reply from another machine, but none from the VIP. The
+        /// standby then asks the leader to check its own network port. If `found` also reports the
+        /// VIP as unreachable, the standby considers that port dead.
         is_missed: bool,
     },
     /// This host now receives datagrams at another UDP address, or at none.
     Moved(Option<Contact>),
     /// This host's health has changed.
     Health(Health),
-    /// [`Event::Stop`] will follow soon. Until then, this host withdraws its candidacy, but still
-    /// vouches for the leader.
+    /// The process is about to stop, and [`Event::Stop`] will follow. Until then, this host is no
+    /// longer a candidate, but still answers the leader's heartbeats to extend its lease.
     Withdraw,
     /// The machine must give up the VIP, the lock and the session, and then stop.
     Stop,
-    /// A permit to give up the lock, if the machine still wants to. Permits limit how many groups
-    /// of one process hand over at a time.
+    /// It is this group's turn to give up its lock, if it still wants to. Only a limited number of
+    /// one process's groups may hand over at a time.
     Permit,
 }
 
@@ -113,11 +114,12 @@ pub enum Event {
 pub enum Observation {
     /// Whether the kernel can mute a VIP. Until the first report, the machine assumes that it cannot.
     Fence { works: bool },
-    /// The process's heartbeat socket has promised the leader, on behalf of this group, not to take
-    /// the lock. `at` is no earlier than the last such promise.
+    /// The process's shared UDP socket has answered heartbeats for this group, promising the leader
+    /// not to take the lock. The last such promise was made at or before `at`.
     Vouched { at: Timestamp },
-    /// The process has been running and listening for heartbeats from the last step up to `until`.
-    /// Missing heartbeats are evidence against the leader only for such a time.
+    /// The process has been listening for heartbeats without a pause, from the last step up to
+    /// `until`. Heartbeats that are missed while the process is frozen must not count against the
+    /// leader.
     Listened { until: Timestamp },
 }
 
@@ -178,8 +180,8 @@ pub enum Action {
     ProbeNewAddresses {
         /// The VIPs.
         addresses: Vec<IpAddr>,
-        /// Whether this one probe can show that a VIP is free, so that clients may be waiting for
-        /// the result.
+        /// Whether clients may be waiting for the result. That is so if this single probe, when
+        /// unanswered, is enough for the VIP to be added.
         is_urgent: bool,
     },
     /// Probe whether another host's kernel still answers for one of the VIPs, and report the result

@@ -19,8 +19,9 @@ use crate::election::time::Timestamp;
 #[derive(Debug)]
 pub(crate) struct Outbox {
     last_op: u64,
-    /// The first ID of each kind of request. `None` unless the simulation breaks
-    /// [`Rule::StaleAnswersDropped`], which gives all requests of a kind the same ID.
+    /// `None` in production. The simulation sets this when it disables
+    /// [`Rule::StaleAnswersDropped`] to show that the rule is needed: all requests of one kind then
+    /// reuse the ID stored here.
     ids_by_kind: Option<BTreeMap<String, OpId>>,
     actions: Vec<Action>,
 }

@@ -58,10 +58,12 @@ pub struct Options {
     pub peer_interval: Option<Duration>,
     /// How other hosts reach this one by UDP when the group starts. `None` if they cannot.
     pub first_contact: Option<Contact>,
-    /// The ID of this host's machine, or `None` if vouching is off. With vouching, hosts extend
-    /// their leader's lease while the store is unreachable.
+    /// The ID of this machine, with which the host takes part in vouching: peers extend the
+    /// leader's lease by promising not to take the lock, even while the store is unreachable.
+    /// `None` turns vouching off.
     pub machine: Option<MachineId>,
-    /// Whether this host only vouches for the leader, and never leads itself.
+    /// Whether this host is a witness: it helps to extend the leader's lease by answering
+    /// heartbeats, but never leads itself.
     pub witness: bool,
     /// An ID of the set of VIPs that this host would hold, if it manages any.
     pub addresses: Option<AddressesId>,
@@ -71,17 +73,18 @@ pub struct Options {
     /// [`Action::Probe`](super::Action::Probe) and
     /// [`Action::CheckAddress`](super::Action::CheckAddress).
     pub probes: bool,
-    /// Whether this host probes for an old holder of the VIP before it leads: see
-    /// [`Action::ProbeForHolder`](super::Action::ProbeForHolder).
+    /// Whether this host checks, just before it leads, that no other host still answers for the
+    /// VIP: see [`Action::ProbeForHolder`](super::Action::ProbeForHolder).
     pub probes_before_adding: bool,
     /// The check that must pass before this host adds a VIP that is new to the group. With `None`,
     /// no VIP is treated as new.
     pub new_address_check: Option<NewAddressCheck>,
-    /// Whether `address-lifetime` is set. The previous process's VIP may then have stayed on the
-    /// interface, muted, throughout another host's tenure.
+    /// Whether the option `address-lifetime` is set, which lets the VIP stay on the interface long
+    /// after the lease has ended, with its traffic blocked. Another host may therefore have led
+    /// since the previous process added the VIP.
     ///
-    /// So the VIP is removed, and probed before it is added again. The removal is necessary because
-    /// the kernel drops replies to a ping for an address that it has itself.
+    /// So at startup, the VIP is removed, and probed before it is added again. The removal is
+    /// necessary because the kernel drops replies to a ping for an address that it has itself.
     pub has_long_lifetime: bool,
     /// Whether a leader hands over if no standby can reach its VIP.
     pub hands_over_if_unreachable: bool,
@@ -114,9 +117,12 @@ impl Default for Options {
 }
 
 impl Params {
-    /// Returns the initial desired state of the VIP. The previous process's VIP is kept only if its
-    /// session can be adopted, the kernel ends the VIP in time by itself, and `address-lifetime` is
-    /// not set.
+    /// Returns the desired state of the VIP at startup: keep the previous process's VIP, or remove
+    /// it. It is kept only if all of these hold:
+    ///
+    /// - This process can continue with the previous process's session.
+    /// - The kernel would stop answering for the VIP in time without the daemon's help.
+    /// - `address-lifetime` is not set.
     pub fn first_desired_state(&self) -> DesiredVipState {
         let kept = matches!(self.previous_session, PreviousSession::Adoptable { .. })
             && self.lease_params.kernel_suffices()
@@ -142,10 +148,12 @@ impl Params {
         }
     }
 
-    /// Returns how long a leader waits for a voter's reply before it considers the voter missing.
+    /// Returns how long a leader waits for a peer's reply to a heartbeat before it considers that
+    /// peer missing.
     ///
-    /// If the fast takeover is possible, this is at most half of the short lease. The other half is
-    /// left for writing a new voter list.
+    /// With the fast takeover, the lease is short and depends on these replies. The timeout is then
+    /// at most half of the lease, which leaves the other half for changing the list of voters in
+    /// the store.
     pub(crate) fn voter_timeout(&self) -> Duration {
         let interval = self.options.peer_interval.unwrap_or_default();
         let lease_params = &self.lease_params;

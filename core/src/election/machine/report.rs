@@ -117,12 +117,13 @@ impl Machine {
         }
     }
 
-    /// Returns the known hosts of the group, if [`ProbeForHolder`](super::Action::ProbeForHolder)
-    /// should ignore an unknown machine that has only some of the VIPs. The caller must then keep
-    /// those VIPs off this host.
+    /// Returns the IP addresses of the group's known hosts. With them,
+    /// [`ProbeForHolder`](super::Action::ProbeForHolder) can recognise an outside machine that uses
+    /// only some of the group's VIPs. Such a machine does not block a takeover, but the caller must
+    /// keep those VIPs off this host.
     ///
-    /// Returns `None` while the program that managed the VIPs before this group may still be
-    /// running.
+    /// Returns `None` if any reply must block the takeover, because the program that managed the
+    /// VIPs before, such as keepalived, may still be running.
     pub fn hosts_if_duplicates(&self) -> Option<Vec<IpAddr>> {
         (!self.core.may_have_conflicting_host()).then(|| self.core.old_holder.hosts())
     }

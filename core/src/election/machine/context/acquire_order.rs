@@ -15,14 +15,15 @@ use crate::election::voters::ListNumber;
 /// higher priority. Better candidates therefore go first.
 const RANK_PAUSE: Duration = Duration::from_millis(30);
 
-/// How much longer a candidate waits for each candidate of equal priority that is ahead of it, if
-/// the lock's key was missing. Applies only if equal candidates are staggered at all. The hosts may
-/// have started at different times, and the first one would otherwise take the locks of all groups.
+/// The delay between the turns of equal-priority candidates to acquire a lock whose key was
+/// missing. Without it, the host that started first would take the locks of all groups. Applies
+/// only if equal candidates take turns at all.
 const RANK_DELAY_IF_VACANT: Duration = Duration::from_secs(1);
 
-/// The upper limit of the pause between equal candidates before any other leader has been seen.
-/// That pause is half a lock-delay: with more groups, the lock-delay is longer, and a host takes
-/// longer to see which locks the other hosts have taken.
+/// The longest delay between the turns of equal-priority candidates to acquire a new lock, before
+/// any other leader has been seen. Below this limit, the delay is half a lock-delay. It scales that
+/// way because more groups need a longer lock-delay, and also more time to see which locks the
+/// other hosts have taken.
 const MAX_RANK_DELAY: Duration = Duration::from_secs(10);
 
 /// The maximum number of better candidates that add to a candidate's wait.
@@ -32,15 +33,16 @@ const MAX_RANK: u32 = 10;
 pub(crate) const AFTER_ALL_RANKS: Duration = RANK_PAUSE.saturating_mul(MAX_RANK + 1);
 
 impl MachineContext {
-    /// Returns when to acquire a lock that the host `left_by` has abandoned, so that this last
-    /// leader can go first. `free_at` is the earliest safe instant.
+    /// Returns when to acquire a lock that its last leader, the host `left_by`, has lost without
+    /// releasing it. That is the earliest safe instant, `free_at`, plus any head start for that
+    /// leader.
     ///
     /// The last leader gets a head start if it is a healthy candidate again, because its clients
-    /// are still connected to it. The head start covers the last leader's entire wait for the
-    /// lock-delay in two cases:
+    /// are still connected to it. Usually the head start is brief. It covers that host's own wait
+    /// for the lock-delay in two cases:
     ///
     /// - The last leader was heard after its lease had ended. It was then only paused, and may have
-    ///   resumed later than this host.
+    ///   begun its wait later than this host.
     /// - This host has lost the store too, so the whole network may have been down.
     ///
     /// A last leader whose heartbeats are still missing gets no head start, because its clients may
@@ -51,8 +53,9 @@ impl MachineContext {
         list: Option<ListNumber>,
         free_at: Timestamp,
     ) -> Timestamp {
-        // Ignore the candidate entry of the session that has ended. That entry may be visible for a
-        // moment longer than the session's lock.
+        // Check whether the last leader has registered as a candidate again, with a new session.
+        // Skip the entry of its old session, which may stay visible for a moment after that session
+        // has lost the lock.
 
         let mut again = self
             .group

@@ -68,11 +68,11 @@ impl MachineContext {
         self.group.is_outvoted(&self.params)
     }
 
-    /// Returns the trigger value of the standby to hand over to if no standby can reach the VIP on
-    /// this leader.
+    /// Returns the name of the standby that should take over because no standby can reach the VIP
+    /// on this leader, or `None` if no such handover is due.
     ///
-    /// The successor must have reported the VIP as unreachable itself. It then knows why the VIP
-    /// has moved, and does not pass the VIP on for the same reason.
+    /// Only a standby that has itself reported the VIP as unreachable qualifies. That host knows
+    /// why the VIP has moved, and will not pass it on again for the same reason.
     pub(crate) fn reached_elsewhere(&self, now: Timestamp, own: &SessionId) -> Option<String> {
         if !self.params.options.hands_over_if_unreachable || !self.reachability.should_give_up(now)
         {

@@ -18,8 +18,9 @@ use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Probes the neighbours after this host has lost its lock, unless a standby has replied
-    /// recently. A host that was deposed for being cut off must not win the lock again.
+    /// Checks whether this host, which has just lost its lock, is cut off from the VIP's network,
+    /// by probing its neighbours. If a standby ended its session for that reason, it must not win
+    /// the lock again. The probe is skipped if a standby has recently replied to a heartbeat.
     pub(crate) fn probe_after_lock_loss(&mut self, now: Timestamp) {
         let is_heard = self.standby_replied_at() >= Some(now.before(self.params.voter_timeout()));
         if self.may_step_down() && !is_heard && self.standby_host().is_some() {
@@ -36,9 +37,9 @@ impl MachineContext {
     ) {
         let if_alone = match leads {
             true => self.standby_host().is_some(),
-            // If the leader's host is the only known neighbour, its silence shows that this standby
-            // is cut off only if an earlier probe has shown that too, and no heartbeats arrive.
-            // Otherwise the leader may be dead, or may itself be the host that is cut off.
+            // A standby whose only known neighbour is the leader's host cannot conclude much if
+            // that host does not reply: the leader may be dead, or cut off itself. So the standby
+            // considers itself cut off only if it already did, and still gets no heartbeats.
             false => self.connectivity.is_unanswered() && !self.listener.receives_heartbeats(),
         };
         self.connectivity
@@ -56,9 +57,9 @@ impl MachineContext {
                 .is_some_and(HeartbeatMonitor::is_undoubted)
     }
 
-    /// Makes a leader probe its neighbours, unless a standby shows that the leader is reachable.
-    /// `since` is the start of the tenure. This needs no deadline, because a leader takes a step
-    /// for each heartbeat that it sends.
+    /// Makes the leader probe its neighbours if it may be cut off from the network, that is, unless
+    /// a standby shows that it is reachable. `since` is when this host began to lead. No timer is
+    /// needed, because this runs with each heartbeat that the leader sends.
     pub(crate) fn check_leader_connectivity(&mut self, now: Timestamp, since: Timestamp) {
         let misses_standbys = self.misses_standbys(now, since);
         if self
@@ -73,8 +74,9 @@ impl MachineContext {
     /// Deposes a leader that is cut off.
     pub(crate) fn check_standby_connectivity(&mut self, now: Timestamp, own: &SessionId) {
         let is_better_off = self.may_be_better_off();
-        // Depose only after a consistent read has shown that the store is responding. A delayed
-        // request could end the session of a leader that has recovered.
+        // End the cut-off leader's session only after a consistent read has shown that the store is
+        // responding. Otherwise the request could be delayed, and take effect after the leader has
+        // recovered.
         let reached_at = self.connectivity.reached_others_at();
         let is_confirmed = reached_at.is_some_and(|at| self.listener.is_confirmed_since(at));
         if !is_better_off {
@@ -90,8 +92,9 @@ impl MachineContext {
         if let Some(leader) = leader.as_ref().filter(|_| is_better_off) {
             self.listener.request_confirmation();
             self.reachability.confirm_miss();
-            // Contacting the other standbys puts them into the kernel's neighbour table, so that
-            // they can be probed as third machines.
+            // Send a datagram to the other standbys, which puts them into the kernel's neighbour
+            // table. The probe picks its targets from that table, and needs machines other than the
+            // leader's host.
             self.send_to_all(now, own, leader, Message::LeaderQuery);
         }
         let contact = leader.and_then(|leader| self.group.by_session(&leader)?.contact);
@@ -149,8 +152,10 @@ impl MachineContext {
             .min()
     }
 
-    /// Returns whether this host could replace a leader that has withdrawn its candidacy, and whose
-    /// heartbeats or VIP this host does not reach.
+    /// Returns whether this standby may be better connected than the leader, and could replace it.
+    /// That requires that the leader has withdrawn its candidacy, as it does when it finds itself
+    /// cut off. This standby must also be missing the leader's heartbeats, or failing to reach its
+    /// VIP.
     fn may_be_better_off(&self) -> bool {
         let monitor = self.leader_as_member().and(self.listener.monitor());
         monitor.is_some_and(|monitor| {

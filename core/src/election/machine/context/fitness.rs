@@ -7,9 +7,10 @@ use crate::election::status::{Feature, StepDownReason};
 use crate::election::target::Blocker;
 
 impl MachineContext {
-    /// Returns why this host cannot hold the VIP, if it cannot. Either all its VIPs have tombstones
-    /// or are not yet known to be free, or the VIP task has failed to reach the current desired
-    /// state.
+    /// Returns why this host cannot hold the VIP, if it cannot. One cause is that it has no usable
+    /// VIP: each was removed from the group by an operator, or is new and may be in use elsewhere.
+    /// The other is a problem that the task which configures the VIP has reported, such as a lost
+    /// carrier.
     pub(crate) fn blocker(&self) -> Option<&Blocker> {
         self.tombstone_blocker().or_else(|| self.vip.blocker())
     }
@@ -56,21 +57,23 @@ impl MachineContext {
         self.health.is_drained(self.has_candidates())
     }
 
-    /// Returns whether this host has yet to read the tombstones of removed VIPs. Returns `false` if
-    /// its token may only use the lock, because such a host can never read them.
+    /// Returns whether this host has yet to read which VIPs an operator has removed from the group.
+    /// Returns `false` if its store token gives access only to the lock, because waiting for that
+    /// read would then never end.
     pub(crate) fn lacks_tombstones(&self) -> bool {
         !self.group.tombstones().is_read()
             && self.has_candidates()
             && !self.params.addresses_to_hold().is_empty()
     }
 
-    /// Returns why this host cannot lead if it holds no VIP, and its VIPs have tombstones or are
-    /// not yet known to be free.
+    /// Returns why this host cannot lead if it has no VIP that it may add, because an operator has
+    /// removed them from the group, or because they are new and still being probed. Returns `None`
+    /// while this host holds a VIP.
     fn tombstone_blocker(&self) -> Option<&Blocker> {
         let report = self.vip.report()?;
         let removed = self.group.tombstones().blocker();
-        // Prefer the VIP task's blocker, such as a lost carrier, to the wait for new VIPs that this
-        // blocker has interrupted.
+        // Probing of new VIPs is suspended while the interface has a problem, such as a lost
+        // carrier. In that case, report that problem instead of the unfinished probing.
         let new = self.new_addresses.blocker();
         let new = new.map(|new| report.blocker.as_ref().unwrap_or(new));
         removed.or(new).filter(|_| !report.held)
@@ -84,16 +87,17 @@ impl MachineContext {
                 .has_candidate_except([leader, &self.params.value])
     }
 
-    /// Returns whether vip-manager moves the VIP, and the driver can check whether the VIP is on
-    /// this host.
+    /// Returns whether a separate daemon, vip-manager, adds and removes the VIP, and this daemon
+    /// can check whether the VIP is on this host.
     pub(crate) const fn is_alongside_vip_manager(&self) -> bool {
         self.params.options.probes && !self.params.lease_params.is_managed()
     }
 
-    /// Returns whether a leader refuses to step down for `reason` if vip-manager does not remove
-    /// the VIP from this host. Only a drain, a switchover or a preemption can be refused.
+    /// Returns whether a step-down for `reason` is cancelled if the separate vip-manager daemon
+    /// fails to remove the VIP from this host. Only a planned move is cancelled: a drain, a
+    /// switchover or a preemption.
     ///
-    /// A leader whose health check fails never refuses, even if it is also drained or asked to
+    /// A leader whose health check fails always steps down, even if it is also drained or asked to
     /// switch over.
     pub(crate) fn may_refuse(&self, reason: &StepDownReason) -> bool {
         let is_planned = matches!(

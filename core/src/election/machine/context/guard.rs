@@ -1,6 +1,8 @@
-//! Pure: how the voter list affects a standby's wait and its writes to the lock. A lock is
-//! *guarded* while its flags contain the number of a voter list.
-//! [`voters`](crate::election::voters) has the safety argument.
+//! Pure: how long a standby waits, and how it writes to the lock, if the last leader had voters.
+//!
+//! Voters are peers that extend the leader's lease by promising not to take the lock. The leader
+//! names them in a numbered *voter list* in the store, and *guards* the lock by putting that number
+//! into the lock's flags. [`voters`](crate::election::voters) has the safety argument.
 
 use core::time::Duration;
 
@@ -12,10 +14,12 @@ use crate::election::rules::Rule;
 use crate::election::voters::{ListNumber, Voters};
 
 impl MachineContext {
-    /// Returns the minimum wait for an abandoned lock that is guarded by the voter list `list`.
+    /// Returns the minimum wait before taking a lock that its leader has lost without releasing it.
+    /// `list` identifies that leader's list of voters, the peers that could extend its lease.
     ///
-    /// A voter that has seen the last leader hold the lock under this list waits for the list's
-    /// lock-delay. Any other host waits for the longest lock-delay that it knows.
+    /// The list states the leader's lock-delay. This host trusts that value only if it is on the
+    /// list, and has seen the leader hold the lock with it. Otherwise it waits for the longest
+    /// lock-delay that it knows.
     pub(crate) fn wait_for(&self, list: Option<ListNumber>) -> Duration {
         match self
             .voters_of(list)
@@ -26,11 +30,12 @@ impl MachineContext {
         }
     }
 
-    /// Returns for how long a leader with this voter list relies on a voter's promise: normally the
-    /// list's lock-delay.
+    /// Returns for how long the leader may rely on a promise from one of these voters not to take
+    /// the lock. That is normally the lock-delay that the leader has published with the list of
+    /// voters.
     ///
-    /// If a restore of the store has brought the list back, the leader may be using a later list
-    /// with a longer lease, so the longest known lock-delay applies.
+    /// A list that came back with a restored snapshot may be outdated, and the leader may have a
+    /// longer lease by now. The longest known lock-delay then applies.
     pub(crate) fn lock_delay_of(&self, voters: &Voters) -> Duration {
         match self.history.is_restored_list(voters.number) {
             true => voters
@@ -40,12 +45,12 @@ impl MachineContext {
         }
     }
 
-    /// Returns how long this host must wait for an abandoned lock if the last leader's lease may
-    /// rest on voters other than this host. The wait is the vouching limit: this host's own or the
-    /// list's, whichever is longer.
+    /// Returns the extra-long wait for an abandoned lock, which applies if other hosts may still be
+    /// extending the last leader's lease, and this host was not one of those voters.
     ///
-    /// Returns `None` if the lock is not guarded by a voter list, or if this host was one of the
-    /// last leader's voters.
+    /// The wait is the vouching limit, the longest time for which voters can extend a lease without
+    /// the store. The longer of this host's limit and the leader's is used. Returns `None` if the
+    /// leader had no voters, or this host was one of them.
     pub(crate) fn unlisted_wait(&self, list: Option<ListNumber>) -> Option<Duration> {
         let lease_params = &self.params.lease_params;
         let list_index = self.group.voters().map(|read| read.index);
@@ -63,8 +68,8 @@ impl MachineContext {
         })
     }
 
-    /// Returns the voter list with this number, if it is the list that was last read and it names
-    /// this host.
+    /// Returns the leader's list of voters (the peers that extend its lease), provided that the
+    /// list last read from the store has the number `list`, and includes this host.
     pub(crate) fn voters_of(&self, list: Option<ListNumber>) -> Option<&Voters> {
         let voters = &self.group.voters()?.voters;
         (Some(voters.number) == list && self.is_listed(voters)).then_some(voters)
@@ -79,19 +84,20 @@ impl MachineContext {
             || self.voter_support.wrote(Some(voters.number))
     }
 
-    /// Returns the voter list that was last read, if it names this host.
+    /// Returns the leader's list of voters as last read from the store, if this host is on it.
     pub(crate) fn last_list_with_us(&self) -> Option<&Voters> {
         let last = self.group.voters().map(|read| read.voters.number);
         self.voters_of(last)
     }
 
-    /// Returns whether this host reads the voter list, and may change it.
+    /// Returns whether this host reads and writes the store key that lists the leader's voters.
     pub(crate) fn minds_voters(&self) -> bool {
         self.has_candidates() && self.params.lease_params.is_managed()
     }
 
-    /// Returns what this host's acquire does to the voter list. The list is deleted if the lock is
-    /// `guarded` by it or was `released`. The acquire of any other lock checks that no list exists.
+    /// Returns what the transaction that acquires the lock does with the key that lists the
+    /// previous leader's voters. It deletes the key if the lock refers to that list (`guarded`) or
+    /// was `released`. Otherwise it checks that the key does not exist.
     pub(crate) fn voters_when_taken(&self, guarded: bool, released: bool) -> VotersChange {
         match self.minds_voters() {
             false => VotersChange::Ignored,
@@ -101,14 +107,16 @@ impl MachineContext {
         }
     }
 
-    /// Returns whether a voter list exists. For a lock that has no guard, this means that an
-    /// operator or another program has overwritten the lock, and that the guard must be restored.
+    /// Returns whether the store has a list of the leader's voters. Call this for a lock whose
+    /// flags refer to no such list. `true` then means that an operator or another program has
+    /// overwritten the lock, and that the reference must be written back.
     pub(crate) fn has_lost_guard(&self) -> bool {
         matches!(self.voters_when_marked(), VotersChange::Kept { .. })
     }
 
-    /// Returns how the write that marks a lock as abandoned treats the voter list. It guards the
-    /// lock with the existing list, or else checks that no list exists.
+    /// Returns how the write that recreates a deleted or overwritten lock treats the list of the
+    /// last leader's voters. If a list exists, its number goes into the lock's flags, so that other
+    /// hosts still respect it. Otherwise the write checks that none exists.
     pub(crate) fn voters_when_marked(&self) -> VotersChange {
         if !self.minds_voters() || !self.params.lease_params.keeps(Rule::GuardIsRestored) {
             return VotersChange::Ignored;

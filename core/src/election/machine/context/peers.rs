@@ -19,8 +19,8 @@ use crate::election::status::{Feature, Holder};
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Sends a heartbeat without a vouch request, so that the voters promise nothing. Returns the
-    /// time until the next heartbeat.
+    /// Sends a heartbeat that only shows that this host is alive. Unlike a normal one, it does not
+    /// ask the peers to promise not to take the lock. Returns the time until the next heartbeat.
     pub(crate) fn beat_without_vouch_request(
         &mut self,
         now: Timestamp,
@@ -63,8 +63,8 @@ impl MachineContext {
             .filter_map(|candidate| candidate.contact)
             .collect();
         if message != Message::LeaderQuery {
-            // Also send to the hosts that are not candidates, and to voters whose entry has
-            // disappeared.
+            // Also send to the hosts that cannot lead at present, and to peers that may still
+            // extend our lease although their entry in the store has disappeared.
             let members = self.group.members().iter();
             let members = members.filter(|member| member.value != self.params.value);
             for contact in members
@@ -112,11 +112,12 @@ impl MachineContext {
         Some((self.heartbeats.due_at(), DeadlineReason::Heartbeat))
     }
 
-    /// Tells voters to stop vouching for this host, which no longer leads the group.
+    /// Tells the peers that this host no longer leads the group, so that they stop promising not to
+    /// take its lock.
     ///
-    /// The voters mistake the heartbeats of other groups that share this host's last session for
-    /// this group's. The message is sent only after `RECOVERY`, so that a host whose lease has
-    /// expired has time to lead again.
+    /// Several groups can share one session and its heartbeats, so the peers mistake the other
+    /// groups' heartbeats for this one's. The message is delayed by `RECOVERY`, which gives a host
+    /// whose lease has merely expired time to lead again.
     pub(crate) fn decline_vouching(&mut self, now: Timestamp) {
         if self.params.pacing.shares_heartbeats && now >= self.heartbeats.due_at() + RECOVERY {
             self.announce_step_down(now);
@@ -170,7 +171,8 @@ impl MachineContext {
                 if first {
                     let monitor = self.listener.monitor();
                     let leader = monitor.and_then(HeartbeatMonitor::leader_host);
-                    // A later reply would arrive after the decision about the leader.
+                    // Wait only this long for the probe's replies. By then, this standby decides
+                    // whether the leader is dead.
                     let within = interval * 3 / 2;
                     self.outbox.push(Action::ProbeNeighbours { leader, within });
                 }
@@ -262,8 +264,9 @@ impl MachineContext {
     pub(crate) fn moved(&mut self, now: Timestamp, contact: Option<Contact>) {
         self.identity.set_contact(contact);
         if contact.is_some() && self.params.options.machine.is_some() {
-            // A clone of this host may have had the new address until now, and may have promised
-            // the leader not to take the lock. Keep that promise as our own.
+            // A clone of this host may have used the new address until now, and promised the leader
+            // from there not to take the lock. The leader cannot tell us apart, so behave as if
+            // this host had just made that promise.
             self.vouching.promise(now);
             self.review_group();
         }

@@ -45,8 +45,9 @@ impl MachineContext {
         Some(since + options.preempt_after.filter(|_| is_higher)?)
     }
 
-    /// Like `successor`, for a leader that stays a candidate. Returns `None` if the successor would
-    /// hand the lock straight back, because its `prefer` check fails and this host's does not.
+    /// Returns the host to hand over to when this leader will remain a candidate, as in a
+    /// switchover. Returns `None` if that host would hand the lock straight back, because its
+    /// health check (in `prefer` mode) fails and this host's passes.
     pub(crate) fn lasting_successor(&self, own: &SessionId, to: Option<&str>) -> Option<Successor> {
         let next = self.successor(own, to)?;
         (self.health.is_failing() || self.passes(self.group.by_session(&next.session)?))

@@ -38,8 +38,9 @@ impl MachineContext {
             && self.keeps(Rule::NamedHostPrepares)
     }
 
-    /// Returns whether this host should run the waits that precede an acquire. It does if it may
-    /// lead, or if it is a first leader that is only waiting for another program to remove the VIP.
+    /// Returns whether this host should start the waits that must pass before it acquires the lock.
+    /// Normally only a host that can lead does. The exception is a host named to lead a new group
+    /// while another program, such as keepalived, still has the VIP on it.
     pub(crate) fn prepares_to_lead(&self) -> bool {
         self.may_lead() || self.would_lead_first() && self.inherits()
     }
@@ -51,8 +52,9 @@ impl MachineContext {
         }
     }
 
-    /// Updates whether this host skips the first leader's wait. Must be called before the step
-    /// makes any decision.
+    /// Updates whether this host is exempt from the wait with which a new group's first leader
+    /// checks that the VIP is unused. An operator grants the exemption by naming the host in a
+    /// switchover. Must be called before the step makes any decision.
     pub(crate) fn update_skipped_wait(&mut self, now: Timestamp) {
         let times = self.failover_times();
         if self
@@ -67,8 +69,8 @@ impl MachineContext {
             .update(now, times, has_foreign_vip, self.is_named(), is_first);
     }
 
-    /// Records that another machine has the VIP. Does nothing unless this host has skipped the
-    /// first leader's wait.
+    /// Records that another machine has the VIP, which makes this host step down. Applies only to a
+    /// new group's first leader that has skipped the initial wait for an unused VIP.
     pub(crate) fn record_conflicting_host(&mut self, now: Timestamp, conflicting_host: Occupant) {
         self.update_skipped_wait(now);
         if !self.first_leader.skips_wait() || !self.keeps(Rule::PreparedLeaderStepsDown) {
@@ -78,15 +80,17 @@ impl MachineContext {
         if self.history.has_trace_of_leader() || target != Some(VipTarget::Absent) {
             self.first_leader.record_conflicting_host(conflicting_host);
         }
-        // Marking the lock as vacant again may fail, and the first leader's wait would then not
-        // apply. So make the probe before the next acquire wait for unknown machines too.
+        // After stepping down, this host resets the lock to "never had a leader", so that the
+        // initial wait for an unused VIP applies again. That write may fail. As a fallback, let a
+        // reply from any machine, even one outside the group, block the next acquire.
         self.old_holder.include_unknown_hosts();
         self.first_leader.record_occupant(now, conflicting_host);
         self.drop_missed_switchover(now);
     }
 
-    /// Returns from when on the first leader's probes allow this host to take the lock. Returns
-    /// `None` while those probes are incomplete, and zero if the key has already had a leader.
+    /// Returns when probes showed that the VIP is unused, which a group's first leader must wait
+    /// for before it takes the lock. Returns `None` while it is still probing, and zero if the
+    /// group has had a leader before.
     pub(crate) fn unused_at(&self) -> Option<Timestamp> {
         match self.would_lead_first() {
             true => self.first_leader.unused_at(),
@@ -99,7 +103,8 @@ impl MachineContext {
         Some((due, DeadlineReason::Retry))
     }
 
-    /// Sends the first leader's probe if that is due.
+    /// Sends the next probe, if due, with which a group's first leader checks that the VIP is
+    /// unused.
     pub(crate) fn probe(&mut self, now: Timestamp) {
         let (times, lacks_store) = (self.failover_times(), self.problems.lacks_store());
         if let Some(probe) = self
@@ -133,8 +138,9 @@ impl MachineContext {
         self.would_lead_first() && self.prepares_to_lead() && !self.problems.lacks_store()
     }
 
-    /// Returns whether this host probes for an old holder of the VIP before it leads. A key's first
-    /// leader does not, because it has a longer wait of its own, unless it skips that wait.
+    /// Returns whether this host checks with a probe, just before it leads, that the previous
+    /// leader no longer answers for the VIP. A group's first leader omits this check because it has
+    /// already probed for much longer, unless it has skipped that wait.
     pub(crate) fn probes_for_old_holder(&self) -> bool {
         self.params.options.probes_before_adding
             && self.params.lease_params.keeps(Rule::VipIsProbed)
@@ -144,14 +150,15 @@ impl MachineContext {
     /// Returns whether the program that managed the VIPs before this group, such as keepalived, may
     /// still run on another machine.
     pub(crate) fn may_have_conflicting_host(&self) -> bool {
-        // A first leader that has stepped down because an unknown machine had the VIP may have
-        // failed to mark the lock as vacant.
+        // The second condition covers a first leader that has stepped down because an outside
+        // machine had the VIP, but has failed to reset the lock to "never had a leader".
         self.first_leader.skips_wait()
             || self.history.has_only_target_led() && !self.old_holder.is_forced()
     }
 
-    /// Returns whether the probes for an old holder of the VIP allow a request that is due at `at`,
-    /// or when to probe next. `lock` is `None` if this host's session already holds the lock.
+    /// Returns whether a request that would make this host lead may be sent at `at`, or must wait
+    /// for a probe to show that no other host still answers for the VIP. `lock` is `None` if this
+    /// host's session already holds the lock.
     pub(crate) fn clearance(&self, at: Timestamp, lock: Option<&LockState>) -> Clearance {
         let waits = !self.first_leader.skips_wait()
             && !matches!(lock, None | Some(LockState::Released { .. }));
@@ -165,20 +172,21 @@ impl MachineContext {
         self.old_holder.clearance(at, needed)
     }
 
-    /// Makes a leader that has skipped the first leader's wait probe for a machine that has the VIP
-    /// without announcing it. This needs no deadline, because it is called after each confirmation
-    /// of the lock.
+    /// Probes for another machine that has the VIP but does not announce it. Only a group's first
+    /// leader that has skipped the initial wait for an unused VIP does this. No timer is needed,
+    /// because this runs whenever the store confirms the lock.
     pub(crate) fn probe_for_conflicting_host(&mut self, now: Timestamp) {
         let is_wanted = self.first_leader.skips_wait() && self.probes_for_old_holder();
-        // Other machines' claims to the VIP are only noticed once the VIP is up here. The first
-        // probe covers the time before that.
+        // Start probing only once the VIP is up here. From then on, other machines' announcements
+        // of the VIP are noticed, and the first probe finds a machine that announced it earlier.
         if is_wanted && self.old_holder.lacks_silence() && self.vip.is_held() {
             self.probe_for_old_holder(now);
         }
     }
 
     pub(crate) fn probe_for_old_holder(&mut self, now: Timestamp) {
-        // The driver runs only one probe at a time, so this probe replaces the first leader's.
+        // The driver runs only one probe at a time. So cancel any probe with which this host is
+        // checking, as a new group's first leader, that the VIP is unused.
         self.first_leader.cancel_probe();
         let here = self.identity.address().map(|address| address.ip());
         let probe = self
@@ -187,7 +195,8 @@ impl MachineContext {
         self.outbox.push(probe);
     }
 
-    /// Updates the wait for new VIPs. Must be called before the step makes any decision.
+    /// Updates which newly configured VIPs must stay off until probes show that they are unused.
+    /// Must be called before the step makes any decision.
     pub(crate) fn update_new_addresses(&mut self, now: Timestamp) {
         let (times, is_held) = (self.failover_times(), self.vip.is_held());
         self.new_addresses

@@ -11,8 +11,8 @@ use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
 impl MachineContext {
-    /// Destroys a session of this host's previous process that is missing from the session record
-    /// on disk, but still holds an entry in the store.
+    /// Destroys a session that this host's previous process has left in the store without recording
+    /// it on disk. Such a session is recognised by the key that it still holds for this host.
     pub(crate) fn end_predecessor(&mut self, now: Timestamp, own: &SessionId) {
         let entries = self.group.other_voters(own);
         if let Some(session) = self.sessions.find_predecessor(&self.params, entries) {
@@ -28,9 +28,9 @@ impl MachineContext {
         self.problems.allows(Feature::Liveness).then_some(ttl)
     }
 
-    /// Returns the interval between two renewals of the session, for a host that sends no lock
-    /// confirmations. Each refresh of the liveness check needs a renewal, so the check's interval
-    /// is a limit too.
+    /// Returns the interval between two session renewals of a standby: a third of the session's
+    /// TTL, or less. The daemon's liveness check in the store is refreshed only after a renewal, so
+    /// renewals must be at least as frequent as that check needs.
     pub(crate) fn renewal_interval(&self) -> Duration {
         let third = self.params.lease_params.ttl() / 3;
         let refresh_interval = self

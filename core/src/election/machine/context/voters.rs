@@ -11,8 +11,9 @@ use crate::election::session::SessionId;
 use crate::election::status::{Feature, NoVotersReason, StepDownReason};
 use crate::election::time::Timestamp;
 
-/// A sessionless leader. Its session has ended, but it keeps the VIP while its voters extend its
-/// lease, and acquires the lock again with a new session.
+/// A leader whose store session has ended. It keeps the VIP for as long as its voters (peers)
+/// extend its lease by promising not to take the lock. Meanwhile it acquires the lock again with a
+/// new session.
 #[derive(Debug)]
 pub(crate) struct SessionlessLeader {
     /// The session that has ended.
@@ -41,15 +42,16 @@ impl MachineContext {
         }
         let value = &self.params.value;
         let others = self.group.others(own);
-        // Only a candidate with vouching turned off rules out a voter list. A candidate that merely
-        // gets no heartbeats still understands the list, and a voter frees the lock for it.
+        // The leader can use voters only if no other candidate has that feature turned off. A
+        // candidate that merely receives no heartbeats is no obstacle: it still respects the list
+        // of voters, and one of them frees the lock for it after a failure.
         let mut mute = others.filter(|other| other.machine.is_none());
         let other = mute.find(|other| other.value != *value)?;
         Some(NoVotersReason::CannotVouch(other.value.clone()))
     }
 
-    /// Returns the instant from which the voters' promises extend this leader's lease: the send
-    /// time of the newest vouch request that all voters have answered.
+    /// Returns the send time of the newest heartbeat that all voters have answered with a promise
+    /// not to take the lock. The leader's lease may be counted from that instant.
     pub(crate) fn vouched_at(&self) -> Option<Timestamp> {
         self.voter_support
             .vouched_at(&self.params.lease_params, self.identity.address())
@@ -71,8 +73,8 @@ impl MachineContext {
         )
     }
 
-    /// Extends the leader's lease by its voters' newest promises. If `leading` is `None`, extends
-    /// the lease of a sessionless leader.
+    /// Extends the leader's lease, based on its peers' newest promises not to take the lock. Pass
+    /// `None` as `leading` for a leader whose session has ended.
     pub(crate) fn extend_by_voters(&mut self, now: Timestamp, leading: Option<&mut Tenure>) {
         let Some(vouched_at) = self.vouched_at() else {
             return;

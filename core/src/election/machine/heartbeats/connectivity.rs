@@ -27,8 +27,8 @@ const NO_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct Connectivity {
     /// Whether this host's last probe of its neighbours on the VIP's network went unanswered.
     cut_off: bool,
-    /// Whether the driver's own probes have reached neither the leader's VIP nor any other machine.
-    /// A heartbeat does not clear this flag, because heartbeats may use another network.
+    /// Whether the periodic probes of the leader's VIP have reached neither that VIP nor any other
+    /// machine. A heartbeat does not clear this flag, because heartbeats may use another network.
     is_isolated: bool,
     /// Whether a standby has just reported that it does not reach this leader.
     is_doubted: bool,
@@ -61,8 +61,9 @@ impl Connectivity {
     }
 
     pub(crate) const fn set_isolated(&mut self, is_isolated: bool, is_leader_heard: bool) {
-        // Become isolated only while the leader's heartbeats arrive. Otherwise the leader may be
-        // dead, and may have been the only other machine.
+        // Conclude that this host is isolated only while the leader's heartbeats still arrive.
+        // Without them, the probes may be unanswered just because the leader is dead and the
+        // network has no other machine.
         self.is_isolated = is_isolated && (is_leader_heard || self.is_isolated);
     }
 
@@ -109,14 +110,16 @@ impl Connectivity {
         may_step_down: bool,
         misses_standbys: bool,
     ) -> bool {
-        // The driver does not probe a leader's own VIP, and so would never clear `is_isolated`.
-        // Convert it to `cut_off`, which the next probe of the neighbours updates.
+        // `is_isolated` is left over from this host's time as a standby. Nothing would clear it
+        // now, because it is updated by probes of the leader's VIP, which a leader does not send.
+        // So fold it into `cut_off`, which the next probe of the neighbours updates.
         self.cut_off = (core::mem::take(&mut self.is_isolated) || self.cut_off) && may_step_down;
         if !may_step_down {
             return false;
         }
-        // Behind a firewall, these probes are repeated for days. All groups probe at the same
-        // instants, so that they share the frames.
+        // Keep the traffic low, because a firewall between the hosts can make these probes repeat
+        // for days. All groups probe at the same instants, so that one ARP or NDP request serves
+        // them all.
         let interval = if self.cut_off {
             CUT_OFF_INTERVAL
         } else {

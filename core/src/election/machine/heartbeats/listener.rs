@@ -10,7 +10,7 @@
 //! - Several heartbeats in a row are missing, for as long as a supervisor may need to restart the
 //!   leader's daemon. They have also been missing for so long that the leader's kernel will have
 //!   removed the VIP when the lock-delay ends
-//!   ([`LeaseParams::patience`](crate::election::lease::LeaseParams)).
+//!   ([`LeaseParams::heartbeat_timeout`](crate::election::lease::LeaseParams)).
 //! - The voter list does not permit a fast takeover. If it does, the voters take the lock instead,
 //!   and ending the session would restart their wait.
 //! - This process was running for the whole time.
@@ -59,11 +59,11 @@ pub(crate) struct LeaderListener {
     heartbeat_monitor: Option<HeartbeatMonitor>,
     /// The session of the last leader that this host has followed.
     followed: Option<SessionId>,
-    /// Whether the last heartbeat carried no vouch request. If its sender has voters, that means
-    /// that its lease has expired.
+    /// Whether the last heartbeat did not ask for a promise not to take the lock. A leader that
+    /// normally asks for one stops asking when its lease has expired.
     had_no_vouch_request: bool,
-    /// The arrival time of the last heartbeat that the process's socket has answered on behalf of
-    /// this group.
+    /// When the last heartbeat arrived that the process's shared UDP socket has answered by itself,
+    /// without involving this group's state machine.
     answered_by_socket_at: Option<Timestamp>,
     /// Whether the last leader's heartbeats stopped while other machines were reachable, and have
     /// not resumed. Stays `false` if this host was cut off itself, because the missing heartbeats
@@ -96,8 +96,9 @@ impl LeaderListener {
     /// Records that a consistent read, sent at `sent_at`, has shown another host as the leader.
     pub(crate) fn confirmed(&mut self, sent_at: Timestamp) {
         self.confirmed_at = sent_at;
-        // The outage that cut this host off from the store may also have blocked the leader's
-        // heartbeats, and has only just ended. So ask the other candidates again.
+        // If the store has only just become reachable again, the same outage may have blocked the
+        // leader's heartbeats. So ask the other candidates again whether they hear the leader,
+        // before declaring it dead.
         if core::mem::take(&mut self.lost_store)
             && let Some(heartbeat_monitor) = &mut self.heartbeat_monitor
         {
@@ -148,8 +149,9 @@ impl LeaderListener {
         group
             .by_session(&heartbeat_monitor.leader().session)?
             .contact?;
-        // `silence` alone is not enough: while the process's socket handles the heartbeats for this
-        // group, they are not recorded here.
+        // A long time since the last recorded heartbeat is not enough: heartbeats that the
+        // process's shared socket answers by itself are not recorded here. So also require that the
+        // monitor has found them missing.
         (heartbeat_monitor.is_missed() && heartbeat_monitor.silence(now) >= time)
             .then(|| heartbeat_monitor.leader().value.clone())
     }
@@ -227,11 +229,11 @@ impl LeaderListener {
         heartbeat_monitor.last_heartbeat_at().is_some()
     }
 
-    /// Decides what to do about missing heartbeats. After [`Verdict::Query`], the caller must ask the
-    /// other candidates whether they hear the leader.
+    /// Decides what to do about missing heartbeats. After [`Verdict::Query`], the caller must ask
+    /// the other candidates whether they hear the leader.
     ///
-    /// `is_listed` means that this host is on the voter list, and `has_entry` that it has a
-    /// candidate entry.
+    /// `is_listed` means that the leader has listed this host as one of its voters. `has_entry`
+    /// means that this host is registered in the store as a candidate.
     pub(crate) fn evaluate(
         &mut self,
         now: Timestamp,
@@ -269,9 +271,10 @@ impl LeaderListener {
         verdict
     }
 
-    /// Returns whether the leader's session may be ended now. No hold-off may apply, and a
-    /// consistent read must have shown the leader since `requested_at`, when the other candidates were
-    /// asked. If only that read is missing, requests it.
+    /// Returns whether this standby may end the silent leader's session now. It may not during the
+    /// pause after an earlier attempt, or after losing the lock itself. A consistent read must also
+    /// have shown that the leader still holds the lock, since the other candidates were asked at
+    /// `requested_at`. If only that read is missing, this requests it.
     pub(crate) fn is_ready_to_depose(&mut self, now: Timestamp, requested_at: Timestamp) -> bool {
         if now >= self.not_before && !self.is_confirmed_since(requested_at) {
             (self.needs_read, self.not_before) = (true, now + DEPOSE_PAUSE);
@@ -346,8 +349,9 @@ impl LeaderListener {
         else {
             return false;
         };
-        // The socket strips the vouch request from a heartbeat that it has already answered, so
-        // such a heartbeat must not look as if it had carried none.
+        // Note whether the leader has asked for a promise not to take the lock. The process's
+        // shared socket zeroes the request's ID in a heartbeat that it has already answered, so a
+        // zero counts only in a later heartbeat.
         self.had_no_vouch_request = query_id == 0 && Some(came.0) > self.answered_by_socket_at;
         self.misses_heartbeats = false;
         if announced.from != announced.leader {

@@ -59,7 +59,8 @@ pub(crate) struct HeartbeatMonitor {
     heartbeat: Option<Heartbeat>,
     /// When this host last saw the leader write to its lock.
     wrote_at: Option<Timestamp>,
-    /// Whether the leader's voter list names this host. `None` until one of its lists has done so.
+    /// Whether the leader currently lists this host as one of its voters. `Some(false)` means that
+    /// the leader has removed this host, and `None` that it has never listed it.
     is_listed: Option<bool>,
     suspicion: Option<Suspicion>,
 }

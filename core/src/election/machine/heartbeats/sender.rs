@@ -11,14 +11,14 @@ use crate::election::pacing::Pacing;
 use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
-/// The longest interval between two heartbeats of one group, if the process's UDP socket repeats
-/// the heartbeat in between. A group with a long lock-delay sends a heartbeat for each confirmation
-/// of the lock, and another one if the confirmation is late.
+/// The longest interval at which a group generates heartbeats in a process with many groups, where
+/// the shared UDP socket repeats the last one in between. A group with a long lock-delay generates
+/// one whenever the store confirms its lock, and after this interval if the store is late.
 pub const LONGEST_SPARSE_BEAT: Duration = Duration::from_millis(3400);
 
-/// The number of heartbeats per lock-delay that a leader in a process with many groups sends while
-/// its lease depends on its voters. Such a leader processes the voters' replies only once per
-/// heartbeat.
+/// How many heartbeats a leader sends per lock-delay while the store is late and only its peers'
+/// replies extend its lease. Applies in a process with many groups, where a leader processes those
+/// replies only once per heartbeat.
 const BEATS_ON_VOTERS: u32 = 15;
 
 #[derive(Debug, Default)]
@@ -49,14 +49,15 @@ impl HeartbeatSender {
         self.beat_at
     }
 
-    /// Makes a heartbeat due now, so that it is sent before the VIP is refreshed for the newest
-    /// confirmation of the lock.
+    /// Makes a heartbeat due now. Called when the store has confirmed the lock, so that the
+    /// heartbeat goes out before the VIP's lifetime is extended.
     pub(crate) fn beat_now(&mut self, now: Timestamp) {
         self.beat_at = self.beat_at.min(now);
     }
 
-    /// Records whether this leader's lease now depends on its voters' replies. That matters only in
-    /// a process with many groups, because other leaders process every reply anyway.
+    /// Records whether the store is late, so that only the peers' replies to heartbeats extend this
+    /// leader's lease. In a process with many groups, the leader then sends heartbeats more often.
+    /// Other leaders always use the full rate.
     pub(crate) fn rely_on_voters(&mut self, now: Timestamp, needs_them: bool, pacing: &Pacing) {
         let is_sparse = pacing.own_beat_interval.is_some();
         if is_sparse && !core::mem::replace(&mut self.needs_voters, needs_them) && needs_them {

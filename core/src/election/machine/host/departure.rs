@@ -35,8 +35,9 @@ impl Departure {
         self.is_stopping
     }
 
-    /// Starts a step: records whether the step has a handover permit, and clears the request for
-    /// one, which each step makes again if necessary.
+    /// Starts a step of the state machine, and records whether it is this group's turn to hand
+    /// over. Also clears the group's request for a turn, which the step makes again if it still
+    /// needs one.
     pub(crate) const fn reconsider(&mut self, has_permit: bool) {
         (self.wants_permit, self.has_permit) = (false, has_permit);
     }

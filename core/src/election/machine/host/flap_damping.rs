@@ -33,7 +33,8 @@ pub(crate) struct FlapDamping {
     count: u32,
     /// Why this host last failed to hold the VIP, and when the resulting hold-down ends.
     last: Option<(Blocker, Timestamp)>,
-    /// Whether the hold-down was still active at the last call of `update`.
+    /// Whether this host was still barred from being a candidate, after repeated failures to hold
+    /// the VIP, at the last call of `update`.
     is_holding_down: bool,
     /// The index of this host's key below `hosts/`, as it was last read.
     known_at: u64,
@@ -82,8 +83,9 @@ impl FlapDamping {
         self.update(now);
     }
 
-    /// Ends the hold-down and forgets all failures if this host's key below `hosts/` was rewritten,
-    /// as `switchover HOST` does.
+    /// Resets the flap damping if this host's key below `hosts/` was rewritten. The command
+    /// `switchover HOST` rewrites that key, so that an operator can make a flapping host a
+    /// candidate again at once.
     ///
     /// The switchover request itself cannot serve as the signal: the leader deletes a request for a
     /// host that is not a candidate, perhaps before that host has seen it.

@@ -47,8 +47,9 @@ impl Identity {
         self.twin.map(|(address, _)| address)
     }
 
-    /// Checks whether another machine has an entry with our trigger value. Considers only entries
-    /// that a session holds, or that were written since the last read.
+    /// Checks whether another machine, such as a clone, is registered in the store under this
+    /// host's name. To ignore stale entries, this considers only those that a session holds, or
+    /// that were written since the last read.
     pub(crate) fn detect_twin(
         &mut self,
         now: Timestamp,

@@ -54,7 +54,8 @@ impl Vip {
         self.is_left_behind
     }
 
-    /// Sets the desired state. `Kept` only continues an initial `Kept`, and otherwise means `Absent`.
+    /// Sets the desired state of the VIP. `Kept` (leave the previous process's VIP as it is) is
+    /// valid only from startup until the first other state. After that, it is treated as `Absent`.
     pub(crate) fn set_target(&mut self, target: VipTarget) {
         let Some(desired) = &mut self.desired else {
             return;
@@ -109,13 +110,13 @@ impl Vip {
         self.current_report()?.blocker.as_ref()
     }
 
-    /// Returns the longest time that the store may take to confirm the lock, if the response is
-    /// still to be of use for holding the VIP.
+    /// Returns how long the store may take to confirm the lock. The lease starts when the request
+    /// is sent, so a slower response leaves too little of it to hold the VIP.
     ///
-    /// The VIP's lifetime ends within the lease only if 2.3 s of the lease are left, which the
-    /// default lock-delay allows for responses within 0.62 s. The nftables fence can mute the VIP
-    /// at any instant, so a later response is accepted only while the fence works. Either way, the
-    /// lease starts when the request was sent.
+    /// Without the nftables fence, the kernel must expire the address within the lease. That needs
+    /// 2.3 s of remaining lease, which leaves 0.62 s for the response with the default lock-delay.
+    /// The fence can block the VIP's traffic at any instant, so a slower response is accepted while
+    /// the fence works.
     pub(crate) fn longest_answer(&self, lease_params: &LeaseParams) -> Duration {
         match self.fence_works {
             true => lease_params.longest_fenced_answer(),

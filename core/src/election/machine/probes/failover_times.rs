@@ -33,10 +33,11 @@ impl FailoverTimes {
     /// Returns for how long probes must go unanswered before the VIP is considered free. `answered`
     /// has the times of the first and the last reply, if there was any.
     ///
-    /// A reply shows that another group has the VIP, so that group's slowest failover applies. The
-    /// wait also grows with the time for which the group has replied, because a long-lived group is
-    /// less likely to be gone permanently. Its hosts may be waiting for a service to be promoted,
-    /// or for the lease of a leader whose voters are lost.
+    /// After a reply, the VIP probably belongs to another group, and silence may only mean that
+    /// this group is failing over. So the wait covers the slowest failover. It also grows with the
+    /// time for which the VIP has replied, because a long-lived group is less likely to be gone
+    /// permanently. Its hosts may be waiting for a service to be promoted, or for a lost leader's
+    /// extended lease to end.
     pub(crate) fn silence_after(&self, answered: Option<(Timestamp, Timestamp)>) -> Duration {
         match answered {
             _ if !self.lease_params.keeps(Rule::FirstLeaderWaits) => Duration::ZERO,

@@ -40,13 +40,15 @@ pub(crate) struct FirstLeader {
     occupant: Option<Occupant>,
     /// The times of the first and the last reply to a probe.
     answered: Option<(Timestamp, Timestamp)>,
-    /// Whether the wait is running early: another program still has the VIP on this host, and a
-    /// switchover names this host.
+    /// Whether this host is probing ahead of time, while another program such as keepalived still
+    /// has the VIP on this host. It does so only if an operator has named it in a switchover.
     is_ahead: bool,
-    /// When the wait would end if it had started only after the other program had removed the VIP.
-    /// `None` unless this host is skipping that wait.
+    /// The end of the period in which this host steps down if another machine has the VIP. Set only
+    /// if the host probed ahead of time, while another program still had the VIP here. The period
+    /// lasts as long as a normal wait after that program's removal of the VIP would have.
     skipped_until: Option<Timestamp>,
-    /// A machine that has the VIP, and because of which this host has yet to step down.
+    /// Another machine that was found to have the VIP. Set until this host has stepped down because
+    /// of it.
     conflicting_host: Option<Occupant>,
 }
 
@@ -178,8 +180,9 @@ impl FirstLeader {
     }
 
     const fn is_ready_to_probe(&self) -> bool {
-        // The driver runs one probe at a time, so a probe now would cancel the probe for an old
-        // holder that precedes the acquire.
+        // Stop probing once this host is about to acquire the lock. The acquire is preceded by a
+        // final probe of its own, and the driver runs only one probe at a time, so a probe from
+        // here would cancel that one.
         let is_about_to_lead = self.skips_wait() && self.unused_at.is_some();
         !is_about_to_lead && self.probed_at.is_none()
     }

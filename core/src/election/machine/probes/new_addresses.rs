@@ -28,9 +28,10 @@ use crate::election::status::Occupant;
 use crate::election::target::Blocker;
 use crate::election::time::Timestamp;
 
-/// The prefix, below the trigger key, of the VIP records: one key for each VIP that the group
-/// serves. An empty value means that the group does not serve the VIP. A read returns the records
-/// among its `reports`, like [the tombstones](crate::election::machine::removed::REMOVED).
+/// The key prefix, below the trigger key, under which the store records the group's VIPs, one key
+/// per VIP. A non-empty value means that the group serves the VIP, and an empty one that it does
+/// not. A read of the group returns these keys in its `reports`, like [those of removed
+/// VIPs](crate::election::machine::removed::REMOVED).
 pub const HELD: &str = "held/";
 
 /// Returns whether the VIP record in `read` shows that the group serves `address`. Returns `None`
@@ -39,8 +40,8 @@ pub fn was_held(read: &GroupRead, address: IpAddr) -> Option<bool> {
     records(read).find_map(|(recorded, is_held)| (recorded == address).then_some(is_held))
 }
 
-/// Returns whether the VIP records alone show `address` as new to the group. If the group has no
-/// record at all, no VIP is new.
+/// Returns whether `address` is new to the group: the store records it neither as served nor as
+/// removed. If the store has no records of served VIPs at all, no VIP is new.
 pub fn is_new(read: &GroupRead, address: IpAddr) -> bool {
     has_records(read) && was_held(read, address) != Some(true) && !is_removed(read, address)
 }
@@ -59,11 +60,12 @@ fn records(read: &GroupRead) -> impl Iterator<Item = (IpAddr, bool)> {
 /// The check that must pass before a host adds a new VIP for which no machine has replied so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewAddressCheck {
-    /// One unanswered probe. A VIP that has no record in the store is not new if the leader's
-    /// candidate entry names it.
+    /// One unanswered probe is enough. A VIP that the current leader is configured with needs no
+    /// probe, unless the store records it as not served.
     SingleProbe,
-    /// The full wait of [a first leader](super::first_leader), used with `machine-file`. Only the
-    /// VIP records in the store decide which VIPs are new.
+    /// Probes must go unanswered for longer than a failover takes, as for [a group's first
+    /// leader](super::first_leader). This applies to every VIP that the store does not record as
+    /// served, even if the leader is configured with it. Used with the option `machine-file`.
     FullWait,
 }
 
@@ -96,12 +98,12 @@ pub struct NewAddresses {
     pub needed_silence: Duration,
     /// When the first of the current run of unanswered probes ended.
     pub silent_since: Option<Timestamp>,
-    /// The VIPs whose records in the store this leader has yet to clear, because they are not in
-    /// its config file.
+    /// The VIPs that the store records as served, but that this leader's config file lacks. The
+    /// leader has yet to clear those records.
     pub unserved: Vec<IpAddr>,
-    /// The new VIPs that another machine uses, and that have no record in the store yet. They need
-    /// an empty record. Otherwise a host that starts later would find them in the leader's
-    /// candidate entry, and assume that the group serves them.
+    /// The new VIPs that another machine uses, and that the store has yet to record as not served.
+    /// Without that record, a host that starts later would see that the leader is configured with
+    /// such a VIP, and would assume that it is safe to add.
     pub contested: Vec<IpAddr>,
 }
 
@@ -110,7 +112,7 @@ pub(crate) struct NewAddressWait {
     /// `None` if no VIP is treated as new.
     check: Option<NewAddressCheck>,
     new: NewAddresses,
-    /// The VIPs of this host that have no tombstone.
+    /// This host's configured VIPs, except those that an operator has removed from the group.
     usable: Vec<IpAddr>,
     /// When the next probe is due; `None` before the first one.
     due: Option<Timestamp>,
@@ -124,14 +126,16 @@ pub(crate) struct NewAddressWait {
     /// The VIP records in the store, each with whether the group serves that VIP. `None` before the
     /// first read.
     records: Option<BTreeMap<IpAddr, bool>>,
-    /// The VIPs in the candidate entry of the last other host that was seen leading. If the list is
-    /// empty, no VIP is new merely for lack of a record: that entry named no VIP, or the group had
-    /// no record at the first read.
+    /// The VIPs that the last leader, other than this host, was configured with. An empty list
+    /// means that nothing is known, so a VIP is not treated as new merely because the store has no
+    /// record of it. That happens if the leader published no VIPs, or the store had no records at
+    /// the first read.
     leader_vips: Option<Arc<[IpAddr]>>,
     /// The VIPs that the store records as served, but that this host's config file lacks. `None`
     /// before the first read.
     recorded_for_others: Option<Vec<IpAddr>>,
-    /// Whether the records to clear have already been chosen in the current tenure.
+    /// Whether this leader has already determined which VIPs to mark as no longer served. It does
+    /// so only once per tenure.
     has_chosen: bool,
     /// Set if this host has no VIP that it could add.
     blocker: Option<Blocker>,
@@ -179,8 +183,9 @@ impl NewAddressWait {
         let others = Vec::from_iter(others.map(|(address, _)| address));
         self.new.unserved.retain(|address| others.contains(address));
         self.recorded_for_others = Some(others);
-        // A group's first records are written one by one. The first of them must not make the other
-        // VIPs look new.
+        // A new group records its VIPs in the store one by one. If there are no records yet,
+        // remember that. Otherwise the first record to appear would make all the other VIPs look
+        // new.
         if self.records.is_none() && !has_records(read) {
             self.leader_vips.get_or_insert_default();
         }
@@ -257,8 +262,9 @@ impl NewAddressWait {
             if !self.taken.contains(&address) {
                 self.taken.push(address);
             }
-            // A reply from one of the group's hosts usually means that the VIP is moving here from
-            // another group, so it does not lengthen the wait of `SingleProbe`.
+            // A reply lengthens the wait. The exception, if a single probe normally suffices, is a
+            // reply from one of the group's own hosts: that usually means that the VIP is being
+            // moved here from another group on that host.
             if reply.source == ReplySource::Unknown || !self.is_single_probe() {
                 self.answered.get_or_insert((now, now)).1 = now;
             }
@@ -297,11 +303,11 @@ impl NewAddressWait {
         }
     }
 
-    /// Returns whether a reply comes from a leader that has just added the VIP, and has not written
-    /// the VIP's record yet.
+    /// Returns whether a probe reply is harmless because it comes from the group's leader, which
+    /// has just added the VIP and has not recorded it in the store yet.
     ///
-    /// If the leader's entry names only this VIP, the reply's source does not matter: a host cannot
-    /// lead while it is waiting for its only VIP.
+    /// If this is the leader's only VIP, the reply's source is not checked. That host could not be
+    /// leading unless it had already found the VIP free.
     fn is_from_leader(&self, reply: &ProbeReply) -> bool {
         let named = self.leader_vips.as_deref().unwrap_or_default();
         named.contains(&reply.occupant.address)
@@ -344,8 +350,9 @@ impl NewAddressWait {
         self.update_contested();
     }
 
-    /// Chooses, once per tenure, the VIP records that this leader clears. A leader that cannot add
-    /// its own VIPs clears none, so that the next leader need not wait.
+    /// Determines, once per tenure, which VIPs this leader marks as no longer served because its
+    /// config file lacks them. A leader that cannot add its own VIPs marks none, so that the next
+    /// leader need not probe its VIPs as if they were new.
     fn choose_unserved(&mut self, is_held: bool) {
         if !is_held {
             self.has_chosen = false;

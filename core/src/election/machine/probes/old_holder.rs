@@ -59,8 +59,9 @@ pub(crate) struct OldHolder {
     found: Option<Occupant>,
 }
 
-/// The state of the probe that must precede a request that makes this host lead: passed, due at
-/// some instant, or in flight.
+/// Whether this host may take the lock, as far as the probe for another host with the VIP is
+/// concerned. Either a probe has found none (`Given`), one must be sent first (`ProbeAt`), or its
+/// result is outstanding (`Awaited`).
 pub(crate) enum Clearance {
     Given,
     ProbeAt(Timestamp),
@@ -75,8 +76,9 @@ impl OldHolder {
         }
     }
 
-    /// Records a heartbeat from the leader that the store names. That shows that the store's keys
-    /// belong to a live group, and are not a copy.
+    /// Records a heartbeat from the leader that the store names. That proves that this store is the
+    /// one that the running group uses, and not a stale copy, so the hosts that it lists can be
+    /// trusted to be the group's.
     pub(crate) const fn hear_leader(&mut self) {
         self.knows_group = true;
     }
@@ -144,8 +146,9 @@ impl OldHolder {
         state: &LockState,
         slowest_failover: Duration,
     ) {
-        // On a network that blocks heartbeats, a long-held lock shows that the group is live. A
-        // session in a mere copy of the keys would have ended by then.
+        // Decide whether the store's keys belong to a running group, and are not a stale copy.
+        // Where heartbeats are blocked, the evidence is a lock that stays held for a long time: in
+        // a copy, no daemon would renew the holder's session.
         let has_lived = self.is_held_longer_than(now, slowest_failover);
         self.is_forced |= matches!(state, LockState::Abandoned { value, .. } if value == FORCED);
         self.knows_group |= has_lived && self.found.is_none() || self.is_forced;
@@ -184,12 +187,13 @@ impl OldHolder {
         }
     }
 
-    /// Returns for how long probes must go unanswered before this host leads. Zero means that one
-    /// probe is enough.
+    /// Returns for how long probes of the VIP must go unanswered before this host leads. Zero means
+    /// that one unanswered probe is enough.
     ///
-    /// A single probe may fall into a handover between two hosts that use another store. That risk
-    /// exists once such a host has replied, and in a process that does not know the group yet. Such
-    /// a process probes throughout its wait for the lock, if it has one (`waits`).
+    /// One probe is not enough if hosts that use another store may have the VIP, because the probe
+    /// could fall into the gap of a handover between them. That is suspected once a probe has been
+    /// answered. A process that has not yet seen its group in operation cannot rule it out either,
+    /// so it keeps probing during its wait for the lock, if there is such a wait (`waits`).
     pub(crate) fn needed_silence(
         &self,
         waits: bool,

@@ -48,13 +48,14 @@ const MAX_STANDBYS: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct AddressReachability {
-    /// The leader whose VIP this standby has last probed, and the result.
+    /// The result of this standby's last probe of the VIP, with the session of the host that was
+    /// leading at the time.
     found: Option<(SessionId, Reachability)>,
     /// Whether the leader's VIP, which has replied before, has missed the last probe although
     /// another machine replied.
     is_missed: bool,
-    /// Whether the leader has also found itself cut off since that missed probe. A missed probe
-    /// alone may just mean that the leader has died.
+    /// Whether the leader has reported itself as cut off from the network since its VIP missed a
+    /// probe. The missed probe alone may just mean that the leader has died.
     is_miss_confirmed: bool,
     /// When to send the next report to the leader.
     report_at: Timestamp,
@@ -78,8 +79,9 @@ struct StandbyReport {
 }
 
 impl AddressReachability {
-    /// Returns the initial state. A leader that adopts the previous process's session does not know
-    /// whether the VIP came here for being unreachable, so it assumes that it did.
+    /// Returns the initial state. An unreachable VIP is handed over only once, so that it does not
+    /// circle between the hosts. A process that continues the previous process's session cannot
+    /// know whether that handover has already happened, so it assumes that it has.
     pub(crate) fn after(previous: &PreviousSession) -> Self {
         Self {
             may_give_up: !matches!(previous, PreviousSession::Adoptable { .. }),
@@ -197,8 +199,9 @@ impl AddressReachability {
     pub(crate) fn begin_tenure(&mut self) {
         self.reported.clear();
         self.answers_since = None;
-        // If there is no new probe result, this host may be leading again after a short break, so
-        // the flags of its previous tenure still apply.
+        // Remember whether this host, as a standby, could reach the VIP on the previous leader. If
+        // it has not probed since it last led, it is probably resuming after a short break, so keep
+        // the earlier values.
         if let Some((_, found)) = self.found.take() {
             self.came_unanswered =
                 core::mem::take(&mut self.is_miss_confirmed) || found != Reachability::Answers;

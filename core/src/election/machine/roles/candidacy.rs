@@ -78,11 +78,11 @@ impl Candidacy {
         core.stands() && !self.left_out
     }
 
-    /// Returns whether the entry must be written or deleted.
+    /// Returns whether this host's candidate entry in the store must be written or deleted now.
     ///
-    /// A group that is waiting for a handover permit postpones the change. If all groups deleted
-    /// their entries at once, the first handovers would queue behind those requests while no host
-    /// has their VIPs.
+    /// The change is postponed while the group waits for its turn to hand over. If all groups of a
+    /// process deleted their entries at once, the first handovers would queue behind those
+    /// requests, and their VIPs would be down meanwhile.
     fn is_wrong(&self, core: &MachineContext) -> bool {
         let outdated = self.outdated || self.demoted != core.health.is_failing();
         let differs = self.stands(core) != self.registered || outdated && self.registered;
@@ -131,8 +131,9 @@ impl Candidacy {
             // not be a candidate, the entry then has to be deleted.
             self.registered |= !self.stands(core);
         } else if self.registered && !self.left_out {
-            // The entry was deleted, or this read is older than the entry. Writing it again does no
-            // harm. Reads might never show the entry, so the retries back off.
+            // We have written our entry, but this read does not show it. It was deleted, or the
+            // read is stale. Write it again, which is harmless either way. Back off, in case reads
+            // never show it.
             self.registered = false;
             if let Attempt::Due(_) = self.entry {
                 self.entry = Attempt::Due(now + self.entry_backoff.next(&mut core.rng));

@@ -9,11 +9,12 @@ use crate::election::machine::{CALL_TIMEOUT, DeadlineReason, MachineContext};
 use crate::election::status::Feature;
 use crate::election::time::Timestamp;
 
-/// How many times the first read below the trigger key may fail before this host assumes that it is
-/// not drained. A group without a leader is worse than a drained leader.
+/// How many times the first read of the group's keys may fail before this host stops waiting to
+/// learn whether it is drained, and assumes that it is not. A group without a leader is worse than
+/// a drained leader.
 ///
-/// A process that has never read the tombstones of removed VIPs keeps waiting, because it might add
-/// another server's IP address.
+/// A process that has never read which VIPs were removed from the group keeps waiting, because it
+/// might add an address that now belongs to another server.
 const FIRST_READ_ATTEMPTS: u32 = 3;
 
 #[derive(Debug, Default)]
@@ -75,8 +76,9 @@ impl GroupWatch {
         let sent_at = self.watch.answered_by(op)?.issued_at;
         let read = match result {
             Ok(Answer::Group(read)) => read.clone(),
-            // Disable the feature only if this host has a session. Otherwise it would stay disabled
-            // until the next session, which an unhealthy host may never get.
+            // The store has refused the read, so stop using the candidate entries until the next
+            // session. Do that only if this host has a session now. An unhealthy host may never get
+            // one, and would then never read the entries again.
             Err(failure) if failure.is_final() && !core.sessions.is_lacking() => {
                 core.problems.disable(Feature::Candidates, failure);
                 // The watch starts over if the feature is enabled again.
@@ -113,9 +115,9 @@ impl GroupWatch {
         Some(true)
     }
 
-    /// Restarts the watch if the lock was abandoned while this host had lost the store. The old
-    /// watch may hang for longer than the wait for that lock, and so would not show that the last
-    /// leader is a candidate again.
+    /// Restarts the watch if the leader lost the lock while this host could not reach the store.
+    /// After such an outage, the old watch may hang for longer than the lock-delay. This host would
+    /// then miss that the last leader is back as a candidate, and should be allowed to go first.
     fn restart_if_abandoned(&mut self, core: &MachineContext, now: Timestamp, key: &LockState) {
         let is_abandoned = matches!(key, LockState::Abandoned { .. });
         let is_new = !core::mem::replace(&mut self.is_abandoned, is_abandoned);
@@ -124,9 +126,9 @@ impl GroupWatch {
         }
     }
 
-    /// Restarts the watch if the trigger key has disappeared, because the voter list may have been
-    /// deleted with it. Recreating the key fails for as long as this host expects a list that is
-    /// gone.
+    /// Restarts the watch if the trigger key has disappeared, to find out whether the list of the
+    /// leader's voters was deleted with it. The transaction that recreates the key checks that
+    /// list, and fails for as long as this host's copy is outdated.
     ///
     /// The old watch might miss the deletion. When a whole tree is deleted, Consul's index for a
     /// prefix in it may fall to that of an earlier deletion, and a watch returns only if the index

@@ -1,9 +1,9 @@
 //! Pure: the two datagrams that speed up a handover. Neither of them gives a lease.
 //!
-//! The old leader sends its successor a *notification* (`HandoverNotification`), which arrives sooner than the
-//! result of a watch. In a process with many groups, the successor sends an *acknowledgement*
-//! (receipt) once it has the VIP. Only then may the next group hand over: if a host gave up
-//! thousands of VIPs faster than its successor adds them, no host would serve them for a while.
+//! The old leader sends its successor a *notification*, which arrives sooner than the result of a
+//! watch. In a process with many groups, the successor sends an *acknowledgement* once it has the
+//! VIP. Only then may the next group hand over: if a host gave up thousands of VIPs faster than its
+//! successor adds them, no host would serve them for a while.
 //!
 //! A notification is accepted only from the session that the successor sees as the leader. That
 //! session never leads again, so a replayed notification has no effect.

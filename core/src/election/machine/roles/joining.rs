@@ -133,10 +133,11 @@ impl Joining {
             )
         };
         if result.as_ref().err().is_none_or(is_ill) {
-            // Keep the liveness check passing, because creating a session takes several requests
-            // and needs the check. A passing check also shows the other hosts that this host is
-            // unhealthy rather than off. This extends no lease, and an earlier session that is
-            // bound to the same check still ends with its TTL.
+            // Keep the daemon's liveness check passing while the session is being created, which
+            // takes several requests and requires that check. If a health check prevents the
+            // session, the passing liveness check also shows the other hosts that this host is
+            // unhealthy rather than off. This is safe: it extends no lease, and an earlier session
+            // that is bound to the same check still ends with its TTL.
             core.liveness.record_sign_of_life();
         }
         if self.registering {

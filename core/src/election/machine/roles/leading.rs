@@ -37,18 +37,21 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Leading {
     pub(crate) tenure: Tenure,
-    /// How many confirmations in a row arrived so late that the lease would end before the next
-    /// one. Includes the confirmation that began this tenure.
+    /// How many times in a row the store has confirmed the lock so slowly that the resulting lease
+    /// would expire before the next response. Includes the response with which this host began to
+    /// lead.
     pub(crate) late: u32,
     confirm: Series,
     /// Since when the store has confirmed the lock without a break.
     confirmed_since: Timestamp,
-    /// Whether confirmations are requested less often, because all voters are replying.
+    /// Whether the leader checks its lock in the store less often, because its peers' replies to
+    /// heartbeats are extending the lease.
     relaxed: bool,
-    /// Whether an early confirmation was already requested because no voter replies any more.
+    /// Whether the leader suspects that it can send but not receive, because all peers have stopped
+    /// replying. It then checks the lock in the store at once, but only once.
     may_not_receive: bool,
-    /// Whether another confirmation must follow the one in flight at once. Set if the lock may have
-    /// changed, for example according to a watch, since the request in flight was sent.
+    /// Whether to read the lock again as soon as the read in flight completes. Set if the lock may
+    /// have changed since that read was sent, for example according to a watch.
     again: bool,
     /// The request that rewrites the trigger key after another program has overwritten it, or after
     /// a planned move was refused.
@@ -83,15 +86,16 @@ impl Leading {
         into: &mut Vec<(Timestamp, DeadlineReason)>,
     ) {
         let challenged_at = self.challengers(core, own).map(|(_, at)| at).min();
-        // A leader whose `prefer` check fails needs no deadline for the handover, because it takes
-        // a step for each confirmation and each heartbeat.
+        // A leader whose health check fails in `prefer` mode needs no timer for handing over to a
+        // healthier host. It re-evaluates that with every read of the lock and every heartbeat.
         let challenged_at =
             challenged_at.filter(|_| !core.departure.wants_permit() && !core.health.is_failing());
         let is_moving = self.moves.is_pending() || self.moves.is_drain_paused();
         let challenged_at = challenged_at.filter(|_| !is_moving);
         into.extend(self.moves.deadline());
-        // Use no deadline before the next heartbeat. A leader whose lease rests only on its voters
-        // does not hand over, and checks again with each heartbeat.
+        // Schedule the handover to a better candidate no earlier than the next heartbeat. While the
+        // store is unreachable, the leader cannot hand over, and an overdue deadline would fire in
+        // a busy loop.
         let (beat_at, _) = core
             .beat_deadline()
             .unwrap_or((Timestamp::ZERO, DeadlineReason::Heartbeat));
@@ -147,16 +151,17 @@ impl Leading {
             self.relaxed = false;
             self.confirm.hurry(now);
         }
-        // While all voters reply, the lease does not depend on confirmations, so a slow store gets
-        // no more requests than a fast one.
+        // While the peers' replies extend the lease, reads of the lock are not urgent. So if the
+        // store is slow, do not send it extra reads while earlier ones are outstanding.
         let is_slow =
             core.voter_support.confirmation_took() > often || self.is_confirmation_old(now);
         let period = match self.relaxed && is_slow {
             true => often.max(lease_params.relaxed_interval()),
             false => often,
         };
-        // While the voters extend the lease, even a late confirmation is useful, because it
-        // restarts the vouching limit.
+        // Choose the read's timeout. Normally, a slow response is useless, because the lease that
+        // it gives has nearly expired. But while peers extend the lease, even a slow response
+        // helps: they may do so only for a limited time after the last successful read.
         let counts = match vouched_at {
             Some(_) => CALL_TIMEOUT,
             None => core.vip.longest_answer(&lease_params),
@@ -169,14 +174,16 @@ impl Leading {
             .confirm
             .send_if_due(&mut core.outbox, now, period, counts, confirm)
         {
-            // An overdue confirmation keeps the liveness check passing, just as a failed one does.
+            // The previous read of the lock is still unanswered. The store is slow, but this daemon
+            // is alive, so keep its liveness check passing.
             core.liveness.record_sign_of_life();
         }
         let is_late = now >= self.tenure.confirmed_at() + lease_params.confirm_interval() * 2;
         core.heartbeats
             .rely_on_voters(now, is_late, &core.params.pacing);
-        // Write no voter list while a rewrite of the trigger key is pending. If the store applied
-        // that rewrite after the list, it would remove the list's guard from the lock.
+        // Do not update the list of voters while a repair of the trigger key is pending. The list's
+        // number is stored in the key's flags, and the repair would erase it if the store applied
+        // the repair last.
         if self.restore.is_none() && !self.is_confirmation_old(now) {
             let (rng, outbox) = (&mut core.rng, &mut core.outbox);
             core.voter_support
@@ -211,9 +218,10 @@ impl Leading {
         }
     }
 
-    /// Returns whether the trigger key marks this host as leaving although no planned move is
-    /// pending. A delayed write causes that, and so does a process that ended during a planned
-    /// move. No vip-manager adds the VIP until the key is rewritten.
+    /// Returns whether the trigger key still has the placeholder value that makes vip-manager
+    /// remove the VIP before a handover, although no handover is pending. The cause is a delayed
+    /// write, or a process that ended in the middle of a handover. No vip-manager adds the VIP
+    /// until the key is rewritten.
     fn is_left_vacated(&self, core: &MachineContext, state: &LockState) -> bool {
         state.is_leaving() && !self.moves.is_pending() && core.keeps(Rule::VacatedKeyIsRestored)
     }
@@ -311,8 +319,9 @@ impl Leading {
         } = state
             && by == own
         {
-            // The store has applied a delayed voter list of the previous process. That list may
-            // state a lock-delay that is shorter than our lease, so drop the lease.
+            // The lock refers to a list of voters that this process did not write: the store has
+            // applied a delayed write of the previous process. That list may let other hosts take
+            // over after a lock-delay that is shorter than our lease, so give up the lease.
             if core
                 .voter_support
                 .is_foreign_list(*list, &core.params.lease_params)
@@ -367,8 +376,9 @@ impl Leading {
         core.shared_instant(at, self.tenure.lease().params().confirm_interval())
     }
 
-    /// Returns whether only the voters' promises keep the lease alive: the store's next
-    /// confirmation is overdue, and the lease from its last one has expired.
+    /// Returns whether the lease is alive only because peers keep promising not to take the lock.
+    /// That is so if the store is overdue in confirming the lock, and the lease from its last
+    /// response has expired.
     pub(crate) fn stands_on_voters(&self, now: Timestamp) -> bool {
         let lease_params = *self.tenure.lease().params();
         self.is_confirmation_old(now)
@@ -380,8 +390,8 @@ impl Leading {
         now >= self.tenure.confirmed_at() + self.tenure.lease().params().relaxed_interval() * 2
     }
 
-    /// Returns when a voter is considered missing, if the newest vouch request that all voters have
-    /// answered was sent at `at`.
+    /// Returns when to consider a peer's reply overdue, given that all peers that extend the lease
+    /// have answered the heartbeat sent at `at`.
     fn missed_at(&self, core: &MachineContext, at: Timestamp) -> Timestamp {
         let interval = self.tenure.lease().params().confirm_interval();
         at.max(self.tenure.confirmed_at()) + interval.max(core.params.voter_timeout())
@@ -390,8 +400,8 @@ impl Leading {
     /// Records a consistent read which shows that our session holds the lock, and schedules the
     /// next one.
     ///
-    /// The read extends the lease only if `gives_lease` is set. Otherwise it only restarts the
-    /// vouching limit, the time for which the voters can extend the lease without the store.
+    /// The read extends the lease only if `gives_lease` is set. Either way, it restarts the limited
+    /// time for which peers may extend the lease without the store.
     fn extend_lease(
         &mut self,
         core: &MachineContext,

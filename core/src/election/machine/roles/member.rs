@@ -330,10 +330,10 @@ impl Member {
     /// this one. The VIP need not be removed first: unlike a release, the end of a session makes
     /// the standbys wait for the lock-delay, and our lease ends before that wait does.
     ///
-    /// With vouching enabled, a leader becomes a sessionless leader: it keeps the VIP until its
-    /// lease ends, and its voters can extend the lease. A leader that is cut off from the VIP's
-    /// network steps down instead, unless the store was unreachable, in which case no standby can
-    /// have ended the session.
+    /// If peers can extend its lease (vouching), a leader keeps the VIP without a session until the
+    /// lease ends. But a leader that is cut off from the VIP's network steps down, because a
+    /// standby may have ended the session to replace it. That cannot have happened if the store was
+    /// unreachable, so the leader then continues.
     fn session_gone(
         &mut self,
         core: &mut MachineContext,

@@ -89,8 +89,9 @@ pub(crate) fn leave_members(core: &mut MachineContext, now: Timestamp) {
     }
 }
 
-/// Returns the write or deletion that this host's member entry needs, if any. A host that is about
-/// to become a candidate writes no member entry.
+/// Returns the write or deletion, if any, that this host's member entry needs. That key makes a
+/// host known to the leader while the host is not a candidate, so a host that is about to become a
+/// candidate does not write it.
 fn wanted(core: &MachineContext, session: Option<&Session>) -> Option<Change> {
     let is_read = core.minds_voters() && core.group.members_since().is_some();
     if !is_read || core.departure.has_withdrawn() || core.departure.wants_permit() {

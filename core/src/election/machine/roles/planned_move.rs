@@ -66,8 +66,9 @@ struct PendingMove {
 }
 
 impl PlannedMoves {
-    /// Returns whether the leader is waiting for vip-manager. The trigger key must not be restored
-    /// in that time.
+    /// Returns whether the leader is waiting for vip-manager to remove the VIP. The leader has
+    /// taken its name out of the trigger key for that purpose, and must not write it back
+    /// meanwhile.
     pub(crate) const fn is_pending(&self) -> bool {
         self.pending.is_some()
     }
@@ -94,7 +95,8 @@ impl PlannedMoves {
         Some((cleared.step_down_reason, cleared.plan))
     }
 
-    /// Returns whether the current drain was refused too recently to be tried again.
+    /// Returns whether the leader is pausing before another attempt to hand over for a drain. The
+    /// last attempt was cancelled because vip-manager did not remove the VIP.
     pub(crate) fn is_drain_paused(&self) -> bool {
         self.drain_retry_at.is_some()
     }
@@ -141,9 +143,9 @@ impl PlannedMoves {
         }
     }
 
-    /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). Returns the move's
-    /// step-down reason if the move is refused now, because vip-manager has not removed the VIP in
-    /// time.
+    /// Handles [`Event::AddressChecked`](crate::election::machine::Event::AddressChecked). If
+    /// vip-manager has not removed the VIP in time, cancels the pending handover and returns its
+    /// step-down reason.
     pub(crate) fn address_checked(
         &mut self,
         core: &MachineContext,

@@ -47,8 +47,9 @@ impl Preflight {
                 LockState::NotALock { found, .. } => State::Stopped(Outcome::NotALock(found)),
                 LockState::Held { .. } => State::Joining(Joining::new(core, now)),
                 LockState::Missing | LockState::Released { .. } | LockState::Abandoned { .. } => {
-                    // This host already replies to heartbeats as a voter, and its next read may be
-                    // a long time away. So let this read decide whether it may keep doing so.
+                    // The lock is free. Even before it has a session, this host answers a leader's
+                    // heartbeats with promises not to take the lock. Its next read may be a long
+                    // time away, so use this one to decide whether it may keep promising.
                     core.vouching.see(&read.state);
                     State::Joining(Joining::new(core, now))
                 }

@@ -41,19 +41,21 @@ use crate::election::time::Timestamp;
 /// later.
 pub(crate) const DEREGISTER_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long one of several groups usually waits for the response to its handover or release. This
-/// also limits how long a resigning group sends heartbeats, and the timeout for withdrawing a
+/// The usual timeout of a handover or release in a process with several groups. The same duration
+/// limits how long a resigning leader keeps sending heartbeats, and the timeout for withdrawing a
 /// candidacy.
 const MANY_TIMEOUT: Duration = Pacing::SEVERAL.handover_timeout;
 
-/// How long a resigning leader keeps the lock while the kernel fails to remove its muted VIP.
+/// How long a resigning leader keeps the lock if the kernel is slow to remove the VIP, whose
+/// traffic is already blocked. After this time, the leader destroys its session.
 ///
-/// This is longer than a fast takeover needs, because ending the session would delay that takeover.
-/// It is shorter than the time limit for a shutdown.
+/// This is long enough for a standby to complete a fast takeover, which the end of the session
+/// would delay. It is shorter than the time limit for a shutdown.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How many times a first leader tries to reset the lock to `(vacant)`. A voter list in flight
-/// makes one attempt fail.
+/// How many times a group's first leader, having found the VIP in use elsewhere, tries to reset the
+/// lock to `(vacant)`, meaning "never had a leader". An attempt fails if an earlier write of this
+/// leader changes the lock's index in between.
 const RETRACTIONS: u8 = 3;
 
 #[derive(Debug)]
@@ -80,8 +82,8 @@ pub(crate) struct Resigning {
     has_released: bool,
     /// Whether the session is being destroyed although the muted VIP may still be on the interface.
     is_address_stuck: bool,
-    /// How many attempts are left to mark the lock as `(vacant)` instead of releasing it. Zero for
-    /// an ordinary step-down.
+    /// How many attempts are left to reset the lock to `(vacant)`, meaning "never had a leader",
+    /// instead of releasing it. Zero for an ordinary step-down.
     retractions: u8,
 }
 
@@ -89,8 +91,8 @@ pub(crate) struct Resigning {
 enum Step {
     /// Waiting, since this instant, for the kernel to confirm that the VIP is gone.
     AddressOff(Timestamp),
-    /// Waiting until the session is recorded on disk as spent, so that no process leads with it
-    /// again.
+    /// Waiting until a file on disk marks the session as given up, so that no later process leads
+    /// with it.
     Spend(OpId),
     /// Waiting until vip-manager has removed the VIP.
     Vacate(Vacating),
@@ -129,8 +131,9 @@ impl Resigning {
         }
     }
 
-    /// Starts to give up a session that may hold the lock, and resets the key as if it had never
-    /// had a leader. After an ordinary release, the next host would skip the first leader's wait.
+    /// Starts the step-down of a group's first leader that has found the VIP in use on another
+    /// machine. The lock is reset as if it had never had a leader. After an ordinary release, the
+    /// next host would not wait for the VIP to be unused.
     pub(crate) fn retracting(session: &Session, now: Timestamp) -> Self {
         Self {
             retractions: RETRACTIONS,
@@ -217,9 +220,9 @@ impl Resigning {
         self.led_since.is_some()
     }
 
-    /// Returns whether this group still needs its handover permit, because the store or the
-    /// successor is still busy with the handover. A group that has to retry destroying its session
-    /// no longer blocks other groups.
+    /// Returns whether this handover still counts against the process's limit on concurrent
+    /// handovers, because the store or the successor is still busy with it. A group that is only
+    /// retrying to destroy its session no longer counts.
     pub(crate) fn uses_permit(&self) -> bool {
         matches!(self.step, Step::Acknowledgement(_)) || !self.has_released && self.tries == 0
     }
@@ -296,16 +299,17 @@ impl Resigning {
     }
 
     /// Returns the step that gives up the lock: a handover to the successor in one transaction, or
-    /// a plain release if there is no suitable successor. A first leader that retracts its tenure
-    /// marks the lock as `(vacant)` instead.
+    /// a plain release if there is no suitable successor. A first leader that has found the VIP in
+    /// use elsewhere instead resets the lock to `(vacant)`, meaning "never had a leader".
     fn give_away(&self, core: &MachineContext, now: Timestamp) -> Step {
         if self.retractions > 0 && core.keeps(Rule::TenureIsRetracted) {
             return Step::send(Request::Retract(None), now);
         }
         let to = self.plan.to.as_deref();
-        // The successor of a handover does not probe the VIP. So hand over only if this host has
-        // had the VIP itself, and has no foreign copy of it. After a plain release, the next leader
-        // probes.
+        // Choose between a direct handover and a plain release. After a handover, the successor
+        // adds the VIP without probing whether it is in use, whereas after a release it probes. So
+        // hand over only if this host has held the VIP itself, and no other program has put a copy
+        // of it on this host.
         let was_refused = matches!(
             core.departure.reason(),
             Some(StepDownReason::Blocked(Blocker::Refused(_)))
@@ -332,8 +336,9 @@ impl Resigning {
             return;
         }
         let must_vacate = core.is_alongside_vip_manager() && !self.plan.has_vacated;
-        // A release declares that no host has the VIP. After a restore of the store, a leader that
-        // the store has forgotten may still have it.
+        // Releasing the lock tells the other hosts that they may add the VIP at once. So do not
+        // release it soon after the store was restored from a snapshot: a leader that was elected
+        // after the snapshot may still have the VIP.
         let may_release = kept && now >= core.history.forgotten_until();
         self.step = match (may_release, must_vacate) {
             (true, true) => Step::Vacate(Vacating::new(now, self.led_since.unwrap_or(now))),

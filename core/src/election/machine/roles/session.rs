@@ -142,8 +142,9 @@ impl Session {
         !self.is_confirmation_old(core, now) && self.confirmed_at >= Some(self.renewed_since + time)
     }
 
-    /// Renews the session if that is due. A renewal may take as long as a leader's confirmation, so
-    /// a store that is fast enough for leading is also fast enough for keeping the session.
+    /// Renews the session if that is due. A renewal gets as much time as a leader's read of the
+    /// lock, so that a store that is fast enough for leading is also fast enough for keeping the
+    /// session.
     pub(crate) fn renew(&mut self, core: &mut MachineContext, now: Timestamp) {
         let lease_params = core.params.lease_params;
         let period = (lease_params.ttl() / 5).min(core.renewal_interval());

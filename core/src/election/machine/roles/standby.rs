@@ -30,8 +30,8 @@ use crate::election::session::SessionId;
 use crate::election::status::Holder;
 use crate::election::time::Timestamp;
 
-/// How many confirmations in a row may arrive too late for holding the VIP before this host gives
-/// the lock to another candidate.
+/// How many times in a row the store may confirm our lock too slowly, leaving too little of the
+/// lease to hold the VIP. After that, this host gives the lock to another candidate.
 const LATE_CONFIRMATIONS: u32 = 3;
 
 #[derive(Debug, Default)]
@@ -43,18 +43,18 @@ pub(crate) struct Standby {
     earlier: Vec<Pending>,
     /// When the last consistent read was sent.
     requested_at: Option<Timestamp>,
-    /// The last request that was sent right after a successful probe for an old holder of the VIP.
-    /// This host may lead on that request's response without probing again.
+    /// The last store request that was sent right after a probe had found no other host with the
+    /// VIP. If its response shows the lock as ours, this host may lead without probing again.
     cleared: Option<OpId>,
     held: Option<HeldLock>,
     lapse: Option<Lapse>,
     not_before: Timestamp,
     backoff: Backoff,
-    /// The state of an abandoned lock, and when a consistent read first showed that state. The wait
-    /// for the lock-delay starts then.
+    /// The state of a lock that its leader has lost without releasing it, and when a consistent
+    /// read first showed that state. The wait for the lock-delay starts then.
     ///
-    /// The whole state is stored, because a restored etcd may reuse the index for the end of
-    /// another tenure.
+    /// The index alone would not identify the state: after a restore from a snapshot, etcd may use
+    /// the same index again when another leader loses the lock.
     abandoned: Option<(Arc<LockState>, Timestamp)>,
     /// The index of a released lock, and when it was first seen.
     released: Option<(u64, Timestamp)>,
@@ -72,14 +72,14 @@ pub(crate) struct Standby {
     /// Whether our session may hold the lock, for example because the store may have applied an
     /// acquire, or may still apply it.
     may_hold: bool,
-    /// The lock index that was checked by an acquire that got no response, and the send time of
-    /// that acquire.
+    /// The last acquire that got no response, and that the store may still apply: the lock index
+    /// that it expected, and when it was sent.
     unanswered: Option<(u64, Timestamp)>,
     /// Whether the previous process may have left the VIP up, and no read has shown yet that the
     /// VIP must be removed.
     adopted: bool,
-    /// How many confirmations in a row have shown the lock as ours, but arrived too late for
-    /// holding the VIP.
+    /// How many consistent reads in a row have shown the lock as ours, but so slowly that too
+    /// little of the lease was left to add the VIP.
     late: u32,
 }
 
@@ -98,11 +98,12 @@ enum View {
 /// The request that is still needed to get a lease on a lock that our session already holds.
 #[derive(Debug)]
 enum Claim {
-    /// Another consistent read, because no probe for an old holder of the VIP preceded the last
-    /// one.
+    /// Another consistent read. Before it, this host must probe that no other host still answers
+    /// for the VIP, which it had not done before the last read.
     Confirmation,
-    /// A write that checks this index. A read gives no lease here, because the voter list may
-    /// permit a fast takeover.
+    /// A compare-and-swap write to the lock at this index. A read is not enough, because a
+    /// standby's request to take over the lock may already be in flight. The write makes that
+    /// request fail.
     Write(u64),
 }
 
@@ -166,11 +167,11 @@ impl Standby {
         self.adopted
     }
 
-    /// Clears `may_hold` if another session holds the lock, so that a shutdown sends no release
-    /// without reading the lock first.
+    /// Notes that our session cannot hold the lock if another session is seen holding it. A
+    /// shutdown then sends no release without reading the lock first.
     ///
-    /// A restore of the store may give the lock back to our session. A release would then wrongly
-    /// declare that the other leader's VIP is gone.
+    /// A blind release would be unsafe: a restore from a snapshot may give the lock back to our
+    /// session, and the release would let a host add the VIP while the other leader still has it.
     pub(crate) fn record_successor(&mut self, own: &SessionId) {
         self.may_hold &= self.holder().is_none_or(|holder| holder.session == *own);
     }
@@ -200,8 +201,8 @@ impl Standby {
         }
     }
 
-    /// If the lock is abandoned and has a voter list, returns the last leader's trigger value, and
-    /// when a consistent read first showed that state.
+    /// If a leader with voters (peers that extend its lease) has lost the lock without releasing
+    /// it, returns that leader's name, and when a consistent read first showed the loss.
     pub(crate) fn abandoned_by(&self) -> Option<(&str, Timestamp)> {
         let View::Known(LockState::Abandoned {
             list: Some(_),
@@ -226,8 +227,8 @@ impl Standby {
         self.confirmed_at >= Some(then)
     }
 
-    /// Returns the trigger value of a sessionless leader whose lease this host is still extending
-    /// as a voter.
+    /// Returns the name of a leader that has lost its session, but whose lease this host is still
+    /// extending by promising not to take the lock.
     pub(crate) fn vouches_for(&self, core: &MachineContext, now: Timestamp) -> Option<String> {
         let ((value, since), last) = (self.abandoned_by()?, core.vouching.last_at()?);
         (since < last && now < last + core.longest_wait()).then(|| value.to_owned())
@@ -289,9 +290,10 @@ impl Standby {
             .take()
             .is_some_and(|at| Some(at) == state.index())
         {
-            // The lock is free at the index at which it was held, so another program has led on
-            // etcd. Such a program leaves no trace: the lock only shows how the tenure before has
-            // ended. So wait for the lock-delay from now on, even if the lock looks released.
+            // The lock was held a moment ago, and is now free with the same index. That happens on
+            // etcd when another program has held it: its exit leaves no trace, and the lock again
+            // shows how the leader before it ended. That program may still have the VIP, so wait
+            // for the lock-delay from now on, even if the lock looks released.
             core.flaps.delay_campaign(now + core.longest_wait());
             if let Some((_, since)) = &mut self.abandoned {
                 *since = now;
@@ -318,7 +320,9 @@ impl Standby {
         let state = &read.state;
         if core.sessionless.is_some() && !matches!(&self.view, View::Known(known) if known == state)
         {
-            // Only a consistent read may decide whether a sessionless leader keeps leading.
+            // This host still leads although its session has ended, and the watch shows a change of
+            // the lock. A watch may be stale, so let a consistent read decide whether to stop
+            // leading.
             self.read_again(now);
             return None;
         }
@@ -347,8 +351,9 @@ impl Standby {
             // handed it over, or the store has applied an acquire that got no response.
             LockState::Missing => self.view = View::Unknown,
             LockState::Held { .. } if ours => self.view = View::Unknown,
-            // This state may show a restore of the store, or end the wait for a leader that the
-            // restore has erased. Both need a consistent read.
+            // The watch suggests that the store was restored from a snapshot, or that the wait
+            // after an earlier restore can end. A watch may be stale, so check either with a
+            // consistent read.
             _ if core.history.is_old(read) || core.history.is_over(state) => {
                 self.view = View::Unknown
             }

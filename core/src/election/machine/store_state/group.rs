@@ -43,7 +43,8 @@ const SESSION_CHANGE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     candidates: Vec<Candidate>,
-    /// The hosts that only vouch for the leader, and never lead.
+    /// The witnesses: hosts that help to extend the leader's lease by answering heartbeats, but
+    /// never lead.
     witnesses: Vec<Candidate>,
     /// The hosts that are neither candidates nor witnesses, and when that list last changed (`None`
     /// before the first read).

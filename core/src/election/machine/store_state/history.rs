@@ -65,13 +65,15 @@ pub(crate) struct History {
     /// The last detected restore of the store, until a later state of the key ends the wait for the
     /// leader that the store has forgotten.
     restored: Option<Restored>,
-    /// The voter list that guarded the lock in the state to which the store was restored.
+    /// The number of the voter list that the lock referred to right after the store was restored
+    /// from a snapshot. That list may be outdated.
     restored_list: Option<ListNumber>,
-    /// The voter list that guarded the lock in its newest state.
+    /// The number of the voter list that the lock's flags refer to, in the newest state seen.
     guarded_by: Option<ListNumber>,
     /// The highest index of any read of the group, and the voter list that this read has shown.
     newest_list: (u64, Option<ListNumber>),
-    /// The voter list under which the last leader was seen holding the lock.
+    /// The number of the voter list that the lock referred to when a leader was last seen holding
+    /// it.
     held_under: Option<ListNumber>,
     /// The lock's index when a leader was last seen holding it.
     held_at: u64,
@@ -81,21 +83,22 @@ pub(crate) struct History {
     sessions: VecDeque<SessionId>,
     /// The last state in which the key was recognised as a lock. `None` if it never was.
     lock: Option<SeenLock>,
-    /// The last session that was seen holding the key after a plain write had removed the lock
-    /// flag.
+    /// The last session that was seen holding the key after another program had overwritten it,
+    /// which erases the flag that marks the key as a lock.
     overwritten: Option<SessionId>,
     /// The index at which another host was last seen to hold the lock.
     led_elsewhere_at: u64,
     /// Whether the key shows that it has had a leader, that is, has been any lock other than the
     /// `(vacant)` placeholder for a missing key.
     has_trace: bool,
-    /// The host that a switchover has named as the key's first leader, as long as no other host has
-    /// led. That host may still reset the lock to `(vacant)`.
+    /// The host that an operator has named in a switchover to be the group's first leader. Cleared
+    /// once another host has led. Until then, that host may reset the lock to "never had a leader"
+    /// if it finds the VIP in use.
     switchover_target: Option<String>,
 }
 
-/// The inputs, apart from the history itself, that decide how long to wait for a leader that a
-/// restored store has forgotten.
+/// The inputs for computing how long to wait after the store was restored from a snapshot. A leader
+/// that was elected after the snapshot may still have the VIP, and the wait must outlast its lease.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WaitBasis {
     pub(crate) lease_params: LeaseParams,
@@ -105,7 +108,7 @@ pub(crate) struct WaitBasis {
     pub(crate) lacks_lock_delay: bool,
     /// The index of the voter list in the last read of the group.
     pub(crate) list_index: Option<u64>,
-    /// When this host last vouched.
+    /// When this host last promised a leader not to take the lock.
     pub(crate) vouched_at: Option<Timestamp>,
 }
 
@@ -126,15 +129,16 @@ const REMEMBERED: usize = 16;
 /// A detected restore: the store shows an older state of the key again.
 #[derive(Debug)]
 struct Restored {
-    /// Only a state of the key with an index above this one can have been written after the
-    /// restore. It is the highest index seen of the key or, if the store reuses indexes, the index
-    /// of the read that revealed the restore.
+    /// The index that separates states of the key from before and after the restore: only a higher
+    /// index can have been written since. On Consul, it is the highest index seen of the key. On
+    /// etcd, which reuses indexes, it is the index of the read that revealed the restore.
     index: u64,
-    /// Until when a leader that the store has forgotten may still have a lease.
+    /// Until when a leader that was elected after the snapshot may still have a lease.
     until: Timestamp,
     /// When this host detected the restore.
     since: Timestamp,
-    /// Whether the forgotten leader had voters, and this host was not one of them.
+    /// Whether other hosts may still be extending the lease of the leader that the restore has
+    /// erased. This host was not one of those voters, and so must wait much longer.
     is_unlisted: bool,
 }
 
@@ -191,9 +195,9 @@ impl History {
         }
     }
 
-    /// Returns whether the key has lost its lock flag, and is held by another session than before.
-    /// A restore of Consul may have brought that session back, and the change of holder is then the
-    /// only evidence.
+    /// Returns whether the key is held by a different session than before, and also lacks the flag
+    /// that marks it as a lock. That suggests that a restore of Consul has brought back an old
+    /// session. The change of holder is then the only evidence of the restore.
     fn is_brought_back(&self, state: &LockState) -> bool {
         let before = self.lock.as_ref().and_then(|lock| lock.holder.as_ref());
         let is_other = |by| before.is_some_and(|before| before != by);
@@ -228,8 +232,9 @@ impl History {
             self.led_elsewhere_at = *index;
         }
         match state {
-            // A plain write has removed the lock flag, and with it the voter list's guard. The
-            // session still holds the lock, and its leader continues.
+            // Another program has overwritten the key, which erases its flags: the lock marker and
+            // the reference to the list of voters. The session still holds the key, so its leader
+            // continues.
             LockState::Held {
                 by,
                 is_marked: false,
@@ -250,8 +255,9 @@ impl History {
             }
             LockState::Abandoned { list, value, .. } => {
                 self.guarded_by = *list;
-                // A `(vacant)` lock was overwritten or deleted, and then repaired. Its last leader
-                // may not have used the voter list that now guards it.
+                // The value `(vacant)` means that the key was deleted or overwritten, and then
+                // repaired. The repair attaches whichever list of voters exists, so we no longer
+                // know which list the last leader used.
                 self.held_under.take_if(|_| value == VACANT);
                 self.lock = Some(SeenLock { holder: None });
             }
@@ -323,18 +329,20 @@ impl History {
         self.restored_list == Some(list)
     }
 
-    /// Returns whether this host has seen the last leader hold the lock under the voter list
-    /// `list`. If not, the list may come from a snapshot, and may not be that leader's.
+    /// Returns whether this host has seen the last leader hold the lock while the lock referred to
+    /// this list of voters. If not, the list may come from a restored snapshot, and the leader may
+    /// have had other voters.
     pub(crate) fn was_held_under(&self, list: Option<ListNumber>) -> bool {
         list.is_some() && self.held_under == list
     }
 
-    /// Returns whether the voters may take the lock from `leader` by a fast takeover, or have
-    /// already done so. The leader's session must then not be ended.
+    /// Returns whether standbys may take the lock directly from `leader` (the fast takeover), or
+    /// have already done so. This host must then not end the leader's session, which would only
+    /// delay them.
     ///
-    /// This host sees the new holder and the deletion of the voter list at different times, perhaps
-    /// while its own takeover is still in flight. So any list that is not known to forbid a fast
-    /// takeover is assumed to permit one.
+    /// The leader permits that takeover in its list of voters. The takeover deletes the list, and
+    /// this host may see the deletion before it sees the new holder. So a list is assumed to permit
+    /// the takeover unless it is known not to.
     pub(crate) fn is_for_voters_to_take(&self, leader: &SessionId, group: &Group) -> bool {
         let (lock, held_under) = (&self.lock, self.held_under);
         let list = group.voters().map(|read| &read.voters);
@@ -398,9 +406,10 @@ impl History {
         if was_known && read.state == LockState::Missing {
             self.record_deletion(read.index);
         }
-        // A read that a watch has overtaken looks old without any restore. But such a read cannot
-        // have a higher index than the watch, so an old state with a higher index does show a
-        // restore.
+        // Decide whether an old state means a restore. It may instead be a slow read, overtaken by
+        // a watch that has already shown a newer state. So it counts only if the read was sent
+        // after we knew the newer state, or has a higher index than that state, which an overtaken
+        // read cannot have.
         let is_later =
             |shown: &Version| newest.is_some_and(|(newest, _)| shown.changed > newest.changed);
         let older = |shown: &Version| (was_known || is_later(shown)) && self.is_old(read);
@@ -419,9 +428,9 @@ impl History {
             // This store reuses indexes. Forget the old ones, or each change would look like
             // another restore until the index has caught up.
             self.highest.clear();
-            // Deleting a key may uncover another state from the snapshot, with a higher index. No
-            // host has waited for that state, so only an index above the read's own may end the
-            // wait.
+            // On etcd, the snapshot may hold a further old state of the lock, with a higher index,
+            // that becomes visible when a key is deleted. It must not be mistaken for a new leader.
+            // So only an index above that of this read may end the wait after the restore.
             highest = read.index;
         }
         let highest = highest.max(self.remember_version(shown));
@@ -466,8 +475,9 @@ impl History {
         }
     }
 
-    /// Starts the wait for the lease of a leader that a restored store has forgotten. Only a state
-    /// of the key with an index above `index` can show that a host has taken the lock since.
+    /// Starts the wait after a restore from a snapshot, which must outlast the lease of any leader
+    /// that was elected after that snapshot. Only a state of the key with an index above `index`
+    /// can show that a host has taken the lock since the restore.
     fn wait_for_forgotten_leader(&mut self, now: Timestamp, index: u64, basis: WaitBasis) {
         let mut wait = basis.longest_wait;
         if basis.lacks_lock_delay {
@@ -475,12 +485,14 @@ impl History {
             // store no longer knows it. Assume the longest possible lock-delay.
             wait = wait.max(MAX_LOCK_DELAY + WAIT_EXTRA);
         }
-        // Even a voter list that does not guard the lock may be in use. A leader that rewrites an
-        // overwritten key removes the guard, but relies on its list until its next confirmation.
+        // Find the erased leader's list of voters. If the lock did not refer to one, use the last
+        // list that was read. A leader that repairs an overwritten key drops the reference, but
+        // relies on its list until it next reads the lock.
         let (_, unguarded) = core::mem::take(&mut self.newest_list);
         let list = self.guarded_by.or(unguarded);
-        // The newest voter list may itself come from an earlier restore that this host has missed.
-        // So also check the list under which the last leader was seen.
+        // Wait much longer if this host was not among the erased leader's voters, who may still be
+        // extending its lease. The newest list may itself come from an earlier restore that this
+        // host has missed, so also check the list that the last leader was seen with.
         let is_unlisted = list.is_some_and(|list| !self.was_voter_on(list))
             || self.was_led_without_us(basis.list_index);
         if is_unlisted {
@@ -495,14 +507,16 @@ impl History {
         });
     }
 
-    /// Ends or shortens the wait for a leader that a restored store has forgotten.
+    /// Ends or shortens the wait after a restore from a snapshot, because the lock has changed
+    /// since. The wait protects a leader that was elected after the snapshot, and may still have
+    /// the VIP.
     ///
-    /// Another host may have taken or freed the lock without waiting, because it never saw the
-    /// forgotten leader, or sent its request before the restore. So such a change only shortens the
-    /// wait to one lock-delay after the restore was detected.
+    /// If another host has taken or freed the lock, it may not have waited: perhaps it never saw
+    /// that leader, or sent its request before the restore. So the wait still lasts for one
+    /// lock-delay after the restore was detected.
     ///
-    /// If our own session holds the lock, the wait is not shortened, and also lasts for one
-    /// lock-delay after this host's last promise as a voter.
+    /// If our own session holds the lock, the wait is not shortened. It also lasts for one
+    /// lock-delay after this host's last promise not to take the lock.
     fn end_wait_for_forgotten_leader(
         &mut self,
         now: Timestamp,
@@ -546,8 +560,9 @@ impl History {
         restored.map_or(Timestamp::ZERO, |restored| restored.until)
     }
 
-    /// Returns the end of the wait for a forgotten leader, if that wait is the long one for a host
-    /// that was not among that leader's voters.
+    /// Returns the end of the wait after a restore from a snapshot, but only if it is the
+    /// extra-long wait. That one applies if other hosts, but not this one, may be extending the
+    /// lease of the leader that the restore has erased.
     pub(crate) fn forgotten_unlisted_until(&self) -> Option<Timestamp> {
         let restored = self.restored.as_ref()?;
         restored.is_unlisted.then_some(restored.until)
@@ -561,8 +576,9 @@ impl History {
             return false;
         };
         match state {
-            // A missing key has a wait of its own, but only for one lock-delay. That is too short
-            // if this host was not one of the forgotten leader's voters.
+            // Recreating a deleted key involves a wait of one lock-delay, which normally replaces
+            // the wait after the restore. It is too short if other hosts may still be extending the
+            // erased leader's lease.
             LockState::Missing => !restored.is_unlisted,
             // The snapshot itself may contain an earlier forced failover, so accept only one that
             // was seen after the restore.

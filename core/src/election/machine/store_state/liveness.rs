@@ -20,8 +20,8 @@ use crate::election::time::Timestamp;
 
 #[derive(Debug, Default)]
 pub(crate) struct Liveness {
-    /// Whether the check is registered with Consul's agent as that of a leader. `None` if the agent
-    /// does not know the check.
+    /// Whether the check's registration in Consul's agent describes this host as the leader. `None`
+    /// if the check is not registered.
     registered_leads: Option<bool>,
     /// Whether the check may exist on an agent, even if we believe that the agent has lost it.
     may_exist: bool,
@@ -101,8 +101,9 @@ impl Liveness {
             Call::PassLivenessCheck
         };
         self.refreshed_at = Some(now);
-        // With the fast takeover, the check is refreshed more often. Derive the timeout from the
-        // TTL then, so that a slow store has no less time to respond.
+        // Choose the request's timeout, normally the refresh interval. The fast takeover shortens
+        // that interval, which must not leave a slow store less time to respond, so use a third of
+        // the TTL in that case.
         let timeout = match lease_params.may_be_direct() {
             true => ttl / 3,
             false => interval,

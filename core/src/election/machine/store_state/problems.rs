@@ -18,8 +18,9 @@ pub(crate) struct StoreProblems {
     current: BTreeMap<StoreOperation, StoreProblem>,
     /// The features that are disabled for the current session.
     disabled: BTreeSet<Feature>,
-    /// The features that the status reports as lost, each with the reason. An entry outlasts its
-    /// entry in `disabled` while this host has no session, so that a retry is not logged again.
+    /// The features that the status reports as unavailable, each with the store's reason for
+    /// refusing it. A feature stays in this map while it is being retried for a new session, so
+    /// that the same refusal is not logged again.
     lost: BTreeMap<Feature, String>,
 }
 

@@ -73,14 +73,14 @@ impl OwnSessions {
         self.predecessor.as_ref()
     }
 
-    /// Finds the previous process's session among `entries` if there is no session record on disk.
-    /// The caller destroys that session. Its entry has our trigger value and UDP address, but
-    /// another secret.
+    /// Finds a session that this host's previous process has left in the store without recording it
+    /// on disk, so that the caller can destroy it. Its entry in `entries` has this host's name and
+    /// UDP address, but another secret.
     ///
-    /// This process refreshes the liveness check of that session too. So the session would live for
-    /// twice its TTL, keep this host's candidate entry, and could be handed the lock. If the
-    /// session is in use after all, its groups lose their locks for a lock-delay, which causes no
-    /// split brain.
+    /// That session is bound to the liveness check that this process now keeps passing. So it would
+    /// live for twice its TTL, block this host's candidate entry, and could be handed the lock. If
+    /// the session is in use after all, its groups lose their locks for a lock-delay, which causes
+    /// no split brain.
     ///
     /// Only the first call searches, so that clones with the same address do not keep ending each
     /// other's sessions. If destroying the session fails, it is tried again whenever that session

@@ -43,8 +43,8 @@ const LIST_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct VoterSupport {
     /// The other hosts of the group that can act as voters.
     known: Vec<KnownHost>,
-    /// The voter lists that may be active in the store: the last confirmed one, and all that were
-    /// sent since.
+    /// The lists of voters that the store may currently hold: the last one that it is known to have
+    /// applied, and all that were sent since.
     lists: Vec<SentList>,
     /// The number of the active voter list, according to the last consistent read or successful
     /// write.
@@ -66,18 +66,19 @@ pub(crate) struct VoterSupport {
     /// Whether to write the voter list even if its content is unchanged, to show the other hosts
     /// that this leader is alive.
     must_write: bool,
-    /// Whether the voter list should be direct, that is, permit a fast takeover.
+    /// Whether the leader wants to permit the fast takeover, in which a voter takes the lock
+    /// without waiting for the leader's session to end.
     wants_direct: bool,
     /// Why the voter list cannot permit a fast takeover, although there are voters.
     obstacle: Option<LongLeaseReason>,
     /// When a voter's reply was last overdue. `None` once all voters have replied steadily for
     /// `STEADY`.
     missed_at: Option<Timestamp>,
-    /// The send time of the last heartbeat that was answered by the host that has most recently
-    /// stopped replying.
+    /// For the peer that has most recently stopped replying: the send time of the last heartbeat
+    /// that it answered.
     silent_since: Option<Timestamp>,
-    /// When the last heartbeat was due. A leader whose voter list names only itself vouches for
-    /// itself at that instant.
+    /// When the last heartbeat was due. A leader that lists no voter but itself needs no replies,
+    /// and extends its lease from this instant.
     requested_at: Option<Timestamp>,
     /// How long the store took for the last confirmation of the lock.
     confirmation_took: Duration,
@@ -91,13 +92,14 @@ pub(crate) struct ListBasis {
     pub(crate) obstacle: Option<NoVotersReason>,
     /// The leader's UDP address.
     pub(crate) address: Option<SocketAddr>,
-    /// Whether the kernel has confirmed that the fence mutes the VIP at the end of the short lease.
-    /// A list that permits a fast takeover must not be sent before that.
+    /// Whether the kernel's nftables rules are confirmed to block the VIP when the shortened lease
+    /// ends. Until then, the leader must not permit the fast takeover, which relies on that lease.
     pub(crate) is_fenced: bool,
 }
 
-/// A voter list that was sent to the store. If `number` is `None`, the request removes the list,
-/// and the lock's guard with it.
+/// A list of voters that this leader has sent to the store. `number` identifies the list, and is
+/// also written into the lock's flags. It is `None` for a request that deletes the list and clears
+/// those flags.
 #[derive(Debug)]
 struct SentList {
     number: Option<ListNumber>,
@@ -141,9 +143,9 @@ impl VoterSupport {
         self.known.iter().filter_map(|known| known.answered).max()
     }
 
-    /// Records that a consistent read has shown our lock at `index`, guarded by the voter list
-    /// `number`. Drops the other sent lists whose writes check another index, because the store can
-    /// no longer apply them.
+    /// Records that a consistent read has shown our lock at `index`, referring to the list of
+    /// voters `number`. Each list is written by a compare-and-swap on the lock's index. So any
+    /// other sent list that expects a different index can never be applied, and is forgotten.
     pub(crate) fn observe(&mut self, now: Timestamp, index: u64, number: Option<ListNumber>) {
         self.lists
             .retain(|list| list.index == index || number.is_some() && list.number == number);
@@ -175,12 +177,12 @@ impl VoterSupport {
         number.is_some() && self.lists.iter().any(|list| list.number == number)
     }
 
-    /// Returns the instant from which the voters' promises extend the lease: the send time of the
-    /// newest vouch request that every voter has answered.
+    /// Returns the send time of the newest heartbeat that every voter has answered with a promise
+    /// not to take the lock. The leader's lease may be counted from that instant.
     ///
-    /// That covers the voters on the active list, and on every list that may have become active
-    /// since. Returns `None` if one of them has never replied, or if the lock may not be guarded by
-    /// one of our lists.
+    /// "Every voter" covers the list that is known to be in the store, and all lists sent since,
+    /// because the store may have applied any of them. Returns `None` if one of these voters has
+    /// never replied, or if the store may hold no list of ours.
     pub(crate) fn vouched_at(
         &self,
         lease_params: &LeaseParams,
@@ -188,8 +190,9 @@ impl VoterSupport {
     ) -> Option<Timestamp> {
         let active_list = self.active_list?;
         if !self.wrote(Some(active_list)) {
-            // The previous process wrote the active list. Another of its lists may still be in
-            // flight, so no promise extends the lease until this process has written a list.
+            // The list of voters in the store was written by the previous process. That process may
+            // have another write in flight, with voters that we do not know. So promises extend no
+            // lease until this process has written its own list.
             return None;
         }
         let each = lease_params.keeps(Rule::EveryListApplies);
@@ -234,7 +237,8 @@ impl VoterSupport {
             && lease_params.keeps(Rule::StaleConfirmationIsIgnored)
     }
 
-    /// Records that this host has just acquired the lock, and that no voter list guards the lock.
+    /// Forgets all lists of voters, because this host has just acquired the lock, which starts
+    /// without one.
     pub(crate) fn forget_lists(&mut self) {
         self.lists.clear();
         self.active_list = None;
@@ -244,20 +248,22 @@ impl VoterSupport {
     /// hold the lock, or was not sure of it.
     pub(crate) fn forget_lock_index(&mut self, lease_params: &LeaseParams) {
         (self.lock_index, self.min_index) = (None, None);
-        // Read the index at once. No voter list can be written without it, and a failover takes the
-        // long lock-delay until a list permits the fast takeover.
+        // Read the lock's index at once, because the list of voters is written by a
+        // compare-and-swap on it. Until that list permits the fast takeover, a failover would be
+        // slow.
         self.wants_confirmation |= lease_params.may_be_direct();
     }
 
-    /// Resets the state of the fast takeover and any quorum warning, because a new tenure begins.
+    /// Resets the state of the fast takeover, and any warning that the store is about to lose its
+    /// quorum, because this host begins a new tenure as leader.
     pub(crate) fn forget_mode(&mut self) {
         (self.wants_direct, self.must_write) = (false, false);
         (self.obstacle, self.missed_at, self.warning) = (None, None, None);
     }
 
-    /// Returns whether the lock is abandoned, and no other host has held it since this host led.
-    /// That is so if the lock still has our trigger value, and is guarded by one of our voter
-    /// lists. If so, also records the lock's index.
+    /// Returns whether our session has lost the lock, but no other host has held it since. The
+    /// evidence is that the free lock still has this host's name, and refers to a list of voters
+    /// that this process wrote. If so, also records the lock's index.
     pub(crate) fn is_left_to_us(
         &mut self,
         now: Timestamp,
@@ -315,9 +321,9 @@ impl VoterSupport {
         let usual = params.lease_params;
         let direct = usual.direct();
         let is_kept = basis.is_fenced || !usual.keeps(Rule::LeaseFollowsList);
-        // Write a direct list (one that permits a fast takeover) only over another list. A
-        // restarted daemon that finds no list takes a long lease, which would be unsafe if a direct
-        // list were still in flight.
+        // The first list of voters must never permit the fast takeover; only a list that replaces
+        // another one may. A restarted daemon that finds no list takes a long lease. That would be
+        // unsafe if a delayed write then let a voter take over after the short lock-delay.
         let active_list = self.active_list;
         let follows_list = active_list.is_some() || !usual.keeps(Rule::ShortListFollowsList);
         let is_direct = self.wants_direct && is_kept && follows_list;
@@ -335,8 +341,9 @@ impl VoterSupport {
                 && list.is_direct == is_direct
                 && list.address == address
         };
-        // Compare all sent lists. One whose write got no response may still be applied until the
-        // lock's index changes, so it must be superseded too.
+        // Skip the write only if every list that we have sent matches the wanted one. A write that
+        // got no response may still be applied until the lock's index changes, so an outdated one
+        // must be superseded.
         let is_right = match self.wrote(active_list) {
             true => self.lists.iter().all(is_as_wanted) && !self.must_write,
             false => active_list.is_none() && !is_guarded,
@@ -346,8 +353,9 @@ impl VoterSupport {
         }
         let mut others: Vec<Host> = wanted.iter().map(|voter| voter.host.clone()).collect();
         others.sort();
-        // The new list needs another number than the active one, or the write would not change the
-        // lock's index.
+        // The list's random number is stored in the lock's flags, and must differ from the current
+        // one. Otherwise the write would not change the lock's index. On a collision, try again at
+        // the next step.
         let drawn = NonZero::new(rng.u32(1..)).map(ListNumber);
         if drawn == active_list {
             return;
@@ -420,12 +428,13 @@ impl VoterSupport {
         Some(Some(sent))
     }
 
-    /// Returns the hosts that should be on the voter list, or why there are none.
+    /// Returns the peers that the leader should list as its voters, or why there are none. These
+    /// are the peers that have recently replied to heartbeats.
     ///
-    /// The host that runs the store's raft leader is left out if another host replies. Losing that
-    /// host would cost both a voter and, until the next raft election, the store. It stays on the
-    /// list if it is the only replying host with a session, because the others may be unable to
-    /// reach the store to free the lock for it.
+    /// The host that runs the store's raft leader is left out if another peer replies. Its failure
+    /// would take away both ways of extending the lease at once: the voters' replies, and the
+    /// store. It stays on the list if it is the only replying peer with a session, because the
+    /// others may be unable to reach the store to free the lock after a failure.
     fn wanted_voters(
         &self,
         now: Timestamp,
@@ -455,7 +464,7 @@ impl VoterSupport {
         }
     }
 
-    /// Records that a heartbeat with a vouch request was due.
+    /// Records that a heartbeat was due which asks the peers to promise not to take the lock.
     pub(crate) const fn record_heartbeat(&mut self, now: Timestamp) {
         self.requested_at = Some(now);
     }

@@ -32,20 +32,21 @@ impl Tenure {
         }
     }
 
-    /// Recomputes the lease with the parameters `terms`. Returns whether the lease now ends earlier
-    /// than before.
+    /// Recomputes the lease with the timing in `lease_params`. Returns whether the lease now ends
+    /// earlier than before.
     pub(crate) fn follow(&mut self, lease_params: LeaseParams) -> bool {
         let before = self.lease;
         if *before.params() != lease_params {
-            // The lease may rest on the voters' promises, so apply the vouching limit. Longer
-            // parameters must not extend the lease beyond that limit.
+            // Peers may extend a lease only for a limited time after the store last confirmed the
+            // lock. Apply that limit here too, so that a switch to a longer lease cannot exceed it.
             self.lease = Lease::vouched(lease_params, before.confirmed_at(), self.confirmed_at);
         }
         self.lease.end() < before.end()
     }
 
-    /// Records a confirmation of the lock that was requested at `sent_at`. Switches to the
-    /// parameters `terms`, and extends the lease from `sent_at` unless it already ends later.
+    /// Records that the store has confirmed the lock, in response to a request sent at `sent_at`.
+    /// Switches to the timing in `lease_params`, and extends the lease from `sent_at` unless it
+    /// already ends later.
     pub(crate) fn confirm(
         &mut self,
         lease_params: LeaseParams,
@@ -60,17 +61,17 @@ impl Tenure {
         }
     }
 
-    /// Extends the lease from `vouched_at`, the send time of the newest vouch request that all voters
-    /// have answered.
+    /// Extends the lease from `vouched_at`, the send time of the newest heartbeat that all voters
+    /// have answered with a promise not to take the lock.
     ///
-    /// An expired lease is not revived. Another host may have led in the meantime, which may be the
-    /// very reason why the voters vouch again.
+    /// An expired lease is not revived. The voters were free to take the lock in between, so
+    /// another host may have led meanwhile.
     pub(crate) fn vouch(&mut self, now: Timestamp, vouched_at: Timestamp) {
         let lease_params = *self.lease.params();
         let lease = Lease::vouched(lease_params, vouched_at, self.confirmed_at);
-        // Each extension causes a refresh of the VIP in the kernel, so extend about as often as
-        // confirmations would. If the VIP relies on the fence, use every reply: the lease is short,
-        // and an extension is cheap.
+        // Each extension makes the daemon refresh the VIP's lifetime in the kernel, so extend only
+        // about as often as the store confirms the lock. But if nftables rules enforce the lease,
+        // extend it on every reply: that lease is short, and an extension is cheap.
         let step = match lease_params.is_fenced() {
             true => Duration::ZERO,
             false => lease_params.confirm_interval() * 3 / 4,
@@ -97,8 +98,9 @@ impl Tenure {
         self.taken_at
     }
 
-    /// Records a consistent read, sent at `sent_at`, that has shown the lock as ours but gives no
-    /// lease. The read only restarts the vouching limit.
+    /// Records a consistent read, sent at `sent_at`, that has shown the lock as ours but does not
+    /// itself extend the lease. It only restarts the limited time for which peers may extend the
+    /// lease without the store.
     pub(crate) fn record_read(&mut self, sent_at: Timestamp) {
         self.confirmed_at = self.confirmed_at.max(sent_at);
     }

@@ -21,20 +21,21 @@ use crate::election::voters::ListNumber;
 pub(crate) struct Vouching {
     /// When this host last promised a leader not to take the lock.
     last_at: Option<Timestamp>,
-    /// The sessions of the last tenure that was seen, and its voter list. A tenure has several
-    /// sessions if its leader has acquired the lock again with a new session and the same list.
+    /// The sessions that the last known leader has used, and the number of its list of voters.
+    /// There are several if the leader lost its session, kept leading, and acquired the lock again
+    /// with a new one.
     tenure: VecDeque<SessionId>,
     list: Option<ListNumber>,
-    /// Whether this host vouches for no leader at all, for example because the lock was last seen
-    /// missing, released, or abandoned without a voter list.
+    /// Whether this host refuses to extend any leader's lease. That is so, for example, if the lock
+    /// was last seen missing, released, or lost by a leader that had no voters.
     is_vacant: bool,
-    /// The sessions of tenures that have ended. They get no more promises.
+    /// The sessions of former leaders. This host no longer extends their leases.
     over: VecDeque<SessionId>,
-    /// A session that sends vouch requests although another session was seen holding the lock, and
-    /// since when it has done so.
+    /// A session that sends heartbeats as if it led, although another session was seen holding the
+    /// lock, and since when it has done so.
     unknown_leader: Option<(SessionId, Timestamp)>,
-    /// A session that holds the lock although its leader wants to step down, and until when that
-    /// session gets no promises.
+    /// A leader that wants to step down but still holds the lock, and until when this host declines
+    /// to extend its lease.
     suspended: Option<(SessionId, Timestamp)>,
 }
 
@@ -44,7 +45,8 @@ impl Vouching {
         self.last_at = self.last_at.max(Some(now));
     }
 
-    /// Returns whether this host vouches for the session `leader`.
+    /// Returns whether this host answers the heartbeats of the session `leader` with a promise not
+    /// to take the lock.
     ///
     /// It does so even for a session that it has never seen in the lock. The store may be
     /// unreachable for this host alone, or may have been down since before this process started.
@@ -56,8 +58,9 @@ impl Vouching {
         !self.is_vacant && !self.over.contains(leader) && !is_suspended
     }
 
-    /// Records a vouch request from `leader`. If the lock's state currently allows no leader, that
-    /// session is refused until it is seen holding the lock.
+    /// Records a heartbeat in which `leader` asks this host to extend its lease. If the lock's last
+    /// known state rules out any leader, this host refuses that session until it is seen holding
+    /// the lock.
     pub(crate) fn record_heartbeat(&mut self, now: Timestamp, leader: &SessionId) {
         self.suspended.take_if(|(_, until)| now >= *until);
         if self.is_vacant {
@@ -70,8 +73,8 @@ impl Vouching {
         self.is_vacant = true;
     }
 
-    /// Records that a new tenure has begun, so that the sessions of the previous tenure get no more
-    /// promises.
+    /// Records that a new leader has taken over, so that this host no longer extends the lease of
+    /// the previous leader's sessions.
     pub(crate) fn begin_tenure(&mut self) {
         self.is_vacant = false;
         for session in self.tenure.drain(..).rev() {
@@ -106,8 +109,8 @@ impl Vouching {
         self.tenure.contains(session)
     }
 
-    /// Records that `leader` sends vouch requests although another session holds the lock. Returns
-    /// since when it has done so.
+    /// Records that `leader` sends heartbeats as if it led, although another session holds the
+    /// lock. Returns since when it has done so.
     pub(crate) fn record_unknown_leader(
         &mut self,
         now: Timestamp,

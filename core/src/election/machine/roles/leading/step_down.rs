@@ -28,8 +28,9 @@ impl Leading {
         self.moves.update_drain_pause(core, now);
         let (step_down, plan) = self.reason_to_resign(core, now, own)?;
         let may_refuse = core.may_refuse(&step_down);
-        // A switchover request ends the pause after a refused drain, because the operator is
-        // waiting for the request's outcome.
+        // After a drain has failed because vip-manager kept the VIP, the leader pauses before it
+        // tries again. A new switchover request overrides that pause, because an operator is
+        // waiting for the outcome.
         let is_paused = self.moves.is_drain_paused() && self.new_request(core).is_none();
         if may_refuse && (self.moves.is_pending() || is_paused) {
             return None;
@@ -44,9 +45,9 @@ impl Leading {
         None
     }
 
-    /// Handles [`Event::Looked`](crate::election::machine::Event::Looked). If vip-manager has not
-    /// removed the VIP in time, refuses the planned move: writes this host's name back into the
-    /// trigger key, and deletes the switchover request.
+    /// Handles [`Event::AddressChecked`](crate::election::machine::Event::AddressChecked). If
+    /// vip-manager has not removed the VIP in time, cancels the planned handover: writes this
+    /// host's name back into the trigger key, and deletes the switchover request.
     pub(crate) fn address_checked(
         &mut self,
         core: &mut MachineContext,

@@ -28,8 +28,9 @@ impl Leading {
     ) -> Option<(&'a Request, Timestamp, bool)> {
         let (request, taken_at) = (core.group.request()?, self.tenure.taken_at()?);
 
-        // Keep a request that is only waiting for a handover permit, for vip-manager or for the
-        // voters, and skip one that was already rejected.
+        // Do not reject a switchover that is merely delayed: it may be waiting for this group's
+        // turn to hand over, for vip-manager to remove the VIP, or for a change of the voters. Also
+        // skip a request that was already rejected.
         if core.departure.wants_permit()
             || self.moves.is_pending()
             || core.voter_support.is_unprepared_for(

@@ -24,8 +24,8 @@ pub(super) enum Request {
     ReadLock,
     HandOver(Successor),
     Release,
-    /// With `None`, reads the lock's index. With an index, marks the lock as `(vacant)` if it still
-    /// has that index.
+    /// Resets the lock to `(vacant)`, meaning "never had a leader", in two requests. `None` reads
+    /// the lock's index, and `Some(index)` does the compare-and-swap.
     Retract(Option<u64>),
     Destroy,
     /// Removes the liveness check of a process that is stopping.
@@ -115,8 +115,9 @@ impl Resigning {
                 self.has_released = result.is_ok();
                 let leads_again = result.is_err() && !core.keeps(Rule::SpentSessionNeverLeads);
                 if leads_again && !core.departure.is_stopping() {
-                    // Only the simulation gets here. The session is not recorded on disk, so it
-                    // needs no name.
+                    // Only the simulation gets here, when it disables the rule that a resigning
+                    // session never leads again. The session's name is only needed on disk, so it
+                    // can be empty.
                     let session = Session::adopted(core, String::new(), self.session.clone(), now);
                     return Some(State::InSession(session));
                 }

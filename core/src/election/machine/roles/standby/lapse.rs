@@ -1,9 +1,10 @@
-//! Pure: a former leader whose lease has expired, but whose session may still hold the lock under a
-//! voter list that permits a fast takeover.
+//! Pure: lets a leader whose lease has just expired regain it before a standby uses the fast
+//! takeover, which takes the lock even though the leader's session still holds it.
 //!
-//! The host keeps sending heartbeats, without a vouch request. A voter that receives them gives the
-//! host one more lock-delay to regain its lease with a write. So the same host leads again after an
-//! outage of the whole network.
+//! The former leader keeps sending heartbeats, but no longer asks for promises not to take the
+//! lock. A standby that receives them waits for one more lock-delay, in which the former leader can
+//! get a new lease by writing to the lock. So the same host leads again after an outage of the
+//! whole network.
 
 use super::Standby;
 use crate::election::machine::{DeadlineReason, MachineContext};

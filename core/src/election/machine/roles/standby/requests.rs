@@ -17,8 +17,10 @@ use crate::election::time::Timestamp;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Request {
     Confirmation,
-    /// Creates a missing key as an abandoned lock (`index` is `None`). With an index, turns an
-    /// overwritten key back into an abandoned lock, guarded by the voter list if one exists.
+    /// Repairs the trigger key by writing it as an abandoned lock, which any host must wait for
+    /// before acquiring. `index` is `None` if the key is missing, and otherwise the index of the
+    /// overwritten key. If the last leader's list of voters still exists, the repaired lock refers
+    /// to it again.
     Mark {
         index: Option<u64>,
     },
@@ -27,8 +29,9 @@ pub(super) enum Request {
         index: u64,
         voters: VotersChange,
     },
-    /// Removes the voter list from a lock that our session holds. Unlike a read, this write gives a
-    /// lease even if the list has permitted a fast takeover.
+    /// Gets a lease on a lock that our session already holds, by a write that deletes the list of
+    /// voters. A read would not be enough: one of those voters may already have sent a takeover,
+    /// which only a write makes fail.
     Reclaim {
         session: SessionId,
         index: u64,
@@ -40,8 +43,9 @@ pub(super) enum Request {
         index: u64,
         session: Option<SessionId>,
     },
-    /// Turns an abandoned lock into a released one, so that other hosts can acquire it. Sent by a
-    /// voter that cannot lead itself.
+    /// Marks an abandoned lock as released, so that other hosts can acquire it at once. Sent by a
+    /// host that knows that the last leader's lease has ended, because it was one of that leader's
+    /// voters, but that cannot lead itself.
     Free {
         index: u64,
     },
@@ -152,9 +156,9 @@ impl Standby {
         self.in_flight = Some((sent, request));
     }
 
-    /// Returns whether the probe for an old holder of the VIP allows a request that is due at `at`.
-    /// Returns `None` if the request needs no probe, because it is not meant to make this host add
-    /// the VIP.
+    /// Returns whether `request`, due at `at`, may be sent, or must wait for a probe to show that
+    /// no other host still answers for the VIP. Returns `None` if the request needs no probe,
+    /// because it is not meant to make this host add the VIP.
     fn clearance(
         &self,
         core: &MachineContext,
@@ -177,8 +181,8 @@ impl Standby {
         core.probes_for_old_holder() && !self.has_address(core)
     }
 
-    /// Returns whether the VIP has stayed on this host throughout a change of session or a restart,
-    /// which makes the probe for an old holder unnecessary.
+    /// Returns whether the VIP has stayed on this host throughout a change of session or a restart.
+    /// There is then no need to probe whether another host has it.
     fn has_address(&self, core: &MachineContext) -> bool {
         let is_kept = self.adopted && !core.params.options.has_long_lifetime;
         core.sessionless.is_some() || is_kept && core.vip.is_held()
@@ -234,8 +238,9 @@ impl Standby {
             })
         };
         match lock {
-            // A sessionless leader acquires its lock again without a wait, provided that its voters
-            // reply. Its voter list stays active.
+            // This host has lost its session, but still leads on its peers' promises not to take
+            // the lock. While they keep replying, it acquires the lock again without waiting, and
+            // keeps the same peers as its voters.
             LockState::Abandoned {
                 index,
                 list: Some(number),
@@ -266,8 +271,9 @@ impl Standby {
                 let voters = core.voters_when_taken(false, true);
                 Some((at, DeadlineReason::Retry, acquire(index, voters)?))
             }
-            // A voter list exists but does not guard the lock, so the key was overwritten. Restore
-            // the guard before the wait begins.
+            // The store has a list of the last leader's voters, but the lock's flags no longer
+            // refer to it, so the key was overwritten. Write the reference back before starting to
+            // wait for the lock.
             LockState::Abandoned {
                 index, list: None, ..
             } if core.has_lost_guard() => retry(Request::Mark {
@@ -280,8 +286,10 @@ impl Standby {
                     index: Some(*index),
                 })
             }
-            // Acquire the lock after the wait. A voter whose VIPs differ from the group's frees the
-            // lock instead (next arm), because the better hosts may not be on the voter list.
+            // Acquire the abandoned lock after the wait. The exception is a voter of the last
+            // leader that is configured with other VIPs than the group. It frees the lock instead
+            // (next arm), because better hosts that were not voters would otherwise have to wait
+            // much longer.
             LockState::Abandoned { index, list, value }
                 if can_hold && !(core.is_outvoted() && core.voters_of(*list).is_some()) =>
             {
@@ -292,8 +300,9 @@ impl Standby {
                 let voters = core.voters_when_taken(list.is_some(), false);
                 Some((at, DeadlineReason::WaitedOut, acquire(index, voters)?))
             }
-            // A voter that does not acquire the lock frees it for the other hosts. Its own VIP must
-            // be gone first, because this host may have been the last leader.
+            // This host will not lead, but as one of the last leader's voters, it knows when that
+            // leader's lease ends. It then marks the lock as released for the other hosts. Its own
+            // VIP must be gone first, because it may have been that leader itself.
             LockState::Abandoned { index, list, value }
                 if core.voters_of(*list).is_some() && core.vip.is_off() =>
             {

@@ -63,8 +63,9 @@ impl Standby {
                     self.not_before = now + self.backoff.next(&mut core.rng);
                 }
                 if matches!(request, Request::Mark { index: Some(_) }) {
-                    // The write may have failed because the voter list is gone. Give the watch of
-                    // the group time to show that.
+                    // The repair of the key may have failed because it expected a list of voters
+                    // that has been deleted. Give the watch on the group's keys time to show that
+                    // before retrying.
                     self.not_before = self.not_before.max(now + WATCH_INTERVAL);
                 }
                 None
@@ -99,9 +100,10 @@ impl Standby {
             self.not_before = now + self.backoff.next(&mut core.rng);
             return None;
         };
-        // A slow store responds in any order. If the probe for an old holder of the VIP has cleared
-        // an earlier read that is still in flight, it also clears this read. That applies only to a
-        // recent read: after a suspend, a read in flight may be far beyond its timeout.
+        // This host may lead only on a read that was sent after a probe had found no other host
+        // with the VIP. A slow store may answer a later read first. That read was sent after the
+        // probe too, so accept it instead. The earlier read must be recent, though: after a
+        // suspend, it may be far beyond its timeout.
         let recent = now.before(CALL_TIMEOUT)..=sent.issued_at;
         let is_cleared = |confirmation: &Pending| {
             Some(confirmation.op) == self.cleared && recent.contains(&confirmation.issued_at)
@@ -140,8 +142,9 @@ impl Standby {
                 core.history.record_acquire(now, index, core.wait_basis());
             }
             if core.history.forgotten_until() > now + core.longest_wait() {
-                // This host must wait longer than a lock-delay for a leader that a restore has
-                // erased. Other hosts may not have to, so give up the session to free the lock.
+                // The store was restored from a snapshot, and this host must wait unusually long
+                // for the lease of a leader that was elected after it. Other hosts may have a
+                // shorter wait, so give up the session to free the lock for them.
                 return Some(Next::SessionGone);
             }
             if now < core.history.forgotten_until() {
@@ -176,8 +179,9 @@ impl Standby {
                 self.wait_for_forgotten_leader(core);
                 return None;
             }
-            // Keep the voter lists if a sessionless leader has acquired its lock again. Its list is
-            // then still active, even if the lease has expired meanwhile.
+            // An acquire normally deletes the list of voters, so forget it. The exception is a
+            // leader that has regained its lock after losing its session: its list stays in the
+            // store, even if the lease has expired meanwhile.
             if !matches!(voters, VotersChange::Kept { .. }) {
                 core.voter_support.forget_lists();
             }
@@ -211,11 +215,11 @@ impl Standby {
         None
     }
 
-    /// Waits, while our session holds the lock, for the lease of a leader that a restore of the
-    /// store has erased.
+    /// Delays leading, although our session holds the lock, because the store was restored from a
+    /// snapshot. A leader that was elected after the snapshot may still have a lease.
     ///
-    /// This host will lead after the wait without another acquire, so it must stop extending that
-    /// leader's lease as a voter.
+    /// This host also stops promising that leader not to take the lock, because it will lead as
+    /// soon as the wait ends.
     fn wait_for_forgotten_leader(&mut self, core: &mut MachineContext) {
         core.vouching.refuse();
         self.view = View::Unknown;
@@ -223,9 +227,10 @@ impl Standby {
         (self.held, self.lapse) = (None, None);
     }
 
-    /// Handles a consistent read which shows that our session holds the lock. Leads if the read
-    /// gives a lease, and otherwise schedules a write that does. A sessionless leader continues on
-    /// its existing lease.
+    /// Handles a consistent read which shows that our session holds the lock. Usually, this host
+    /// then leads. If another host's takeover may be in flight, it first schedules a write to the
+    /// lock, which makes that takeover fail. A host that has kept leading without a session
+    /// continues on its existing lease.
     fn holds(
         &mut self,
         core: &mut MachineContext,
@@ -252,8 +257,8 @@ impl Standby {
     /// Starts to lead on a successful write or consistent read. The lease starts at the request's
     /// send time.
     ///
-    /// Does not lead yet if the response came too late for holding the VIP, or if the probe for an
-    /// old holder of the VIP is still missing.
+    /// Does not lead yet if the response was so slow that too little of the lease is left, or if
+    /// this host has yet to probe that no other host answers for the VIP.
     fn lead(
         &mut self,
         core: &mut MachineContext,

@@ -1,19 +1,23 @@
-//! Pure: the fast takeover, in which a voter takes the lock while the old leader's session still
-//! holds it. The voter list must be *direct*, that is, permit this.
+//! Pure: the fast takeover, in which a standby takes the lock while the old leader's session still
+//! holds it. Only one of the leader's voters may do so, and only if the leader has permitted it by
+//! marking its list of voters as *direct*.
 //!
 //! # The argument
 //!
 //! A voter sends the takeover only when the list's lock-delay D has passed since both of these
 //! instants:
 //!
-//! - *v*, when the voter last vouched, that is, promised not to take the lock;
+//! - *v*, when the voter last promised the leader not to take the lock;
 //! - *i*, when the voter first saw the lock's current index.
 //!
-//! The store applies the takeover only if the lock still has that index. So the leader's last
-//! successful write, and its last read under a list that is not direct, were sent before *i*. The
-//! last vouch request that all voters have answered was sent before *v*. The lease starts from one
-//! of these three requests and is shorter than D, so it has expired. Only a write can revive the
-//! lease, and a write makes the takeover fail.
+//! The store applies the takeover only if the lock still has that index. The leader's lease is
+//! shorter than D, and starts when the leader sent one of three requests:
+//!
+//! - its last successful write to the lock, which was before *i*;
+//! - its last read of the lock under a list that was not direct, which was also before *i*;
+//! - the last heartbeat that all voters have answered with a promise, which was before *v*.
+//!
+//! So the lease has expired. Only a write can revive it, and a write makes the takeover fail.
 //!
 //! No session ends, so the store's own lock-delay is no second safeguard.
 
@@ -58,9 +62,10 @@ pub(super) struct HeldLock {
 }
 
 impl HeldLock {
-    /// Returns the lock-delay of the lock's voter list, if this host may use the fast takeover. The
-    /// list must permit that and name this host, and this host must have seen the leader hold the
-    /// lock under this list.
+    /// Returns how long this host waits before it takes the lock from a silent leader whose session
+    /// still holds it (the fast takeover). Returns `None` if it may not do so. The leader's list of
+    /// voters must permit the takeover and name this host, and this host must have seen the leader
+    /// hold the lock with that list.
     fn lock_delay(&self, core: &MachineContext) -> Option<Duration> {
         let voters = core.voters_of(self.list)?;
         let is_direct =
@@ -184,8 +189,9 @@ impl Standby {
             let at = self.urgent_confirmation_at(core)?;
             return Some((at, DeadlineReason::Silence, Request::Confirmation));
         };
-        // A leader that sends heartbeats without a vouch request is alive but has lost its lease.
-        // Give it one lock-delay to regain the lease with a write.
+        // If the leader's last heartbeat asked for no promise, the leader is alive but its lease
+        // has expired. Give it one lock-delay to get a new lease by writing to the lock, before
+        // taking over.
         let grace = match core.listener.last_heartbeat_at() > core.vouching.last_at() {
             true => held.lock_delay(core)?,
             false => listening(core),
@@ -195,7 +201,8 @@ impl Standby {
             core.may_lead() && !core.is_outvoted() && core.group.by_session(own).is_some()
         };
         let session = own.filter(is_candidate);
-        // The voter list also names the leader, so two hosts mean one voter.
+        // The list of voters includes the leader itself, so with two entries, this host is the only
+        // other one.
         let is_only_voter = core
             .voters_of(held.list)
             .is_some_and(|list| list.hosts.len() <= 2);

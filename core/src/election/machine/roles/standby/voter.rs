@@ -12,10 +12,12 @@ use crate::election::session::SessionId;
 use crate::election::time::Timestamp;
 
 impl Standby {
-    /// Stops vouching for `leader` in two cases: another leader holds the lock, or the lock has
-    /// been abandoned for `loyalty` and another host could lead.
+    /// Decides whether to stop extending the lease of `leader` with promises not to take the lock.
+    /// This host stops in two cases: another leader holds the lock, or `leader` has been without
+    /// the lock for the duration `loyalty` and another host could lead.
     ///
-    /// Both cases need a recent consistent read, so an unreachable store never ends the vouching.
+    /// Both cases need a recent consistent read, so the promises continue while the store is
+    /// unreachable.
     pub(crate) fn review_leader(
         &mut self,
         core: &mut MachineContext,
@@ -43,12 +45,13 @@ impl Standby {
         }
     }
 
-    /// Works towards replacing the sessionless leader `leader` if its network port seems dead and
-    /// this host could lead. Without a session, that leader cannot report through the store that it
-    /// is cut off.
+    /// Stops the extension of a leader's lease if that leader has lost its session, its network
+    /// port seems dead, and this host could lead instead. Without a session, the leader cannot
+    /// report through the store that it is cut off.
     ///
-    /// A voter stops vouching after `RECOVERY`. Any other host asks the voters to do so, because
-    /// the voters may be witnesses, which do not probe the VIP.
+    /// If this host is one of the voters that extend the lease, it stops doing so after `RECOVERY`.
+    /// Otherwise it asks the voters to stop, because they may be hosts that never lead and so do
+    /// not probe the VIP.
     pub(crate) fn review_port(
         &mut self,
         core: &mut MachineContext,
@@ -69,11 +72,11 @@ impl Standby {
         }
     }
 
-    /// Suspends vouching for a leader that wants to step down but still holds the lock, if another
-    /// host could lead.
+    /// Temporarily stops extending the lease of a leader that wants to step down but still holds
+    /// the lock, provided that another host could lead.
     ///
-    /// That leader's renewals may reach the store although no response gets back to it. It would
-    /// then neither hand over nor lose its session.
+    /// This covers a leader whose requests reach the store, but that gets no responses. Its session
+    /// keeps being renewed, yet it cannot hand over, so it would otherwise lead indefinitely.
     pub(crate) fn suspend_holder(
         &self,
         core: &mut MachineContext,

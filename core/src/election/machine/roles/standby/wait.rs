@@ -50,8 +50,9 @@ impl Standby {
             }
     }
 
-    /// Returns when the wait for a free lock ends, if this host must wait for the vouching limit
-    /// because it was not one of the last leader's voters.
+    /// Returns the end of the extra-long wait for a free lock, if it applies. It applies if other
+    /// hosts may still be extending the last leader's lease, and this host, not being one of those
+    /// voters, cannot tell when they stop.
     fn unlisted_until(&self, core: &MachineContext) -> Option<Timestamp> {
         let by_list = match &self.view {
             View::Known(LockState::Abandoned { list, .. }) => {

@@ -83,12 +83,13 @@ impl CheckSkew {
         }
     }
 
-    /// Returns for how long a candidate's `prefer` check must pass while this leader's fails,
-    /// before the leader hands over.
+    /// Returns how long a leader whose health check fails (in `prefer` mode) waits before handing
+    /// over to a host whose check passes.
     ///
-    /// `interval` is the interval of the failing check, if known. Otherwise it is estimated, but
-    /// only once two hosts have failed at the same time: a loose estimate must not delay hosts that
-    /// fail independently.
+    /// If the previous leader was failing too, the wait covers one check `interval`, because the
+    /// other host may just not have noticed the same failure yet. An unknown interval is estimated,
+    /// but only once two hosts have been seen failing together. Otherwise a high estimate would
+    /// delay handovers for unrelated failures.
     pub(crate) fn wait(&self, interval: Option<Duration>) -> Duration {
         let estimate = self.has_shared_failure.then(|| {
             let shortest = self.shortest_failure.unwrap_or(Duration::MAX);

@@ -1,9 +1,10 @@
-//! Pure: decides whether the leader's voter list is *direct*, that is, permits a fast takeover.
+//! Pure: decides whether the leader permits the fast takeover, by marking its list of voters as
+//! *direct*.
 //!
-//! Under a direct list, a voter takes the lock from a leader for which it has not vouched during
-//! the list's short lock-delay. So the lease must be short for as long as such a list may be
-//! active. The leader first shortens its lease, waits until the kernel enforces that, and only then
-//! sends the list.
+//! Under a direct list, a voter may take the lock one short lock-delay after its last promise to
+//! the leader, without waiting for the leader's session to end. So the lease must be short for as
+//! long as the store may hold such a list. The leader first shortens its lease, waits until the
+//! kernel enforces that, and only then sends the list.
 //!
 //! When a voter's reply is overdue, the leader writes an ordinary list. When no reply has been
 //! overdue for [`STEADY`], it writes a direct list again.
@@ -24,8 +25,10 @@ use crate::election::voters::{ListNumber, VoterKind};
 const STEADY: Duration = Duration::from_millis(900);
 
 impl VoterSupport {
-    /// Returns this leader's lease parameters: the short ones while a voter list that permits a
-    /// fast takeover is wanted or may be active, and otherwise `usual`.
+    /// Returns the lease timing that this leader must use. With the fast takeover, a standby takes
+    /// the lock after a shorter wait, so the lease must be shorter too. The short timing applies
+    /// while the leader wants to permit that takeover, or may already have done so. Otherwise this
+    /// returns `usual`.
     pub(crate) fn tenure_params(&self, usual: LeaseParams) -> LeaseParams {
         let is_direct = self.wants_direct || self.may_have_direct_list();
         match is_direct && usual.keeps(Rule::LeaseFollowsList) {
@@ -40,11 +43,12 @@ impl VoterSupport {
         self.lists.iter().any(|list| list.is_direct)
     }
 
-    /// Returns whether a read that shows our lock under the voter list `list` may start or extend a
-    /// lease. It may if there is no list, or if the list is ours and permits no fast takeover.
+    /// Returns whether a consistent read that shows the lock as ours is enough to start or extend a
+    /// lease. `list` is the list of voters that the lock refers to.
     ///
-    /// Under a list that permits one, a voter's takeover may already be in flight. Another
-    /// process's list may permit one too, or may be about to be replaced by a list that does.
+    /// A read is not enough if that list permits the fast takeover, because a voter's request to
+    /// take the lock may already be in flight. Nor is it enough if another process wrote the list:
+    /// that list may permit the takeover too, or be about to be replaced by one that does.
     pub(crate) fn read_gives_lease(
         &self,
         list: Option<ListNumber>,
@@ -129,14 +133,13 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether this leader may be able to send but not to receive: all hosts have stopped
+    /// Returns whether this leader may be able to send but not to receive: all peers have stopped
     /// replying, and the store has not responded since.
     ///
-    /// Such a leader requests a confirmation, and keeps its direct list (which permits a fast
-    /// takeover) until the response arrives. Otherwise its write of an ordinary list could reach
-    /// the store, and make the other hosts wait out a long lease that this leader never got.
-    /// Returns `false` if the store is slow, because the short lease leaves no time for that
-    /// confirmation.
+    /// Such a leader reads the lock, and keeps permitting the fast takeover until a response
+    /// arrives. A write that withdraws the permission could reach the store without the leader ever
+    /// learning so. The standbys would then wait out a long lease that the leader never got.
+    /// Returns `false` if the store is slow, because the short lease leaves no time for that read.
     pub(crate) fn may_not_receive(&self, now: Timestamp, params: &Params) -> bool {
         let store_responded_at = self.min_index.map(|(_, came_at)| came_at);
         let interval = params.options.peer_interval.unwrap_or_default();

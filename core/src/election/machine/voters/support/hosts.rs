@@ -30,8 +30,9 @@ pub(super) struct KnownHost {
     pub(super) answered: Option<Timestamp>,
     /// When this host's entry was first read from the store.
     met_at: Option<Timestamp>,
-    /// The kind of voter that this host has declared in its last reply. `Sparse` until its first
-    /// reply.
+    /// What this host has declared about itself in its last reply to a heartbeat, for example that
+    /// it also runs the store's raft leader. `Sparse` until its first reply, which rules out the
+    /// fast takeover.
     pub(super) voter: VoterKind,
 }
 
@@ -81,10 +82,14 @@ impl VoterSupport {
         let missed = params.options.peer_interval.unwrap_or_default() * MISSED_BEATS;
         let missed = missed.max(params.pacing.min_voter_silence);
         let last = self.last_answer_of(&candidate.value);
-        // Measure the silence against our own last heartbeat only if replies are expected, and
-        // otherwise against the other hosts' newest reply. Missing replies mean little in three
-        // cases: a process with many groups processes few of them, voters do not answer a leader
-        // that wants to step down, and after a TTL a firewall is more likely than a crash.
+        // Measure how far the candidate's last reply lags behind. Normally, compare it with our own
+        // last heartbeat. In three cases, missing replies mean little, so compare it with the other
+        // hosts' newest reply instead:
+        //
+        // - A process with many groups processes few of the replies.
+        // - Peers stop answering a leader that wants to step down.
+        // - After a whole session TTL, a crashed host would have lost its entry, so a firewall is
+        //   more likely.
         let expects_answers = params.pacing.allows_short_lease && !is_stepping_down;
         let is_recent = |at: &Timestamp| last > Some(at.before(params.lease_params.ttl()));
         let requested_at = self
@@ -168,9 +173,9 @@ impl VoterSupport {
         *known = entered;
     }
 
-    /// Records that the host with the secret `by` has replied to the vouch request that was sent at
-    /// `requested_at`. Updates all matching hosts, because a renamed host may have entries under both
-    /// names for a while.
+    /// Records that the host identified by the secret `by` has answered the heartbeat sent at
+    /// `requested_at`, promising not to take the lock. Updates all matching entries, because a
+    /// renamed host may have one under each name for a while.
     pub(crate) fn vouched(&mut self, requested_at: Timestamp, by: &Secret, voter: VoterKind) {
         let known = self.known.iter_mut();
         for known in known.filter(|known| known.contact.secret == *by) {

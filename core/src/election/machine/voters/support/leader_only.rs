@@ -1,10 +1,13 @@
-//! Pure: the leader-only voter list. A leader that has no voters, and is warned that the store is
-//! about to lose its quorum, writes a list that names only itself.
+//! Pure: lets a leader without peers keep the VIP through a planned loss of the store's quorum.
 //!
-//! That is an ordinary voter list whose only voter is the leader. It applies once the store has
-//! confirmed it. Every other host is unlisted and waits for the vouching limit, and the lease ends
-//! before that wait does. So a wrong, late or forged warning costs only time. A failover then takes
-//! 10 minutes, which is why a leader writes such a list only after a warning.
+//! Normally, a leader outlasts a store outage because its voters, the peers on its voter list,
+//! promise not to take the lock. A leader that has no voters, and is warned that the quorum is
+//! about to end, writes a list that names only itself.
+//!
+//! That is an ordinary voter list, and applies once the store has confirmed it. A host that is not
+//! on the list must wait for the vouching limit (10 minutes) before it takes over, and the lease
+//! ends before that wait does. So a wrong, late or forged warning costs only time. Because a
+//! failover is then so slow, a leader writes such a list only after a warning.
 //!
 //! The warning is a switchover request that names [`QUORUM_ENDS`]. The leader deletes the request
 //! once it can keep the VIP without the store, and the machine that is stopping waits for that
@@ -20,18 +23,18 @@ use crate::election::rules::Rule;
 use crate::election::status::NoVotersReason;
 use crate::election::time::Timestamp;
 
-/// For how long a warning that the store will lose its quorum stays valid. The member of the
-/// private etcd has stopped by then, so a store that still responds has kept or regained its
-/// quorum.
+/// For how long a leader heeds a warning that the store is about to lose its quorum. The etcd
+/// member whose shutdown caused the warning has stopped by then, so a store that still responds has
+/// kept or regained its quorum.
 const WARNING_LASTS: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Warning {
     index: u64,
     at: Timestamp,
-    /// Whether another host has vouched for this leader since the warning. If so, the warning no
-    /// longer justifies a leader-only list: should that host stop replying later, the cause is
-    /// unknown.
+    /// Whether a peer has answered a heartbeat since the warning. The leader can then rely on that
+    /// peer, and no longer lists itself as its only voter. If the peer stops replying later, the
+    /// cause may be unrelated to the warning.
     has_voter: bool,
 }
 
@@ -42,8 +45,9 @@ impl Request {
 }
 
 impl VoterSupport {
-    /// Records the quorum warning with this index, if there is one, and expires an old warning.
-    /// This needs no deadline, because a leader takes a step for each heartbeat.
+    /// Records a warning that the store is about to lose its quorum, and expires an old one.
+    /// `index` is the store index of the warning's key, if there is one. No timer is needed,
+    /// because this runs with each heartbeat.
     pub(crate) fn heed_warning(
         &mut self,
         now: Timestamp,
@@ -67,8 +71,9 @@ impl VoterSupport {
         }
     }
 
-    /// Returns whether `request` is a warning that the store will lose its quorum, and not all of
-    /// this leader's voters have vouched since the warning.
+    /// Returns whether `request` warns that the store is about to lose its quorum, and this leader
+    /// is not yet able to keep the VIP without the store. It is able once all its voters have
+    /// extended its lease after the warning.
     pub(crate) fn is_unprepared_for(
         &self,
         request: &Request,
@@ -81,8 +86,9 @@ impl VoterSupport {
             && lease_params.keeps(Rule::WarningWaitsForList)
     }
 
-    /// Returns whether this leader should write a voter list that names only itself, because it has
-    /// a quorum warning and no host replies.
+    /// Returns whether this leader should list itself as its only voter, which lets it keep the VIP
+    /// without the store. It should if it was warned that the store is about to lose its quorum,
+    /// and no peer answers its heartbeats.
     ///
     /// The leader needs a UDP address for that. Without one, the next process on this host would
     /// not recognise itself on the list.
@@ -104,7 +110,8 @@ impl VoterSupport {
             )
     }
 
-    /// Returns whether none of the voter lists that may be active names another host.
+    /// Returns whether the leader is its own only voter, on every list of voters that the store may
+    /// currently hold.
     pub(crate) fn lists_no_other_host(&self, lease_params: &LeaseParams) -> bool {
         let mut lists = self.lists.iter();
         match lease_params.keeps(Rule::LeaderOnlyListIsConfirmed) {
