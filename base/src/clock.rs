@@ -48,9 +48,9 @@ pub fn thread_cpu_time() -> Duration {
     nix::time::clock_gettime(clock).map_or(Duration::ZERO, Duration::from)
 }
 
-/// Sleeps for at most `period`, until the next tick of a schedule shared by all callers with the
-/// same period. Waking the process costs more than most periodic checks do, so they share one
-/// wakeup.
+/// Sleeps until the next tick of a process-wide schedule that ticks every `period`. All callers
+/// with the same period therefore wake together. This saves CPU, because waking the process costs
+/// more than most periodic checks do.
 pub async fn tick(period: Duration) {
     static FIRST: LazyLock<Instant> = LazyLock::new(Instant::now);
     let (first, now) = (*FIRST, Instant::now());

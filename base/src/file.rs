@@ -13,12 +13,13 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     read_opened(&File::open(path)?)
 }
 
-/// Like [`read`], but also fails if the content is not UTF-8.
+/// Returns the content of a file as text. Fails if the file is larger than [`MAX_SIZE`], or is not
+/// UTF-8.
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
     String::from_utf8(read(path)?).map_err(|_| ErrorKind::InvalidData.into())
 }
 
-/// Like [`read`], for a file that is already open.
+/// Returns the content of a file that is already open. Fails if it is larger than [`MAX_SIZE`].
 pub fn read_opened(file: &File) -> io::Result<Vec<u8>> {
     let bytes = read_start(file, MAX_SIZE + 1)?;
     if bytes.len() > MAX_SIZE {
@@ -30,8 +31,8 @@ pub fn read_opened(file: &File) -> io::Result<Vec<u8>> {
 
 /// Returns the first `length` bytes of a file, or all of a shorter one.
 pub fn read_start(file: &File, length: usize) -> io::Result<Vec<u8>> {
-    // Allocate the full size up front, because growing the buffer would leave copies of a secret in
-    // freed memory.
+    // The file may contain a secret, so allocate the buffer at its full size. A buffer that grows
+    // is reallocated, which would leave copies of the secret in freed memory.
     let mut bytes = Vec::with_capacity(file.metadata()?.len().min(length as u64) as usize);
     file.take(length as u64).read_to_end(&mut bytes)?;
     Ok(bytes)

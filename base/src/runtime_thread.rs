@@ -1,11 +1,15 @@
 //! Driver: a dedicated thread with its own tokio runtime, for work that must neither wait for the
 //! elections nor delay them.
 //!
-//! Hundreds of elections can be due at the same time, and any task on their thread waits until all
-//! of them have run. A store request takes several steps, so it would time out and be retried, and
-//! the host would lose its VIPs although the store responded. Heartbeats would be late, so other
-//! hosts would consider this one dead. And the kernel would remove VIPs whose lifetimes were not
-//! refreshed in time, although their leases had been extended.
+//! A daemon runs one election per group of VIPs, all on one thread. Hundreds of them can be due at
+//! once, and any other task on that thread waits until all have run. That would cause these
+//! failures:
+//!
+//! - A request to the store takes several steps, so it would time out and be retried. The host
+//!   would lose its VIPs although the store responded.
+//! - Heartbeats would be late, so other hosts would consider this one dead.
+//! - The VIPs' lifetimes (`valid_lft`) would not be refreshed in time, so the kernel would remove
+//!   VIPs that this host may still hold.
 
 use std::thread::{self, ThreadId};
 use std::{future, io};

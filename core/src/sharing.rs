@@ -119,8 +119,8 @@ pub struct Sharing {
     classes: BTreeMap<LocalGroupId, SessionClass>,
     sessions: SessionPool,
     services: BTreeMap<SessionClass, Service>,
-    /// For each session class, when the store last refused a new session because of a health check,
-    /// and the error.
+    /// For each set of groups that can share a session, when the store last refused to create a
+    /// session because of a health check, and the error.
     refusals: BTreeMap<SessionClass, (Timestamp, Failure)>,
     detaches: PendingDetaches,
     withdrawals: Withdrawals,
@@ -194,9 +194,10 @@ impl Sharing {
         self.detaches.is_detaching(group)
     }
 
-    /// Returns the result of a call about the session or its liveness check if no request is
-    /// needed, because another group has just done the same. Such calls are frequent, and this is
-    /// cheaper than [`enqueue`](Self::enqueue).
+    /// Returns the result of a call without contacting the store, if another group has just made
+    /// the same call. This applies to creating or renewing the shared session, and to registering
+    /// or refreshing its liveness check. Such calls are frequent, and this is cheaper than
+    /// [`enqueue`](Self::enqueue).
     pub fn known(
         &mut self,
         now: Timestamp,
@@ -281,8 +282,9 @@ impl Sharing {
         }
     }
 
-    /// Handles a call that is neither a read nor a change. The call is completed immediately if it
-    /// needs no request to the store.
+    /// Handles a call that neither reads nor writes the lock, such as a call about the session, by
+    /// merging it with equal calls of other groups. The call is completed immediately if it needs
+    /// no request to the store.
     fn share(&mut self, ticket: Ticket, group: LocalGroupId, call: Call, timeout: Duration) {
         let class = self.classes.get(&group).copied();
         let needed = match (&call, class) {
@@ -315,8 +317,9 @@ impl Sharing {
                 self.services.entry(class).or_default().remove_group(group)
             }
             (Call::SessionLockDelay(holder), _) => {
-                // A group makes this call after a watch has shown that `holder` holds its key. If
-                // `holder` is a session of this process's other groups, detach from it.
+                // The group has just seen that the session `holder` holds its lock. If that is a
+                // session of this very process which only other groups use, they would keep the
+                // lock held forever. In that case, take the lock away from the session.
                 self.detach_foreign(group, holder.clone(), timeout);
                 Some(call)
             }

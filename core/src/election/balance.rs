@@ -14,8 +14,8 @@ pub struct Placement {
     pub group: String,
     /// The name of the group's current leader.
     pub leader: String,
-    /// The other hosts that could lead the group: ready candidates that are not drained and whose
-    /// priority is not lower than the leader's. If this is empty, the group is not moved.
+    /// The other hosts that could lead the group. Each is fit to lead, is not drained, and has at
+    /// least the leader's priority. If this is empty, the group is not moved.
     pub able: Vec<String>,
 }
 
@@ -60,8 +60,8 @@ struct Spread<'a> {
     leaders: Vec<&'a str>,
     /// The number of groups that are tentatively assigned to each host.
     loads: BTreeMap<&'a str, usize>,
-    /// For each pair of hosts `(from, to)`, the indexes of the groups that can move between them,
-    /// cheapest first.
+    /// For each pair of hosts `(from, to)`, the indexes of the groups that can be reassigned from
+    /// the first to the second. The groups that add the fewest moves to the plan come first.
     edges: BTreeMap<(&'a str, &'a str), BTreeSet<(Cost, usize)>>,
 }
 
@@ -92,9 +92,9 @@ impl<'a> Spread<'a> {
         spread
     }
 
-    /// Returns the index of the next group to reassign, and its new host. Picks the pair of hosts
-    /// whose loads differ most, and returns `None` if no possible step has a difference of two or
-    /// more.
+    /// Returns the index of the next group to reassign, and its new host. Picks the two hosts that
+    /// differ most in how many groups they lead. Returns `None` if no group can go to a host that
+    /// leads at least two groups fewer.
     fn best_step(&self) -> Option<(usize, &'a str)> {
         let load = |host| self.loads.get(host).copied().unwrap_or_default();
         let steps = self.edges.iter().filter_map(|((from, to), groups)| {

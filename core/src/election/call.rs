@@ -28,8 +28,9 @@ pub enum Call {
         /// The session's name. It is unique to this process, so that the session can be looked up
         /// if the response to its creation is lost.
         name: String,
-        /// Whether the session also ends when this daemon's liveness check fails. If true, the
-        /// check has already been registered.
+        /// Whether to bind the session to the liveness check too, so that the store ends the
+        /// session soon after this daemon dies or freezes. If true, that check has already been
+        /// registered.
         liveness: bool,
     },
     /// Looks up a live session by its name.
@@ -56,8 +57,8 @@ pub enum Call {
         /// The last index seen, at least 1.
         index: u64,
     },
-    /// Like `Watch`, but served by the store's raft leader, which learns of a change first. The
-    /// response is also only a hint.
+    /// Blocks until the lock's index exceeds `index`, on the store's raft leader, which learns of a
+    /// change before the other servers do. The response may still be stale, so it is only a hint.
     WatchThroughLeader {
         /// The last index seen, at least 1.
         index: u64,
@@ -67,8 +68,9 @@ pub enum Call {
         /// The last index seen. If it is 0, the store's raft leader responds immediately.
         index: u64,
     },
-    /// Registers the liveness check in the passing state. The check keeps passing only while this
-    /// daemon refreshes it. The request is repeated to update `leads`.
+    /// Registers the liveness check, by which the store detects a dead or frozen daemon. The check
+    /// starts as passing, and fails unless this daemon keeps refreshing it. The request is sent
+    /// again whenever `leads` changes.
     RegisterLivenessCheck {
         /// Whether this host leads.
         leads: bool,
@@ -84,13 +86,17 @@ pub enum Call {
 /// An atomic transaction on the trigger key, or on keys below it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Creates a missing lock in the abandoned state, so that a later acquire has an index to
-    /// check. Also restores the guard (the voter list's number) on an abandoned lock that has lost
-    /// it.
+    /// Writes the lock as abandoned: the key exists, but no session holds it. This has two uses:
+    ///
+    /// - If the key is missing, it is created, so that a later acquire has an index for its
+    ///   compare-and-set.
+    /// - If an abandoned lock no longer records the number of the voter list, that number is
+    ///   written back.
     MarkAbandoned {
         /// The index that the lock must still have, or `None` if the key must not exist.
         index: Option<u64>,
-        /// What the transaction does with the voter list.
+        /// Whether the same transaction checks, keeps or deletes the key that lists the last
+        /// leader's voters.
         voters: VotersChange,
     },
     /// Acquires the lock, provided that the key has not changed since `index`.
@@ -99,7 +105,8 @@ pub enum Change {
         session: SessionId,
         /// The lock's index in the read that showed it as free. Never 0.
         index: u64,
-        /// What the transaction does with the voter list.
+        /// Whether the same transaction checks, keeps or deletes the key that lists the last
+        /// leader's voters.
         voters: VotersChange,
     },
     /// Fast takeover: takes the lock from a leader whose session still holds it, provided that the
@@ -107,31 +114,34 @@ pub enum Change {
     TakeOver {
         /// The session that holds the lock.
         holder: SessionId,
-        /// The trigger value of the candidate entry that `holder` holds, if any. The transaction
-        /// deletes that entry, because the old leader's session lives on and the lock must not be
-        /// handed back to a dead host.
+        /// The old leader's name, if its session holds a candidate entry (the key that advertises a
+        /// host as fit to lead). The transaction deletes that entry. Otherwise the entry would live
+        /// on with the session, and the lock could be handed back to the dead host.
         entry: Option<String>,
         /// The index that the lock must still have.
         index: u64,
-        /// The session that gets the lock, or `None` to release the lock for other hosts. The
-        /// session must hold this host's candidate entry, so that a group that has detached from a
-        /// shared session cannot get the lock.
+        /// The session that gets the lock, or `None` to release the lock for other hosts.
+        ///
+        /// The transaction fails unless this session still holds the key that advertises this host
+        /// as a candidate. Several groups may share a session, and a group that stops using it
+        /// deletes that key. A late request then cannot give that group the lock.
         session: Option<SessionId>,
     },
-    /// Replaces the voter list, and writes the list's number into the lock as its guard. If
-    /// `voters` is `None`, removes the guard. Succeeds only if `session` holds the lock and the
-    /// lock has not changed since `index`.
+    /// Replaces the list of the leader's voters, the peers whose promises extend its lease. Also
+    /// records the new list's number in the lock, which marks that list as active. Succeeds only if
+    /// `session` holds the lock, and the lock has not changed since `index`.
     SetVoters {
         /// The session that holds the lock.
         session: SessionId,
         /// The index that the lock must still have.
         index: u64,
-        /// The new voter list, or `None` to remove the lock's guard.
+        /// The new voter list. `None` removes the list's number from the lock, so that no list is
+        /// marked as active.
         voters: Option<Voters>,
     },
-    /// Turns an abandoned lock into a released one, which declares that the last leader's VIP is
-    /// gone. A voter that cannot lead sends this after its own wait, so that other hosts need not
-    /// wait.
+    /// Marks a failed leader's lock as released, so that other hosts may acquire it without
+    /// waiting. This declares that the failed leader's VIP is gone. It is sent by a voter that has
+    /// waited out that leader's lease, but cannot lead itself.
     Free {
         /// The index that the lock must still have.
         index: u64,
@@ -146,33 +156,39 @@ pub enum Change {
     Release {
         /// The session that releases the lock.
         session: SessionId,
-        /// Whether to delete this host's candidate entry in the same transaction.
+        /// Whether the same transaction also deletes the key that advertises this host as a
+        /// candidate for leadership.
         registered: bool,
     },
-    /// Atomically passes the lock to the successor's session, and writes the successor's trigger
-    /// value. The store refuses the transaction unless that session holds the successor's candidate
-    /// entry.
+    /// Atomically passes the lock to the successor's session, and writes the successor's name into
+    /// the key. The store refuses the transaction unless the successor is still registered as a
+    /// candidate with that session.
     HandOver {
         /// The session that gives the lock up.
         session: SessionId,
-        /// Whether to delete this host's candidate entry in the same transaction.
+        /// Whether the same transaction also deletes the key that advertises this host as a
+        /// candidate for leadership.
         registered: bool,
         /// The session that gets the lock, and its trigger value.
         successor: Successor,
-        /// Whether the handover was caused by a switchover request, which the transaction then
-        /// deletes. The handover succeeds even if the request has been withdrawn or replaced
-        /// meanwhile: the VIP is already removed, and a plain release would let an arbitrary host
-        /// take it.
+        /// Whether the handover fulfils a switchover request, whose key the transaction then
+        /// deletes.
+        ///
+        /// The handover succeeds even if that request has been withdrawn or replaced meanwhile. By
+        /// then this host has removed the VIP, and falling back to a plain release would let an
+        /// arbitrary host take it.
         requested: bool,
     },
-    /// Writes this host's candidate entry, locked by the given session.
+    /// Writes this host's candidate entry, the key that advertises it as fit to lead. The given
+    /// session locks the key, so the entry ends with that session.
     RegisterCandidate(SessionId),
-    /// Like `RegisterCandidate`, but with the lowered priority of a host whose health check fails.
+    /// Advertises this host as a candidate for leadership, but with a lowered priority because its
+    /// health check fails. The given session locks the entry.
     RegisterDemoted(SessionId),
     /// Deletes this host's candidate entry, provided that the given session holds it.
     UnregisterCandidate(SessionId),
-    /// Writes this host's member entry, which advertises a running non-candidate and needs no
-    /// session.
+    /// Writes this host's member entry: the key by which a running host that cannot lead tells the
+    /// leader where to send heartbeats. The entry needs no session.
     RegisterMember,
     /// Deletes a member entry if it has not changed since `index`.
     UnregisterMember {
@@ -186,18 +202,23 @@ pub enum Change {
         /// The index at which the request was written.
         index: u64,
     },
-    /// Ensures that a session, which other groups keep using, does not hold this group's lock and
-    /// can no longer get it. Succeeds only if the lock is still in the state `seen`. Unlike a
-    /// release, this does not declare that this host's VIP is gone.
+    /// Detaches this group from a session that other groups keep using, and that therefore cannot
+    /// be destroyed. Afterwards, the session does not hold this group's lock, and can no longer get
+    /// it.
+    ///
+    /// Succeeds only if the lock is still in the state `seen`. Unlike a release, this does not tell
+    /// other hosts that this host's VIP is gone.
     DetachSession {
         /// The session that this group detaches from.
         session: SessionId,
         /// The state of the lock that a consistent read has shown.
         seen: LockState,
-        /// Whether to change the index of a free lock, so that an acquire that may still be in
-        /// flight fails. Other hosts then wait for one lock-delay.
+        /// Whether to rewrite the lock even if it is free, so that its index changes. An acquire of
+        /// this session that is still in flight then fails its compare-and-set. The cost is that
+        /// other hosts must wait for one lock-delay.
         bumps_index: bool,
-        /// Whether to delete this host's candidate entry in the same transaction.
+        /// Whether the same transaction also deletes the key that advertises this host as a
+        /// candidate for leadership.
         registered: bool,
     },
 }
@@ -212,7 +233,8 @@ pub enum VotersChange {
     Missing,
     /// The transaction deletes the voter list.
     Deleted,
-    /// The voter list is kept, and its number is written into the lock as the guard.
+    /// The voter list is kept, and its number is written into the lock, which marks the list as
+    /// active.
     Kept {
         /// The number of the voter list.
         number: ListNumber,
@@ -341,8 +363,9 @@ impl Failure {
 pub enum FailureKind {
     /// The session does not exist, or no longer does.
     SessionGone,
-    /// A health check or node is not registered in Consul. The check may be the daemon's own
-    /// liveness check, or one that a restarted agent has not registered again yet.
+    /// Consul does not know a health check or node that the request refers to. The check may be the
+    /// one by which Consul detects that this daemon is dead, or one that a restarted agent has not
+    /// registered again yet.
     CheckMissing,
     /// No session can be created, because the check named by `check-id` is not registered, and the
     /// cause is not a restart of the Consul agent.
@@ -378,7 +401,8 @@ impl FailureKind {
         )
     }
 
-    /// Returns whether a health check or the liveness check prevents a session.
+    /// Returns whether the store refused to create a session because a check that the session
+    /// depends on is missing, failing or has not run yet.
     pub(crate) const fn is_about_check(self) -> bool {
         matches!(
             self,

@@ -25,8 +25,8 @@ pub struct Candidate {
     pub lock_delay: Duration,
     /// Where the host receives heartbeats, or `None` if it receives none.
     pub contact: Option<Contact>,
-    /// The host's machine id. Set only if the host can be a voter, which extends the leader's lease
-    /// while the store is down.
+    /// The host's machine id. Set only if the host can be a voter: a peer that promises not to take
+    /// the lock, so that the leader can keep the VIP while the store is down.
     pub machine: Option<MachineId>,
     /// A fingerprint of the host's configured VIPs, if the entry states one.
     pub addresses: Option<AddressesId>,
@@ -43,8 +43,8 @@ pub const fn is_demoted(priority: i32) -> bool {
     priority < -DEMOTION / 2
 }
 
-/// The entry of a host whose daemon runs but is not a candidate. The entry is not bound to a
-/// session, so it may outlive the daemon.
+/// The entry in the store of a host whose daemon runs but cannot lead, for example because the host
+/// is drained. The entry is not bound to a session, so it may outlive the daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// The host's trigger value, which is its name in the group.
@@ -53,8 +53,8 @@ pub struct Member {
     pub index: u64,
     /// Where the host receives heartbeats.
     pub contact: Contact,
-    /// The host's machine id. Set only if the host can be a voter, which extends the leader's lease
-    /// while the store is down.
+    /// The host's machine id. Set only if the host can be a voter: a peer that promises not to take
+    /// the lock, so that the leader can keep the VIP while the store is down.
     pub machine: Option<MachineId>,
 }
 
@@ -98,32 +98,37 @@ impl fmt::Debug for Secret {
 pub struct GroupRead {
     /// The index that the next blocking read continues from (`X-Consul-Index`). Never 0.
     pub index: u64,
-    /// The candidates whose session holds their entry.
+    /// The hosts that are fit to lead. An entry that no session holds is left out.
     pub candidates: Vec<Candidate>,
-    /// The witnesses, which vouch for the leader but never lead. Read from the keys
-    /// `<trigger key>/witnesses/<trigger value>`.
+    /// The witnesses: hosts that never lead, and only help the leader to keep the VIP while the
+    /// store is down. Read from the keys `<trigger key>/witnesses/<trigger value>`.
     pub witnesses: Vec<Candidate>,
     /// The running hosts that are not candidates. Read from the keys
     /// `<trigger key>/members/<trigger value>`.
     pub members: Vec<Member>,
-    /// All hosts that a leader has seen, from the keys `<trigger key>/hosts/<trigger value>`. No lease depends on them.
+    /// All hosts that any leader of the group has seen, including those that are off now. Read from
+    /// the keys `<trigger key>/hosts/<trigger value>`. The leader's lease never depends on this
+    /// list.
     pub known: Vec<KnownHost>,
     /// The pending switchover request, if any.
     pub request: Option<Request>,
     /// The trigger values of the hosts that must not lead, from the keys
     /// `<trigger key>/drain/<trigger value>`.
     pub drained: Vec<String>,
-    /// The voter list, which names the hosts that vouch for the leader. Read from the key
-    /// `<trigger key>/voters`.
+    /// The list of the leader's voters, the peers whose promises not to take the lock extend the
+    /// leader's lease. Read from the key `<trigger key>/voters`.
     pub voters: Option<VotersRead>,
-    /// The VIPs that the candidate entries and the voter list name.
+    /// The VIPs that the group's hosts are configured with, as the candidates and the leader have
+    /// published them in the store.
     pub vips: NamedVips,
     /// The version of vip-elector in each candidate's and witness's entry that has one, by session.
     /// The text is not validated, and the election does not use it.
     pub versions: Vec<(SessionId, String)>,
-    /// The content of the keys `<trigger key>/reports/<trigger value>`, by trigger value. The
-    /// election does not parse the content. A name that contains a slash is not a host, but the
-    /// tombstone of a removed VIP.
+    /// The reports that the hosts publish under `<trigger key>/reports/<trigger value>`, as pairs
+    /// of host name and raw content. The election does not parse the content.
+    ///
+    /// The list also carries the keys that mark a VIP as removed from the group. Their names
+    /// contain a slash, which a host's name never does.
     pub reports: Vec<(String, Arc<[u8]>)>,
 }
 
@@ -155,8 +160,9 @@ pub fn differ(one: &[IpAddr], other: &[IpAddr]) -> bool {
     !one.is_empty() && !other.is_empty() && !one.iter().any(|address| other.contains(address))
 }
 
-/// A special target of a switchover [`Request`], which warns the leader that the store is about to
-/// lose its quorum. It cannot be mistaken for a host, because trigger values contain no slash.
+/// A reserved host name for a switchover [`Request`]. A request with this target asks for no
+/// handover, but warns the leader that the store is about to lose its quorum. No real host has this
+/// name, because host names contain no slash.
 pub const QUORUM_ENDS: &str = "store/quorum-ends";
 
 /// A switchover request, which asks the leader to hand over. Stored in the key

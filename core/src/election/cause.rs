@@ -41,7 +41,8 @@ pub enum Cause {
         /// What the operator should do.
         remedy: String,
     },
-    /// The server's CA may not sign certificates. Always accompanies [`Self::Tls`].
+    /// The certificate of the server's CA is not valid for signing other certificates. Always
+    /// accompanies [`Self::Tls`].
     UnfitCa,
     /// The error suggests a wrong TLS setting, without proving it.
     TlsSuspected,

@@ -34,8 +34,9 @@ pub enum Seen {
 /// The evaluated state of the health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The Consul agent has never listed the check. Also used if the agent does not list a check
-    /// that is bound to the session, since Consul then enforces the check itself.
+    /// The Consul agent has never listed the check. This is also the state if the agent stops
+    /// listing a check that the session is bound to. The daemon need not react then, because Consul
+    /// itself ends the session if the check is really gone.
     NeverSeen,
     /// The check passes.
     Passing,
@@ -52,11 +53,11 @@ pub enum Verdict {
     Dropped,
 }
 
-/// Tracks the state of one Consul health check. While the agent does not respond, the last verdict
-/// applies until it becomes stale.
+/// Tracks the state of one Consul health check. While the agent does not respond, the last known
+/// state is kept. Unless that state is a failure, it becomes stale after a grace period.
 #[derive(Clone, Debug)]
 pub struct CheckTracker {
-    /// The verdict after the agent's latest response.
+    /// The check's state, as evaluated after the agent's latest response.
     last: Verdict,
     /// When the check last passed. If the agent has never listed the check, when the agent last
     /// responded.

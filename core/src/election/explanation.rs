@@ -9,8 +9,9 @@ use core::fmt;
 use super::call::Failure;
 use super::cause::Cause;
 
-/// Why a request or a health check failed. Unlike a [`Failure`], it has no kind, and may be only
-/// part of a message.
+/// Why a request or a health check failed: a text for the operator, and its causes. Unlike a
+/// [`Failure`], it does not classify the error for the election, and its text may be a fragment of
+/// a longer message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Explanation {
     /// The text for the operator.
@@ -47,7 +48,9 @@ impl Explanation {
         Self::new(text, causes)
     }
 
-    /// Returns a failure's message, or its short form if Consul refused a session for a check.
+    /// Builds an explanation from a failure's message. If Consul refused to create a session
+    /// because of a health check, the message is replaced by a short one that names only that check
+    /// and its output.
     pub fn summary_of(message: &str, causes: &[Cause]) -> Self {
         for cause in causes {
             if let Cause::RefusedCheck { summary, output } = cause {

@@ -20,8 +20,8 @@ pub enum Health {
     Stale,
     /// An operator has drained this host for all of its groups.
     Drained,
-    /// A check fails under `health-mode: prefer`. The host leads only while no candidate passes its
-    /// check.
+    /// A health check fails, but with `health-mode: prefer` that only lowers the host's rank. The
+    /// host may still lead, as long as no other candidate passes its check.
     Failing {
         /// The reason for the operator.
         reason: Explanation,

@@ -48,21 +48,22 @@ pub const KERNEL_LATENESS: Duration = Duration::from_millis(1300);
 /// The longest lifetime, in seconds, for which [`KERNEL_LATENESS`] holds.
 pub const MAX_KERNEL_LIFETIME: u64 = 15;
 
-/// The last refresh of the VIP's lifetime is scheduled this long before the last possible instant,
-/// because timers fire late.
+/// A margin for timers that fire late. The last refresh of the VIP's lifetime within a lease is
+/// scheduled this much earlier than strictly necessary.
 const TIMER_LATENESS: Duration = Duration::from_millis(50);
 
-/// The shortest lock-delay at which the VIP's lifetime alone prevents a split brain, even if the
-/// daemon is dead or frozen.
+/// The shortest lock-delay at which the VIP's lifetime in the kernel (`valid_lft`) is enough to
+/// prevent a split brain. From this value on, the kernel removes a dead or frozen leader's VIP
+/// before another host may take over.
 pub const STRICT_LOCK_DELAY: Duration = Duration::from_millis(2500);
 
 /// The default lock-delay for the fast takeover. With this value, a failover after a crash takes
 /// less than a second.
 pub const DIRECT_LOCK_DELAY: Duration = Duration::from_millis(850);
 
-/// The longest lock-delay that permits the fast takeover. With a longer one, a dead leader's
-/// liveness check would end its session before the takeover, which would restart the standby's
-/// wait.
+/// The longest lock-delay that permits the fast takeover, in which a standby takes the lock while
+/// the dead leader's session still holds it. With a longer delay, the store would detect the dead
+/// daemon and end its session first, which restarts the standby's wait.
 pub const LONGEST_DIRECT_LOCK_DELAY: Duration = Duration::from_secs(2);
 
 /// The minimum number of heartbeat intervals that must fit into the lock-delay of the fast
@@ -79,15 +80,18 @@ pub const MISSED_HEARTBEATS: u32 = 6;
 /// pause of the process, and a killed daemon that its supervisor restarts within 0.2 s.
 const MIN_HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(600);
 
-/// The minimum heartbeat timeout for lock-delays below `STRICT_LOCK_DELAY`. A failover is then so
-/// fast that a longer timeout would cost more downtime than it avoids.
+/// The minimum heartbeat timeout if the lock-delay is below `STRICT_LOCK_DELAY` (2.5 s). With such
+/// a lock-delay, an unnecessary failover is brief. Waiting longer for a leader that may only be
+/// paused would cost more downtime than it avoids.
 const MIN_HEARTBEAT_TIMEOUT_IF_SHORT: Duration = Duration::from_millis(400);
 
-/// How often the liveness check is refreshed if the kernel alone would end the VIP too late.
+/// How often the daemon refreshes its liveness check if the lock-delay is short and there is no
+/// fence. A dead daemon's session must then last until the kernel has nearly removed its VIP, so
+/// the last refresh must be recent.
 ///
-/// A refresh becomes due after three quarters of this interval, and is sent when the next
-/// confirmation arrives, at most a third of a second later. That time plus [`KERNEL_LATENESS`] is
-/// less than the two seconds that [`LeaseParams::min_liveness_ttl`] allows.
+/// A refresh becomes due after three quarters of this interval. It is sent when the store next
+/// confirms the lock, at most a third of a second later. That time plus [`KERNEL_LATENESS`] is less
+/// than the two seconds that [`LeaseParams::min_liveness_ttl`] allows.
 const STRICT_REFRESH_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The settings of a group from which its leases are computed.
@@ -104,21 +108,25 @@ pub struct LeaseParams {
     broken: Option<Rule>,
 }
 
-/// How the kernel is told to end the VIP when the daemon adds or refreshes it.
+/// When the kernel stops serving the VIP on its own, if the daemon does not refresh the VIP in
+/// time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KernelLifetime {
     /// The kernel removes the VIP by itself after this many seconds.
     Seconds(u64),
-    /// The fence mutes the VIP at this instant, and the kernel removes the VIP a few seconds later.
+    /// The fence (nftables rules) drops the VIP's packets from this instant on. The kernel removes
+    /// the VIP a few seconds later.
     MutedAt(Timestamp),
     /// The kernel never removes the VIP by itself, because `kernel-lease` is off.
     Unlimited,
 }
 
-/// Returns the lifetime, in seconds, for a VIP that the fence will mute after `left`.
+/// Returns the lifetime (`valid_lft`), in seconds, for a VIP whose lease ends after `left`, when
+/// nftables starts to drop its packets.
 ///
-/// The lifetime outlasts the lease, so that the VIP survives any pause of the daemon that ends
-/// within the lease. Including [`KERNEL_LATENESS`], the VIP is gone at most 2.5 s after the lease.
+/// The lifetime is longer than the lease, so that the VIP survives any pause of the daemon that
+/// ends within the lease. Including [`KERNEL_LATENESS`], the VIP is gone at most 2.5 s after the
+/// lease.
 pub fn muted_lifetime(left: Duration) -> u64 {
     (left + Duration::from_millis(1200)).as_secs()
 }
@@ -160,8 +168,9 @@ impl LeaseParams {
         }
     }
 
-    /// Enables the fence, which mutes the VIP exactly when the lease ends. This matters only if the
-    /// VIP's lifetime alone would end too late or too early.
+    /// Enables the fence: nftables rules that drop the VIP's packets exactly when the lease ends.
+    /// This matters only where the VIP's lifetime in the kernel, which has whole seconds, would end
+    /// too late or too early.
     pub const fn with_fence(self) -> Self {
         Self {
             has_fence: true,
@@ -169,8 +178,9 @@ impl LeaseParams {
         }
     }
 
-    /// Enables the fast takeover with this lock-delay, or with the ordinary lock-delay if that is
-    /// shorter. Takes effect only together with the fence.
+    /// Enables the fast takeover, in which a standby takes the lock without waiting for the dead
+    /// leader's session to end. It uses this lock-delay, or the ordinary one if that is shorter.
+    /// Takes effect only if the nftables fence is enabled too.
     pub const fn with_direct_lock_delay(self, lock_delay: Duration) -> Self {
         Self {
             direct: Some(lock_delay),
@@ -178,9 +188,9 @@ impl LeaseParams {
         }
     }
 
-    /// Shortens the vouching limit, for which a host that is not a voter must wait, so that a
-    /// simulation can reach it. The daemon never calls this, because all hosts must agree on the
-    /// limit.
+    /// Shortens the time for which a leader may keep the VIP without the store (normally 10
+    /// minutes), so that a simulation can reach that limit. The daemon never calls this, because
+    /// all hosts must agree on the limit.
     pub const fn with_unlisted_wait(self, unlisted_wait: Duration) -> Self {
         Self {
             unlisted_wait,
@@ -212,14 +222,18 @@ impl LeaseParams {
         self.kernel_lease && self.lock_delay >= STRICT_LOCK_DELAY
     }
 
-    /// Returns the lock-delay with which this host creates its sessions. This is the shortest
-    /// lock-delay that the host may announce, so that Consul's own delay does not hold up a standby
-    /// that has completed its wait.
+    /// Returns the lock-delay with which this host creates its sessions in Consul.
+    ///
+    /// This is the shortest lock-delay that the host may use as leader. Standbys time their own
+    /// wait, and a longer value would make Consul refuse the lock to a standby that has already
+    /// waited long enough.
     pub fn session_lock_delay(&self) -> Duration {
         self.direct().lock_delay
     }
 
-    /// Returns whether a leader may write a direct voter list, which permits the fast takeover.
+    /// Returns whether these settings allow the fast takeover, in which a standby takes the lock
+    /// from a dead leader whose session still holds it. That requires a short lock-delay, the
+    /// nftables fence and `kernel-lease`.
     pub fn may_be_direct(&self) -> bool {
         let is_short = |direct: Duration| direct.min(self.lock_delay) <= LONGEST_DIRECT_LOCK_DELAY;
         self.direct.is_some_and(is_short) && self.has_fence && self.kernel_lease
@@ -235,13 +249,15 @@ impl LeaseParams {
         }
     }
 
-    /// Returns whether the fence keeps the VIP muted from the end of its lease until it is removed.
+    /// Returns whether nftables drops the VIP's packets from the end of the lease until the VIP is
+    /// removed.
     pub(super) const fn is_muted_until_gone(&self) -> bool {
         self.has_fence && self.kernel_lease
     }
 
-    /// Returns whether the lease relies on the fence: the host has one, and the VIP's lifetime
-    /// alone would end too late.
+    /// Returns whether nftables (the fence) must silence the VIP at the end of the lease. That is
+    /// so if the host has a fence, and the lock-delay is too short for the VIP's lifetime in the
+    /// kernel to expire in time.
     pub fn is_fenced(&self) -> bool {
         self.has_fence && self.kernel_lease && !self.is_removed_in_time()
     }
@@ -261,14 +277,15 @@ impl LeaseParams {
         self.lock_delay
     }
 
-    /// Returns the vouching limit: how long a host that is not a voter must wait after the leader
-    /// has failed.
+    /// Returns the longest time for which a leader may keep the VIP on its voters' promises alone,
+    /// without the store. A host that is not among those voters must wait this long after the
+    /// leader has failed.
     pub(crate) const fn unlisted_wait(&self) -> Duration {
         self.unlisted_wait
     }
 
-    /// Returns the length of a lease before the safety margin is subtracted. For this long after a
-    /// successful confirmation request was sent, no other host can hold the lock.
+    /// Returns the length of a lease before the safety margin is subtracted. If the store confirms
+    /// this host's lock, no other host can hold the lock for this long after the request was sent.
     pub fn span(&self) -> Duration {
         if self.manage_vip && self.keeps(Rule::LeaseWithinLockDelay) {
             self.lock_delay.min(self.ttl)
@@ -289,12 +306,12 @@ impl LeaseParams {
         self.span().saturating_sub(self.margin())
     }
 
-    /// Returns the shortest safe TTL for the liveness check. With this TTL, the session of a dead
-    /// or frozen daemon lasts long enough that the kernel has removed the VIP by the time a standby
-    /// has waited out the lock-delay.
+    /// Returns the shortest safe TTL for the liveness check, whose expiry ends the session of a
+    /// dead or frozen daemon. A standby takes over one lock-delay after that. So the TTL plus the
+    /// lock-delay must be long enough for the kernel to remove the old leader's VIP.
     ///
     /// This matters only below [`STRICT_LOCK_DELAY`]; from there on, the kernel removes the VIP in
-    /// time however the session ends. Of the two seconds that are added to the VIP's lifetime,
+    /// time however the session ends. Two seconds are added to the VIP's lifetime. Of these,
     /// [`KERNEL_LATENESS`] covers the kernel being late. The rest covers the time from the last
     /// refresh of the liveness check to the last refresh of the VIP.
     pub fn min_liveness_ttl(&self) -> Duration {
@@ -309,8 +326,9 @@ impl LeaseParams {
         let third = ttl / 3;
         let spare = ttl.saturating_sub(self.direct().lock_delay) / 2;
         if self.may_be_direct() && spare >= STRICT_REFRESH_INTERVAL {
-            // A dead leader's session must last until the fast takeover, or the standby's wait
-            // restarts.
+            // Refresh often enough that, if this leader dies, the check stays valid for more than
+            // one short lock-delay. A standby takes the lock after that time, but would have to
+            // restart its wait if the session ended first.
             third.min(spare)
         } else if self.kernel_suffices() || !self.manage_vip {
             third
@@ -319,12 +337,12 @@ impl LeaseParams {
         }
     }
 
-    /// Returns the heartbeat timeout for a leader that sends heartbeats every `interval`: how long
-    /// other hosts must miss them before they may end the leader's session.
+    /// Returns for how long other hosts must miss the leader's heartbeats, sent every `interval`,
+    /// before they may end the leader's session.
     ///
-    /// The timeout is long enough that the kernel has removed or muted the leader's VIP by the end
-    /// of the following lock-delay. This relies on the leader sending a heartbeat before each
-    /// refresh of the VIP.
+    /// A standby takes over one lock-delay after the session ends. The timeout is chosen so that
+    /// the old leader's VIP has stopped answering by then, even if its daemon is dead. This relies
+    /// on the leader sending a heartbeat before each refresh of the VIP's lifetime.
     pub(super) fn heartbeat_timeout(&self, interval: Duration) -> Duration {
         let min = match self.lock_delay < STRICT_LOCK_DELAY {
             true => MIN_HEARTBEAT_TIMEOUT_IF_SHORT,
@@ -332,8 +350,9 @@ impl LeaseParams {
         };
         let few = (interval * MISSED_HEARTBEATS).max(min);
         if !self.keeps(Rule::HeartbeatTimeoutOutlastsKernel) || self.is_fenced() {
-            // This timeout also wakes an idle standby, which must be on time for a fast takeover.
-            // So the timeout must not exceed the short lock-delay.
+            // An idle standby sleeps until the heartbeat timeout, but a fast takeover is due one
+            // lock-delay after the last heartbeat. Cap the timeout at that lock-delay, so that the
+            // standby wakes in time.
             return match self.may_be_direct() && self.direct() == *self {
                 true => few.min(self.lock_delay),
                 false => few,
@@ -370,17 +389,18 @@ impl LeaseParams {
         }
     }
 
-    /// Returns the longer interval between confirmations that applies while all of the leader's
-    /// voters reply to its heartbeats.
+    /// Returns how often a leader asks the store to confirm its lock while all its voters reply to
+    /// its heartbeats. Those replies extend the lease too, so the interval can be longer than
+    /// usual.
     pub(crate) fn relaxed_interval(&self) -> Duration {
         let often = self.confirm_interval();
         let rarely = (self.lock_delay / 2).max(Duration::from_secs(1));
         rarely.min(self.ttl / 4).max(often)
     }
 
-    /// Returns the longest response time at which a confirmation is still useful. After a later
-    /// response, too little of the lease is left for a VIP lifetime of one second, or for reaching
-    /// the next confirmation.
+    /// Returns how long the store may take to confirm the lock before the response is useless. The
+    /// lease counts from the request, so a slow response uses it up. The remainder must cover a VIP
+    /// lifetime of one second or, with a short lock-delay, the time until the next confirmation.
     pub fn longest_answer(&self) -> Duration {
         match self.is_removed_in_time() {
             true => self.longest_answer_for_lifetime(),
@@ -388,8 +408,9 @@ impl LeaseParams {
         }
     }
 
-    /// Returns how long the store may take to respond while the fence works. Without a fence in
-    /// these parameters, this equals [`longest_answer`](Self::longest_answer).
+    /// Returns how long the store may take to confirm the lock if nftables (the fence) ends the
+    /// VIP. The fence is not limited to whole seconds, so it can use a lease that is nearly over.
+    /// Without a fence, this equals [`longest_answer`](Self::longest_answer).
     pub fn longest_fenced_answer(&self) -> Duration {
         match self.may_end_fenced() {
             true => self.time_beyond_confirm(),
@@ -401,8 +422,9 @@ impl LeaseParams {
         self.usable_span().saturating_sub(self.confirm_interval())
     }
 
-    /// Returns whether the fence can keep the VIP up during the last part of a long lease, when too
-    /// little time is left for a lifetime of one second.
+    /// Returns whether the VIP can stay up until the very end of a long lease. Near that end, even
+    /// the shortest kernel lifetime, one second, would outlast the lease. So this requires the
+    /// fence, which drops the VIP's packets exactly on time.
     pub(crate) fn may_end_fenced(&self) -> bool {
         self.has_fence && self.is_removed_in_time()
     }
@@ -424,9 +446,9 @@ impl LeaseParams {
             left.as_secs() + 1
         };
         match seconds.min(MAX_KERNEL_LIFETIME) {
-            // Lifetimes are whole seconds, so 1 s is the minimum. The daemon still removes the VIP
-            // on time, but the kernel alone may be late. That is why such a short lock-delay causes
-            // a warning.
+            // The lease has no room for a whole second, but the kernel accepts no shorter lifetime,
+            // so use 1 s. A running daemon still removes the VIP on time. If the daemon dies, the
+            // kernel may remove it too late, which is why such a short lock-delay causes a warning.
             0 if self.lock_delay < STRICT_LOCK_DELAY => Some(KernelLifetime::Seconds(1)),
             0 => None,
             seconds => Some(KernelLifetime::Seconds(seconds)),
@@ -442,8 +464,8 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Starts a lease from a confirmation that was requested no earlier than `sent_at`, and
-    /// received at `answered_at`.
+    /// Starts a lease after the store has confirmed that this host holds the lock. The request was
+    /// sent no earlier than `sent_at`, and the response arrived at `answered_at`.
     pub(super) fn from_confirm(
         params: LeaseParams,
         sent_at: Timestamp,
@@ -455,7 +477,8 @@ impl Lease {
         Self::new(params, if from_request { sent_at } else { answered_at })
     }
 
-    /// Starts a lease from a confirmation that was requested no earlier than `confirmed_at`.
+    /// Starts a lease that counts from `confirmed_at`. The request that confirmed this host's lock
+    /// must not have been sent before that time.
     pub const fn new(params: LeaseParams, confirmed_at: Timestamp) -> Self {
         Self {
             params,
@@ -463,12 +486,12 @@ impl Lease {
         }
     }
 
-    /// Starts a lease from the promises of all voters, whose vouch requests were sent no earlier
-    /// than `requested_at`.
+    /// Starts a lease after all voters have promised not to take the lock, in reply to heartbeats
+    /// that were sent no earlier than `requested_at`.
     ///
-    /// `confirmation_at` is the time of the leader's last confirmation from the store. The lease is
-    /// capped at the vouching limit after that time, so that it ends before a host that is not a
-    /// voter may take the lock.
+    /// `confirmation_at` is when the store last confirmed this host's lock. Hosts that are not
+    /// voters have promised nothing, and may take the lock 10 minutes (the vouching limit) after
+    /// that. The lease is capped so that it ends earlier.
     pub(super) fn vouched(
         params: LeaseParams,
         requested_at: Timestamp,
@@ -522,9 +545,9 @@ impl Lease {
         self.params.kernel_lifetime(self.left(now))
     }
 
-    /// Returns the lifetime with which the VIP may be added at `now`, or `None` if it must not be
-    /// added. If too little of the lease is left for a lifetime of one second, adding requires a
-    /// working fence.
+    /// Returns the kernel lifetime with which the VIP may be added at `now`, or `None` if it must
+    /// not be added. Near the end of the lease, even a lifetime of one second is too long. The VIP
+    /// may then be added only if `fence_works`, so that nftables silences it on time.
     pub(crate) fn lifetime_to_add(
         &self,
         now: Timestamp,
@@ -535,8 +558,9 @@ impl Lease {
         self.kernel_lifetime(now).or(muted)
     }
 
-    /// Returns the latest time at which to refresh the VIP: just before too little of the lease is
-    /// left for a lifetime of one second. With a short lock-delay, this is the end of the lease.
+    /// Returns the last instant at which the VIP's lifetime should be refreshed under this lease.
+    /// Soon after it, even the minimum lifetime of one second could outlast the lease. With a
+    /// lock-delay below 2.5 s, that is always so, and the end of the lease is returned.
     pub(crate) fn last_refresh(&self) -> Timestamp {
         let reserve = KERNEL_LATENESS + Duration::from_secs(1) + TIMER_LATENESS;
         if self.params.lock_delay < STRICT_LOCK_DELAY {

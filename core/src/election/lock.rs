@@ -19,8 +19,9 @@ pub struct LockRead {
     pub state: LockState,
 }
 
-/// The creation index that a store reports for every key if the store reuses indexes after being
-/// restored from a snapshot, as etcd does.
+/// A placeholder for a key's creation index. It is reported for every key by a store that, like
+/// etcd, reuses indexes after a restore from a snapshot, so that a creation index does not identify
+/// a key.
 pub const REUSES_INDEXES: u64 = 0;
 
 /// A consistent read of the lock that was made during startup, before the group's state machine
@@ -55,8 +56,8 @@ pub enum LockState {
         is_marked: bool,
         /// Whether the key's value ends with [`LEAVING`]. That suffix is stripped from `value`.
         is_leaving: bool,
-        /// The lock's guard, which is the number of the active voter list. `None` if the lock is
-        /// unguarded.
+        /// The number of the active voter list (the peers that extend the leader's lease), as
+        /// recorded in the lock. `None` if the lock records no list.
         list: Option<ListNumber>,
     },
     /// The last leader released the lock after removing its VIP, so the lock can be acquired
@@ -72,8 +73,8 @@ pub enum LockState {
         index: u64,
         /// The value of the key.
         value: String,
-        /// The lock's guard, which is the number of the active voter list. `None` if the lock is
-        /// unguarded.
+        /// The number of the last leader's voter list (the peers that extend its lease), as
+        /// recorded in the lock. `None` if the lock records no list.
         list: Option<ListNumber>,
     },
     /// The trigger key exists but is not a lock. The daemon does not acquire such a key.
@@ -131,7 +132,8 @@ impl LockState {
         }
     }
 
-    /// Returns the lock's guard, which is the number of the active voter list, if any.
+    /// Returns the number of the active voter list (the peers that extend the leader's lease), if
+    /// the lock records one.
     pub const fn list(&self) -> Option<ListNumber> {
         match self {
             Self::Held { list, .. } | Self::Abandoned { list, .. } => *list,

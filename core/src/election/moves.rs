@@ -43,15 +43,18 @@ pub struct Standing {
     pub expired_leases: u32,
     /// Whether the leader's VIP answers this host's probes, or `None` if that is unknown.
     pub address_answers: Option<bool>,
-    /// Whether this host leads because the VIP was unreachable on the previous leader.
+    /// Whether this host became the leader because the VIP did not answer probes while the previous
+    /// leader had it.
     pub came_unanswered: bool,
-    /// Whether this host must not reclaim leadership. That is the case if its VIPs differ from
-    /// those of other hosts, if it cannot reach the store, or if its last tenure ended because its
-    /// VIP was unreachable.
+    /// Whether this host has a reason not to ask for leadership back, whatever its priority:
+    ///
+    /// - its configured VIPs differ from those of other hosts;
+    /// - it cannot reach the store; or
+    /// - it last stopped leading because other hosts could not reach the VIP on it.
     pub is_in_doubt: bool,
-    /// Whether the leader relies on vip-manager to move the VIP, and so may refuse a switchover.
-    /// Each refused request briefly removes the leader's name from the trigger key, so repeated
-    /// requests back off.
+    /// Whether the leader may refuse a switchover, which happens if it relies on vip-manager and
+    /// vip-manager does not remove the VIP. Every attempt briefly removes the leader's name from
+    /// the trigger key, so repeated requests are sent with a backoff.
     pub leader_may_refuse: bool,
 }
 
@@ -72,8 +75,9 @@ impl Standing {
             address_answers: status.address_answers,
             came_unanswered: status.came_unanswered,
             is_in_doubt: status.mismatch.is_some()
-                // Without the store, the leader may be gone. A switchover request that outlived it
-                // would make this host a prepared first leader, which skips a safety wait.
+                // While the store is unreachable, this host cannot tell whether the leader still
+                // exists. If the group has lost its leader and its key, a switchover request that
+                // names this host would let it skip the safety wait of a new key's first leader.
                 || problem.is_some_and(|problem| problem.kind == FailureKind::Unavailable)
                 || matches!(status.step_down_reason, Some(StepDownReason::Unanswered(_))),
             ..Self::default()

@@ -9,35 +9,39 @@ use core::time::Duration;
 /// The intervals, timeouts and limits of one group. They are fixed when the group starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pacing {
-    /// For how many confirmation intervals a confirmation request may be in flight before another
-    /// is sent. A request may be queued behind those of other groups.
+    /// How long a leader waits for the store to confirm its lock before it sends another request,
+    /// as a multiple of the usual interval between such requests. With several groups, a request
+    /// may be queued behind those of the others.
     pub confirm_timeout_intervals: u32,
-    /// Whether all groups request their confirmations at the same instants, so that the requests
-    /// can be batched.
+    /// Whether the leaders of all groups ask the store to confirm their locks at the same instants,
+    /// so that the requests can be batched.
     pub aligns_confirms: bool,
     /// Whether all groups renew their sessions at the same instants, so that the renewals can be
     /// batched.
     pub aligns_renewals: bool,
-    /// The number of aligned instants per confirmation interval; at least 1. More slots spread the
-    /// groups' requests over the interval.
+    /// Into how many batches the groups' periodic lock checks are divided; at least 1. Each batch
+    /// is sent at its own instant within the interval, so more slots spread the load on the store.
     pub confirm_slots: u32,
-    /// Whether a leader requests fewer confirmations while its voters reply to heartbeats. This
-    /// requires frequent replies.
+    /// Whether a leader checks its lock in the store less often while its voters reply to its
+    /// heartbeats, since those replies extend its lease too. This works only if the replies are
+    /// frequent.
     pub relaxes_confirms: bool,
-    /// If set, a request that may be queued behind those of all other groups gets a timeout that
-    /// grows with the lock-delay, up to this value.
+    /// The upper limit on the timeout of a store request that may be queued behind those of all
+    /// other groups. Below the limit, that timeout grows with the lock-delay. If `None`, such
+    /// requests get no extra time.
     pub longest_queue: Option<Duration>,
-    /// The timeout for writing this host's candidate entry.
+    /// The timeout for writing the key that advertises this host as a candidate for leadership.
     pub entry_timeout: Duration,
     /// The timeout of a handover or release. No host has the VIP during that time, but giving up
     /// earlier would make all hosts wait for the lock-delay.
     pub handover_timeout: Duration,
-    /// The timeout for each of the two requests with which a stopping candidate checks whether it
-    /// was just handed the lock. If the candidate gave up earlier, such a lock would be freed only
-    /// by the end of its session.
+    /// The timeout for each of the two requests that a standby sends when it stops, to check that
+    /// the leader has not just handed it the lock. If the standby gave up too early, such a lock
+    /// would stay held until its session ends.
     pub withdraw_timeout: Duration,
-    /// For how many lock-delays a watch may stay open, if that is longer than the default. A watch
-    /// that times out without a change costs as much as a confirmation.
+    /// How long a watch (blocking query) may stay open, as a multiple of the lock-delay. Applies
+    /// only if that is longer than the default. Long watches save load, because each one that times
+    /// out costs the store as much as a leader's check of its lock.
     pub watch_lock_delays: u32,
     /// Whether the lock is also watched through the store's raft leader, which learns of changes
     /// first.
@@ -46,40 +50,43 @@ pub struct Pacing {
     /// all hosts tried for all locks at once, most requests would be wasted.
     pub equal_candidate_pause: Option<Duration>,
 
-    /// Whether a leader needs a permit to give up its lock. Permits limit how many groups do so
-    /// concurrently.
+    /// Whether a leader must get a permit from a process-wide pool before it gives up its lock. The
+    /// pool limits how many groups hand over at once.
     pub handover_needs_permit: bool,
-    /// Whether a stopping standby also needs one of the permits that limit concurrent handovers.
+    /// Whether a standby that is stopping must also get a permit from the process-wide pool that
+    /// limits concurrent handovers.
     pub leaving_needs_permit: bool,
     /// Whether a leader that has handed over waits for the successor to acknowledge that it has the
     /// VIP.
     pub waits_for_acknowledgement: bool,
-    /// Whether a stopping host deletes its own member entry. If not, the leader deletes the entry,
-    /// which lets the host stop sooner.
+    /// Whether a stopping host deletes the key that advertises it as running but unable to lead
+    /// (its member entry). If not, the leader deletes the key, which lets the host stop sooner.
     pub deletes_member_entry: bool,
-    /// If set, the longest time for which a voter keeps vouching after it was asked to stop.
-    /// Stopping all groups of a host slows the store down, so a leader with a short lease first
-    /// gets time to switch to a long one.
+    /// How long a host that was asked to stop may keep replying to the leader's heartbeats as a
+    /// voter; `None` for no delay. Stopping all groups of a host slows the store down. The delay
+    /// lets a leader with a short lease switch to a long one first, which tolerates a slow store.
     pub stop_notice: Option<Duration>,
 
     /// Whether the process's socket sends one heartbeat for all groups.
     pub shares_heartbeats: bool,
-    /// If set, the group itself sends heartbeats only at about this interval, and receives only
-    /// some of the other hosts' heartbeats. In between, the shared socket repeats the group's
-    /// heartbeat.
+    /// If set, the process's shared socket repeats the group's heartbeat, and the group's state
+    /// machine issues a new one only at about this interval. The state machine also gets only some
+    /// of the heartbeats that arrive from other hosts.
     pub own_beat_interval: Option<Duration>,
-    /// Whether the group uses voters, if the host supports that: it vouches for other leaders, and
-    /// extends its own lease by their promises.
+    /// Whether the group takes part in vouching, if the host supports it. As a standby, the host
+    /// then promises the leader not to take the lock. As the leader, it extends its lease by such
+    /// promises.
     pub vouches: bool,
-    /// The factor that scales both how long a voter may fail to reply and the minimum time between
-    /// changes of the voter list.
+    /// A multiplier for two of the leader's timers: how long a voter may leave heartbeats
+    /// unanswered, and the minimum time between two changes of the list of voters.
     pub voter_time_factor: u32,
-    /// The minimum time for which a voter must have failed to reply before it is passed over as the
-    /// successor in a handover.
+    /// When a leader picks its successor, it skips voters that have stopped replying to its
+    /// heartbeats. This is the minimum time without a reply after which a voter is skipped.
     pub min_voter_silence: Duration,
 
-    /// Whether a leader processes every reply of its voters, which the short lease of the fast
-    /// takeover requires.
+    /// Whether the leader may use the short lease that the fast takeover needs. Such a lease must
+    /// be extended by every reply to a heartbeat, so this is false if the process has too many
+    /// groups to handle each reply.
     pub allows_short_lease: bool,
 
     /// The longest time for which the driver's event loop sleeps.
@@ -87,8 +94,9 @@ pub struct Pacing {
     /// How long publishing the status may be deferred if the only new events are datagrams from
     /// other hosts, which rarely change the status.
     pub datagram_status_delay: Duration,
-    /// How long publishing the status may be deferred if the only new events are replies from
-    /// voters. These extend the lease, so the delay is zero where leases may be short.
+    /// How long publishing the status may be deferred if the only new events are voters' replies to
+    /// heartbeats. These replies extend the lease that the status shows. So the delay is zero where
+    /// leases may be short, or the published lease could look expired.
     pub vouched_status_delay: Duration,
     /// Whether network I/O and the VIP tasks run on their own threads. This is decided when the
     /// process starts.

@@ -79,8 +79,8 @@ pub enum Message {
         /// The heartbeat timeout: how long the receiver must miss the sender's heartbeats before it
         /// may end the sender's session.
         heartbeat_timeout: Duration,
-        /// The id of the vouch request, which a voter echoes in its reply. 0 if the sender requests
-        /// no reply.
+        /// An id that asks the receiver for a promise not to take the lock for one lock-delay. The
+        /// receiver echoes the id in its reply. 0 if the leader wants no reply.
         vouch_request: u64,
     },
     /// The sender no longer receives the leader's heartbeats, and asks whether the receiver does.
@@ -98,14 +98,17 @@ pub enum Message {
         /// The group whose lock was handed over.
         group: GroupId,
     },
-    /// The leader cannot hand the lock over, but should be replaced by a healthy host. Sent by the
-    /// leader itself, or by a standby that finds the leader's network port dead.
+    /// Asks for the leader to be replaced by a healthy host, in a case where the leader cannot hand
+    /// the lock over. Sent by the leader itself, or by a standby that finds the leader's network
+    /// port dead.
     SteppingDown {
         /// The group whose leader should be replaced.
         group: GroupId,
     },
-    /// A standby's report on whether the leader's VIP answers its probes. If the leader itself
-    /// sends this, it means that the leader cannot reach the store, which the election ignores.
+    /// A standby's report on whether the leader's VIP answers its probes.
+    ///
+    /// A leader sends the same message with another meaning: that it cannot reach the store. The
+    /// election ignores the message in that case.
     ProbeReport {
         /// The group whose VIP was probed.
         group: GroupId,
@@ -119,7 +122,8 @@ pub enum Message {
 pub struct VoterAnswer {
     /// The secret of the replying host, which identifies that host.
     pub by: Secret,
-    /// The id of the vouch request, echoed from the heartbeat.
+    /// The id that the leader put into its heartbeat, which tells the leader which heartbeat this
+    /// reply belongs to.
     pub vouch_request: u64,
     /// How reliably the leader can expect this voter to reply.
     pub voter: VoterKind,

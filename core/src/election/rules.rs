@@ -12,9 +12,9 @@ pub enum Rule {
     /// A lease is never longer than the lock-delay. If broken, the lease lasts for the session's
     /// TTL.
     LeaseWithinLockDelay,
-    /// Only a consistent read or an acquire confirms that this host's session holds the lock. If
-    /// broken, a session renewal is a confirmation too, although a deposed raft leader of Consul
-    /// may still accept renewals.
+    /// Only a consistent read or a successful acquire proves that this host's session holds the
+    /// lock. If this rule is broken, renewing the session counts as proof too. That is unsafe,
+    /// because a Consul server that has lost raft leadership may still accept renewals.
     ConfirmByConsistentRead,
     /// A lease counts from when its request was sent. If broken, the lease counts from when the
     /// response arrived.
@@ -25,8 +25,9 @@ pub enum Rule {
     /// If the lock becomes free without a release, a standby waits until the last leader's lease
     /// has certainly expired. If broken, the standby does not wait.
     AbandonedLockWaitedOut,
-    /// The wait for an abandoned lock counts from the first consistent read that shows that exact
-    /// state. If broken, the wait is not restarted when the lock is abandoned again.
+    /// If the lock is taken and abandoned again while a standby waits for it, the standby restarts
+    /// its wait, from the first consistent read that shows the new state. If broken, the standby
+    /// keeps counting from the earlier abandonment.
     EachAbandonmentWaitedOut,
     /// An acquire fails if the key has changed since the read that showed the lock as free. If
     /// broken, the acquire does not check the key's index.
@@ -37,25 +38,28 @@ pub enum Rule {
     /// A response to an abandoned request is dropped. If broken, it is taken as the response to the
     /// next request of the same kind.
     StaleAnswersDropped,
-    /// The VIP's lifetime, plus the time by which the kernel may be late, ends within the lease. If
-    /// broken, the lifetime is rounded up without allowing for lateness, and the fence mutes the
-    /// VIP 1 s late.
+    /// The VIP's lifetime in the kernel ends within the lease, even if the kernel removes the VIP
+    /// late. If this rule is broken, the lifetime is rounded up and ignores that lateness, and
+    /// nftables starts to drop the VIP's packets 1 s late.
     KernelLifetimeWithinLease,
-    /// A leader uses the short lease whenever a voter list that states the short lock-delay may be
-    /// active. If broken, the leader keeps its long lease.
+    /// Once a leader has sent the store a voter list that lets standbys take over after the short
+    /// lock-delay, it limits its own lease to that delay, for as long as the list may be active. If
+    /// broken, the leader keeps its long lease.
     LeaseFollowsList,
-    /// No process leads with a session that has sent a release. If broken, the session leads again
-    /// if the release got no response, and the next process does not learn of the release.
+    /// A session that has sent a request to release the lock never leads again, because the request
+    /// may still take effect later. If broken, the session leads again when the release gets no
+    /// response, and a restarted daemon is not told of the release.
     SpentSessionNeverLeads,
-    /// The successor in a handover needs a confirmation of its own before it leads. If broken, the
-    /// successor trusts a watch response, however stale.
+    /// A host that is handed the lock verifies that with a consistent read before it leads. If
+    /// broken, the host trusts a watch response, however stale.
     HandedOverLockIsConfirmed,
-    /// A dead daemon's session lasts long enough that the kernel has removed the VIP by the end of
-    /// the following lock-delay. If broken, the liveness check has too short a TTL for that.
+    /// A dead daemon's session must not end too soon: one lock-delay after its end, a standby takes
+    /// over, and the kernel must have removed the old VIP by then. If broken, the TTL of the check
+    /// that ends the session is too short for that.
     LivenessOutlastsKernel,
-    /// The heartbeat timeout, after which a standby ends the leader's session, is long enough that
-    /// the kernel has removed the VIP by the end of the following lock-delay. If broken, a few
-    /// missed heartbeats suffice.
+    /// A standby waits long enough for missing heartbeats before it ends the leader's session. One
+    /// lock-delay after that it takes over, and the kernel must have removed the old VIP by then.
+    /// If broken, a few missed heartbeats suffice.
     HeartbeatTimeoutOutlastsKernel,
     /// A standby that hears neither the leader nor any other machine does not end the leader's
     /// session. If broken, the standby considers the leader dead, which deposes a healthy leader
@@ -65,59 +69,70 @@ pub enum Rule {
     /// even if it had completed a wait before the restore. If broken, the host acts on the restored
     /// state at once.
     RestoredStateIsWaitedOut,
-    /// A voter requests the lock no earlier than one lock-delay after it last vouched for the
-    /// leader. If broken, the wait counts only from the read that showed the lock as free.
+    /// A host that has promised the leader not to take the lock requests it no earlier than one
+    /// lock-delay after its last promise. If broken, the wait counts only from the read that showed
+    /// the lock as free.
     VouchingIsWaitedOut,
-    /// Without a confirmation from the store, a lease is extended only if all voters vouch. If
-    /// broken, one voter suffices.
+    /// While the store does not confirm the leader's lock, the lease is extended only if every
+    /// voter promises not to take the lock. If broken, one voter's promise suffices.
     EveryVoterVouches,
-    /// A leader needs the promises of the voters on every voter list that may be active. If broken,
-    /// it considers only the last list that the store has confirmed.
+    /// A write of the voter list may have taken effect although its response is missing. So a
+    /// leader needs the promises of the voters on every list that may be in the store. If broken,
+    /// it considers only the last list that the store has acknowledged.
     EveryListApplies,
-    /// A host that is not on the voter list waits for the whole vouching limit before it takes the
-    /// lock. If broken, the host waits only as long as a voter.
+    /// A host that is not among the leader's voters waits for 10 minutes (the vouching limit)
+    /// before it takes the lock, because the leader may keep the VIP that long without the store.
+    /// If broken, the host waits only as long as a voter.
     UnlistedWaitsLonger,
-    /// Without a confirmation from the store, a lease ends before the vouching limit, after which a
-    /// host that is not a voter may take the lock. If broken, the lease lasts as long as the voters
-    /// reply.
+    /// The voters' promises extend a lease for less than 10 minutes (the vouching limit) after the
+    /// store last confirmed the lock. After that time, a host that is not a voter may take the
+    /// lock. If broken, the lease lasts as long as the voters reply.
     LeaseWithinUnlistedWait,
-    /// If a voter list exists but the lock has lost its guard (the list's number), the guard is
-    /// restored before any host takes the lock. If broken, the lock is taken as if there were no
-    /// voters.
+    /// The lock normally records the number of the leader's voter list. If a list exists but that
+    /// number has been overwritten, it is written back before any host takes the lock. If broken,
+    /// the lock is taken as if the leader had no voters.
     GuardIsRestored,
-    /// A confirmation that arrives out of order, and shows an older state of the lock, is ignored.
-    /// If broken, the leader forgets the voter lists that it has sent since that state.
+    /// A leader ignores a read of the lock that arrives out of order and shows an older state than
+    /// it already knows. If broken, the leader returns to that state, and forgets the voter lists
+    /// that it has written since.
     StaleConfirmationIsIgnored,
-    /// A voter list with the short lock-delay only ever replaces another list, so that a restarted
-    /// process which finds no list may safely take a long lease. If broken, the first list may have
-    /// the short lock-delay.
+    /// A leader's first voter list never has the short lock-delay; only a list that replaces
+    /// another may. A restarted daemon that finds no list then knows that no short one is about to
+    /// arrive, and may take a long lease. If broken, the first list may have the short lock-delay.
     ShortListFollowsList,
-    /// A read neither starts nor extends a lease if it shows a voter list that permits a fast
-    /// takeover, or a list that another process wrote. If broken, such a read grants a lease too.
+    /// While the voter list lets a standby take a lock that is still held (the fast takeover),
+    /// reading the lock neither starts nor extends a lease, because a takeover may be in flight.
+    /// The same applies under a list that another process wrote. If broken, such a read grants a
+    /// lease too.
     FastTakeoverLeaseNeedsWrite,
-    /// The voters' promises extend only a lease that has not expired. If broken, they revive an
-    /// expired lease.
+    /// The peers' promises not to take the lock extend the leader's lease only while that lease is
+    /// still valid. If broken, they also revive an expired lease.
     VouchNeedsLiveLease,
-    /// A voter takes a lock that is still held only if the voter list permits a fast takeover. If
-    /// broken, the voter does so under any list.
+    /// A standby takes the lock from a session that still holds it only if the leader has allowed
+    /// that in its voter list. If broken, any listed standby does so, whatever the list says.
     TakeoverNeedsFastList,
-    /// A fast takeover happens no earlier than one lock-delay after the voter first saw the lock's
-    /// current index. If broken, the voter waits only from its last promise.
+    /// A standby takes a lock that is still held no earlier than one lock-delay after it saw the
+    /// lock's last change, because each write by the leader renews the lease. If broken, the
+    /// standby counts only from its last reply to a heartbeat.
     TakeoverWaitsForIndex,
-    /// A fast takeover happens no earlier than one lock-delay after the voter last vouched. If
-    /// broken, the voter waits only from when it first saw the lock's index.
+    /// A standby takes a lock that is still held no earlier than one lock-delay after it last
+    /// promised the leader not to. If broken, the standby counts only from when it saw the lock's
+    /// last change.
     TakeoverWaitsForVouch,
     /// A fast takeover fails if the lock's index has changed, as it does when the leader writes. If
     /// broken, the takeover checks only which session holds the lock.
     TakeoverChecksIndex,
-    /// A host considers itself a voter only if the voter list also has its IP address. If broken, a
-    /// clone of a voter considers itself listed.
+    /// A host considers itself one of the leader's voters only if the list has its IP address, as
+    /// well as its name and machine id. If broken, a cloned machine takes itself for the voter that
+    /// it was cloned from.
     VoterIsOneMachine,
-    /// A leader forgets a host whose secret reappears under another name or address. If broken,
-    /// replies signed with that secret are credited to the old host, which stays on the voter list.
+    /// Each host signs its replies with its own secret. If a known secret reappears under another
+    /// name or address, the leader forgets the old host. If broken, the new host's replies are
+    /// credited to the old one, which therefore remains a voter.
     SecretHasOneHost,
-    /// Every running daemon is known to the leader and watches the lock, even without a session. If
-    /// broken, only candidates are known, and only hosts with a session watch.
+    /// Every running daemon registers with the leader and watches the lock, even if it cannot lead
+    /// and has no session. If broken, the leader knows only the hosts that are fit to lead, and
+    /// only hosts with a session watch the lock.
     MemberNeedsNoSession,
     /// A leader that knows that it is unhealthy gives up the VIP. If broken, it does so only while
     /// the store confirms its lock.
@@ -137,72 +152,85 @@ pub enum Rule {
     /// A leader whose check fails under `health-mode: prefer` hands over to a host whose check
     /// passes. If broken, it keeps leading.
     FailingLeaderHandsOver,
-    /// The successor of a failing leader waits for a check interval before it hands over for its
-    /// own failure. If broken, it waits no longer than its predecessor did.
+    /// With `health-mode: prefer`, a host that took over from a leader with a failing check waits
+    /// for one check interval before it hands over because its own check fails. The other hosts'
+    /// checks may just not have noticed the same failure yet. If broken, it waits no longer than
+    /// its predecessor did.
     SuccessorWaitsForInterval,
     /// The lock is not handed to a host whose check fails too, and which would hand it straight
     /// back. If broken, every candidate is treated as passing.
     SuccessorPasses,
-    /// The first leader of a new key waits until probes of the VIP have gone unanswered for as long
-    /// as a failover takes. If broken, two probes are enough.
+    /// The first host to lead under a new trigger key waits until the VIP has answered no probe for
+    /// as long as a failover takes, in case another group owns the VIP. If broken, two unanswered
+    /// probes are enough.
     FirstLeaderWaits,
-    /// A reply to a probe lengthens the first leader's wait. If broken, it does not.
+    /// Before a host leads under a new trigger key, it waits until the VIP stops answering probes.
+    /// If some machine has answered, that wait gets longer. If broken, it does not.
     AnswerLengthensWait,
-    /// A switchover target performs the first leader's wait in advance, while another program still
-    /// holds the VIP on that host. If broken, the wait starts only after that program has removed
-    /// the VIP.
+    /// Before a host leads under a new trigger key, it must wait and probe the VIP. A host named in
+    /// a switchover does so in advance, while another program, such as keepalived, still holds the
+    /// VIP on that host. If broken, the wait starts only after that program has removed the VIP.
     NamedHostPrepares,
-    /// Only the switchover target performs the first leader's wait in advance. If broken, every
-    /// host does.
+    /// Only a host named in a switchover may do the wait for a new trigger key in advance, while
+    /// another program still holds the VIP on that host. If broken, every host may.
     OnlyNamedHostPrepares,
-    /// A first leader that skipped its wait steps down if another machine claims the VIP. If
-    /// broken, it keeps leading.
+    /// A host that leads under a new trigger key without the usual wait for the VIP to be silent
+    /// steps down if another machine claims the VIP. If broken, it keeps leading.
     PreparedLeaderStepsDown,
-    /// A first leader that steps down for a conflict marks the lock vacant. If broken, it releases
-    /// the lock.
+    /// If the first leader of a new trigger key steps down because another machine has the VIP, it
+    /// marks the lock as vacant, so that the next host must wait and probe too. If broken, it
+    /// releases the lock, which lets the next host lead at once.
     TenureIsRetracted,
-    /// A process destroys the previous process's session even if no session record names it. If
-    /// broken, that session lasts until its TTL expires.
+    /// A restarted daemon destroys the previous process's session even if the file that records
+    /// that session is lost. If broken, the session lasts until its TTL expires.
     PredecessorIsEnded,
-    /// A leader acts on the warning that the store is about to lose its quorum. If broken, it
-    /// deletes the warning like a switchover request for an unknown host.
+    /// A leader acts on the warning that the store is about to lose its quorum, which arrives as a
+    /// switchover request with a reserved target. If broken, the leader takes the target for an
+    /// unknown host, and deletes the request.
     WarningIsHandled,
-    /// A leader without voters that is warned of an imminent loss of quorum writes a leader-only
-    /// voter list. If broken, it leaves the lock unguarded.
+    /// If a leader without voters is warned that the store is about to lose its quorum, it writes a
+    /// voter list that names only itself. That lets it keep the VIP during the outage. If broken,
+    /// it writes no list.
     WarnedLeaderListsItself,
-    /// A leader writes a leader-only voter list only after being warned of an imminent loss of
-    /// quorum. If broken, any leader without voters does.
+    /// A leader lists itself as its only voter, which makes all other hosts wait for minutes if it
+    /// fails, only after a warning that the store is about to lose its quorum. If broken, any
+    /// leader without voters does so.
     LeaderOnlyListNeedsWarning,
-    /// A leader-only voter list never permits a fast takeover. If broken, it does.
+    /// A voter list that names only the leader never permits a fast takeover, in which a standby
+    /// takes a lock that is still held. If broken, it does.
     LeaderOnlyListIsNotFast,
-    /// A leader-only voter list applies once the store has confirmed it. If broken, it applies from
-    /// when it is sent.
+    /// A leader relies on a voter list that names only itself once the store has acknowledged the
+    /// write. If broken, it relies on the list as soon as it has sent it.
     LeaderOnlyListIsConfirmed,
-    /// The leader deletes the warning of an imminent loss of quorum only after the store has
-    /// confirmed its voter list. If broken, it deletes the warning at once.
+    /// A leader that is warned of an imminent loss of the store's quorum acknowledges the warning
+    /// by deleting it. It does so only after its voter list, which lets it outlast the outage, is
+    /// safely in the store. If broken, it deletes the warning at once.
     WarningWaitsForList,
-    /// A warning of an imminent loss of quorum expires after 30 s. If broken, it applies for the
-    /// whole tenure.
+    /// A warning to the leader that the store is about to lose its quorum expires after 30 s. If
+    /// broken, it applies for as long as that host leads.
     WarningExpires,
-    /// A warning of an imminent loss of quorum ends once another host has vouched for the leader.
-    /// If broken, the warning still applies.
+    /// A leader that was warned of an imminent loss of the store's quorum drops the warning once
+    /// another host acts as its voter, since it can then outlast the outage in the usual way. If
+    /// broken, the warning still applies.
     VoterEndsWarning,
     /// A read that several groups share serves only the groups that requested it before it was
     /// sent. If broken, a group may join a read that is already in flight.
     ReadAnswersEarlierCalls,
-    /// A group never gets back a shared session from which it has detached. If broken, it does if
-    /// other groups still use the session.
+    /// A group that has stopped using a session shared with other groups is never given that
+    /// session again. If broken, it gets the session back as long as other groups keep it alive.
     DetachedSessionIsNotReused,
     /// A group that gives up a session does not destroy the session while other groups use it. If
     /// broken, it does.
     OneGroupEndsNoOther,
-    /// A group has detached from a shared session only once the store has shown that the session
-    /// does not hold the group's lock. If broken, detaching completes without that check.
+    /// A group that leaves a session shared with other groups has finished only once the store has
+    /// shown that the session does not hold the group's lock. If broken, the group finishes without
+    /// that check.
     DetachIsConfirmed,
     /// Alongside vip-manager, a leader refuses a planned move if vip-manager has not removed the
     /// VIP in time. If broken, the leader releases the lock anyway.
     RemainingVipRefusesMove,
-    /// A leader with no planned move pending writes its name back whenever the trigger key shows it
-    /// as `(leaving)`. If broken, it does so only when it refuses a move.
+    /// During a planned move, a leader appends `(leaving)` to its name in the trigger key, so that
+    /// vip-manager removes the VIP. Whenever it finds that suffix while no move is pending, it
+    /// writes its plain name back. If broken, it does so only when it refuses a move.
     VacatedKeyIsRestored,
 }

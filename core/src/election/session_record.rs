@@ -40,8 +40,8 @@ pub enum SessionRecord {
 pub enum PreviousSession {
     /// There is no session record, or none that belongs to this daemon.
     Nothing,
-    /// A session that this process may keep using. It has the same settings, comes from the same
-    /// host and boot, and has sent no release.
+    /// A session that this process may keep using. It was created on this host, since the last boot
+    /// and with the same settings, and it has never been used to release the lock.
     Adoptable {
         /// The session's name.
         name: String,

@@ -31,18 +31,19 @@ pub struct Status {
     /// The other host's session that held the lock when it was last seen. Never this host's own
     /// session.
     pub holder: Option<Holder>,
-    /// The trigger value of a leader whose session has ended, but which keeps the VIP because this
-    /// host and others vouch for it.
+    /// The name of a leader whose session has ended, but which keeps the VIP because this host and
+    /// other peers keep promising not to take the lock.
     pub vouches_for: Option<String>,
     /// Why this host last stopped leading.
     pub step_down_reason: Option<StepDownReason>,
     /// The problem with the VIP or its interface that keeps this host from trying to lead, if any.
     pub blocker: Option<Blocker>,
-    /// Whether `blocker` has already cleared, and this host is only waiting out the resulting
-    /// hold-down before it becomes a candidate again.
+    /// Whether the problem in `blocker` is already over. This host is then only waiting out a
+    /// penalty time before it competes for the lock again.
     pub was_blocked: bool,
-    /// Whether this host is a prepared first leader, which takes the lock as soon as another
-    /// program has removed the VIP from this host.
+    /// Whether this host is ready to take the VIP over from another program on this host, such as
+    /// keepalived. It has done the wait that a new trigger key requires, and takes the lock as soon
+    /// as that program removes the VIP.
     pub is_prepared: bool,
     /// Why the lock of a failed leader cannot be acquired yet.
     pub lock_delay: Option<LockDelay>,
@@ -64,39 +65,41 @@ pub struct Status {
     pub handed_to: Option<String>,
     /// Whether the wait for vip-manager to remove the VIP timed out in the last step.
     pub is_address_left: bool,
-    /// An earlier process's session that was found through its candidate entry, and is to be
-    /// destroyed.
+    /// The session of an earlier daemon process on this host, which is to be destroyed. It was
+    /// found because it still holds the key that advertises this host as a candidate.
     pub predecessor: Option<SessionId>,
     /// The address of another host that has recently used this host's trigger value, such as a
     /// clone.
     pub twin: Option<SocketAddr>,
     /// Why a switchover request was refused, if that happened in the last step.
     pub refused_request: Option<String>,
-    /// The planned move that was refused in the last step, because vip-manager left the VIP here.
+    /// The reason for a planned handover that this leader called off in the last step, because
+    /// vip-manager did not remove the VIP from this host.
     pub refused_move: Option<StepDownReason>,
-    /// The unresponsive leader whose session this host ended, or whose lock it took, in the last
-    /// step, and for how long its heartbeats had been missing.
+    /// Set if, in the last step, this host ended the session of an unresponsive leader or took its
+    /// lock. Contains that leader, and for how long its heartbeats had been missing.
     pub deposed: Option<(Holder, Duration)>,
     /// Whether no machine on the VIP's network answers this host. A host that is cut off is not a
     /// candidate.
     pub cut_off: bool,
-    /// Which voters would extend this host's lease if the store became unreachable. `None` unless
-    /// this host leads.
+    /// Which peers would let this leader keep the VIP if the store became unreachable, by promising
+    /// not to take the lock. `None` unless this host leads.
     pub voter_support: Option<VoterSupport>,
-    /// On a leader, the candidates that have not replied to heartbeats for seconds. On a standby,
-    /// the leader if its heartbeats do not arrive.
+    /// The hosts with which heartbeats are failing. A leader lists the candidates that have not
+    /// replied for seconds. A standby lists the leader, if its heartbeats do not arrive.
     pub unreachable_hosts: Vec<String>,
-    /// Why the fast takeover is unavailable although this leader has voters, if that is the case.
+    /// Why a failover from this leader would take the long lock-delay instead of the fast takeover.
+    /// Set only if the leader has voters, which a fast takeover requires.
     pub long_lease_reason: Option<LongLeaseReason>,
     /// Whether the leader's VIP answers this standby's probes, or `None` if that is unknown.
     pub address_answers: Option<bool>,
     /// How many standbys get no answer from this leader's VIP. `None` if no standby reports that.
     pub unanswered: Option<Unanswered>,
-    /// Whether this host leads, and the VIP was unreachable before it took over. Only an operator
-    /// should then move the VIP back.
+    /// Whether this host leads because the VIP was unreachable on the previous leader. The VIP is
+    /// then not moved back automatically, but only by an operator.
     pub came_unanswered: bool,
-    /// The machine that answers for the VIP, and so keeps this host from becoming the first leader
-    /// of a new key.
+    /// Another machine that already answers for the VIP, although the group has never had a leader.
+    /// This host does not take the lock while that machine answers.
     pub occupant: Option<Occupant>,
     /// The machine that still answers for the VIP, and so keeps this host from taking over although
     /// the store would allow it.
@@ -141,15 +144,16 @@ pub struct Unanswered {
     pub probing: usize,
 }
 
-/// Whether voters would extend a leader's lease if the store became unreachable.
+/// Whether the leader could keep the VIP if the store became unreachable. That requires voters:
+/// peers that keep promising not to take the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VoterSupport {
-    /// The leader has voters that vouch for it.
+    /// The leader has voters, which reply to its heartbeats with a promise not to take the lock.
     Voters {
         /// The voters' trigger values.
         hosts: Arc<[String]>,
-        /// Whether the lease currently depends on the voters, because the last confirmation from
-        /// the store is too old.
+        /// Whether only the voters' promises keep the lease valid now, because the store has not
+        /// confirmed the leader's lock for too long.
         needed: bool,
     },
     /// The leader has no voters, for the given reason. Without the store, it loses the VIP within
@@ -157,14 +161,15 @@ pub enum VoterSupport {
     NoVoters(NoVotersReason),
 }
 
-/// Why a leader that has voters uses the long lease, and so does not permit a fast takeover.
+/// Why a leader does not allow its voters the fast takeover, in which they take its lock after a
+/// short lock-delay. The leader uses the long lease instead, so a failover takes longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LongLeaseReason {
     /// Unused: the fence covers every interface.
     Bypassed,
     /// A voter has failed to reply to a heartbeat within the last second.
     MissedVoter,
-    /// The leader has not yet written a voter list that permits the fast takeover.
+    /// The leader has not yet recorded in the store that its voters may use the fast takeover.
     NotYet,
     /// A voter answers only some of the heartbeats.
     SparseVoter,
@@ -177,8 +182,8 @@ pub enum NoVotersReason {
     Off,
     /// The store's ACL does not allow this host to write the voter list.
     NotAllowed,
-    /// The candidate with this trigger value cannot vouch: it has `vouch` off, or it receives no
-    /// heartbeats.
+    /// The candidate with this name cannot give the promise not to take the lock, because it has
+    /// the option `vouch` off or receives no heartbeats.
     CannotVouch(String),
     /// No other host replies to the leader's heartbeats.
     NoHostReplies,
@@ -266,8 +271,9 @@ pub enum LockDelay {
     /// The old leader's lease may last until this instant, so this host does not request the lock
     /// before then.
     Until(Timestamp),
-    /// This host is not one of the old leader's voters, so it must wait until this instant, the end
-    /// of the vouching limit. That takes minutes, unless a voter or an operator frees the lock.
+    /// This host must wait until this instant, because the old leader may keep the VIP for minutes
+    /// without the store, and this host is not among the voters that it depends on. The wait ends
+    /// sooner if one of those voters, or an operator, frees the lock.
     Unlisted(Timestamp),
     /// This host has requested the lock, but the store still enforces its own lock-delay.
     Refused,
@@ -387,8 +393,8 @@ impl StoreProblem {
         }
     }
 
-    /// Returns the message, or its short form if Consul refused a session because of a health
-    /// check.
+    /// Returns the message for the operator. If Consul refused to create a session because of a
+    /// health check, returns a short message that names only that check and its output.
     pub fn summary(&self) -> Explanation {
         Explanation::summary_of(&self.message, &self.causes)
     }
@@ -437,13 +443,15 @@ pub enum StoreOperation {
 /// An optional feature that improves availability. The election works without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Feature {
-    /// Candidate entries, which handovers require.
+    /// The keys in which hosts advertise that they are fit to lead. A leader needs them to pick a
+    /// successor for a handover.
     Candidates,
     /// The liveness check.
     Liveness,
     /// Ending the session of a leader whose heartbeats have stopped.
     PeerWatch,
-    /// Keeping the VIP while the store is unreachable, because other hosts vouch for the leader.
+    /// Keeping the VIP while the store is unreachable, on the other hosts' promises not to take the
+    /// lock.
     Voters,
 }
 

@@ -15,9 +15,11 @@ use crate::election::store_nouns::{Sentence, StoreNouns};
 pub enum VipTarget {
     /// The VIP must not be on the interface.
     Absent,
-    /// The VIP is neither added, refreshed nor removed; if present, it stays until its lifetime
-    /// ends. Used only while the daemon checks whether it can adopt the previous process's session,
-    /// and only if the kernel ends the VIP in time by itself.
+    /// Leave the VIP as it is: do not add, refresh or remove it. If present, it stays until its
+    /// lifetime in the kernel ends.
+    ///
+    /// A restarted daemon uses this while it checks whether it can continue with the previous
+    /// process's session. It does so only if the kernel would end the VIP in time by itself.
     Kept,
     /// The VIP must be on the interface until this lease ends.
     HeldUntil(Lease),
@@ -48,7 +50,8 @@ pub struct VipReport {
     /// Whether this daemon's VIP is on the interface. `false` is never assumed: it means that the
     /// kernel has reported the VIP as absent.
     pub held: bool,
-    /// Whether the fence will mute the VIP when the lease in that desired state ends.
+    /// Whether nftables rules (the fence) will drop the VIP's packets when the current lease ends,
+    /// even if the daemon is dead by then.
     pub is_fenced: bool,
     /// Whether another program or an operator has added a copy of the VIP on this host. Such a copy
     /// answers regardless of the lease.

@@ -54,13 +54,16 @@ use core::net::SocketAddr;
 use core::num::NonZero;
 use core::time::Duration;
 
-/// The vouching limit: how long a host that is not on the voter list waits after the leader has
-/// failed. This is also the longest time for which a leader keeps the VIP without the store.
+/// The longest time for which a leader keeps the VIP without the store, on its voters' promises
+/// alone (the vouching limit). A host that is not a voter has promised nothing, so it must wait
+/// this long after the leader has failed.
 pub const UNLISTED_WAIT: Duration = Duration::from_secs(600);
 
-/// How long a voter keeps vouching for a leader that has lost the lock but considers itself
-/// healthy, although another host could lead. A restarted Consul agent may take two minutes to
-/// report the leader's check as passing, and the leader gets no session until then.
+/// How long a voter lets a leader keep the VIP after that leader has lost the lock, if the leader
+/// considers itself healthy and another host could lead.
+///
+/// This covers a restart of the leader's Consul agent. The agent may take two minutes to report the
+/// leader's check as passing, and the leader gets no new session until then.
 pub(crate) const VOUCH_GRACE: Duration = Duration::from_secs(150);
 
 /// Distinguishes a host from a replacement machine with the same trigger value. A clone may have
@@ -88,15 +91,16 @@ pub struct Host {
     pub value: String,
     /// The machine id.
     pub machine: MachineId,
-    /// The address at which the host receives heartbeats, which alone distinguishes it from a
-    /// clone. `None` in a list that version 0.2 left in the store; such an entry makes no host a
-    /// voter.
+    /// The address at which the host receives heartbeats. Only this distinguishes the host from a
+    /// clone, which has the same name and machine id. `None` if version 0.2 wrote the list; no host
+    /// then counts as this voter.
     pub address: Option<SocketAddr>,
 }
 
 impl PartialEq for Host {
-    /// Compares the machine id first, because that is cheaper than the name and usually differs. A
-    /// leader searches all hosts for each voter on every heartbeat of every group.
+    /// Compares the machine id first, because that is cheaper than comparing names, and it usually
+    /// differs. Speed matters here: for every heartbeat of every group, a leader looks up each
+    /// voter among all hosts.
     fn eq(&self, other: &Self) -> bool {
         self.machine == other.machine && self.address == other.address && self.value == other.value
     }
@@ -115,14 +119,18 @@ pub enum VoterKind {
     Prompt,
 }
 
-/// The number that identifies a voter list. A guarded lock contains the number of the active list.
+/// The number that identifies one version of the voter list. The lock records the number of the
+/// version that is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListNumber(pub NonZero<u32>);
 
-/// A voter list, which names the hosts that vouch for the leader, as it is kept in the store.
+/// The list of a leader's voters, as it is kept in the store. Voters are the peers that keep
+/// promising not to take the lock, which lets the leader keep the VIP while the store is
+/// unreachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voters {
-    /// The list's number, which the lock contains as its guard.
+    /// The number that identifies this list. The lock records the same number while the list is
+    /// active.
     pub number: ListNumber,
     /// The lock-delay of the leader that wrote the list.
     pub lock_delay: Duration,

@@ -16,20 +16,23 @@ pub struct Roster {
     /// The members that Patroni used to list. Their followers may still run, although their Patroni
     /// has stopped.
     pub former: Vec<PeerId>,
-    /// Whether Patroni also lists this host. If not, the list may belong to another cluster, so its
-    /// members' responses must not extend a lease.
+    /// Whether Patroni's member list includes this host. If not, the list may belong to another
+    /// cluster, so this host must not keep the VIP on the strength of those members' responses.
     pub has_us: bool,
     pub times: Times,
 }
 
-/// For how long the statements in a heartbeat bind their sender.
+/// How long the two commitments in a heartbeat bind their sender: not to take the VIP, and to hold
+/// it only on short (1 s) leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Times {
-    /// The length of a promise not to start a lease, called L in the safety argument. A promise
-    /// ends before Patroni can replace a leader that kept renewing its key until it died.
+    /// How long a follower's promise not to take the VIP lasts (L in the safety argument). It is
+    /// Patroni's `ttl` minus `loop_wait`, so that it ends before Patroni can replace a leader that
+    /// has died, and does not delay that failover.
     pub promise: Duration,
-    /// The time that Patroni needs to replace a dead leader, plus the time that the next leader
-    /// needs to finish its wait. An announcement of short leases lasts this long.
+    /// The longest expected failover: the time for Patroni to replace a dead leader, plus the new
+    /// leader's wait before it adds the VIP. A follower that announces that it uses only short (1
+    /// s) leases is bound for this long.
     pub failover: Duration,
 }
 
@@ -51,9 +54,10 @@ impl Default for Times {
 
 /// A datagram from one follower to another.
 ///
-/// The hosts' clocks are never compared. The sender counts `promise` and `short_for` from when it
-/// received the stamp in `echo`. The receiver counts them from when it sent that stamp, which is
-/// earlier.
+/// The hosts' clocks are never compared. Instead, each heartbeat carries a timestamp, which the
+/// other side echoes. If A sends a stamp and B replies with a promise, B counts the promise from
+/// when it received the stamp. A counts it from when it sent the stamp, which is earlier, so A
+/// never relies on the promise for too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The sender's clock in nanoseconds, plus a random offset that is chosen once per process.
@@ -66,18 +70,19 @@ pub struct Heartbeat {
     /// Whether Patroni has chosen the sender as the leader.
     pub leads: bool,
     pub claim: Claim,
-    /// For this long, the sender promises not to start a lease while the receiver may have one.
+    /// For this long, the sender promises not to take the VIP while the receiver may still hold it.
     pub promise: Duration,
-    /// For this long, each of the sender's leases is either short (1 s) or ends within the
-    /// receiver's promise to the sender.
+    /// For this long, the sender commits to short (1 s) leases on the VIP, so that the receiver can
+    /// take over sooner if the sender dies. A longer lease is allowed only if it ends while the
+    /// receiver's own promise not to take the VIP still lasts.
     pub short_for: Duration,
 }
 
 /// What a follower reports about its own lease in a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// The follower has been idle for this long: it has had no VIP, no lease and no wait for a
-    /// lease.
+    /// For this long, the follower has neither had the VIP, nor had the right to hold it (a lease),
+    /// nor waited for that right.
     Idle(Duration),
     /// The follower is waiting for a lease, or may still have the VIP.
     Pending,

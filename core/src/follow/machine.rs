@@ -27,12 +27,13 @@ use crate::election::time::Timestamp;
 /// its lease to the next leader.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// How many pings of the VIP in a row must go unanswered before a wait may end, once a ping has
-/// been answered. A machine that keeps the VIP is pinged repeatedly, so some reply is bound to be
-/// lost.
+/// Once some machine has answered a ping of the VIP, this many pings in a row must go unanswered
+/// before this host may add the VIP. One is not enough, because among many pings some reply is
+/// bound to be lost.
 ///
-/// These pings take about 2 s, which must be shorter than a wait. Otherwise a holder that has
-/// dropped the VIP for a moment would end its new wait at the same time as this host.
+/// These pings take about 2 s, which must be less than a new leader's wait. Otherwise, if the other
+/// machine dropped the VIP for a moment and began such a wait, both would add the VIP at the same
+/// time.
 const SILENT_PINGS: u8 = 8;
 
 #[derive(Debug)]
@@ -51,8 +52,8 @@ struct Tenure {
     /// Whether the VIP should be up: this host leads, or there is no leader and this host is still
     /// the primary.
     is_up: bool,
-    /// The follower that has requested the lease since a read last showed this host as the leader,
-    /// if any.
+    /// The follower that has asked this host to hand over the VIP, if any. Cleared whenever a read
+    /// shows that this host still leads.
     requester: Option<Requester>,
 }
 
@@ -71,12 +72,12 @@ pub struct Machine {
     failsafe_at: Option<Timestamp>,
     /// The send time and result of the newest read of who leads.
     seen: Option<(Timestamp, Seen)>,
-    /// Whether this host's lease has expired, as opposed to being given up, since the read in
-    /// `seen`.
+    /// Whether this host's lease has expired since the last read of who leads. False if the host
+    /// gave the lease up deliberately.
     has_run_out: bool,
     desired: DesiredVipState,
-    /// Whether the kernel has reported the VIP as absent, in response to the current version of
-    /// `desired`.
+    /// Whether the kernel has reported the VIP as absent since the VIP's desired state last
+    /// changed.
     is_off: bool,
     /// Whether another program or an operator has added a copy of the VIP on this host.
     is_bypassed: bool,
@@ -86,8 +87,8 @@ pub struct Machine {
     /// Whether the previous process may have left its VIP in place, so that this process may
     /// inherit its lease.
     inherits: bool,
-    /// The instant from which an inherited lease would count. Set while this process waits for the
-    /// kernel to report whether the VIP is still there.
+    /// The start time for the lease that this process would take over from the previous process.
+    /// Set only while it waits for the kernel to report whether that process's VIP is still there.
     inherits_from: Option<Timestamp>,
     /// The follower that is waiting for the lease which this host is giving up. `handed_to` is the
     /// follower that received this host's previous lease.
@@ -151,8 +152,8 @@ impl Machine {
             .is_some_and(|peer| self.peers.may_have_lease(peer))
     }
 
-    /// Returns whether the [`Action::Read`] issued at `sent` may be a stale read, which confirms
-    /// nothing but costs etcd no write.
+    /// Returns whether the [`Action::Read`] issued at `sent` may be non-linearizable. Such a read
+    /// cannot prove that this host leads, but is cheaper, because it costs etcd no write.
     pub fn is_stale_read(&self, sent: Timestamp) -> bool {
         self.requests.stale_reads.contains(&sent)
     }
@@ -176,8 +177,9 @@ impl Machine {
         if let State::Holding(tenure) = &self.state {
             self.abilities.was_holder = tenure.is_up;
         }
-        // This must precede `update_desired_state`, so that a handover waits for the kernel's report on
-        // this very removal of the VIP.
+        // Decide whether to step down before the VIP's desired state is updated below. Stepping
+        // down then requests the VIP's removal in this same step, and the handover waits for the
+        // kernel to confirm that removal instead of trusting an older report.
         self.step_down(now);
         if was_up && !self.is_up() {
             self.actions.push(Action::Notify);
@@ -195,8 +197,9 @@ impl Machine {
     }
 
     pub fn position(&self, now: Timestamp) -> Position {
-        // A stopping process stays until it is idle, because its last heartbeat then releases the
-        // other followers from their promises to it.
+        // A stopping process keeps running until it has neither the VIP nor a lease. Its last
+        // heartbeat can then say so, which frees the other followers from their promises not to
+        // take the VIP.
         let lingers = |at| now < at && !self.own(now).is_idle;
         match &self.state {
             _ if self.stops_at.is_some_and(|at| !lingers(at)) => Position::Stopped,
@@ -230,9 +233,10 @@ impl Machine {
         match event {
             Event::DeadlineReached => {}
             Event::Read { sent, seen } => {
-                // Slow reads lower the read rate, but a lease holder measures only successful
-                // consistent reads. It thus keeps polling an unavailable store at the usual rate,
-                // and gets a confirmation soon after the store has elected a raft leader.
+                // Measure how long the read took, because a slow store is read less often. While
+                // this host holds the lease, measure only successful consistent reads. Timeouts
+                // then do not slow the polling, so the lease is extended soon after the store has
+                // elected a new raft leader.
                 let is_measure =
                     self.lease().is_none() || seen.is_some() && !self.is_stale_read(sent);
                 let took = is_measure.then(|| now.since(sent));
@@ -259,9 +263,10 @@ impl Machine {
                 if let Some(peer) = self.peers.all.get_mut(&id) {
                     peer.record_patroni(&self.params, now, sent, answer);
                 }
-                // Another member's Patroni reports that it leads, so end a lease that rests only on
-                // 503s or promises. That member's follower may not know this host, and then waits
-                // only one lock-delay after its own Patroni's 200.
+                // If another member's Patroni says that it leads, drop a lease that is being
+                // extended without the store, on the other members' word alone. That member's
+                // daemon may not know this host, and would then add the VIP just one lock-delay
+                // after its Patroni began to lead.
                 if answer.is_some_and(|answer| answer.confirms_leader())
                     && self.relies_on_promises()
                     && self.params.keeps(Rule::OtherLeaderEndsPromises)
@@ -288,8 +293,8 @@ impl Machine {
             }
             Event::Fence(works) => self.has_fence = works,
             Event::GiveUp => {
-                // A lease holder gives up only because another host has answered a ping of the VIP,
-                // so record that reply.
+                // If this host has a lease, it is told to give up only because another host has
+                // answered a ping of the VIP. Reset the count of unanswered pings accordingly.
                 if self.lease().is_some() {
                     self.silent_pings = 0;
                 }
@@ -337,8 +342,9 @@ impl Machine {
             if self.seen() != Some(&seen) {
                 self.requests.hurry();
             }
-            // A stale read never starts, extends or inherits a lease. It may only end a lease, or
-            // be part of a wait.
+            // This read was not linearizable, so it may show an old state, and must not grant or
+            // extend a lease. Use it only if it shows another leader, which ends the lease, or as
+            // part of a new leader's wait.
             let may_wait = self.params.is_managed && self.lease().is_none() && !self.inherits;
             match seen {
                 Seen::Other(_) => {}
@@ -346,8 +352,9 @@ impl Machine {
                 Seen::Own { .. } | Seen::Vacant | Seen::Unlocked { .. } => return,
             }
         }
-        // After such a long gap between reads, the store may have been restored, or may have had a
-        // leader that this host has never heard of.
+        // If the previous read was more than a lock-delay ago, forget what earlier reads have
+        // shown. During the gap, the store may have been restored, or a host that this one has
+        // never heard of may have led.
         if self
             .seen
             .as_ref()
@@ -371,8 +378,9 @@ impl Machine {
                 self.extend_lease(now, sent);
             }
             (Seen::Own { index }, _) => self.wait_with(now, read, Some(*index)),
-            // While there is no leader key, no other host can complete a wait unless this host
-            // reports that it is idle. So the lease can be extended.
+            // The leader key is missing, but the lease can still be extended. Without that key,
+            // another host may take the VIP only after this host has reported that it no longer
+            // holds it.
             (Seen::Vacant, State::Holding(_)) => self.extend_lease(now, sent),
             (Seen::Vacant, _)
                 if self.params.is_managed && (self.inherits || self.abilities.was_holder) =>
@@ -392,8 +400,8 @@ impl Machine {
         }
     }
 
-    /// Begins or continues the wait for a lease, after a read that shows this host as the leader,
-    /// or shows no leader key (`index` is `None`).
+    /// Begins or continues the wait that must pass before this host may add the VIP. Called after a
+    /// read that shows this host as the leader, or shows no leader key (`index` is `None`).
     fn wait_with(&mut self, now: Timestamp, read: Read, index: Option<u64>) {
         let sent = read.sent;
         if !self.params.is_managed
@@ -429,13 +437,16 @@ impl Machine {
             return None;
         };
         if wait.resumes {
-            // Resuming needs a second confirmation, sent after the first one arrived. This host may
-            // have reported itself idle while the first was in flight.
+            // This host's lease expired, but the leader key is unchanged, so the lease may resume
+            // without a full wait. That takes two consistent reads, the second sent after the first
+            // has returned. While the first was in flight, this host may have told the others that
+            // it has no lease.
             return (wait.key.from <= wait.key.to).then_some(wait.key.to);
         }
         let free_at = self.peers.free_at(wait.span()?, wait.has_key())?;
-        // Without a leader key, the lease counts from when the other followers were idle. Two reads
-        // that show no key do not prove that there was none in between.
+        // With a leader key, the new lease counts from the last consistent read. Without one, it
+        // counts from when all other followers reported having no lease, because another host may
+        // have led between two reads that both show no key.
         Some(if wait.has_key() { wait.key.to } else { free_at })
     }
 
@@ -445,8 +456,8 @@ impl Machine {
         }
     }
 
-    /// Returns when the wait is expected to end, assuming that the followers that have reported
-    /// being idle stay idle. Returns `None` if no end can be predicted.
+    /// Returns when this host's wait for the VIP is expected to end, or `None` if that cannot be
+    /// predicted. Assumes that the followers that have reported having no lease will not start one.
     fn end_of(&self, wait: &Wait) -> Option<Timestamp> {
         if wait.resumes {
             return Some(wait.key.from);
@@ -480,10 +491,12 @@ impl Machine {
         }
     }
 
-    /// Inherits the previous process's lease if the kernel reports that the VIP is still `held`.
+    /// Takes over the lease of the previous process on this host, if the kernel reports that its
+    /// VIP is still up (`held`).
     ///
-    /// The kernel removes or mutes a VIP by the end of its lease. If it has done neither yet, the
-    /// old lease was still valid when the response arrived that extends it.
+    /// The kernel removes or silences a VIP by the end of its lease. So a VIP that is still up
+    /// proves that the old lease had not expired when this process got the response that extends
+    /// it.
     fn inherit(&mut self, now: Timestamp, held: bool) {
         self.inherits &= held;
         if let Some(from) = self.inherits_from.take().filter(|_| self.inherits) {
@@ -533,9 +546,9 @@ impl Machine {
     fn extend_lease(&mut self, now: Timestamp, sent: Timestamp) {
         let lease = self.lease_from(now, sent);
         if let State::Holding(tenure) = &mut self.state {
-            // A newer lease always replaces the current one, even if it is short and the current
-            // long one would end later. The VIP's lifetime cannot use the last seconds of a long
-            // lease.
+            // Always take the newer lease, even if it is a short one that ends before the current
+            // long one. Little is lost, because the VIP's lifetime in the kernel ends seconds
+            // before a long lease does.
             if lease.confirmed_at() > tenure.lease.confirmed_at() && lease.is_live(now) {
                 tenure.lease = lease;
             }
@@ -571,10 +584,12 @@ impl Machine {
     }
 
     fn step_down(&mut self, now: Timestamp) {
-        // Give up the lease on request if this host's Patroni, the only source of reads, does not
-        // respond. The requester learns that it leads before this Patroni does, and a stopped
-        // Patroni never reports it. An unreachable store is no such reason: an outdated request
-        // would then take the VIP down until the store is back.
+        // If another follower has asked for the VIP, give it up when this host no longer needs it,
+        // or when the local Patroni is the only source of who leads and does not respond. A stopped
+        // Patroni would never report the new leader.
+        //
+        // Do not give it up just because the store is unreachable. The request may be outdated, and
+        // the VIP would then be down until the store is back.
         let is_patroni_silent = self.params.source == Source::Patroni && self.late_at() <= now;
         if let State::Holding(tenure) = &self.state
             && tenure.requester.is_some()
@@ -594,9 +609,9 @@ impl Machine {
                 self.state = State::Standby;
             }
             self.abilities.was_holder = false;
-            // Hand nothing over if this host has a foreign copy of the VIP. The requester would
-            // miss the copy, because it pings the VIP only at the end of a wait, and not after a
-            // handover.
+            // If another program has also added the VIP on this host, do not hand the lease over.
+            // The requester would add the VIP at once, without pinging it. Without a handover it
+            // must wait and then ping, which detects that copy.
             self.handed_to = Some(requester).filter(|_| !self.is_bypassed);
             self.actions.extend(self.handed_to.map(Action::Give));
         }
@@ -643,8 +658,9 @@ impl Machine {
         }
     }
 
-    /// Returns whether the lease counts from an instant after the newest read, which means that it
-    /// rests on the other members' 503s or promises.
+    /// Returns whether the lease was last extended without a read of who leads. That happens when
+    /// all other members have promised not to take the VIP, or their Patronis have responded 503
+    /// ("not the leader").
     fn relies_on_promises(&self) -> bool {
         let read_at = self.seen.as_ref().map(|(sent, _)| *sent);
         read_at < self.lease().map(Lease::confirmed_at)

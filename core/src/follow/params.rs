@@ -5,24 +5,26 @@ use core::time::Duration;
 use super::rules::Rule;
 use crate::election::lease::LeaseParams;
 
-/// The default lock-delay. With it, the VIP survives 2.3 s without a confirmation, which covers the
-/// up to 1.9 s that etcd needs to elect a raft leader.
+/// The default lock-delay. With it, the VIP stays up for 2.3 s without a successful read of who
+/// leads. That covers etcd's election of a raft leader, which takes up to 1.9 s.
 pub const LOCK_DELAY: Duration = Duration::from_secs(4);
 
-/// The shortest configurable lock-delay. With it, the VIP's lifetime still ends within the lease,
-/// so a follower needs no fence.
+/// The shortest configurable lock-delay. Down to this value, the VIP's lifetime in the kernel
+/// expires within the lease, so a follower is safe without nftables rules to silence the VIP.
 pub const MIN_LOCK_DELAY: Duration = Duration::from_secs(3);
 
-/// The lock-delay of a short lease, which needs the fence. Another follower may shorten its wait to
-/// this value only if the holder has announced short leases to it.
+/// The lock-delay of a short lease, which allows a faster failover but needs nftables to silence
+/// the VIP on time. A new leader may shorten its wait to this value only if the old leader has told
+/// it that it uses short leases.
 pub(crate) const SHORT_LOCK_DELAY: Duration = Duration::from_secs(1);
 
 /// The optional capabilities of this process, and the state that it inherits from the previous
 /// process.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Abilities {
-    /// Whether the process may use short leases: it has the fence, exchanges heartbeats with other
-    /// followers, and has no explicitly configured lock-delay.
+    /// Whether the process may use short (1 s) leases, for a faster failover. That requires the
+    /// nftables fence, heartbeats with the other followers, and no explicitly configured
+    /// lock-delay.
     pub may_be_short: bool,
     /// Whether the process can ping the VIP, to check whether another machine has it.
     pub probes_network: bool,
@@ -58,7 +60,8 @@ pub struct FollowerParams {
 }
 
 impl FollowerParams {
-    /// Returns the parameters of a long lease without the fence.
+    /// Returns the parameters of a lease that lasts for the configured lock-delay, on a host
+    /// without the nftables fence.
     pub const fn of_lease(&self) -> LeaseParams {
         LeaseParams::managed(self.lock_delay, self.lock_delay)
     }
@@ -67,7 +70,8 @@ impl FollowerParams {
         LeaseParams::managed(SHORT_LOCK_DELAY, SHORT_LOCK_DELAY).with_fence()
     }
 
-    /// Returns the parameters of a long lease. With the fence, the VIP can be added and kept until
+    /// Returns the parameters of a lease that lasts for the configured lock-delay. If the host has
+    /// the fence, nftables silences the VIP exactly on time, so the VIP can be added and kept until
     /// the very end of the lease.
     pub(super) const fn of_long_lease(&self, has_fence: bool) -> LeaseParams {
         match has_fence {
@@ -76,14 +80,15 @@ impl FollowerParams {
         }
     }
 
-    /// Returns the timeout of a request. A later response would leave too little of the lease for a
-    /// VIP lifetime of one second.
+    /// Returns the timeout of a request. A lease counts from when its request was sent, so a later
+    /// response would leave too little of it for the VIP's minimum lifetime of one second.
     pub fn timeout(&self) -> Duration {
         self.longest_gap()
     }
 
-    /// Returns the timeout of [`Action::Read`](super::Action::Read). With a fence, the store may
-    /// take nearly the whole lease that its response grants.
+    /// Returns the timeout of [`Action::Read`](super::Action::Read). With the nftables fence, even
+    /// the last moments of a lease are usable, so a read of the store may take nearly as long as
+    /// the lease that it grants.
     pub fn read_timeout(&self, has_fence: bool) -> Duration {
         match self.source == Source::Key && has_fence {
             true => self
@@ -94,8 +99,8 @@ impl FollowerParams {
         }
     }
 
-    /// Returns the longest time between the sending of two requests at which matching responses
-    /// still prove that nothing changed in between.
+    /// Returns how far apart two reads may be sent, if equal responses are to prove that the leader
+    /// did not change between them.
     pub(super) fn longest_gap(&self) -> Duration {
         self.of_lease().longest_answer().min(Duration::from_secs(2))
     }

@@ -9,8 +9,9 @@ use crate::election::call::{Answer, Call, Change, Failure, VotersChange};
 use crate::election::rules::Rule;
 use crate::election::time::Timestamp;
 
-/// The maximum number of read requests in flight; `OTHERS` is the limit for single calls. Calls
-/// that are made while the limit is reached are combined into the next request.
+/// The maximum number of batched reads in flight. Reads that are requested while the limit is
+/// reached are combined into the next batch. `OTHERS` is the corresponding limit for requests that
+/// cannot be batched.
 pub(super) const READS: usize = 3;
 pub(super) const OTHERS: usize = 6;
 
@@ -122,8 +123,9 @@ impl Sharing {
 
     pub(super) fn queue_change(&mut self, ticket: Ticket, group: LocalGroupId, change: &Change) {
         self.withdrawals.changing(group, change);
-        // A handover or release jumps a long queue, because no host has the VIP until it completes.
-        // It never overtakes another change of the same group.
+        // Queue a handover or release near the front if the queue is long, because no host has the
+        // VIP until it completes. Do not do so if the same group has another write pending, which
+        // must stay ahead of it.
         let is_urgent = matches!(change, Change::HandOver { .. } | Change::Release { .. });
         match is_urgent && self.changes.len() > OPERATIONS && self.calls.changes_of(group) == 1 {
             true => self.changes.insert(OPERATIONS, ticket),

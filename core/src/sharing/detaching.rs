@@ -46,13 +46,14 @@ pub(super) struct PendingDetaches {
 pub(super) struct Detach {
     group: LocalGroupId,
     session: SessionId,
-    /// The group's call that completes when the detach does. `None` if the group did not request
-    /// the detach, for example because a session that it had left turned out to hold its key.
+    /// The group's call that gets its response when the detach completes. `None` if no call is
+    /// waiting, because the detach was started automatically, as when a session that the group no
+    /// longer uses turns out to hold its lock.
     waiting_call: Option<Ticket>,
     timeout: Duration,
     tries: u32,
-    /// Whether the transaction also deletes the candidate entry. False after the store's ACL has
-    /// denied that.
+    /// Whether the transaction also deletes the key that advertises this host as a candidate. False
+    /// after the store's ACL has denied that.
     registered: bool,
 }
 
@@ -155,8 +156,9 @@ impl Sharing {
         self.step(detach, Call::Read);
     }
 
-    /// Called when `session` is seen to hold the group's key. Detaches the group from that session
-    /// if only other groups of this process use it, since they would keep it alive.
+    /// Called when `session` is seen to hold the group's lock. If only other groups of this process
+    /// use that session, they would keep it alive and the lock held, so this starts to detach the
+    /// group from it.
     ///
     /// That can happen for three reasons: the group used the session earlier under another
     /// [`LocalGroupId`]; the group used it in the previous process; or the store applied an old
@@ -247,8 +249,8 @@ impl Sharing {
         }
     }
 
-    /// Queues the next call of a detach. The call gets its own ticket, so that the group cannot
-    /// cancel it.
+    /// Queues the next store call for detaching a group from its shared session. The call gets an
+    /// id that the group does not know, so it runs even if the group abandons its own call.
     fn step(&mut self, detach: Detach, call: Call) {
         let ticket = Ticket(self.number());
         match call == Call::Read {

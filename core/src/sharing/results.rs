@@ -7,8 +7,9 @@ use super::{SessionClass, Sharing, Ticket};
 use crate::election::call::{Answer, Call, Change, Failure, FailureKind};
 use crate::election::time::Timestamp;
 
-/// For how long the store's refusal of a session, because of a missing or critical check, is reused
-/// for all groups of the class. Each group retries once a second.
+/// If the store refuses to create a session because a check is missing or critical, all groups that
+/// would share that session get the same error for this long, without a new request. Each group
+/// retries once a second.
 const REFUSAL_LASTS: Duration = Duration::from_millis(500);
 
 impl Sharing {
@@ -55,9 +56,10 @@ impl Sharing {
                 Err(failure),
             ) if failure.kind == FailureKind::Held => {
                 self.sessions.all_may_live();
-                // Only this host writes its candidate entry, so the session that holds it may be
-                // one that other groups keep alive. The entry was then written with that session
-                // earlier, or by a request that the store applied very late.
+                // Registering as a candidate failed, because another session holds this host's key.
+                // Only this host writes that key, so the holder may be a session that this group
+                // used earlier, and that other groups keep alive. If there is such a session,
+                // detach the group from it.
                 if let Some(session) = self.sessions.others(group) {
                     self.detach(group, session, None, timeout);
                 }
@@ -136,8 +138,8 @@ impl Sharing {
                 if let (Some(service), Ok(_)) = (service, result) {
                     service.record_registration(*leads);
                 }
-                // Drop the cached refusal, because the missing check may be the one that was just
-                // registered.
+                // Forget that the store recently refused to create a session. The cause may have
+                // been that this check was missing, so the next attempt may succeed.
                 if let Some(class) = class {
                     self.refusals.remove(&class);
                 }

@@ -1,5 +1,5 @@
-//! Pure: the Consul service that carries this process's liveness check. All groups of a session
-//! class share one service.
+//! Pure: the Consul service that carries this process's liveness check, by which Consul detects a
+//! dead daemon. All groups whose sessions have the same settings share one service.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -8,15 +8,16 @@ use super::LocalGroupId;
 use crate::election::call::{Answer, Call, Failure, FailureKind};
 use crate::election::time::Timestamp;
 
-/// One group's refresh of the liveness check also serves the other groups, for `1 / FRESH` of the
-/// refresh interval.
+/// After one group has refreshed the shared liveness check, other groups skip their own refresh for
+/// `1 / FRESH` of the refresh interval.
 ///
-/// With a lock-delay below 2.5 s, the interval is 0.4 s, so that is 50 ms. The shortest liveness
-/// TTL has 70 ms to spare.
+/// That delays a refresh by 50 ms at the interval of 0.4 s, which applies with a lock-delay below
+/// 2.5 s. This is safe, because even the shortest TTL of the check has a margin of 70 ms.
 const FRESH: u32 = 8;
 
-/// Replaces `FRESH` if the refresh interval is at least `SLOW_REFRESH_INTERVAL`. With such an interval, the kernel
-/// ends the VIP in time whenever the session ends, so a refresh can be reused for longer.
+/// If the liveness check's refresh interval is at least `SLOW_REFRESH_INTERVAL`, one group's
+/// refresh serves the others for `1 / FRESH_IF_SLOW` of the interval. Such an interval is used only
+/// where safety does not depend on when the check expires, so a refresh can be reused for longer.
 const FRESH_IF_SLOW: u32 = 2;
 const SLOW_REFRESH_INTERVAL: Duration = Duration::from_millis(800);
 
@@ -25,8 +26,8 @@ pub(super) struct Service {
     /// The groups that need the service. `leaders` has those of them that this host leads.
     groups: BTreeSet<LocalGroupId>,
     leaders: BTreeSet<LocalGroupId>,
-    /// The value of `leads` that is registered with the Consul agent. `None` if the agent may not
-    /// know the service, or while a new registration is in flight.
+    /// Whether the service, as registered with the Consul agent, says that this host leads a group.
+    /// `None` if the agent may not know the service, or while a new registration is in flight.
     registered_leads: Option<bool>,
     refreshed_at: Option<Timestamp>,
 }
@@ -43,8 +44,8 @@ impl Service {
         self.pending_update()
     }
 
-    /// If the Consul agent's registration would not change, records whether this host leads the
-    /// group, and returns true. Otherwise returns false.
+    /// Records whether this host leads the group, provided that this needs no update of the service
+    /// in Consul. Returns `false`, and records nothing, if the service must be registered again.
     pub(super) fn has_registered(&mut self, group: LocalGroupId, leads: bool) -> bool {
         let others = self.leaders.len() > usize::from(self.leaders.contains(&group));
         let is_known = self.registered_leads == Some(leads || others);

@@ -16,25 +16,25 @@ use crate::election::time::Timestamp;
 /// the renewal's timeout. This is safe because a session is renewed long before its TTL ends.
 const FRESH: Duration = Duration::from_secs(1);
 
-/// For how long a session's renewal is reused while other sessions of its class are being renewed
-/// successfully.
+/// How long a session may go without a real renewal, as long as other sessions with the same
+/// settings are being renewed successfully. The shortest TTL is 10 s, so a session is still renewed
+/// three times within it.
 ///
-/// Groups renew more often than this only to check that the store responds, which any session's
-/// renewal shows. Each handover may leave the process with one more session, and that should not
-/// multiply its requests. The shortest TTL is 10 s, so a session is still renewed three times
-/// within it.
+/// Groups ask for renewals more often only to check that the store responds, and any session's
+/// renewal shows that. Each handover may leave the process with one more session, which should not
+/// multiply its requests.
 const FRESH_AMONG_OTHERS: Duration = Duration::from_secs(3);
 
 /// How many destroyed sessions are remembered, so that they need not be destroyed again.
 const ENDED: usize = 64;
 
-/// The size limit of a session's set of barred trigger keys. A session that reaches it is given to
-/// no more groups, which bounds the memory use.
+/// Each session remembers the trigger keys of ended groups, which must not get that session again.
+/// Once it has this many, it is given to no more groups, which bounds the memory use.
 const MAX_BARRED: usize = 10_000;
 
-/// A session is *filled* once `1 / FILLED_BY_ONE_IN` of the groups in its class have used it.
-/// Groups that have left it are included; otherwise groups passing through small sessions would
-/// keep all of them alive.
+/// A session counts as *filled*, and is no longer preferred for further groups, once
+/// `1 / FILLED_BY_ONE_IN` of the groups that could share it have used it. Groups that have since
+/// left count too. Otherwise groups that come and go would keep many small sessions alive.
 const FILLED_BY_ONE_IN: usize = 4;
 
 #[derive(Debug, Default)]
@@ -45,8 +45,9 @@ pub(super) struct SessionPool {
     /// The pairs of a group and a session that it must never be given again, because it has left
     /// the session or sent a release with it.
     spent: BTreeSet<(LocalGroupId, SessionId)>,
-    /// The pairs of a group and a session whose release or handover has succeeded. That success
-    /// proves that the session holds neither the group's lock nor its candidate entry.
+    /// The pairs `(group, session)` for which the group has successfully released or handed over
+    /// its lock. The session then holds none of that group's keys, so the group can leave it
+    /// without another request.
     cleanly_left: BTreeSet<(LocalGroupId, SessionId)>,
     made: u64,
     /// The most recent sessions whose destruction the store has confirmed. Only a restore of the
@@ -57,9 +58,11 @@ pub(super) struct SessionPool {
 #[derive(Debug)]
 struct SharedSession {
     class: SessionClass,
-    /// Whether the session is bound to the liveness check. `None` if the session was adopted or
-    /// looked up. A previous process may then have sent a release with it, so only the groups that
-    /// adopted or looked it up may use it.
+    /// Whether the session is bound to the daemon's liveness check, or `None` if the session was
+    /// adopted or looked up by name instead of created here.
+    ///
+    /// With `None`, the session is given to no further groups. A previous process may have sent a
+    /// release of their locks with it, which could still take effect.
     liveness: Option<bool>,
     /// The groups that still use this session.
     users: BTreeSet<LocalGroupId>,
@@ -112,13 +115,15 @@ impl SessionPool {
     }
 
     /// Assigns an existing session to a group, and returns it. Returns `None` if no session is
-    /// suitable. `returns` breaks a safety rule for the simulation, and allows a session that the
-    /// group has left.
+    /// suitable. If `returns` is set, the group may get a session that it has left; only the
+    /// simulation sets it, to break that safety rule.
     ///
-    /// The choice keeps the number of sessions low. It prefers the oldest session that is not yet
-    /// filled, because a flapping group creates a new session each time, and every other group that
-    /// moved meanwhile would otherwise end up on a different one. Among filled sessions it picks
-    /// the newest, so that the older ones lose their groups and end.
+    /// The choice keeps the number of sessions low:
+    ///
+    /// - Prefer the oldest session that few groups have used so far. A flapping group creates a new
+    ///   session each time, so picking the newest would scatter the other groups over all of these.
+    /// - If all sessions are well used, pick the newest, so that the older ones lose their groups
+    ///   and end.
     pub(super) fn current(
         &mut self,
         group: LocalGroupId,
@@ -160,9 +165,9 @@ impl SessionPool {
         shared.gone
     }
 
-    /// Returns whether the running group has made all requests that were ever sent for its key with
-    /// this session. False if an earlier process, or an earlier group with the same key, may have
-    /// sent some.
+    /// Returns whether this group knows of every request that was ever sent for its lock with this
+    /// session. False if a previous process, or an earlier group with the same trigger key, may
+    /// have sent requests that are still in flight.
     pub(super) fn knows_all_calls(&self, group: LocalGroupId, session: &SessionId) -> bool {
         let known = self.sessions.get(session).zip(self.keys.get(&group));
         known.is_some_and(|(shared, key)| shared.liveness.is_some() && !shared.barred.contains(key))
@@ -232,9 +237,10 @@ impl SessionPool {
             |one: &SharedSession, time| one.renewed_at.is_some_and(|at| now.since(at) < time);
         let sessions = self.sessions.values();
         let mut class = sessions.filter(|one| one.class == shared.class && !one.gone);
-        // The next request should go to the session with the oldest renewal, which needs one soon
-        // anyway. So the other sessions reuse a result three times as long, which exceeds the
-        // groups' renewal interval.
+        // Groups renew often to check that the store responds, and one session's renewal shows that
+        // for all. Let the session that was renewed longest ago send the next request, since it
+        // needs one soonest. To achieve that, the other sessions accept a result three times as
+        // old, which is longer than the interval between renewals.
         let sort_key = |one: &SharedSession| (one.renewed_at, one.number);
         let is_next = class.clone().all(|one| sort_key(one) >= sort_key(shared));
         let fresh = FRESH.min(timeout / 2) * if is_next { 1 } else { 3 };
@@ -275,8 +281,9 @@ impl SessionPool {
         self.ended.retain(|ended| ended != session);
     }
 
-    /// Forgets which sessions were destroyed. Called when an unidentified session of this host
-    /// turns out to be alive, since it may be any of them.
+    /// Forgets which sessions were destroyed. Called when the store shows that some session of this
+    /// host is unexpectedly alive, but not which one. It may be any of those thought to be
+    /// destroyed.
     pub(super) fn all_may_live(&mut self) {
         self.ended.clear();
     }

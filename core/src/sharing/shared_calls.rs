@@ -117,7 +117,8 @@ impl SharedCalls {
         }
     }
 
-    /// Returns how many calls are in flight, not counting up to `spared` overdue ones.
+    /// Returns how many calls count towards the limit on calls in flight. Up to `spared` overdue
+    /// calls, which a group has already had to repeat, are not counted.
     pub(super) fn in_flight(&self, spared: usize) -> usize {
         let overdue = self.in_flight.values().filter(|one| one.overdue).count();
         self.in_flight.len() - overdue.min(spared)

@@ -1,15 +1,17 @@
-//! Pure: detects when a stopping candidate's own requests already prove that it has left its shared
-//! session, so that it can skip the detach transaction.
+//! Pure: lets a stopping standby leave a session that it shares with other groups, without the
+//! usual transaction that detaches it. That is possible if the standby's own requests already prove
+//! that the session cannot get its lock.
 //!
-//! Detaching from a free lock can recreate the key. Other hosts cannot distinguish that from a
-//! restored snapshot, and wait for a lock-delay. The lock is typically free when a candidate stops
-//! together with its leader, so this case is worth avoiding.
+//! The transaction is worth avoiding, because on a free lock it can recreate the key. Other hosts
+//! cannot distinguish that from a restored snapshot, and wait for a lock-delay. And the lock is
+//! typically free when a standby stops together with its leader.
 //!
 //! The requests must show the three facts that [`Sharing`](super::Sharing) needs:
 //!
-//! - The store has deleted the candidate entry, so no leader can hand over to the session.
+//! - The store has deleted the key that advertises this host as a candidate, so no leader can hand
+//!   over to the session.
 //! - A read that was requested after the deletion shows that the session does not hold the lock.
-//! - The key's index is higher than any index that the group's acquires check, so an acquire in
+//! - The lock's index is higher than any index that the group's acquires check, so an acquire in
 //!   flight fails.
 
 use alloc::collections::BTreeMap;
@@ -23,22 +25,23 @@ use crate::election::session::SessionId;
 pub(super) struct Withdrawals {
     /// For each group, the highest lock index with which it has requested an acquire.
     acquired_at: BTreeMap<LocalGroupId, u64>,
-    /// The groups whose latest change has deleted their candidate entry.
+    /// The groups whose latest write to the store has deleted the key that advertises this host as
+    /// a candidate.
     withdrawn: BTreeMap<LocalGroupId, Withdrawal>,
 }
 
 #[derive(Debug)]
 struct Withdrawal {
     session: SessionId,
-    /// The last ticket that was issued before the store confirmed the deletion. Only reads with a
-    /// later ticket are evidence.
+    /// The id of the last call that was made before the store confirmed the deletion of this host's
+    /// candidate key. Only a read with a higher id is certain to show the state after the deletion.
     after: Ticket,
     is_confirmed: bool,
 }
 
 impl Withdrawals {
-    /// Records that a group has requested a change, which invalidates any earlier evidence that it
-    /// has left its session.
+    /// Records that a group has requested a write to the store. The write may tie the group to its
+    /// session again, so any earlier proof that the group has left the session is discarded.
     pub(super) fn changing(&mut self, group: LocalGroupId, change: &Change) {
         self.withdrawn.remove(&group);
         if let Change::Acquire { index, .. } = change {
@@ -47,8 +50,9 @@ impl Withdrawals {
         }
     }
 
-    /// Records that a group's candidate entry has been deleted. This process must have created the
-    /// session, because an earlier process's acquires are unknown.
+    /// Records that the key which advertises this host as a candidate of the group has been
+    /// deleted. Call this only for a session that this process created, because an earlier process
+    /// may have acquires in flight that are unknown here.
     pub(super) fn withdrew(&mut self, group: LocalGroupId, session: SessionId, after: Ticket) {
         let withdrawal = Withdrawal {
             session,

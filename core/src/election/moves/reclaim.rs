@@ -22,8 +22,9 @@ pub struct Reclaim {
     rests: BTreeMap<String, HoldDown>,
 }
 
-/// A hold-down period after this host's lease has expired, during which the host does not reclaim
-/// leadership. Whatever stalled the host may recur, and each move breaks all clients' connections.
+/// A period during which this host does not ask for leadership back, because its lease as leader
+/// has recently expired. Whatever stalled the host may recur, and each move of the VIP breaks all
+/// clients' connections.
 #[derive(Debug)]
 struct HoldDown {
     expired_leases: u32,
@@ -32,8 +33,9 @@ struct HoldDown {
 }
 
 impl HoldDown {
-    /// Returns the hold-down after another lease has expired. It is twice as long as the `last`
-    /// one, unless that one ended long ago.
+    /// Returns the waiting period that starts when another of this host's leases has expired. It is
+    /// twice as long as the `last` period, up to a maximum. If that period ended long ago, the
+    /// length starts again from the minimum.
     fn after(last: Option<&Self>, now: Timestamp, expired_leases: u32) -> Self {
         let last = last.filter(|last| now < last.until + MAX_HOLD_DOWN);
         let length = last.map_or(FIRST_HOLD_DOWN, |last| (last.length * 2).min(MAX_HOLD_DOWN));
@@ -68,8 +70,9 @@ impl Reclaim {
             let next = match known.get(&group.group).copied() {
                 None => (now + after, MOVE_INTERVAL),
                 Some(next @ (at, _)) if now < at => next,
-                // No probe of the leader's VIP has a result yet. Wait a little longer, since this
-                // host's own network port may turn out to be dead.
+                // The switchover request is due, but this host does not know yet whether it can
+                // reach the VIP on the current leader. Wait a little longer for a probe's result,
+                // because a failure may mean that this host's own network port is dead.
                 Some(next @ (at, _))
                     if group.address_answers.is_none() && now < at + MOVE_INTERVAL =>
                 {
@@ -107,8 +110,8 @@ fn outranks_leader(group: &Standing) -> bool {
     let Some((own, leader)) = group.priority_of(&group.own).zip(leader) else {
         return false;
     };
-    // Compare configured priorities. A leader that is demoted for a failing check decides by itself
-    // when to hand over.
+    // A leader whose health check fails advertises a lowered priority. Undo that, and compare the
+    // configured priorities, because such a leader decides by itself when to hand over.
     let configured = leader + if is_demoted(leader) { DEMOTION } else { 0 };
     own > leader
         && group.priority > configured

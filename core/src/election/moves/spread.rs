@@ -19,8 +19,8 @@ use crate::election::time::Timestamp;
 /// rolling restart from moving groups.
 pub(super) const SETTLED: Duration = Duration::from_secs(60);
 
-/// How long a group is exempt from balancing after this host became its leader, for whatever
-/// reason, or tried to hand it over.
+/// How long balancing leaves a group alone after this host has become its leader, or has tried to
+/// hand it over.
 const COOLDOWN: Duration = Duration::from_secs(10 * 60);
 
 /// Each round executes only `1 / SHARE` of this host's planned moves, rounded up.
@@ -94,8 +94,9 @@ impl Balancer {
             .iter()
             .filter(|(host, of)| Some(*of) == of_leader && host != leader && is_settled(host))
             .filter(|_| !self.last_attempts.contains_key(name) && !has_just_come)
-            // Do not move a group back if its VIP was unreachable on the last leader. That may be
-            // why the other host leads fewer groups.
+            // If this host took over because the VIP was unreachable on the previous leader, keep
+            // the group here. The other host may lead few groups precisely because its network is
+            // broken.
             .filter(|_| !group.came_unanswered);
         Some(Placement {
             group: name.clone(),

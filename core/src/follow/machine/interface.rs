@@ -49,10 +49,11 @@ pub enum Event {
     /// Patroni's list of members has changed.
     Roster(Roster),
     Received(PeerId, Heartbeat),
-    /// Reports whether the fence, which mutes the VIP when the lease ends, currently works.
+    /// Reports whether the fence currently works: the nftables rules that drop the VIP's packets
+    /// when the lease ends.
     Fence(bool),
-    /// This host must give up the VIP, because the fence has muted the previous process's VIP, or
-    /// because another replica has the VIP too.
+    /// This host must give up the VIP. Either the VIP was left by the previous process and nftables
+    /// already drops its packets, or another replica has the VIP too.
     GiveUp,
     /// Patroni's leader key may have changed, so it should be read soon.
     Hint,
@@ -87,9 +88,9 @@ pub enum Action {
     QueryPatroni,
     /// Query the `/leader` endpoint of this member's Patroni.
     QueryMember(PeerId),
-    /// Ping the VIP to check whether another machine has it. `members_only` is set once this
-    /// process has seen a lease holder. Replies from machines outside the cluster are then ignored,
-    /// so that they cannot block a failover.
+    /// Ping the VIP to check whether another machine has it. If `members_only` is set, replies from
+    /// machines outside the Patroni cluster are ignored, so that they cannot block a failover. It
+    /// is set once this process has seen a member hold the VIP.
     PingVip {
         members_only: bool,
     },
@@ -107,11 +108,14 @@ pub enum Action {
 pub enum Position {
     Standby,
     /// Patroni has chosen this host, which must wait until this instant before it adds the VIP.
-    /// `None` while this host's Patroni does not agree, or while there is no leader key and another
-    /// follower has not reported being idle.
+    ///
+    /// The instant is `None` if it is not known yet. That is so while the local Patroni does not
+    /// report that it leads, or while there is no leader key and another follower may still hold
+    /// the VIP.
     Waiting(Option<Timestamp>),
-    /// This host should have the VIP. `relies_on_promises` is true if the lease is currently extended only by
-    /// the other members' 503s or promises, and not by reads.
+    /// This host should have the VIP. `relies_on_promises` is true while no read confirms that this
+    /// host leads, and it keeps the VIP only because all other members deny leading or have
+    /// promised not to take the VIP.
     Holding {
         lease: Lease,
         relies_on_promises: bool,

@@ -37,19 +37,22 @@ pub(super) struct Peer {
     led_at: Option<Timestamp>,
 }
 
-/// The promises and announcements that this host has, or may have, sent to the peer.
+/// The commitments that this host has, or may have, made to the peer: promises not to take the VIP,
+/// and announcements that it uses only short leases.
 #[derive(Debug, Default)]
 pub(super) struct Owed {
-    /// The last stamp received from the peer. `promise` and `short_for` are this host's reply to
-    /// that stamp.
+    /// The timestamp in the peer's last heartbeat, which this host echoes. The next two fields are
+    /// the durations of the commitments that this host made in reply to that heartbeat.
     pub(super) echo: u128,
     pub(super) promise: Duration,
     pub(super) short_for: Duration,
-    /// When this host made its last promise to the peer. `promised_to` is the stamp that the
-    /// promise replied to.
+    /// When this host last promised the peer not to take the VIP. `promised_to` is the timestamp of
+    /// the peer's heartbeat that this promise replied to.
     promised_at: Timestamp,
     promised_to: u128,
-    /// When this host last made a promise that may have gone to a different process than the one that sent `promised_to`.
+    /// When this host last made a promise that may have gone to another process of the peer, such
+    /// as the one before a restart. The peer's current process cannot release this host from that
+    /// promise.
     promised_another_at: Timestamp,
     pub(super) promised_until: Timestamp,
     pub(super) short_until: Timestamp,
@@ -58,7 +61,8 @@ pub(super) struct Owed {
 /// What the peer has reported in its heartbeats, with all times converted to this host's clock.
 #[derive(Debug, Default)]
 pub(super) struct PeerReport {
-    /// When this host sent the stamp that the peer's newest heartbeat echoes.
+    /// A time before which the peer cannot have sent its newest heartbeat. That heartbeat echoes a
+    /// timestamp of this host, and this is when this host sent the timestamp.
     pub(super) after: Timestamp,
     pub(super) leads: bool,
     pub(super) has_lease: bool,
@@ -70,8 +74,9 @@ pub(super) struct PeerReport {
 }
 
 impl Peer {
-    /// Returns the initial state for a peer. It assumes that this host's previous process ran until
-    /// `at`, and made the longest possible promise and announcement of short leases.
+    /// Returns the state for a peer after this daemon has started at `at`. Nothing is known about
+    /// what the previous process told the peer, so assume the worst: at `at`, it promised not to
+    /// take the VIP and to use only short leases, each for the longest possible time.
     pub(super) fn after_start(params: &FollowerParams, at: Timestamp, times: Times) -> Self {
         let until = |rule, time| if params.keeps(rule) { at + time } else { at };
         Self {
@@ -88,7 +93,7 @@ impl Peer {
     }
 
     /// Records a heartbeat that the peer sent later than `after`. `busy_since` is when this host
-    /// stopped being idle, or `None` if it is idle now.
+    /// began to hold or wait for the VIP, or `None` if it does neither.
     pub(super) fn record_beat(
         &mut self,
         params: &FollowerParams,
@@ -110,8 +115,9 @@ impl Peer {
             true => Timestamp::ZERO,
             false => after + surely(beat.short_for),
         };
-        // Accept the promise only if it replies to a stamp from after this host stopped being idle.
-        // This host's idle report ended all earlier promises.
+        // Record the peer's promise not to take the VIP, but only if it replies to a heartbeat that
+        // this host sent while holding or waiting for the VIP. Before that, this host reported
+        // itself idle, which released the peer from all earlier promises.
         if busy_since.is_some_and(|since| since <= after) {
             if reported.promised_until < now {
                 reported.promised_since = now;
@@ -129,9 +135,9 @@ impl Peer {
             }),
             Claim::Pending | Claim::Lease => None,
         };
-        // An idle report ends this host's promises to that process of the peer. Once idle, a
-        // process uses no promise that replies to an earlier stamp, even if the promise is still in
-        // flight.
+        // If the peer reports that it is idle (it neither holds nor awaits the VIP), this host is
+        // released from its promises to the peer's current process. That is safe even for a promise
+        // still in flight, because the peer ignores replies to heartbeats from before it was idle.
         let promised_at = match is_later(beat.stamp, self.owed.promised_to) {
             true => self.owed.promised_another_at,
             false => self.owed.promised_at,
@@ -146,8 +152,9 @@ impl Peer {
         is_later(self.owed.echo, beat.stamp)
     }
 
-    /// Records the promise and the announcement of short leases with which this host replies to a
-    /// `stamp` that has just arrived. Both bind this host from `now`.
+    /// Records this host's reply to a heartbeat with this `stamp`. From `now`, this host must not
+    /// take the VIP for the duration `promise`, and must use only short leases for the duration
+    /// `short_for`.
     pub(super) fn answer(
         &mut self,
         now: Timestamp,
@@ -199,7 +206,8 @@ impl Peer {
             .is_some_and(|denial| denial.from <= at && at <= denial.to)
     }
 
-    /// Returns the time by which all leases that the peer got from reads before `from` have ended.
+    /// Returns when the peer's lease has certainly ended, if the last read that showed the peer as
+    /// the leader was before `from`.
     pub(super) fn reads_end(
         &self,
         params: &FollowerParams,
@@ -208,7 +216,9 @@ impl Peer {
     ) -> Timestamp {
         let is_short =
             from <= self.reported.short_until || !params.keeps(Rule::ShortWaitNeedsAnnouncement);
-        // The peer's announcement of short leases does not cover the time before it arrived.
+        // If the peer has announced that it uses only short (1 s) leases, wait just that long. But
+        // wait at least until the announcement arrived, because the peer may have had a long lease
+        // before then.
         match is_short {
             true => (from + SHORT_LOCK_DELAY)
                 .max(self.reported.short_since)
@@ -217,9 +227,10 @@ impl Peer {
         }
     }
 
-    /// Returns when this host's promise to the peer stops delaying a wait that began at `from`. The
-    /// promise ends early once the peer's Patroni has responded 503 for a whole lock-delay of the
-    /// wait.
+    /// Returns when this host, which has waited for the VIP since `from`, is free of its promise to
+    /// the peer not to take the VIP. The peer relies on the promise only while its own Patroni
+    /// leads. So the promise ends early once that Patroni has responded 503 ("not the leader") for
+    /// a whole lock-delay of the wait.
     pub(super) fn promise_ends(
         &self,
         params: &FollowerParams,

@@ -22,20 +22,22 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Peers {
     params: FollowerParams,
     pub(super) all: BTreeMap<PeerId, Peer>,
-    /// The durations of promises and announcements. `None` until Patroni's members are known.
+    /// How long the commitments in heartbeats last, as derived from Patroni's settings. `None`
+    /// until Patroni's members are known.
     pub(super) times: Option<Times>,
     has_us: bool,
     /// The longest lock-delay of all followers.
     pub(super) lock_delay: Duration,
     pub(super) started_at: Timestamp,
-    /// The start of the current series of successful reads that has no long gap.
+    /// Since when this host has been reading who leads without a long interruption.
     pub(super) reads_since: Timestamp,
     stamp_offset: u128,
     own: Own,
-    /// When this host last became idle, or stopped being idle.
+    /// When this host last changed between idle and busy. It is busy while it holds the VIP or
+    /// waits for it.
     since: Timestamp,
-    /// Until when the kernel may keep the VIP because of a long lease, of this process or the
-    /// previous one.
+    /// Until when the kernel may keep the VIP under a lease of full length, as opposed to a short
+    /// (1 s) one. The lease may be this process's or the previous one's.
     pub(super) long_until: Timestamp,
     /// The last time at which a known host, possibly this one, was seen to have the lease.
     pub(super) holder_seen_at: Option<Timestamp>,
@@ -140,8 +142,9 @@ impl Peers {
                 .max((beat.claim == Claim::Lease).then_some(after));
         }
         let promises = !own.leads && !matches!(beat.claim, Claim::Idle(_));
-        // Announce short leases only if that is also true of the current lease: any long lease must
-        // have ended, or must end within the peer's promise.
+        // Tell the peer that this host uses only short (1 s) leases only if no earlier long lease
+        // contradicts that. Any such lease must be over, or must end while the peer is still bound
+        // by its promise not to take the VIP.
         let is_short = own.has_fence && self.long_until <= now.max(peer.reported.promised_until);
         peer.answer(
             now,
@@ -205,8 +208,9 @@ impl Peers {
         (self.started_at <= at && at <= now).then_some(at)
     }
 
-    /// Returns whether a member may have a lease. An unlisted member has none if another host was
-    /// seen with the lease more than one failover time after the member disappeared.
+    /// Returns whether a member may still hold the VIP. Any member that Patroni lists may. A member
+    /// that has disappeared is ruled out once another host has been seen with the lease, more than
+    /// a full failover time later.
     pub(super) fn may_have_lease(&self, peer: &Peer) -> bool {
         peer.is_listed || self.holder_seen_at <= Some(peer.present_at + self.failover())
     }
@@ -215,8 +219,9 @@ impl Peers {
         self.times.unwrap_or_default().failover
     }
 
-    /// Returns whether a lease that counts from `sent` must be short. It must if this host has
-    /// announced short leases to a peer whose promise does not cover a long lease.
+    /// Returns whether a lease that counts from `sent` must be a short (1 s) one. It must if this
+    /// host has told some peer that it uses only short leases, unless that peer has promised not to
+    /// take the VIP until a long lease would end.
     pub(super) fn need_short_lease(&self, sent: Timestamp) -> bool {
         let expects = |peer: &Peer| sent <= peer.owed.short_until && !self.covers(peer, sent);
         match self.times {
@@ -230,21 +235,22 @@ impl Peers {
         }
     }
 
-    /// Returns whether a long lease that counts from `sent` would end within this peer's promise.
+    /// Returns whether this peer has promised not to take the VIP for the whole of a long lease
+    /// that counts from `sent`.
     fn covers(&self, peer: &Peer, sent: Timestamp) -> bool {
         let length =
             self.params.lock_delay * u32::from(self.params.keeps(Rule::LeaseEndsWithinPromise));
-        // The promise must have arrived before a short lease from `sent` would have ended.
-        // Otherwise the peer may already have waited out that short lease, and started a lease of
-        // its own.
+        // The peer's promise not to take the VIP counts only if it arrived within one short lease
+        // (1 s) after `sent`. The peer expects this host's lease to be short, so after that time it
+        // may already have taken the VIP.
         let is_in_time = Lease::new(FollowerParams::of_short_lease(), sent)
             .is_live(peer.reported.promised_since);
         is_in_time && sent + length <= peer.reported.promised_until
     }
 
-    /// Returns the instant from which the lease may be extended without the store, based on the
-    /// other members' promises or on their Patronis' 503s. Returns `None` if it may not be
-    /// extended.
+    /// Returns the instant from which the lease may be extended without the store, or `None` if it
+    /// may not be. An extension requires that every other member has promised not to take the VIP,
+    /// or that each one's Patroni responds 503 ("not the leader").
     ///
     /// `own` is the response of this host's Patroni to the request sent at `sent`, and
     /// `is_failsafe` is whether Patroni's failsafe mode was active then.
@@ -260,8 +266,9 @@ impl Peers {
         }
         let listed = || self.all.values().filter(|peer| peer.is_listed);
         let covers = |peer| self.covers(peer, sent);
-        // Promises require a 200 from this host's Patroni, because the other followers end their
-        // promises early when it responds 503.
+        // Rely on the other followers' promises only while this host's Patroni responds 200 ("the
+        // leader"). They query it too, and consider their promises void once it has responded 503
+        // for a while.
         let confirms_leader = own.is_some_and(|answer| answer.confirms_leader());
         if self.all.values().any(covers)
             && (listed().all(covers) || !params.keeps(Rule::EveryMemberPromises))
@@ -269,21 +276,22 @@ impl Peers {
         {
             return Some(sent);
         }
-        // A primary that is retaking its lost key in failsafe mode is treated like a leader. That
-        // adds no risk: failsafe mode ends when the 200 would have ended, had Patroni not noticed
-        // the loss.
+        // Continue only if this host's Patroni leads, or is a primary that has lost its leader key
+        // and is retaking it in failsafe mode. The second case adds no risk: had Patroni not
+        // noticed the loss, it would have reported itself as the leader for just as long.
         let own =
             own.filter(|answer| confirms_leader || is_failsafe && answer.is_primary_without_key())?;
-        // A paused Patroni never demotes its primary, and another node may be promoted alongside
-        // it. So its 200 is not enough if no other member is listed.
+        // If Patroni is paused and lists no other member, do not trust its claim to lead. A paused
+        // Patroni never demotes its primary, even if another node has been promoted.
         if own.is_paused
             && listed().next().is_none()
             && params.keeps(Rule::PausedAloneConfirmsNothing)
         {
             return None;
         }
-        // A member whose Patroni responds 503 has not begun its wait. That wait will therefore end
-        // after a lease that counts from the request which got the 503.
+        // Extend the lease if every other member's Patroni responds 503 ("not the leader"),
+        // counting from the oldest of those requests. A member starts its wait for the VIP only
+        // once its Patroni leads, so that wait will end after this lease.
         let lax = (!params.keeps(Rule::EveryMemberDenies)).then_some(sent);
         listed().try_fold(sent, |at, peer| {
             Some(at.min(peer.denial.map(|denial| denial.to).or(lax)?))
@@ -304,8 +312,9 @@ impl Peers {
         idle_until.chain([wait.to]).filter(is_free).max()
     }
 
-    /// Returns when a wait that began at `from` ends, given which members are idle at that time.
-    /// Without a leader key, returns `None` unless all members are known and idle.
+    /// Returns when this host may add the VIP, if it began to wait at `from`. Members for which
+    /// `is_idle` is true have no lease, and need not be waited for. If Patroni's leader key is
+    /// missing, returns `None` unless all members are known and idle.
     pub(super) fn end(
         &self,
         from: Timestamp,
@@ -313,8 +322,9 @@ impl Peers {
         is_idle: impl Fn(&Peer) -> bool,
     ) -> Option<Timestamp> {
         let (params, lock_delay) = (&self.params, self.lock_delay);
-        // Wait for a full lock-delay unless there is a leader key and a known host had the lease
-        // recently. Otherwise a host that this one has never heard of may have the lease.
+        // A host that this one has never heard of may hold the VIP, so wait for a full lock-delay.
+        // Skip that only if Patroni's leader key exists, and a known host was recently seen with
+        // the lease.
         let knows_all = self.times.is_some()
             && self
                 .holder_seen_at
@@ -324,8 +334,8 @@ impl Peers {
         } else {
             from + lock_delay
         };
-        // An unknown member may have joined during a gap in the reads, so wait for a lock-delay
-        // after the last gap.
+        // While this host could not read who leads, an unknown member may have joined and taken the
+        // VIP. So wait until the reads have worked again for a lock-delay.
         if params.keeps(Rule::SilenceMayHideAMember) {
             end = end.max(self.reads_since.min(from) + lock_delay);
         }
@@ -334,8 +344,9 @@ impl Peers {
             .values()
             .filter(|peer| self.may_have_lease(peer) && !is_idle(peer))
         {
-            // Without a leader key, reads keep extending the peer's lease, so the peer cannot be
-            // waited out.
+            // While Patroni's leader key is missing, a peer that holds the VIP keeps extending its
+            // lease. No amount of waiting is then enough; the peer must report that it has given up
+            // the VIP.
             if !has_key && params.keeps(Rule::NoKeyNeedsEveryFollower) {
                 return None;
             }

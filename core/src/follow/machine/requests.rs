@@ -1,5 +1,5 @@
-//! Pure: the timing of a follower's requests. Safety does not depend on this timing, only on the
-//! record of which reads were stale reads.
+//! Pure: the timing of a follower's requests. Safety does not depend on this timing. It does depend
+//! on the record, also kept here, of which reads were not linearizable.
 
 use alloc::collections::BTreeSet;
 use core::time::Duration;
@@ -12,9 +12,9 @@ use crate::follow::params::{FollowerParams, Source};
 /// two reads.
 pub(super) const REPEAT: Duration = Duration::from_millis(20);
 
-/// Returns whether the `number`th read is consistent while the lease rests on the other members'
-/// responses. Only the first, the fourth and every sixteenth read are. The stale reads in between
-/// suffice to reveal another leader.
+/// Returns whether the `number`th read should be consistent, during a period in which the lease is
+/// extended by the other members' responses instead of by the store. Only the first, the fourth and
+/// every sixteenth read are. The cheaper stale reads in between suffice to reveal another leader.
 const fn is_spare_confirmation(number: u32) -> bool {
     matches!(number, 1 | 4) || number.is_multiple_of(16)
 }
@@ -28,8 +28,8 @@ pub(super) struct Requests {
     was_stale_read: bool,
     /// The duration of the last measured read.
     pub(super) took: Duration,
-    /// How many reads in a row were sent while the lease rested on the other members' responses,
-    /// and so did not need them.
+    /// How many reads in a row were sent while the other members' responses were extending the
+    /// lease, so that the lease did not depend on those reads.
     spare_reads: u32,
     is_hurried: bool,
     pub(super) patroni: Single,
@@ -41,8 +41,9 @@ pub(super) struct Requests {
 pub(super) struct RequestSchedule {
     pub(super) from: Timestamp,
     pub(super) every: Duration,
-    /// The time of one extra request: the end of a wait, which completes only with a request that
-    /// is sent after it.
+    /// An extra time at which to send the request, besides the regular interval. It is set to the
+    /// end of a new leader's wait, because only a request sent after that time can complete the
+    /// wait.
     pub(super) also_at: Option<Timestamp>,
 }
 
@@ -52,8 +53,8 @@ pub(super) struct Need {
     pub(super) every: Duration,
     /// Whether the next read must be consistent, because a lease may count from it.
     pub(super) confirmation: bool,
-    /// Until when the lease rests on the other members' 503s or promises, and so needs no
-    /// consistent read.
+    /// Until when no consistent read is needed, because the lease is being extended by the other
+    /// members instead: they deny leading, or have promised not to take the VIP.
     pub(super) spared_until: Option<Timestamp>,
 }
 
@@ -136,8 +137,9 @@ impl Requests {
         let schedule = RequestSchedule {
             from: from.max(schedule.from),
             every,
-            // A stale read cannot complete a wait. If the last read was stale, the read for the end
-            // of the wait is still due.
+            // A new leader's wait ends only with a consistent read, which is scheduled for the end
+            // of the wait. If the last read was a stale one, keep that read scheduled, even if its
+            // time has passed.
             also_at: match self.last_read.filter(|_| self.was_stale_read) {
                 Some(stale_read_at) => schedule
                     .also_at

@@ -9,8 +9,8 @@ use crate::election::time::Timestamp;
 use crate::follow::params::{LOCK_DELAY, SHORT_LOCK_DELAY, Source};
 use crate::follow::patroni::Seen;
 
-/// A read is considered late once it is overdue by the length of a lease divided by this number.
-/// The follower then queries the members' Patronis.
+/// A read of who leads is late once it is overdue by `1 / LATE` of the lease's length. The follower
+/// then queries the members' Patronis, whose responses can extend the lease instead.
 const LATE: u32 = 8;
 
 impl Machine {
@@ -26,8 +26,9 @@ impl Machine {
         let need = self.need(now);
         for (_, action) in Vec::from_iter(self.planned(now).filter(|(at, _)| *at <= now)) {
             match (action, &mut self.state) {
-                // Completing a wait needs fresh idle reports from the other followers as well as a
-                // confirmation, so send heartbeats along with the read.
+                // This host is waiting to add the VIP. To finish, it needs both a consistent read
+                // and fresh reports that the other followers have no lease. So send heartbeats,
+                // which they reply to, along with the read.
                 (Action::Read, State::Waiting(_)) => {
                     self.requests.send_read(now, need);
                     self.peers.hurry(now);
@@ -80,8 +81,9 @@ impl Machine {
                     .wait_is_over()
                     .filter(|_| self.probes_network())
                     .map(|_| often);
-                // Request a handover only while a lease that counts from the wait's first
-                // confirmation would still be valid.
+                // Ask the old leader to hand over its lease only while that is useful. A lease that
+                // is handed over counts from this wait's first consistent read, so after some time
+                // it would already have expired.
                 let is_of_use = |confirmed| self.lease_from(confirmed, confirmed).is_live(now);
                 let may_request = wait.has_key() && wait.confirmed.is_some_and(is_of_use);
                 handover_request = may_request
@@ -102,8 +104,9 @@ impl Machine {
                     from: late.from + read.every,
                     ..read
                 });
-                // Read more often, because a slow response may begin a wait, and the wait's next
-                // read must be in flight by then.
+                // If this host may be about to lead, read as often as a waiting leader must. A slow
+                // response may start the wait for the VIP, and the next read must already be in
+                // flight by then, or the gap would restart the wait.
                 if now < self.alert_until || matches!(self.seen(), Some(Seen::Own { .. })) {
                     read.every = read.every.min(self.need(now).every);
                 }
@@ -135,13 +138,14 @@ impl Machine {
     }
 
     fn need(&self, now: Timestamp) -> Need {
-        // Read often enough that a wait survives one lost or reordered read, and a lease survives
-        // two.
+        // Read often enough that one lost or reordered read does not restart a new leader's wait,
+        // and two do not let a lease expire.
         let of_wait = self.params.longest_gap() * 2 / 5;
         let length = |lease: &Lease| lease.params().lock_delay();
         let length = match self.state {
-            // The lease that follows a wait is extended by the reads already in flight, so read at
-            // that lease's rate. Skip this if responses take longer than the lease anyway.
+            // While waiting for the VIP, already read at the rate that the coming lease needs,
+            // because the reads in flight when it starts are the first to extend it. Skip this if a
+            // response takes longer than that lease lasts.
             State::Waiting(_) => Some(length(&self.lease_from(now, now)))
                 .filter(|lease_length| self.requests.took < *lease_length),
             State::Standby | State::Holding(_) | State::Leaving(_) => self.lease().map(length),

@@ -15,20 +15,20 @@ use crate::follow::rules::Rule;
 
 #[derive(Debug)]
 pub(super) struct Wait {
-    /// The index of the leader key. `None` if there is no key, and this host was the last to have
-    /// the VIP.
+    /// The index of Patroni's leader key. `None` if the key is missing; this host then waits only
+    /// if it was the last to have the VIP.
     index: Option<u64>,
     /// When the wait's first read was sent. `read_at` is when its latest read was sent.
     pub(super) began: Timestamp,
     read_at: Timestamp,
-    /// When the wait's first consistent read was sent. A lease that is handed over counts from this
-    /// instant.
+    /// When the wait's first consistent read was sent. If the old leader hands over its lease, the
+    /// new lease counts from this instant.
     pub(super) confirmed: Option<Timestamp>,
     /// The period in which the leader key is known to have been unchanged. It ends when the last
     /// consistent read was sent.
     pub(super) key: Span,
-    /// Whether the leader key is unchanged since this host's expired lease, so that the lease can
-    /// be resumed without a full wait.
+    /// Whether this host may resume its own expired lease without a full wait. It may if Patroni's
+    /// leader key has not changed since, because no other host can have led then.
     pub(super) resumes: bool,
     patroni: Patroni,
     pub(super) request_id: u128,
@@ -58,8 +58,9 @@ enum Patroni {
     NotQueried,
     /// Patroni responds 503 ("not the leader"), or has not been queried during this wait yet.
     Denies,
-    /// Patroni has responded with this status throughout the span, or not at all (`None`). A change
-    /// of status restarts the span, because Patroni may have responded 503 in between.
+    /// Patroni has responded with this HTTP status throughout the span, or not at all (`None`). If
+    /// the status changes, the span restarts, because Patroni may have responded 503 ("not the
+    /// leader") in between.
     Agrees(Option<u16>, Span),
 }
 
@@ -117,9 +118,12 @@ impl Wait {
         }: Read,
         index: Option<u64>,
     ) -> bool {
-        // An unchanged index proves nothing across a long gap: Patroni's responses have no real
-        // index, and a restored store repeats old ones. So a whole restore must not fit between two
-        // reads, each of which may have been served at any time until its response arrived.
+        // Restart the wait if two reads are too far apart, because an equal index then does not
+        // prove that this host led throughout. Patroni's API has no real index, and a store that
+        // was restored from a snapshot repeats old ones.
+        //
+        // The gap must be too short for a whole restore. It is measured up to the response as well,
+        // because a read may be served at any time before that.
         let has_gap = params.keeps(Rule::WaitHasNoGap)
             && (self.read_at + params.longest_gap() < sent || self.read_at + LOCK_DELAY < now);
         self.read_at = sent;
@@ -169,8 +173,9 @@ impl Wait {
         };
     }
 
-    /// Returns the period that has been waited so far, in which both the key and this host's
-    /// Patroni agreed. Returns `None` while Patroni responds 503, or has not been queried.
+    /// Returns the period waited so far: the time in which the leader key was unchanged and the
+    /// local Patroni did not deny leading. Returns `None` while Patroni responds 503 ("not the
+    /// leader"), or has not been queried.
     pub(super) fn span(&self) -> Option<Span> {
         match self.patroni {
             Patroni::NotQueried => Some(self.key),
