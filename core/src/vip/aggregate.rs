@@ -42,7 +42,8 @@ pub(crate) fn report(last: &[Option<VipReport>]) -> Option<VipReport> {
 }
 
 /// Returns the desired state for one VIP, given the last reports of the group's other VIPs. This is
-/// the election's desired state, except that the VIP is not held while another VIP is blocked.
+/// normally what the election wants. But a group's VIPs move together, so if this host cannot hold
+/// one of the others, this VIP must be absent too.
 pub(crate) fn desired_state_for<'a>(
     desired: &DesiredVipState,
     mut others: impl Iterator<Item = &'a Option<VipReport>>,

@@ -1,9 +1,9 @@
 //! Pure: decides how to react when another machine claims a VIP that this host holds.
 //!
 //! This follows RFC 5227 section 2.4, except that the store decides who holds the VIP. So a
-//! conflict makes this host neither give up nor keep the VIP. It is logged, counted, and answered
-//! with rate-limited announcements. The exception is a prepared first leader, which steps down for
-//! a claim; such claims are handled elsewhere.
+//! conflict does not make this host give up the VIP. It is logged, counted, and answered with
+//! rate-limited announcements. There is one exception, which is handled elsewhere: a group's first
+//! leader steps down for a conflict if it has skipped the usual wait for the VIP to be unused.
 //!
 //! Clients that have switched to the other machine keep its MAC address after that machine drops
 //! the VIP, because it does so without notice. So this host probes until the machine stops
@@ -16,9 +16,9 @@ use crate::election::time::Timestamp;
 /// The minimum time between two announcements that defend the VIP (RFC 5227 section 1.1).
 const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
 
-/// For how long claims are ignored after the VIP was added. Early claims may be queued frames from
-/// the previous holder, or its replies to probes. This host's initial burst of announcements
-/// overrides them.
+/// For how long after adding the VIP this host ignores ARP or NDP frames in which another machine
+/// claims it. Such early frames may have been queued, and come from the previous leader. This
+/// host's initial burst of announcements overrides them anyway.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// For how long the VIP keeps being announced after the conflicting host was last heard. One
@@ -71,7 +71,9 @@ impl AddressDefence {
     pub fn record_claim(&mut self, now: Timestamp, is_answer: bool) -> Verdict {
         self.last_seen = Some(now);
         self.missed = (is_answer || self.missed.is_some()).then_some(0);
-        // Only this host sees a reply to its probe, so the neighbours' caches need no correction.
+        // An unsolicited claim may have changed the neighbours' ARP caches, so the VIP must be
+        // announced again. A reply to this host's own probe reaches only this host, and needs no
+        // announcement.
         self.owes_defence |= !is_answer;
         if now.since(self.since) < GRACE
             || is_answer && !try_rate_limit(&mut self.reply_logged_at, now)
@@ -105,11 +107,12 @@ impl AddressDefence {
         announces
     }
 
-    /// Returns whether the conflicting host has stopped replying.
+    /// Returns whether the conflicting host has stopped replying to probes, so that the conflict is
+    /// over.
     ///
-    /// Silence from a host that has never replied proves nothing, because a switch may drop the
-    /// probes. If the host replies again, the conflict is reported at once, because its rate limit
-    /// has expired by then.
+    /// Returns `false` for a host that has never replied, because a switch may be dropping the
+    /// probes. The silence must also last as long as the log's rate limit, so that a conflict that
+    /// resumes is logged at once.
     pub fn has_conflict_ended(&self, now: Timestamp) -> bool {
         self.missed >= Some(MISSED)
             && self

@@ -1,19 +1,20 @@
-//! Pure: decides which VIPs a leader withholds when another machine has only some of the group's
-//! VIPs.
+//! Pure: decides which VIPs a leader leaves off its interface (*withholds*) when another machine
+//! has only some of the group's VIPs.
 //!
 //! A device that uses one VIP, such as a printer, must not keep the other VIPs from being served.
 //! But such a device may really be an old leader that this process has never seen. So while another
-//! machine has some VIPs, a leader adds only the VIPs for which its own probe went unanswered. Each
-//! new leader probes again. Duplicates that the previous leader has reported are treated as
-//! replies, in case the real reply is lost.
+//! machine has some VIPs, a leader adds only the VIPs for which its own probe went unanswered.
+//!
+//! Each new leader probes again. It also assumes that the conflicts which the previous leader
+//! reported still exist, in case a reply to its probe is lost.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::net::IpAddr;
 
 use crate::election::status::Occupant;
 
-/// The maximum number of probes for a withheld VIP within one lock-delay. The VIP is added after
-/// more than this many unanswered probes in a row.
+/// How often a leader may probe, per lock-delay, a VIP that it has not added because another
+/// machine has it. The VIP is added once more than this many probes in a row go unanswered.
 pub const REPEATS: u32 = 4;
 
 /// The result of probing one VIP.
@@ -53,11 +54,11 @@ pub(crate) fn are_all_held(replies: &[(IpAddr, Reply)]) -> bool {
 /// Tracks which of a group's VIPs other machines have.
 #[derive(Debug, Default)]
 pub struct Duplicates {
-    /// For each VIP in use elsewhere, the machine that has it, and how many of this tenure's probes
-    /// have gone unanswered since its last reply.
+    /// For each VIP that another machine has: that machine, and how many probes it has left
+    /// unanswered since its last reply. Only probes sent since this host became the leader count.
     taken: BTreeMap<IpAddr, (Occupant, u32)>,
-    /// The VIPs that this leader must not add. `None` until the first probe of its tenure has
-    /// finished.
+    /// The VIPs that this leader must not add, because another machine has them or may have them.
+    /// `None` until the first probe after becoming the leader has finished.
     withheld: Option<BTreeSet<IpAddr>>,
 }
 
@@ -72,12 +73,14 @@ impl Duplicates {
         let all_answer = replies.iter().all(|(_, reply)| *reply != Reply::Silence);
         let found = holders(replies, counts_unknown_hosts && all_answer).next();
         if self.has_probed() {
-            // This host already leads. A probe that finishes so late must not unblock withheld
-            // VIPs.
+            // This probe was meant to precede the takeover, but finished after this host became the
+            // leader. Only add the conflicts that it found, and do not clear any, since that could
+            // let the leader add a VIP that is in use.
             self.remember(replies);
         } else if found.is_some() || are_all_held(replies) {
-            // The election handles a machine that holds up the whole group, and has its own wait
-            // for unanswered probes.
+            // The replying machine delays the takeover of the whole group, or has all of its VIPs.
+            // The election handles that case and waits for the replies to stop, so no conflicts
+            // need tracking per VIP.
             self.taken.clear();
         } else {
             self.remember(replies);
@@ -93,8 +96,9 @@ impl Duplicates {
                 *silences += 1;
             }
         }
-        // An unknown machine that has all the VIPs does not block a failover, just as in a group
-        // with a single VIP.
+        // Record which VIPs other machines have, unless they have all probed VIPs and no conflict
+        // was known before. Leaving all VIPs off would let an unknown machine block a failover,
+        // which it cannot do in a group with a single VIP either.
         if !self.taken.is_empty() || !are_all_held(replies) {
             self.remember(replies);
         }
@@ -109,7 +113,8 @@ impl Duplicates {
         });
     }
 
-    /// On a standby, replaces the known duplicates with those that the leader reports.
+    /// On a standby, adopts the leader's list of the VIPs that other machines have, replacing this
+    /// host's own list.
     pub(crate) fn follow_leader(&mut self, reported: &[(IpAddr, [u8; 6])]) {
         if !self.has_probed() {
             let taken = reported
@@ -127,7 +132,8 @@ impl Duplicates {
             .map(|(occupant, _)| (occupant.address, occupant.mac))
     }
 
-    /// Resets the probe results of this tenure, so that this host probes again when it next leads.
+    /// Called when this host stops leading. Resets the probe results, so that it probes again when
+    /// it next leads.
     pub(crate) fn end_tenure(&mut self) {
         self.withheld = None;
         for (_, silences) in self.taken.values_mut() {
@@ -135,13 +141,14 @@ impl Duplicates {
         }
     }
 
-    /// Returns whether the first probe of this tenure has finished.
+    /// Returns whether this host has finished a probe of the VIPs since it became the leader.
     pub(crate) const fn has_probed(&self) -> bool {
         self.withheld.is_some()
     }
 
-    /// If this leader withholds the VIP `address`, returns the machine that is the reason. For a
-    /// VIP that has not been probed yet, this is a machine that has another of the group's VIPs.
+    /// If this leader must not add the VIP `address`, returns the conflicting machine. A VIP that
+    /// has not been probed yet is also held back while a machine has another of the group's VIPs;
+    /// that machine is then returned.
     pub(crate) fn withholds(&self, address: IpAddr) -> Option<Occupant> {
         self.withheld.as_ref()?.get(&address)?;
         let taken = self.taken.get(&address).or(self.taken.values().next());

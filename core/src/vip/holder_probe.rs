@@ -2,8 +2,8 @@
 //! of a group's VIPs.
 //!
 //! The probe is a ping, because proxies and switches answer ARP and NDP even for machines that are
-//! gone. Usually no machine replies, which ends the probe. A machine that does reply is an old
-//! holder only if two more things are true:
+//! gone. Usually no machine replies, which ends the probe. A machine that does reply counts as a
+//! host of the group that still has the VIP only if two more things are true:
 //!
 //! - It answers ARP or NDP for the VIP. A server behind a load balancer has the VIP too, but
 //!   attracts no clients.
@@ -24,8 +24,9 @@ pub const MAX_ADDRESSES: usize = 8;
 /// The maximum number of machines whose replies to one probe are recorded.
 pub const MAX_MACHINES: usize = 256;
 
-/// The last round in which a machine that answers pings can be confirmed by ARP or NDP. Retries are
-/// needed because a frame may be lost, or the VIP may be moving between two hosts.
+/// The last round in which a machine that has answered a ping of the VIP is asked for the VIP by
+/// ARP or NDP too. Several rounds are needed because a frame may be lost, or the VIP may be moving
+/// between two hosts.
 const LAST_CHANCE: u32 = 3;
 
 type Mac = [u8; 6];
@@ -54,12 +55,14 @@ pub struct RoundRequests {
 #[derive(Debug)]
 pub struct HolderProbe {
     all: Vec<VipReplies>,
-    /// The machine that the previous holder probe found, and that has delayed the takeover so far.
+    /// The machine that answered for a VIP in the previous probe, and that has kept this host from
+    /// taking over so far.
     last: Option<Occupant>,
     rounds: u32,
     is_over: bool,
-    /// Whether the machine in `last` has replied again, and is treated as a known host without
-    /// being checked again.
+    /// Whether the probe was cut short, because the machine found by the previous probe has replied
+    /// again and the rate limit forbids identifying it again. It is then assumed to be a host of
+    /// the group that still has the VIP.
     is_held_back: bool,
 }
 
@@ -166,8 +169,9 @@ impl HolderProbe {
             .is_some_and(|last| self.all.iter().any(|vip_replies| has(last, vip_replies)))
     }
 
-    /// Returns whether the machine has answered both a ping and ARP or NDP for the same VIP. For
-    /// its other VIPs, either kind of reply is then enough.
+    /// Returns whether the machine really has one of the VIPs: it has answered both a ping and ARP
+    /// or NDP for that VIP. Once that is established, either kind of reply shows that it has
+    /// another VIP too.
     fn is_holder(&self, mac: &Mac) -> bool {
         let mut all = self.all.iter();
         all.any(|vip_replies| {
@@ -175,8 +179,8 @@ impl HolderProbe {
         })
     }
 
-    /// Returns one VIP for each machine that has answered only pings so far, and so still needs an
-    /// ARP or NDP check.
+    /// Returns the VIPs to request by ARP or NDP in the next round: one for each machine that has
+    /// so far answered only pings.
     fn unconfirmed(&self) -> BTreeSet<IpAddr> {
         let machines = self.all.iter().flat_map(|vip_replies| &vip_replies.by_ping);
         machines
@@ -190,9 +194,11 @@ impl HolderProbe {
             .collect()
     }
 
-    /// If only unknown machines have replied, and not for all VIPs, returns the VIPs without a
-    /// reply. These are about to be added, and need an ARP or NDP check, because such a machine may
-    /// have them too and drop their pings.
+    /// Returns the VIPs that got no reply, if machines outside the group have some of the other
+    /// VIPs and no host of the group has any. Otherwise returns `None`.
+    ///
+    /// This host is about to add the returned VIPs, so they get an extra ARP or NDP check. Such a
+    /// machine may have them too, and just drop pings to them.
     fn silent_if_only_unknown_hosts(&self) -> Option<BTreeSet<IpAddr>> {
         let found = self.replies();
         let has_only_unknown_hosts =

@@ -1,8 +1,10 @@
-//! Pure: evaluates a standby's probes of the leader's VIPs, to decide whether the VIPs are
-//! reachable, and whether this host's own network port is dead instead.
+//! Pure: evaluates a standby's probes of the leader's VIPs. If the probes go unanswered, either the
+//! VIPs are unreachable or this host's own network port is dead, and this module tells the two
+//! apart.
 //!
-//! Nothing here extends a lease or shortens a wait. The results can only withdraw this host's
-//! candidacy, make the leader check its own port, or make a voter stop vouching.
+//! Nothing here extends a lease or shortens a wait. The results can only make this host stop
+//! competing for the lock, make the leader check its own port, or make this host stop extending the
+//! leader's lease.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -32,7 +34,8 @@ pub enum Answerer {
 pub struct LeaderReport {
     /// The MAC addresses from which the leader answers for its VIPs.
     pub macs: Vec<[u8; 6]>,
-    /// The VIPs that the leader withholds, for example because another machine has them.
+    /// The VIPs that the leader has deliberately not added, for example because another machine has
+    /// them.
     pub left_out: Vec<IpAddr>,
     /// Whether any machine on the network answers the leader, or `None` if that is unknown.
     pub reaches_neighbour: Option<bool>,
@@ -77,11 +80,12 @@ pub struct LeaderWatch {
 #[derive(Clone, Copy, Debug, Default)]
 struct Record {
     count: AnswerCount,
-    /// The strongest kind of ARP or NDP reply seen under this leader. On some networks only a proxy
-    /// ever replies, so a proxy's reply is accepted until the leader itself has replied.
+    /// The most trustworthy source of an ARP or NDP reply for this VIP under the current leader. On
+    /// some networks only a proxy ever replies, so a proxy's reply counts as an answer. Once the
+    /// leader itself has replied, it no longer does.
     best: Answerer,
-    /// Whether no other machine on the network has answered either. The VIP is then probed only
-    /// once per round.
+    /// Whether the VIP is silent and no other machine on the network answers either, so that this
+    /// host may be the one that is cut off. The VIP is then probed only once per round.
     is_alone: bool,
     /// The kind of machine that sent the last reply, and until when that reply is considered
     /// recent.
@@ -123,8 +127,9 @@ impl LeaderWatch {
 
     /// Records the newest report of the leader.
     pub fn record_report(&mut self, report: LeaderReport) {
-        // Accept any reply again, because the leader may now answer from a MAC address that it does
-        // not report, for example after a downgrade.
+        // If the leader reports other MAC addresses than before, forget that it has replied in
+        // person, so that a reply from any MAC address counts again. The leader may now use one
+        // that it does not report, for example after a downgrade.
         if report.macs != self.reported.macs {
             self.records
                 .iter_mut()
@@ -133,14 +138,15 @@ impl LeaderWatch {
         self.reported = report;
     }
 
-    /// Returns whether a reply from this MAC address completes a probe. If the leader's MAC
-    /// addresses are known, only they do, because a proxy may reply first.
+    /// Returns whether a probe can stop waiting after a reply from this MAC address. If the
+    /// leader's MAC addresses are known, the probe waits for one of them, because an ARP proxy may
+    /// reply first.
     pub fn is_enough(&self, mac: &[u8; 6]) -> bool {
         self.reported.macs.is_empty() || self.reported.macs.contains(mac)
     }
 
-    /// Returns the indexes of the VIPs that the leader should answer for, which excludes those that
-    /// it withholds.
+    /// Returns the indexes of the VIPs that the leader should answer for. VIPs that the leader
+    /// reports as deliberately not added are left out.
     pub fn served(&self) -> impl Iterator<Item = usize> {
         let is_served = |number: &usize| !self.reported.left_out.contains(&self.addresses[*number]);
         (0..self.addresses.len()).filter(is_served)
@@ -151,15 +157,16 @@ impl LeaderWatch {
         self.records[number].count.is_in_doubt()
     }
 
-    /// Returns whether [`record`](Self::record) needs to know, for this probe, if other machines
-    /// answer on the network of the first VIP that the leader serves.
+    /// Returns whether the caller must check if other machines on the network answer, before it
+    /// passes this probe to [`record`](Self::record). After a missed probe, that shows whether the
+    /// fault is the leader's or this host's.
     pub fn needs_neighbours(&self, probed: &ProbeRecord) -> bool {
         self.leader() == Some(&probed.leader)
             && (self.may_be_cut_off(probed) || self.is_surprise(probed))
     }
 
-    /// Records the result of a probe. Returns whether the election must be notified of the
-    /// [`finding`](Self::finding).
+    /// Records the result of a probe. Returns whether the election must be told the current
+    /// [`finding`](Self::finding), which says whether the leader's VIPs are reachable.
     pub fn record(&mut self, probed: &ProbeRecord, neighbours: Option<Neighbours>) -> bool {
         // Ignore the probe if the leader has changed since it was sent.
         if self.leader() != Some(&probed.leader) {
@@ -177,8 +184,9 @@ impl LeaderWatch {
             self.answer(probed)
         };
         let record = &mut self.records[probed.number];
-        // The leader's port is suspected only from the probe after the one that marks the VIP as
-        // unreachable. This host's own port may have come back just after that first probe.
+        // Suspect the leader's network port only if the VIP was already considered unreachable
+        // before this probe, and is still silent. One probe earlier would be too soon: the misses
+        // may have been due to this host's own port, which has only just come back.
         let stays_silent = matches!(record.count.verdict(), Some(Reachability::SilentSince(_)))
             && match found {
                 Ok(proxy) => proxy < record.best,
@@ -207,7 +215,8 @@ impl LeaderWatch {
         if is_first {
             self.is_missed = is_surprise && still_answers && has_others || stays_silent;
             self.has_answered |= found.is_ok();
-            // A few missed probes do not change whether this host is considered isolated.
+            // Update whether this host is cut off from the network, but only after a probe that was
+            // not missed, or after a long series of misses. A few misses show nothing either way.
             if found != Err(Outcome::Missed) || may_be_cut_off {
                 self.is_isolated = may_be_cut_off && self.shows_dead_port(neighbours);
             }
@@ -215,13 +224,14 @@ impl LeaderWatch {
         let counts = Vec::from_iter(self.served().map(|number| self.records[number].count));
         let verdict = AnswerCount::verdict_of(&counts).filter(|_| !counts.is_empty());
         let before = self.finding.replace((probed.leader.clone(), verdict));
-        // Isolation is reported in every round, because the election accepts the report only while
-        // it receives the leader's heartbeats.
+        // Notify the election of any change. While there is a problem, notify it in every round,
+        // because it ignores a report that this host is cut off unless it is receiving the leader's
+        // heartbeats at that moment.
         before != self.finding || is_first && (had_problem || self.is_isolated || self.is_missed)
     }
 
-    /// Returns whether this probe contradicts the current verdict, so that the next probe should be
-    /// sent soon.
+    /// Returns whether this probe suggests that the VIP's reachability is changing, such as a miss
+    /// after a series of replies. The next probe should then be sent soon.
     pub fn needs_another_probe(&self, probed: &ProbeRecord) -> bool {
         self.leader() == Some(&probed.leader) && self.records[probed.number].count.is_changing()
     }
@@ -238,13 +248,15 @@ impl LeaderWatch {
         self.is_isolated
     }
 
-    /// Returns whether the first VIP that the leader serves has missed its last probe, although it
-    /// has answered before and another machine answers now.
+    /// Returns whether the leader's network port is suspect: its first VIP used to answer but
+    /// missed the last probe, while another machine on the network does answer.
     pub const fn is_missed(&self) -> bool {
         self.is_missed
     }
 
-    /// Returns the weakest kind of recent reply among all VIPs that the leader serves.
+    /// Returns which kind of machine has recently answered for the leader's VIPs: a host of the
+    /// group, an unknown machine, or none. If the VIPs differ, returns the least convincing of
+    /// these.
     pub fn answerer(&self, now: Timestamp) -> Answerer {
         let of = |record: &Record| match (record.count.verdict(), record.last) {
             (Some(Reachability::Answers), Some((by, until))) if now < until => by,
@@ -285,17 +297,19 @@ impl LeaderWatch {
             && (record.is_alone || record.count.is_in_doubt())
     }
 
-    /// Returns whether this is a missed probe of the first VIP that the leader serves, while that
-    /// VIP is still considered reachable.
+    /// Returns whether this probe is an unexpected miss: it was for the leader's first VIP, which
+    /// is still considered reachable, and got no reply.
     fn is_surprise(&self, probed: &ProbeRecord) -> bool {
         self.served().next() == Some(probed.number)
             && self.answer(probed) == Err(Outcome::Missed)
             && self.records[probed.number].count.verdict() == Some(Reachability::Answers)
     }
 
-    /// Returns whether the lack of replies from neighbours shows that this host's own port is dead.
-    /// If two hosts know no third machine, either may have the dead port, so this host is blamed
-    /// only if the leader reaches a neighbour.
+    /// Returns whether this host's own port must be dead, given that the VIP is silent and how the
+    /// other machines on the network have responded.
+    ///
+    /// If this host and the leader know no third machine, either of them may have the dead port.
+    /// This host is then blamed only if the leader reports that it reaches some machine.
     fn shows_dead_port(&self, neighbours: Option<Neighbours>) -> bool {
         match neighbours {
             Some(Neighbours::NoReplies) => self.reported.reaches_neighbour != Some(false),

@@ -1,9 +1,9 @@
-//! Pure: tracks the other machines on a group's network, and decides which of the group's VIPs must
-//! not be added.
+//! Pure: tracks the other machines on a group's network, and decides which of the group's VIPs a
+//! leader must not add (*withholds*).
 //!
-//! A VIP is withheld if another machine has it; [`duplicates`](super::duplicates) has the argument.
-//! A VIP is also withheld if it has been removed from the group, or if it is new and not yet known
-//! to be free.
+//! A VIP is withheld if another machine has it; [`duplicates`](super::duplicates) explains why that
+//! is safe. A VIP is also withheld if it has been removed from the group, or if it is newly
+//! configured and not yet known to be free.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -17,24 +17,27 @@ use crate::election::machine::new_addresses::NewAddresses;
 use crate::election::status::Occupant;
 use crate::election::target::{DesiredVipState, VipReport, VipTarget};
 
-/// Decides which of a group's VIPs are withheld. The election consults this before a takeover, and
-/// the VIP task consults it while this host leads.
+/// Decides which of a group's VIPs must not be added, for example because another machine has them.
+/// The election consults this before a takeover, and the task that adds the VIPs consults it while
+/// this host leads.
 #[derive(Debug, Default)]
 pub struct OtherMachines {
     addresses: Vec<IpAddr>,
     may_withhold: bool,
-    /// The VIPs that have a tombstone, because they were removed from the group. `lacks_tombstones` is
-    /// true while a group with several VIPs has not read its tombstones yet.
+    /// The VIPs that the store marks as removed from the group, and that must not be added.
+    /// `lacks_tombstones` is true while a group with several VIPs has not read those marks yet.
     removed: Vec<IpAddr>,
     lacks_tombstones: bool,
     new_addresses: NewAddresses,
     /// The VIPs that are up on this host.
     up: Vec<IpAddr>,
     duplicates: Duplicates,
-    /// The other hosts' own IP addresses on the VIP's network, from their reports. A host whose
-    /// interface is in a VRF answers there for no other address.
+    /// The other hosts' own IP addresses on the VIP's network, as they have published them. Pinging
+    /// these identifies a machine as a host of the group. Its other addresses may not do, because
+    /// an interface in a VRF does not answer for them.
     host_addresses: BTreeSet<IpAddr>,
-    /// How many batches of VIPs have had their first probe in this tenure, or needed none.
+    /// A new leader probes its VIPs in batches. This counts the batches that have been probed, or
+    /// needed no probe, since this host became the leader.
     passed: usize,
     /// The VIPs whose first probe is in flight.
     new: Vec<IpAddr>,
@@ -53,8 +56,8 @@ pub struct HolderProbeParams {
 }
 
 impl OtherMachines {
-    /// Returns the initial state for a group with these VIPs. A group with a single VIP never
-    /// withholds it for a duplicate.
+    /// Returns the initial state for a group with these VIPs. If the group has only one VIP, its
+    /// leader adds that VIP even if another machine has it.
     pub fn new(addresses: Vec<IpAddr>, probes_before_adding: bool) -> Self {
         let may_withhold = probes_before_adding && addresses.len() > 1;
         Self {
@@ -64,18 +67,18 @@ impl OtherMachines {
         }
     }
 
-    /// Returns whether this group's leader probes its VIPs before adding them, and withholds those
-    /// that are in use.
+    /// Returns whether this group's leader probes its VIPs before adding them, and leaves out those
+    /// that another machine has.
     pub const fn may_withhold(&self) -> bool {
         self.may_withhold
     }
 
-    /// Records the election's `removed_addresses`, which is `None` until the tombstones have been
-    /// read. Returns whether anything changed.
+    /// Records which VIPs the store marks as removed from the group; `None` until those marks have
+    /// been read. Returns whether anything changed.
     pub fn record_removed(&mut self, removed: Option<&[IpAddr]>) -> bool {
-        // Only a process that has adopted a session leads before the tombstones are read. A single
-        // VIP need not wait for them, because the session would not hold the lock unless that VIP
-        // was already up.
+        // Until the store's list of removed VIPs has been read, add none of the VIPs. This affects
+        // only a restarted daemon that continues as the leader. A group with a single VIP need not
+        // wait: its session would not hold the lock unless that VIP was already up.
         let lacks_tombstones = removed.is_none() && self.addresses.len() > 1;
         let removed = removed.unwrap_or_default();
         let is_new = self.lacks_tombstones != lacks_tombstones || self.removed != removed;
@@ -85,8 +88,8 @@ impl OtherMachines {
         is_new
     }
 
-    /// Records the election's `new_addresses`. Returns whether the new VIPs, those still being
-    /// checked, or the machine that uses one have changed.
+    /// Records the election's view of the newly configured VIPs. Returns whether there is a change
+    /// in which VIPs are new, which are still being probed, or which machine uses one.
     pub fn record_new(&mut self, new: &NewAddresses) -> bool {
         let old = &self.new_addresses;
         let is_new =
@@ -116,15 +119,16 @@ impl OtherMachines {
             .extend(all.filter(|entry| is_up(entry.1)).map(|entry| *entry.0));
     }
 
-    /// Returns whether the leader withholds this VIP, because it is in use elsewhere, removed, or
-    /// not yet known to be free.
+    /// Returns whether the leader must leave this VIP off its interface, because the VIP is in use
+    /// elsewhere, has been removed from the group, or is not yet known to be free.
     pub fn leaves_out(&self, address: IpAddr) -> bool {
         self.duplicates.withholds(address).is_some()
             || self.is_barred(address) && !self.up.contains(&address)
     }
 
-    /// Returns the conflicting machine that keeps this leader from adding the VIP. A machine that
-    /// uses a removed or new VIP is not returned, because it may keep that VIP.
+    /// Returns the conflicting machine that keeps this leader from adding the VIP, if any. Returns
+    /// `None` if the VIP has been removed from the group, or is new and still being probed, because
+    /// another machine may rightfully have such an address.
     pub fn conflicting_host_for(&self, address: IpAddr) -> Option<Occupant> {
         let found = self.duplicates.withholds(address);
         found.filter(|occupant| self.is_wanted(address) && self.is_wanted(occupant.address))
@@ -135,8 +139,9 @@ impl OtherMachines {
         &self.duplicates
     }
 
-    /// Records the duplicates that the leader reports, and the other hosts' own IP addresses. The
-    /// addresses are accumulated, because a host's report disappears when the host fails.
+    /// Records which VIPs other machines have according to the leader, and the other hosts' own IP
+    /// addresses. Addresses from earlier calls are kept, because a failed host's report disappears
+    /// from the store just when its address is needed.
     pub fn record_leader_reports(
         &mut self,
         of_leader: Option<&[(IpAddr, [u8; 6])]>,
@@ -151,10 +156,14 @@ impl OtherMachines {
         self.host_addresses.extend(hosts);
     }
 
-    /// Returns the parameters of the holder probe for
-    /// [`ProbeForHolder`](crate::election::machine::Action::ProbeForHolder), given that action's
-    /// `hosts`. `met` is the result of
-    /// [`hosts_if_duplicates`](crate::election::machine::Machine::hosts_if_duplicates).
+    /// Returns the parameters for the probe that checks, before a takeover, whether another machine
+    /// still has a VIP.
+    ///
+    /// `hosts` comes from [`ProbeForHolder`](crate::election::machine::Action::ProbeForHolder), and
+    /// lists the hosts whose reply delays the takeover; `None` means any machine. `met` comes from
+    /// [`hosts_if_duplicates`](crate::election::machine::Machine::hosts_if_duplicates), and lists
+    /// the group's known hosts. If it is set, an unknown machine with only some of the VIPs does
+    /// not delay the takeover.
     pub fn holder_probe_params(
         &self,
         hosts: Option<Vec<IpAddr>>,
@@ -189,8 +198,8 @@ impl OtherMachines {
         }
     }
 
-    /// Resets the probe results of this tenure, so that this host probes again when it next leads.
-    /// The caller must cancel any probe in flight.
+    /// Called when this host stops leading. Resets the probe results, so that it probes again when
+    /// it next leads. The caller must cancel any probe in flight.
     pub fn end_tenure(&mut self) {
         self.duplicates.end_tenure();
         self.passed = 0;
@@ -219,9 +228,11 @@ impl OtherMachines {
         }
     }
 
-    /// Records the replies to the probe from `next_probe`. `reports` has the last report of each
-    /// VIP. Returns the VIPs that are withheld after their first probe, each with the conflicting
-    /// machine.
+    /// Records the replies to the leader's probe for other machines that have its VIPs. `reports`
+    /// has the kernel's last reported state of each VIP.
+    ///
+    /// Returns the newly found conflicts: each VIP that was probed for the first time and must not
+    /// be added, with the machine that has it.
     pub fn record(
         &mut self,
         replies: &[(IpAddr, Reply)],
@@ -237,8 +248,9 @@ impl OtherMachines {
         self.new.iter().filter_map(withheld).collect()
     }
 
-    /// Returns the desired state for the VIP at index `number`. The VIP is never held unless
-    /// [`aggregate::desired_state_for`] would hold it too.
+    /// Returns the desired state for the VIP at index `number`. This is the state from
+    /// [`aggregate::desired_state_for`], except that a VIP is not added if another machine may have
+    /// it, or if it has been removed from the group.
     pub fn desired_state_for(
         &self,
         number: usize,
@@ -248,8 +260,9 @@ impl OtherMachines {
         let others = reports[..number].iter().chain(&reports[number + 1..]);
         let mut own = aggregate::desired_state_for(desired, others);
         if leads(&own) && self.stays_off(number, reports) {
-            // Use `Kept` instead of `Absent`, because the first read of the kernel may still find
-            // the VIP of an adopted session in place.
+            // Do not add this VIP, but do not remove it either (`Kept`, not `Absent`). After a
+            // restart of the daemon, the first read of the kernel may find that the VIP is still up
+            // from the previous process.
             own.target = VipTarget::Kept;
         }
         own
@@ -263,10 +276,12 @@ impl OtherMachines {
     ) -> Option<VipReport> {
         let mut report = aggregate::report(reports)?;
         if self.addresses.len() > 1 && leads(desired) {
-            // The desired state has not been applied until the tenure's first probe has finished.
+            // A new leader adds no VIP until its first probe for conflicts has finished. Report
+            // nothing until then, or the election would take the desired state as applied.
             (!self.may_withhold || self.duplicates.has_probed()).then_some(())?;
-            // A withheld VIP needs no fence, and must not disable the fast takeover for the other
-            // VIPs.
+            // Report the group as fenced if nftables covers every VIP that is actually added. A VIP
+            // that is deliberately left off cannot answer anyway, and must not make the group lose
+            // its fast takeover, which requires the fence.
             let mut each = reports.iter().flatten().enumerate();
             report.is_fenced |= report.held
                 && each.all(|(number, own)| own.is_fenced || self.stays_off(number, reports));

@@ -3,8 +3,9 @@
 
 use core::net::IpAddr;
 
-/// The control requests that a machine has answered, in addition to the ARP or NDP request for the
-/// VIP. A request that was not sent is recorded as unanswered.
+/// Which test requests a machine has answered, besides the ARP or NDP request for the VIP. They are
+/// chosen so that a proxy and a real owner of the VIP respond differently. A request that was not
+/// sent is recorded as unanswered.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Answered {
     /// The machine answered for an address that only the probing host has. Not every proxy does.
@@ -24,9 +25,11 @@ impl Answered {
     }
 }
 
-/// Returns two control addresses for detecting a proxy. Their last bytes differ from that of
-/// `address`, and from each other, by a third of the byte's range, so no real machine is likely to
-/// have all three. VIPs are skipped, because a leader may have all of them.
+/// Returns two addresses near `address` with which to detect an ARP or NDP proxy: a machine that
+/// answers for all three is unlikely to really have them.
+///
+/// The last byte is shifted by one and two thirds of its range, so `.10` gives `.95` and `.180`.
+/// VIPs are skipped, because a leader may really have all of those.
 pub fn far_from(address: IpAddr, is_vip: impl Fn(&IpAddr) -> bool) -> [IpAddr; 2] {
     let next = |distance: u8, taken: IpAddr| {
         let mut further = (0..=u8::MAX).map(|more| shifted(address, distance.wrapping_add(more)));

@@ -9,8 +9,9 @@ use crate::election::time::Timestamp;
 /// handover, a restart of the leader's daemon or a busy machine causes fewer misses.
 const MISSES: u32 = 5;
 
-/// How many of the required misses may be seconds in which no probe was sent. An outage is thus
-/// detected as quickly with a probe every three seconds as with one every second.
+/// When probes start to go unanswered, each second since the last answered probe counts as a miss
+/// too, up to this many. An outage is thus detected as quickly with a probe every three seconds as
+/// with one every second.
 const MAX_UNPROBED_SECONDS: u32 = 2;
 
 /// How many probes in a row must be answered before an unreachable VIP is considered reachable
@@ -79,8 +80,8 @@ impl AnswerCount {
         self.misses + 1 >= MISSES
     }
 
-    /// Returns whether the last probe contradicts the current verdict, so that the next probe
-    /// should be sent soon.
+    /// Returns whether the last probe suggests that the VIP's reachability is changing, such as a
+    /// miss after a series of replies. The next probe should then be sent soon.
     pub(crate) const fn is_changing(&self) -> bool {
         match self.verdict {
             Some(Reachability::SilentSince(_)) => self.answers > 0,
@@ -88,7 +89,7 @@ impl AnswerCount {
         }
     }
 
-    /// Combines the verdicts of a group's VIPs. The group is unreachable if any VIP is, and
+    /// Combines the reachability of a group's VIPs. The group is unreachable if any VIP is, and
     /// reachable only if all are.
     pub(crate) fn verdict_of(all: &[Self]) -> Option<Reachability> {
         let silences = all.iter().filter_map(|one| match one.verdict? {

@@ -41,13 +41,13 @@ use crate::vip::announce::Announcing;
 use crate::vip::announce::Schedule;
 use crate::vip::rate_limit::RateLimit;
 
-/// How long before its end the VIP's lifetime is refreshed, if no new confirmation has caused an
-/// earlier refresh. The kernel may expire the VIP 20 ms early, and this task may run late.
+/// How long before it expires the VIP's lifetime (`valid_lft`) is refreshed at the latest. The
+/// margin is needed because the kernel may expire the VIP 20 ms early, and this task may run late.
 const REFRESH_AHEAD: Duration = Duration::from_millis(300);
 
-/// A new confirmation refreshes the VIP's lifetime only once at most this much of it is left, or a
-/// third if that is more. Refreshes are kept rare because the kernel scans all addresses of the
-/// interface for each one.
+/// When the lease has been extended, the VIP's lifetime is not refreshed until only this much of it
+/// is left, or a third of it if that is more. Refreshes are kept rare because the kernel scans all
+/// addresses of the interface for each one.
 const CONFIRMED_AHEAD: Duration = Duration::from_secs(3);
 
 /// The pause before a failed step is tried again.
@@ -56,7 +56,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// How many times an add is tried before this host is reported as unable to hold the VIP.
 const ADD_TRIES: u32 = 3;
 
-/// For how long this host is reported as unable to hold the VIP after the VIP was refused.
+/// After an add has failed repeatedly, or another machine was found with the VIP, this host is
+/// reported as unable to hold the VIP for this long.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
 /// How often to poll for changes that the kernel sends no notification for, such as IPv6 being
@@ -66,8 +67,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// For how long an unanswered probe remains valid as evidence that no other machine has the VIP.
 const PROBE_VALIDITY: Duration = Duration::from_secs(1);
 
-/// The blocker's message after IPv6 duplicate address detection has found another machine with the
-/// VIP.
+/// The reason shown to the operator when this host cannot hold the VIP, because IPv6 duplicate
+/// address detection has found it on another machine.
 const DUPLICATE: &str = "another machine has the VIP (found by IPv6 duplicate address detection); find that machine \
      with `ip -6 neighbour` or `ndisc6` on another host, and remove the VIP there";
 
@@ -75,8 +76,8 @@ const DUPLICATE: &str = "another machine has the VIP (found by IPv6 duplicate ad
 /// program may keep doing so forever.
 const RESTORE_RATE: RateLimit = RateLimit::new(5, Duration::from_millis(500));
 
-/// The rate limit for limiting the VIP's lifetime again after another program has lengthened it.
-/// Until that is done, the kernel would not remove the VIP in time.
+/// How often the daemon may shorten the VIP's lifetime again after another program has lengthened
+/// it. The limit is generous, because until then the kernel would not remove the VIP in time.
 const RESTORE_LIFETIME_RATE: RateLimit = RateLimit::new(20, Duration::from_millis(50));
 
 /// One operation that the VIP task performs on the kernel or the network.
@@ -130,14 +131,16 @@ pub struct Reconciler {
     /// The last read of the kernel's state, updated with the steps that the kernel has acknowledged
     /// since.
     seen: Option<Observed>,
-    /// Whether `seen` was read or updated since the task last waited.
+    /// Whether the cached kernel state was read or updated since the task last slept, and so can be
+    /// taken as current.
     fresh: bool,
     /// The lifetime that the VIP was last given. `None` until the VIP is added or refreshed, and
     /// again once it is no longer meant to be up.
     given_lifetime: Option<GivenLifetime>,
     announce: Option<Schedule>,
-    /// The MAC address and the value of [`ObservedLink::moves`] at the last announcement. A change
-    /// of either starts a new burst.
+    /// The interface's MAC address, and its count of path changes ([`ObservedLink::moves`]), at the
+    /// last announcement of the VIP. If either changes, the neighbours' tables are outdated, so a
+    /// new burst of announcements starts.
     announced_path: Option<([u8; 6], u32)>,
     /// When the last probe of the VIP finished without a reply.
     probed_at: Option<Timestamp>,
@@ -158,14 +161,17 @@ struct GivenLifetime {
     at: Timestamp,
     /// When the lifetime ends. `None` if the kernel never removes the VIP by itself.
     ends: Option<Timestamp>,
-    /// Whether the fence mutes the VIP at `ends`.
+    /// Whether nftables (the fence) starts to drop the VIP's packets when this lifetime ends.
     is_fenced: bool,
 }
 
 impl GivenLifetime {
-    /// Returns whether this lifetime still suits `lease`: both or neither rely on the fence, and
-    /// the fence's deadline is not after the lease's end. If not, the lease's parameters have
-    /// changed, for example to a shorter lock-delay, and the VIP must be refreshed at once.
+    /// Returns whether the lifetime that the VIP was given is still valid under `lease`. If not,
+    /// the lease's parameters have changed, for example to a shorter lock-delay, and the VIP must
+    /// be refreshed at once.
+    ///
+    /// The two must agree on whether nftables (the fence) ends the VIP. If it does, its deadline
+    /// must not be after the end of the lease.
     fn fits(&self, lease: &Lease) -> bool {
         let is_late = || self.ends.is_none_or(|ends| ends > lease.end());
         self.is_fenced == lease.params().is_fenced() && !(self.is_fenced && is_late())
@@ -221,7 +227,8 @@ impl Reconciler {
         }
     }
 
-    /// Returns the report to send while the VIP is not up because its [`Step::Add`] has to wait.
+    /// Returns the report for the election while a [`Step::Add`] is being delayed, so that the VIP
+    /// is not up yet.
     pub fn report_while_waiting(
         &self,
         now: Timestamp,
@@ -230,8 +237,9 @@ impl Reconciler {
         Some(self.report(now, desired, self.seen.as_ref()?))
     }
 
-    /// Returns whether this daemon's VIP has certainly not expired yet, so that no other program's
-    /// copy can have replaced it.
+    /// Returns whether the VIP that this daemon added has certainly not expired yet. It can then be
+    /// removed without reading the kernel first, because it cannot have been replaced by another
+    /// program's copy.
     fn cannot_have_expired(&self, now: Timestamp) -> bool {
         let lasts = |ends: Timestamp| now + REFRESH_AHEAD < ends;
         self.given_lifetime
@@ -243,8 +251,9 @@ impl Reconciler {
     pub fn record_observed(&mut self, now: Timestamp, seen: Observed, own: OwnAddress) {
         let has_lifetime = self.given_lifetime.is_some();
         if self.restore.record(now, own, has_lifetime, seen.is_held()) {
-            // Delay the re-add: NetworkManager removes the VIP first, and the host's own address
-            // some milliseconds later.
+            // Another program has just removed the VIP. Pause before adding it again: if
+            // NetworkManager is taking the connection down, it removes the host's own address a few
+            // milliseconds later, and the VIP must then stay off.
             self.not_before = now + RETRY_PAUSE;
         }
         let before = self.duplicates.replace(seen.duplicates);
@@ -260,8 +269,9 @@ impl Reconciler {
     fn plan(&mut self, now: Timestamp, desired: &DesiredVipState, seen: &Observed) -> Option<Step> {
         let ours = seen.vips.iter().find(|vip| vip.ours);
         if desired.target == VipTarget::Kept {
-            // Remove the VIP only if another program has lengthened its lifetime. The kernel would
-            // then not remove it in time, and perhaps nothing else would.
+            // The VIP is to be left alone until its lifetime expires. The exception is a VIP whose
+            // lifetime another program has lengthened: the kernel would not remove it in time, so
+            // remove it now.
             return ours
                 .filter(|vip| vip.state == VipState::Changed && self.may_act(now))
                 .map(|vip| Step::Remove { prefix: vip.prefix });
@@ -325,8 +335,8 @@ impl Reconciler {
         }
         match vip.state {
             VipState::Tentative | VipState::Duplicate => None,
-            // The next step adds the VIP again, which places it after the interface's other
-            // addresses.
+            // The VIP's prefix length or position harms the interface's other addresses. Remove it,
+            // so that the next step adds it again, correctly and at the end of the address list.
             VipState::Misplaced
                 if self.may_replace(now, lease, seen) && self.restore_rate.next(now) <= now =>
             {
@@ -451,11 +461,11 @@ impl Reconciler {
         at.into_iter().filter(|at| *at > now).min()
     }
 
-    /// Returns when to refresh the VIP's lifetime.
+    /// Returns when to refresh the VIP's lifetime in the kernel.
     ///
-    /// After a new confirmation, that is at once, unless much of the lifetime is left. Without one,
-    /// it is shortly before the lifetime ends, or the last instant at which the lease still allows
-    /// a lifetime of one second, whichever is earlier.
+    /// If the lease has been extended since the last refresh, that is at once, unless much of the
+    /// lifetime is left. Otherwise it is shortly before the lifetime ends, but no later than the
+    /// last instant at which the lease has room for a lifetime of one second.
     fn refresh_at(&self, lease: &Lease) -> Timestamp {
         match &self.given_lifetime {
             Some(given_lifetime) if !given_lifetime.fits(lease) => Timestamp::ZERO,
@@ -465,8 +475,9 @@ impl Reconciler {
                     return lease.end();
                 };
                 let last = lease.last_refresh().max(lease.confirmed_at());
-                // The last planned refresh of this lease is done. Another one would gain only the
-                // time that has passed since.
+                // The lifetime was already refreshed at the last useful instant of this lease. Plan
+                // no further refresh until the lease is extended, because it would gain almost
+                // nothing.
                 if given_lifetime.at >= last {
                     return lease.end();
                 }
@@ -479,18 +490,21 @@ impl Reconciler {
         }
     }
 
-    /// Returns when to start relying on the fence for the rest of a long lease: just before the
-    /// VIP's lifetime would end ahead of the lease. Returns `None` if the lifetime reaches the end
-    /// of the lease, or if there is no working fence.
+    /// Returns when to let nftables (the fence) end the VIP instead of its lifetime in the kernel.
+    /// The lifetime expires seconds before a long lease does. Switching just before it expires
+    /// keeps the VIP up for the rest of the lease.
+    ///
+    /// Returns `None` if the lifetime reaches the end of the lease, or if there is no working
+    /// fence.
     fn fence_at(&self, lease: &Lease, seen: &Observed) -> Option<Timestamp> {
         let works = lease.params().may_end_fenced() && !seen.lacks_fence;
         let ends = self.given_lifetime?.ends?;
         (works && ends < lease.end()).then(|| ends.before(REFRESH_AHEAD))
     }
 
-    /// Returns whether a refresh with this lifetime is needed, because it would keep the VIP for
-    /// longer or the current lifetime no longer suits the lease. Even after a new confirmation it
-    /// may gain nothing, because lifetimes are rounded down to whole seconds.
+    /// Returns whether to refresh the VIP with this lifetime: it would keep the VIP for longer, or
+    /// the current lifetime is no longer valid under the lease. Lifetimes are rounded down to whole
+    /// seconds, so a refresh may gain nothing even after the lease was extended.
     fn needs_refresh(&mut self, now: Timestamp, lease: &Lease, lifetime: KernelLifetime) -> bool {
         let Some(given_lifetime) = &mut self.given_lifetime else {
             return true;

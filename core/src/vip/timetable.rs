@@ -12,9 +12,9 @@ use core::time::Duration;
 /// The minimum length of a round, in which each standby probes each VIP once.
 pub const ROUND: Duration = Duration::from_secs(1);
 
-/// The length of a slot for an ARP probe, which allows four probes per second. Of a limit of ten
-/// ARP frames per second, that leaves two for an announcement, one for conflict detection, and
-/// three for the kernel.
+/// The length of one standby's time slot for an ARP probe, which allows about four probes per
+/// second. A switch may limit a port to ten ARP frames per second. The other six are left for
+/// announcements (two), conflict detection (one) and the kernel (three).
 pub const ARP_SLOT: Duration = Duration::from_millis(260);
 
 /// The length of a slot for an NDP probe. It can be short, because ARP inspection does not limit
@@ -29,8 +29,9 @@ pub struct Seat {
     pub standbys: u32,
 }
 
-/// Returns this host's probes within one [`ROUND`] after the wall-clock time `from`, in order. Each
-/// is the delay after `from`, and the VIP's index in `seats`.
+/// Returns the probes that this host must send within one [`ROUND`] after the wall-clock time
+/// `from`, in order. Each item is the delay after `from`, and the index of the VIP to probe.
+/// `seats` has this host's position among the standbys, for each VIP.
 pub fn due(seats: &[Seat], slot: Duration, from: Duration) -> Vec<(Duration, usize)> {
     let width = |seat: &Seat| slot * seat.standbys.max(seat.rank + 1);
     let round = seats.iter().map(width).sum::<Duration>().max(ROUND);

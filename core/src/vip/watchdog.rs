@@ -21,8 +21,8 @@ use crate::election::time::Timestamp;
 const NOT_ADDED: &str = "the kernel did not add the VIP within one lock-delay, because its network configuration \
      (rtnl) or nftables is locked; look for a hung driver, ethtool or nft in `dmesg` and `ps`";
 
-/// Returns when the fence must mute the VIPs under this desired state. `None` means that the
-/// deadline set by the previous process stays.
+/// Returns when nftables (the fence) must start to drop the VIPs' packets under this desired state.
+/// `None` means that the deadline set by the previous process stays.
 pub fn mute_at(desired: &DesiredVipState) -> Option<Timestamp> {
     match &desired.target {
         VipTarget::HeldUntil(lease) => Some(lease.end()),
@@ -35,14 +35,16 @@ pub fn mute_at(desired: &DesiredVipState) -> Option<Timestamp> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Watchdog {
     deadline: Option<Timestamp>,
-    /// The version of the last desired state that removed the VIPs. Older reports are not trusted:
-    /// a VIP that was up then may be gone, and has not been announced in this tenure.
+    /// The version of the last desired state that asked for the VIPs to be removed. A report up to
+    /// that version does not prove that the VIPs are up now: they may have been removed since, and
+    /// have not been announced since this host became the leader again.
     removed_by: Option<u64>,
 }
 
 impl Watchdog {
-    /// Returns a report with a blocker, on behalf of the VIP task, if that task has not brought the
-    /// VIPs up in time.
+    /// Checks whether the task that adds the VIPs has failed to bring them up in time. If so,
+    /// returns a report in that task's place, which says that this host cannot hold the VIPs and so
+    /// makes the leader step down.
     ///
     /// `last` is the task's newest report, and `is_adding` is true while an add is in flight. Call
     /// this for every desired state; the election publishes several per lease.

@@ -23,7 +23,8 @@ pub struct Observed {
     pub lacks_ipv6: bool,
     /// How many times duplicate address detection has found another machine with the VIP.
     pub duplicates: u32,
-    /// Whether the fence's nftables rules have been removed, so that nothing mutes the VIP.
+    /// Whether this daemon's nftables rules (the fence) have been removed, so that nothing would
+    /// drop the VIP's packets when the lease ends.
     pub lacks_fence: bool,
     /// The name of an interface on which another program has added the VIP, if any. That copy
     /// answers regardless of the lease.
@@ -45,9 +46,10 @@ impl Observed {
         if !link.up {
             return Some(Blocker::InterfaceDown);
         }
-        // A foreign copy blocks only a host that has not added the VIP yet. If a leader stepped
-        // down for a foreign copy, its successor would put the VIP on a second host. The same
-        // applies if the daemon's own copy has lost its ownership tag.
+        // If another program has put the VIP on this interface, this host must not start to lead.
+        // But a leader that has already added the VIP continues: if it stepped down, that copy
+        // would stay, and the successor would put the VIP on a second host. This also covers a VIP
+        // that this daemon added, but that has lost the tag which marks it as ours.
         if !has_lifetime && !self.vips.is_empty() && !self.is_held() {
             return Some(Blocker::Foreign);
         }

@@ -12,7 +12,8 @@ use core::time::Duration;
 use super::{POLL_INTERVAL, REFUSED_PAUSE, RETRY_PAUSE};
 use crate::election::time::Timestamp;
 
-/// The blocker's message while this host waits for its own address to return.
+/// The reason shown to the operator while this host cannot hold the VIP, because the interface has
+/// lost the host's own address.
 pub(super) const EMPTIED: &str = "the interface has just lost this host's own IP address; if its network connection was taken \
      down, bring it up again";
 
@@ -32,7 +33,8 @@ pub struct OwnAddress {
 pub(super) enum Wait {
     /// The loss is recent, so the leader keeps the lock.
     Tolerated,
-    /// The loss has lasted too long, so this host reports a blocker and another host should lead.
+    /// The host's own address has been gone for too long, so this host reports that it cannot hold
+    /// the VIP, and another host should lead.
     Blocked,
 }
 
@@ -41,8 +43,9 @@ pub(super) struct RestoreWait {
     own: OwnAddress,
     /// When the host's own address disappeared, if that happened while the VIP was meant to be up.
     lost_at: Option<Timestamp>,
-    /// The configured lock-delay of the last lease. An outage of up to that length disturbs clients
-    /// less than moving the VIP.
+    /// The lock-delay of the last lease. The leader waits at least this long for its own address to
+    /// return before it steps down, because so short an outage disturbs clients less than moving
+    /// the VIP.
     pub(super) lock_delay: Duration,
     /// Whether the VIP was up at the last read of the kernel, or after the last step.
     pub(super) is_up: bool,
