@@ -24,7 +24,7 @@
 //!   unmuted after a response that would have extended the lease.
 //!
 //! Every lease counts from a confirmation, or from the other members' 503s or promises. A standby's
-//! other reads are *stale reads* (`look` in identifiers), which may show an old state.
+//! other reads are *stale reads*, which may show an old state.
 //!
 //! docs/design/safety.md lists the assumptions and the limits of this argument.
 
