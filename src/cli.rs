@@ -55,8 +55,8 @@ pub struct Cli {
     pub names: Vec<String>,
     /// The flags that configure the daemon.
     pub flags: Flags,
-    /// The number of trailing arguments that were ignored, for compatibility with Go's flag
-    /// package.
+    /// The number of trailing command-line arguments that were ignored. As in Go's flag package,
+    /// the daemon stops parsing at the first argument that is not a flag.
     pub ignored: usize,
     pub to: Option<String>,
     pub daemon: Option<String>,
@@ -141,9 +141,11 @@ impl Cli {
         prefix.parse::<u8>().ok().and(address.parse().ok())
     }
 
-    /// Returns the raw value of `--ip` if it names the VIP to retire or resume. Together with
-    /// `--interface`, `--ip` instead defines a group without a config file, as it does for the
-    /// daemon.
+    /// Returns the unparsed value of `--ip`, if it names the VIP that `retire` or `resume` should
+    /// act on.
+    ///
+    /// Returns `None` if `--interface` is also given, or in Patroni mode. `--ip` then has the same
+    /// meaning as for the daemon: it configures the VIP without a config file.
     fn tombstone_argument(&self) -> Option<&str> {
         let takes_vip = matches!(self.command, Some(Command::Retire | Command::Resume));
         let is_alone = self.flags.get(INTERFACE.name).is_none() && !self.follows();

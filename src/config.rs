@@ -147,8 +147,9 @@ pub struct Config {
     /// Whether the process keeps all its privileges, so that hooks and the health command inherit
     /// them.
     pub(crate) keeps_privileges: bool,
-    /// Whether any config file sets `machine-file`. If so, a VIP that the group has never held is
-    /// added only after the full wait for conflicting hosts.
+    /// Whether any config file sets `machine-file`, which marks a file that is copied unchanged to
+    /// all hosts. If so, the daemon adds a VIP that is new to its group only after probes have
+    /// shown that no other machine uses it.
     pub(crate) has_machine_file: bool,
     /// Warnings about other files in the config file's directory, such as a leftover copy. Only
     /// collected for a config file that sets `machine-file`.
@@ -227,8 +228,10 @@ pub struct Session {
     pub ttl: Duration,
     /// The lock-delay: at most 60 s, and at least 1 s with [`Config::manage_vip`].
     pub lock_delay: Duration,
-    /// The lock-delay while fast takeover is enabled, that is, while the peers that vouch for the
-    /// leader may take over its lock. Unlike `lock_delay`, it keeps a configured value below 1 s.
+    /// The lock-delay for a fast takeover, in which a standby takes the lock once the leader's
+    /// heartbeats stop, without waiting for its session to expire.
+    ///
+    /// This can be below 1 s, whereas `lock_delay` replaces such a short value with 3 s.
     pub direct_lock_delay: Duration,
     /// Whether `lock-delay` was set explicitly, rather than left at its default.
     pub chose_lock_delay: bool,
@@ -251,8 +254,8 @@ pub enum CheckMode {
 /// Whether the kernel removes the VIP by itself when the daemon stops refreshing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KernelLease {
-    /// The kernel removes the VIP of a dead or frozen daemon, provided that the leader's lease is
-    /// long enough to be enforced that way.
+    /// The kernel removes the VIP if the daemon dies or freezes. This needs a lease (the time for
+    /// which the leader may keep the VIP) that is long enough for the kernel to enforce.
     Auto,
     /// The kernel never removes the VIP, so a killed or frozen daemon leaves it on the interface.
     Off,
@@ -339,9 +342,11 @@ pub(crate) fn load_without_secrets(
     load_up_to(MAX_GROUPS, Mode::WithoutSecrets, flags, sources)
 }
 
-/// Like [`load`], but for the flags and files of an already running daemon: empty and repeated
-/// health options are tolerated. Version 0.8 accepts those, and operators must still be able to
-/// inspect and drain a 0.8 daemon whose upgrade was refused because of them.
+/// Loads the configuration of a daemon that is already running. Unlike [`load`], this tolerates
+/// empty and repeated health options.
+///
+/// Version 0.8 accepts such options. If they block the upgrade of a 0.8 daemon, operators must
+/// still be able to inspect and drain that daemon with the new binary.
 pub(crate) fn load_active(flags: &Flags, sources: &Sources<'_>) -> Result<Config, Problems> {
     load_up_to(MAX_GROUPS, Mode::Active, flags, sources)
 }
@@ -369,9 +374,9 @@ impl Config {
         self.groups.len() > 1 || self.directory.is_some()
     }
 
-    /// Returns whether the configuration enables vouching, by which peers let a leader keep the VIP
-    /// while the store is unreachable. This host then both gives and accepts such promises,
-    /// provided that it also has a machine ID.
+    /// Returns whether the configuration enables vouching: hosts promise the leader not to take its
+    /// lock, so that it can keep the VIP while the store is unreachable. To give and accept such
+    /// promises, this host also needs a machine ID.
     pub(crate) const fn vouches(&self) -> bool {
         self.manage_vip
             && self.follow.is_none()

@@ -77,8 +77,9 @@ pub(crate) fn local_problem() -> Option<String> {
     Some(format!("{}; {}", problem.what, problem.remedy))
 }
 
-/// Returns a problem if the unit's user cannot execute the first `etcd` on its path, so that the
-/// member runs a different binary than the operator may expect. This does not endanger failover.
+/// Returns a problem if the etcd service skips the first `etcd` binary on its path, because its
+/// user may not execute it, and runs a later one. That may surprise the operator, but does not
+/// endanger failover.
 pub(crate) fn skipped_binary() -> Option<EtcdProblem> {
     inaccessible_binary().filter(|_| Path::new(SETTINGS).exists() && etcd::binary().is_some())
 }

@@ -28,7 +28,8 @@ const SCRIPTS: [(&str, &str); 3] = [
 /// and fail without a terminal.
 const TEMPLATE: &str = "usr/share/vip-elector/vip.yml";
 
-/// Builds a package from the tree, in the directory `out`, and returns its path.
+/// Builds the `.deb` from the files staged in `work`, writes it to the directory `out`, and returns
+/// its path.
 pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathBuf> {
     let tree = &work.tree();
     let version = format!("{}-1", release.version);
@@ -102,8 +103,8 @@ fn documents(release: &Release, version: &str, tree: &Path) -> anyhow::Result<()
     put_compressed(tree, &format!("{DOC}/changelog.Debian"), &entry)
 }
 
-/// Returns the license as a paragraph of the copyright format: each line is indented, and an empty
-/// line is a dot. Its first four lines (title and copyright) are left out.
+/// Formats the license text for Debian's `copyright` file: each line is indented, and an empty line
+/// becomes a dot. The first four lines (title and copyright) are left out.
 fn indented(text: &str) -> String {
     let line = |line: &str| match line {
         "" => " .\n".to_owned(),

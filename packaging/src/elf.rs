@@ -7,8 +7,8 @@ use anyhow::{Context, bail, ensure};
 
 use crate::tool;
 
-/// Returns Debian's `Depends` for a program. It asks for the version of the C library whose symbols
-/// the program uses.
+/// Returns the Debian `Depends` field for a binary. The minimum glibc version in it is derived from
+/// the symbols that the binary uses.
 pub fn debian_dependencies(program: &Path) -> anyhow::Result<String> {
     packages(&objdump("-p", program)?, &objdump("-T", program)?)
 }

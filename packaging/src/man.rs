@@ -91,7 +91,8 @@ fn option(flag: &Arg) -> String {
     format!(".TP\n\\fB\\-\\-{long}\\fR{value}\n{help}")
 }
 
-/// Turns a line of help into a sentence, followed by the default that the line gives in brackets.
+/// Converts a flag's help text into a sentence for the man page. A `[default: X]` suffix becomes
+/// "Default: X."
 fn sentence(help: &str) -> String {
     let (words, note) = match help.split_once(" [default: ") {
         Some((words, default)) => (
@@ -111,12 +112,13 @@ fn escaped(text: &str) -> String {
     }
 }
 
-/// Escapes dashes, so that they are shown as the dashes that a user types, and not as hyphens.
+/// Escapes `-` for roff, which would otherwise render it as a typographic hyphen that cannot be
+/// pasted into a shell.
 fn dashes(text: &str) -> String {
     text.replace('-', "\\-")
 }
 
-/// Returns the day of a time, in UTC, by Howard Hinnant's `civil_from_days`.
+/// Formats a Unix timestamp as a UTC date, using Howard Hinnant's `civil_from_days` algorithm.
 fn day(epoch: u64) -> String {
     let days = epoch / 86_400 + 719_468;
     let (era, of_era) = (days / 146_097, days % 146_097);

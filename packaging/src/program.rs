@@ -79,8 +79,9 @@ pub fn portable(architecture: &str) -> anyhow::Result<PathBuf> {
     Ok(directory.join(target).join("release/vip-elector"))
 }
 
-/// Returns a Cargo command without the `CARGO_PKG_*` and `CARGO_MANIFEST_*` variables of the outer
-/// Cargo. The `ring` crate's build script tracks them, so it and its dependents would be rebuilt.
+/// Returns a Cargo command without the `CARGO_PKG_*` and `CARGO_MANIFEST_*` variables that this
+/// tool inherits from `cargo run`. The build script of the `ring` crate tracks those variables, so
+/// passing them on would rebuild `ring` and its dependents.
 pub fn cargo() -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (name, _) in std::env::vars_os() {

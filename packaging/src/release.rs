@@ -21,8 +21,8 @@ pub struct Release {
 }
 
 impl Release {
-    /// Returns the release of this source. Its time is `$SOURCE_DATE_EPOCH`, or else that of the
-    /// last commit.
+    /// Returns the release metadata for this checkout. The timestamp is `$SOURCE_DATE_EPOCH`, or
+    /// else the time of the last commit.
     pub fn from_source() -> anyhow::Result<Self> {
         let epoch = match std::env::var("SOURCE_DATE_EPOCH") {
             Ok(text) => text,
@@ -57,7 +57,7 @@ impl Release {
             .collect()
     }
 
-    /// Returns the date in UTC, in a format of date(1).
+    /// Returns the release date in UTC. `format` is a format string for date(1).
     pub fn date(&self, format: &str) -> anyhow::Result<String> {
         let date = tool::run(
             Command::new("date")

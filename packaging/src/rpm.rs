@@ -14,7 +14,8 @@ use crate::tree::DOC;
 use crate::work::Work;
 use crate::{completions, tool};
 
-/// Builds a package from the tree, in the directory `out`, and returns its path.
+/// Builds the RPM from the files staged in `work`, writes it to the directory `out`, and returns
+/// its path.
 pub fn build(release: &Release, work: &Work, out: &Path) -> anyhow::Result<PathBuf> {
     let tree = &work.tree();
     let architecture = Architecture::of(&tree.join("usr/bin/vip-elector"))?

@@ -1,5 +1,5 @@
-//! Applier: lays out the files of a package below a directory, as they will be below `/`. Each
-//! package format adds the files that only it has.
+//! Applier: stages a package's files in a directory that mirrors the target's `/`. The deb and RPM
+//! builders then add their own files.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -22,7 +22,7 @@ pub const DOC: &str = "usr/share/doc/vip-elector";
 /// The configuration file. Once it is installed, it belongs to the operator.
 pub const CONFIGURATION: &str = "etc/vip-elector/vip.yml";
 
-/// Writes all files that both formats have in the same place.
+/// Writes the files that have the same path in the deb and the RPM to the staging directory `tree`.
 pub fn lay_out(release: &Release, daemon: &Path, tree: &Path) -> anyhow::Result<()> {
     let root = root();
     let binary = fs::read(daemon).with_context(|| format!("cannot read {}", daemon.display()))?;
@@ -35,7 +35,8 @@ pub fn lay_out(release: &Release, daemon: &Path, tree: &Path) -> anyhow::Result<
     fs::set_permissions(followers, fs::Permissions::from_mode(0o755))?;
     for file in files(&root.join("systemd"))? {
         let text = read(&root.join("systemd").join(&file))?;
-        // The units are written for a manual installation, which is below /usr/local.
+        // The systemd units in the repository refer to `/usr/local/bin`, for manual installations.
+        // Packages install to `/usr/bin`.
         let text = text.replace("/usr/local/bin/", "/usr/bin/");
         let place = match file.extension() {
             Some(kind) if kind == "service" || kind == "socket" => {

@@ -78,8 +78,9 @@ fn of_elector(cli: &Cli) -> Option<String> {
             "without a configuration file, --ip, --interface and --trigger-key are all required";
         return Some(why.to_owned());
     }
-    // Allow both flags if `--ip` is set too: `--trigger-key` may then come from the daemon's own
-    // flags, which are prepended to the command's.
+    // `--daemon` and `--trigger-key` both select a group, so reject the combination unless `--ip`
+    // is set too. A daemon without a config file is started with `--ip` and `--trigger-key`, and
+    // its flags are prepended to the command's.
     (cli.daemon.is_some() && has(TRIGGER_KEY.name) && !has(IP.name))
         .then(|| "--daemon and --trigger-key cannot be used together".to_owned())
 }

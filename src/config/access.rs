@@ -129,8 +129,8 @@ fn written_token(reader: &mut Reader<'_>) -> Option<Source> {
         return Some(Source::Value(token));
     }
     let file = reader.filled_flag(&TOKEN_FILE).map(Source::File);
-    // The precedence matches vip-manager, whose own `consul-token` overrides the `CONSUL_*`
-    // variables.
+    // Try the token's sources in order of precedence. In Patroni mode, the `consul-token` setting
+    // overrides the `CONSUL_*` variables, as it does in vip-manager.
     file.or_else(|| reader.for_follower(key).map(Source::Value))
         .or_else(|| token_from_environment(reader))
         .or_else(|| reader.vip_environment(key).map(Source::Value))

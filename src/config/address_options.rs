@@ -21,8 +21,8 @@ pub struct AddressOptions {
     /// How long to probe the network for any machine that has the VIP before adding it; at most 2
     /// s. `None` if `probe-before-takeover` is `auto` or `0s`.
     pub probe: Option<Duration>,
-    /// Whether to probe, before taking the lock, if another host of the group still has the VIP
-    /// (`probe-before-takeover: auto`).
+    /// Whether this host probes the VIP before taking the lock, to check that no other host of the
+    /// group still has it (`probe-before-takeover: auto`).
     pub probes_hosts: bool,
     /// Whether clients' connections to the previous leader are reset when the VIP moves, so that
     /// they reconnect at once.

@@ -66,8 +66,8 @@ impl Group {
     /// must have the same trigger key.
     pub fn changes_needing_restart(&self, next: &Self) -> Vec<Change> {
         let mut changes = differences(self.fixed_settings(), &next.fixed_settings());
-        // Explicitly setting `lock-delay` to its default value also changes the lease parameters,
-        // so it is a change too.
+        // An explicit `lock-delay` gives the leader different lease timing than the same value by
+        // default. So if the value is unchanged, still report a switch between set and unset.
         if self.session.shown_lock_delay() == next.session.shown_lock_delay() {
             let [from, to] = [self, next].map(|group| {
                 let state = if group.session.chose_lock_delay {
@@ -106,8 +106,10 @@ impl fmt::Display for Change {
     }
 }
 
-/// Returns the settings whose values differ between `from` and `to`. A setting that is only in one
-/// list is skipped, because the option that enables it is reported instead.
+/// Returns the settings whose values differ between `from` and `to`.
+///
+/// A setting that is in only one list is skipped. That happens when the option that it depends on
+/// was switched on or off, which is itself reported as a change.
 fn differences(from: Vec<Fixed>, to: &[Fixed]) -> Vec<Change> {
     let change = |from: Fixed| {
         let is_same = |to: &&Fixed| (to.name, to.why) == (from.name, from.why);

@@ -15,8 +15,11 @@ use super::text::plain;
 use super::{Group, Sources, files};
 
 /// The directories in which systemd keeps a symlink for each enabled service and for each running
-/// unit. They are read because the sandboxed daemon cannot query systemd, and a service's runtime
-/// directory may be left over from a failed start.
+/// unit.
+///
+/// They tell the daemon which config files are in use. Its sandbox prevents it from querying
+/// systemd, and a service's runtime directory is no evidence, since a failed start can leave one
+/// behind.
 const ENABLED: &str = "/etc/systemd/system/multi-user.target.wants";
 const RUNNING: &str = "/run/systemd/units";
 

@@ -159,7 +159,8 @@ fn number(digits: &str) -> Result<u128, ParseError> {
     if digits.is_empty() {
         return Ok(0);
     }
-    // More than 64 bits are too long in any unit, and 64 bits times an hour fit into 128 bits.
+    // Limit the number to 64 bits. A larger one is too long a duration in any unit, and the limit
+    // keeps the conversion to nanoseconds from overflowing a `u128`.
     digits
         .parse::<u64>()
         .map(u128::from)

@@ -304,9 +304,11 @@ fn value(reader: &mut Reader<'_>) -> Option<Written> {
     reader.parse(name, &written, trigger_value)
 }
 
-/// Returns the default trigger value, which is the host name. The full name is used if vip-manager
-/// or Patroni is involved, because the trigger key's value is then compared with it. Otherwise the
-/// value is only for display, and the short name is enough.
+/// Returns the default for this host's name in the group (`trigger-value`), which is the system's
+/// host name.
+///
+/// If vip-manager or Patroni is involved, the full host name is used, because it must match the
+/// name that they use. Otherwise the name is only displayed, so it is cut at the first dot.
 fn host_name(reader: &mut Reader<'_>) -> Option<Written> {
     let (full, findings) = (reader.sources.host_name, &mut reader.findings);
     let name = match reader.manage_vip && reader.follows.is_none() {

@@ -133,13 +133,14 @@ impl<'a> Reader<'a> {
         Some(Written::new(typed.to_owned(), Origin::Flag(option.flag)))
     }
 
-    /// Returns the flag of an option, if it was given and is not empty. `--check-id=$CHECK_ID` is
-    /// empty if the variable is not set.
+    /// Returns the value of an option's flag, treating an empty value as unset. A systemd unit
+    /// passes an empty value if it has `--check-id=$CHECK_ID` and the variable is not set.
     pub(super) fn filled_flag<T>(&self, option: &OwnOption<T>) -> Option<Written> {
         self.flag(option).filter(|typed| !typed.value.is_empty())
     }
 
-    /// Like [`Self::filled_flag`], for a flag that has no key in the `vip-elector:` mapping.
+    /// Returns the value of a flag that has no equivalent in the config file's `vip-elector:`
+    /// mapping, such as `--token`. An empty value is treated as unset.
     pub(super) fn other_flag(&self, flag: &Flag) -> Option<Written> {
         let typed = self.flags.get(flag.name).filter(|text| !text.is_empty())?;
         Some(Written::new(typed.to_owned(), Origin::Flag(flag.flag)))

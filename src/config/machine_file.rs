@@ -1,9 +1,10 @@
-//! Pure: merges host-specific settings into a shared config file, which is identical on all hosts
-//! and is recognised by its `machine-file` option.
+//! Pure: merges host-specific settings into a config file that is identical on all hosts. A group's
+//! settings then come from up to three files:
 //!
-//! The machine file holds this host's own settings, such as its name. The shared file must not
-//! repeat any of them, because copying it would then give two hosts the same name. An optional file
-//! with the shared file's name in the subdirectory `local` overrides both on this host.
+//! - The shared file, such as `vip.yml`, is recognised by its `machine-file` option.
+//! - The machine file, which that option names, has this host's own settings, such as its name. The
+//!   shared file must not repeat them, because copying it would then give two hosts the same name.
+//! - The optional `local/vip.yml` overrides both on this host.
 
 use std::io;
 use std::net::SocketAddr;

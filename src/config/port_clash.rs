@@ -32,7 +32,8 @@ pub(crate) fn port_clash(config: &Config, sources: &Sources<'_>) -> Option<Strin
     others.find_map(|(path, follows)| {
         let other = load_without_secrets(&unit_flags(&path, follows), sources).ok()?;
         let theirs = listen_address(&other)?;
-        // The loader itself reports two shared files with the same address.
+        // If both files set `machine-file` and have the same heartbeat address, loading the
+        // configuration already reports the conflict, so do not warn again.
         let is_reported = config.has_machine_file && other.has_machine_file && own == theirs;
         (overlap(own, theirs) && !is_reported && !is_copy(config, &other)).then(|| {
             format!(
@@ -45,8 +46,8 @@ pub(crate) fn port_clash(config: &Config, sources: &Sources<'_>) -> Option<Strin
     })
 }
 
-/// Returns the UDP address that the daemon would open. A follower of a Hetzner failover IP opens
-/// none.
+/// Returns the UDP address on which the daemon would listen for heartbeats, if any. In Patroni mode
+/// with a Hetzner failover IP, the daemon opens no such port.
 fn listen_address(config: &Config) -> Option<SocketAddr> {
     let opens_port = config.follow.is_none() || config.manage_vip;
     Some(config.peers.filter(|_| opens_port)?.listen)
@@ -63,9 +64,11 @@ fn unit_flags(path: &Path, follows: bool) -> Flags {
     flags
 }
 
-/// Returns whether both configurations have a group in common, as a file and its backup do. Such
-/// files are not meant to run together. Followers may share a trigger key, so their VIPs must match
-/// too.
+/// Returns whether both configurations describe the same group, as a file and its backup do. Such
+/// files are not meant to run together.
+///
+/// Groups are compared by trigger key. In Patroni mode, different groups may watch the same key, so
+/// their VIPs must match too.
 fn is_copy(config: &Config, other: &Config) -> bool {
     config.groups.iter().any(|own| {
         other.groups.iter().any(|theirs| {

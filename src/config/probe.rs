@@ -201,8 +201,9 @@ fn without_weights<'a>(
         {
             let mut written = weight.with_value(format!("weight {}", number.value));
             words = match rest {
-                // Keep the words of `weight N reverse`, so that the check fails. In keepalived they
-                // invert the check, so dropping them would let it pass when it was meant to fail.
+                // In keepalived, `weight N reverse` inverts the check. Dropping those words would
+                // make the check pass when it was meant to fail. So warn, and keep them as if they
+                // were unit or interface names, which makes the check always fail.
                 [next, ..] if next.value == "reverse" => {
                     written.value.push_str(" reverse");
                     findings.warning(option, &written, WarningKind::ReverseWeight);
@@ -228,8 +229,10 @@ fn url_target(url: &Written, findings: &mut Findings) -> Option<Sourced<ProbeTar
     None
 }
 
-/// Parses a unit name, appending `.service` as systemctl(1) does. Other unit types are rejected,
-/// because only a service can be seen to have stopped while systemd cannot be queried.
+/// Parses a unit name, appending `.service` as systemctl(1) does.
+///
+/// Other unit types, such as mounts or timers, are rejected. When systemd cannot be queried, the
+/// daemon can still detect that a service has stopped, but cannot do so for other units.
 fn unit(text: &str) -> Result<ProbeTarget, Fault> {
     const OTHER_KINDS: [&str; 10] = [
         "automount",

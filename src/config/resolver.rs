@@ -29,17 +29,22 @@ impl Reader<'_> {
         self.get_unless(None, option)
     }
 
-    /// Like [`Self::get`], but if a prerequisite is `unmet`, the option is omitted from the
-    /// `check-config` output, and setting it causes a warning.
+    /// Returns the value of an option that only has an effect together with another setting.
+    ///
+    /// If that other setting is missing, `unmet` has its name. The option is then left out of the
+    /// `check-config` output, and causes a warning if it is set.
     pub(super) fn get_unless<T: Copy>(&mut self, unmet: Unmet, option: &OwnOption<T>) -> T {
         let found = self.option(option);
         self.record(unmet, option, found.as_ref());
         found.map_or(option.syntax.default, |found| found.value)
     }
 
-    /// Records a process-wide option for the `check-config` output and for change detection on
-    /// reload, or only warns if a prerequisite is `unmet`. Per-group options are skipped, because
-    /// their values are read from the finished group.
+    /// Records a process-wide option's value, so that `check-config` can print it and a reload can
+    /// detect a change.
+    ///
+    /// If `unmet` names a missing setting that the option depends on, this only warns that the
+    /// option has no effect. Per-group options are not recorded, because their values are later
+    /// read from the finished group.
     pub(super) fn record<T>(
         &mut self,
         unmet: Unmet,

@@ -84,9 +84,10 @@ pub(super) fn resolve(
     routes
 }
 
-/// Returns whether an IPv6 route overrides both the protocol and the metric. One of these two must
-/// keep vip-elector's value, or the route cannot be distinguished from an equal route of the host's
-/// own.
+/// Returns whether an IPv6 route sets both its own `proto` and its own `metric`.
+///
+/// vip-elector recognises its routes by its default values for these two. If both are overridden,
+/// it cannot tell its route from an identical one in the host's network configuration.
 fn is_unmarked(route: &Route) -> bool {
     route.to.address().is_ipv6()
         && route.metric.is_some()

@@ -19,8 +19,9 @@ use super::{Config, Group};
 /// another host. With more groups, that would be too expensive.
 pub(crate) const MAX_PROMPT_GROUPS: usize = 100;
 
-/// The maximum number of groups for which vouching (peers extending the leader's lease) stays
-/// enabled. With more, maintaining the voter lists would load the store more than the elections do.
+/// The maximum number of groups for which vouching stays enabled, by which peers let a leader keep
+/// its VIP during a store outage. Each leader lists those peers in the store, and with more groups
+/// these writes would cost more than the elections.
 pub(crate) const MAX_VOUCHING_GROUPS: usize = 2000;
 
 /// The maximum number of groups in a process. Every host lists the keys of all groups, and with
@@ -33,8 +34,8 @@ pub(crate) const MANY_GROUPS: usize = 2_000;
 /// A warning is given if a process has more IPv6 VIPs than this.
 pub(super) const MANY_IPV6_ADDRESSES: usize = 500;
 
-/// The maximum number of groups that confirm their locks with the store at the same instant. It is
-/// limited because a new leader's first confirmation queues behind those requests.
+/// The maximum number of groups that send their periodic lock check to the store at the same
+/// instant. A new leader's first check queues behind such a batch, so a larger one would delay it.
 const CONFIRMS_AT_ONCE: usize = 4 * OPERATIONS;
 
 /// The scaling steps, longest timeouts first, as `(groups, IPv6 VIPs, timeouts)`. A step applies if
@@ -51,8 +52,8 @@ impl Config {
         self.pacing_of(self.groups.len())
     }
 
-    /// Returns the pacing for a process that was started with this configuration and currently runs
-    /// `groups` groups.
+    /// Returns the settings that pace store requests and heartbeats, for a process that was started
+    /// with this configuration and now runs `groups` groups.
     pub(crate) fn pacing_of(&self, groups: usize) -> Pacing {
         pacing(groups, self.has_many_groups())
     }
@@ -79,9 +80,10 @@ pub(crate) struct LongTimes {
     /// The lock-delay. The session's default TTL is raised to match, because a leader's lease
     /// cannot outlast its session.
     pub lock_delay: Duration,
-    /// The minimum TTL of the liveness check. It is raised because each group must wake up three
-    /// times per TTL, and peers detect a dead daemon much earlier anyway, by its missing
-    /// heartbeats.
+    /// The minimum TTL of the liveness check, by which the store detects a dead daemon.
+    ///
+    /// Each group refreshes that check three times per TTL, so a longer TTL saves wake-ups. It
+    /// costs little, because peers notice a dead daemon much earlier, by its missing heartbeats.
     liveness_ttl: Duration,
 }
 

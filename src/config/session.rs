@@ -36,17 +36,19 @@ pub(super) const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The time that vip-manager needs, in addition to its polling interval, to remove a VIP.
 const LOCK_DELAY_BEYOND_INTERVAL: Duration = Duration::from_secs(1);
-/// The default long lock-delay with `manage-vip`. It is long enough for the kernel to expire a dead
-/// daemon's VIP before another host takes over.
+/// The default lock-delay with `manage-vip` when no fast takeover is possible. It is long enough
+/// for the kernel to expire a dead daemon's VIP before another host takes over.
 const LOCK_DELAY_MANAGED: Duration = LOCK_DELAY.syntax.default;
 /// The minimum lock-delay at which the leader can renew its lease in time through the store alone,
 /// without help from peers.
 pub(crate) const MIN_LOCK_DELAY_WITHOUT_VOTERS: Duration = Duration::from_secs(1);
 
 impl Session {
-    /// Returns the configured lock-delay, but at least 3 s. It applies whenever fast takeover is
-    /// unavailable: always on a host without the nftables fence, and otherwise while the leader has
-    /// no voter list that permits fast takeover.
+    /// Returns the lock-delay for a failover that cannot use the fast takeover: the configured
+    /// value, but at least 3 s.
+    ///
+    /// It always applies on a host without the nftables fence. On other hosts, it applies while the
+    /// leader has not listed in the store any peers that may take over its lock early.
     pub(crate) fn long_lock_delay(&self) -> Duration {
         self.lock_delay.max(LOCK_DELAY_MANAGED)
     }

@@ -15,9 +15,10 @@ pub(crate) enum ShortLeaseObstacle {
 }
 
 impl ShortLeaseObstacle {
-    /// Returns the first setting that rules out a short lease for `group`. `pacing_allows` is
-    /// [`allows_short_lease`](vip_core::election::pacing::Pacing::allows_short_lease) of the
-    /// process's pacing.
+    /// Returns the first setting that rules out the fast takeover for `group`, if any.
+    /// `pacing_allows` is `false` if the process runs too many groups to renew the short leases
+    /// that this takeover needs; see
+    /// [`allows_short_lease`](vip_core::election::pacing::Pacing::allows_short_lease).
     pub(crate) fn of(config: &Config, group: &Group, pacing_allows: bool) -> Option<Self> {
         if config.kernel_lease == KernelLease::Off {
             Some(Self::NoKernelLease)

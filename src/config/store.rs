@@ -110,9 +110,10 @@ fn of_files(reader: &mut Reader<'_>) -> Option<Sourced<StoreKind>> {
     first
 }
 
-/// Returns whether a file without `dcs-type` should default to etcd, as it does in vip-manager. If
-/// it has no endpoint, or one on a Consul port, the setting was probably forgotten, and an error is
-/// more helpful than a daemon that never connects.
+/// Returns whether a file without `dcs-type` should default to etcd, as it does in vip-manager.
+///
+/// It should not if the file has no endpoint, or one on a Consul port. `dcs-type` was then probably
+/// forgotten, and an error is more helpful than a daemon that never connects.
 fn may_mean_etcd(reader: &mut Reader<'_>, file: &File) -> bool {
     let is_consuls =
         |endpoint: &Written| endpoint.value.contains(":8500") || endpoint.value.contains(":8501");

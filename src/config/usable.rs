@@ -5,9 +5,11 @@ use std::path::Path;
 use super::loader::{Mode, load_up_to};
 use super::{Config, Flags, Problems, Sources, load};
 
-/// Like [`load`], but skips invalid files in `--config-dir`, so that one broken file does not stop
-/// an operator from managing the other groups. The problems are returned with the configuration.
-/// Exceeding the group limit is also returned as a problem, but no group is skipped for it, since a
+/// Loads the configuration, but skips invalid files in `--config-dir`, so that one broken file does
+/// not stop an operator from managing the other groups. The problems are returned with the
+/// configuration.
+///
+/// Having too many groups is also returned as a problem. No group is skipped for that, since a
 /// daemon may still be running any of them.
 pub fn load_usable(
     flags: &Flags,

@@ -300,8 +300,8 @@ fn of_member(member: &Member) -> Vec<EtcdProblem> {
             format!("run: sudo chown -R {ETCD}: {DATA} && {RESTART}"),
         )),
     };
-    // Omit the unit's problem if the data needs fixing too, because that fix also starts the unit,
-    // unless it is masked.
+    // Do not also report the state of etcd's systemd unit if its data needs a repair, because the
+    // repair starts the unit. A masked unit is still reported, since it cannot be started.
     let unit = member
         .unit
         .problem(Effect::MemberDown)
@@ -318,8 +318,8 @@ pub(super) fn of_inaccessible_binary(path: &Path, effect: Effect) -> EtcdProblem
     let (word, path) = (shell_word(&path.to_string_lossy()), path.display());
     effect.because(
         format!("the service {ETCD} does not use {path}, because the service's user may not execute it"),
-        // The advice is conditional, because the cluster may since have moved to an etcd version
-        // that is incompatible with this binary.
+        // Say "if that is the version you want": while this binary was unusable, the cluster may
+        // have moved to an etcd version that is incompatible with it.
         format!("if that is the etcd version you want, run `sudo chmod 755 {word}`, and check the directories' permissions with `namei -l {word}`"),
     )
 }

@@ -46,8 +46,9 @@ pub(super) fn find(log: &str) -> Option<ExitCause> {
     let is_success = |line: &str| {
         line.ends_with(": Deactivated successfully.") || line.ends_with(": Succeeded.")
     };
-    // At log level `error`, a removed member exits cleanly without any message. Require two such
-    // exits in a row, since a single one may have been caused by a signal.
+    // Detect a member that was removed from the cluster. At log level `error`, it exits with status
+    // 0 and logs nothing. Require two such exits in a row, since a single one may have been caused
+    // by a signal.
     let mut endings = lines
         .split(|line| line.contains(": Scheduled restart job"))
         .skip(1)
@@ -111,8 +112,8 @@ fn of_entry(line: &str) -> Option<ExitCause> {
     if !matches!(field("level")?, "fatal" | "panic") && message != "failed to verify flags" {
         return None;
     }
-    // Since 3.6, etcd checks its data's storage version before the cluster version, so an outdated
-    // binary fails with this error first.
+    // Extract the version from the error `version "X.Y.0" is not supported`. Since 3.6, a binary
+    // that is too old for its data fails with this error, before it checks the cluster's version.
     let of_data = || {
         field("error")?
             .strip_prefix("version \"")?

@@ -120,8 +120,8 @@ fn member() -> Option<Member> {
         unit,
         data: data(),
         free_bytes: disk.map(|disk| disk.free_bytes),
-        // The disk also appears read-only inside a monitoring agent's sandbox, so this is used only
-        // to explain a crash.
+        // This flag is used only to explain a crash, and is not reported by itself. A healthy disk
+        // also appears read-only if this command runs in a sandbox, such as a monitoring agent's.
         is_read_only: disk.is_some_and(|disk| disk.is_read_only),
     })
 }

@@ -23,11 +23,14 @@ pub(crate) struct Running {
 
 pub(crate) struct Site {
     pub(crate) running: Vec<Running>,
-    /// Whether this machine will be added as a new member. Before that happens, the cluster version
-    /// may rise to that of the oldest other member, and it never goes back down.
+    /// Whether this machine will be added as a new etcd member.
+    ///
+    /// If so, the current cluster version is not a safe lower bound for its binary. Once its old
+    /// member is removed, etcd may raise the cluster version to that of the oldest remaining
+    /// member, and never lowers it again.
     pub(crate) is_added: bool,
-    /// Whether the cluster version may reflect an older member that did not respond, or this
-    /// machine's existing data.
+    /// Whether the cluster may have a member that is older than all those in `running`: one that
+    /// did not respond, or this machine's own member if it keeps its data.
     pub(crate) may_hide_older: bool,
 }
 

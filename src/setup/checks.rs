@@ -87,8 +87,9 @@ fn choose_interface(
             .links()
             .filter(|link| is_covered(vip.address, tables.networks(link.index)));
         match Vec::from_iter(links).as_slice() {
-            // Leave the interface out of a shared config file; the daemon detects it in the same
-            // way.
+            // Exactly one interface is in the VIP's subnet. If all machines use the same config
+            // file, do not write the interface's name into it; each daemon finds its interface by
+            // the subnet too.
             [_] if join.site.shares_files => return Ok(()),
             [only] => group.interface = Some(only.name.clone()),
             links => {
@@ -251,9 +252,11 @@ fn missing_units(group: &Group) -> impl Iterator<Item = String> {
     units.filter(|unit| is_missing(unit)).map(|unit| format!("the unit {unit} for the health check does not exist; install it, or rerun init with the correct name"))
 }
 
-/// Returns the groups whose VIPs keepalived currently holds on this host. If keepalived is
-/// configured for a VIP but is only a backup, a problem is added instead: when the master stops,
-/// both it and vip-elector's first leader would add the VIP.
+/// Returns the groups whose VIPs keepalived currently holds on this host.
+///
+/// If keepalived is configured for a VIP here but does not hold it, this adds an entry to
+/// `problems` instead. When keepalived's master stops, both this backup and vip-elector's new
+/// leader would add the VIP.
 pub(super) async fn keepalived<'a>(
     join: &JoinFile,
     groups: impl Iterator<Item = &'a Group>,

@@ -72,7 +72,7 @@ pub(super) async fn groups(join: &JoinFile, etcd: &Etcd<'_>, services: &Services
 }
 
 /// Prints which machines have not yet run `join` with the files from the latest `init --update`.
-/// The failover verdict would not reveal this, since it can be `ready` regardless.
+/// `status` would not reveal this, since it can report a failover as ready regardless.
 pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
     let behind = etcd.with_earlier_files().await.join(" and ");
     if !behind.is_empty() {
@@ -80,8 +80,8 @@ pub(super) async fn join_files(join: &JoinFile, etcd: &Etcd<'_>) {
             "Not done yet: also run join on {behind}, with the files from the same `init --update`."
         ));
     }
-    // Hosts added with `--add-host` run no etcd member whose certificate could be checked, so
-    // always remind the operator of them.
+    // The check above compares the certificates of the etcd members. Hosts added with `--add-host`
+    // run no member and cannot be checked, so always remind the operator of them.
     let added = join
         .neighbours()
         .filter(|machine| !join.site.is_member(machine));
@@ -140,7 +140,8 @@ pub(super) async fn addresses(
             None => host_with_old_vip(join, etcd, &name, &read).await,
             found => found,
         };
-        // A witness never adds the VIP, so outdated VIPs in its config file do not matter.
+        // Warn that another host has different VIPs, unless this machine is a witness. A witness
+        // never leads, so the VIPs in its config file do not matter.
         if let Some((host, theirs)) = differing.filter(|_| !join.machine.is_witness) {
             warnings.push(printable(&format!(
                 "warning: {name} has {} here, but {} on {host}; if you are changing the VIP, \
@@ -155,8 +156,10 @@ pub(super) async fn addresses(
 }
 
 /// Returns a host that has not yet applied the group's latest VIP replacement, together with the
-/// old VIP. If that was its only VIP, the host has dropped out of the candidates, so comparing
-/// candidates would miss it.
+/// old VIP.
+///
+/// If the replaced VIP was the host's only one, the host can no longer lead and has left the list
+/// of candidates in etcd. Comparing the candidates' VIPs would therefore miss it.
 async fn host_with_old_vip<'a>(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -179,8 +182,8 @@ async fn host_with_old_vip<'a>(
     Some((host, old.into()))
 }
 
-/// Returns warnings about settings that differ between the hosts: first those that keep the verdict
-/// from being `ready`, then the harmless ones.
+/// Returns two lists of warnings about settings that differ between the hosts: the differences that
+/// put a failover at risk, and the harmless ones.
 pub(super) async fn settings(services: &Services) -> (Vec<String>, Vec<String>) {
     let (mut risks, mut notes) = (Vec::new(), Vec::new());
     for name in system::installed_groups().into_keys() {
@@ -220,7 +223,7 @@ fn correct(group: &str) -> String {
 }
 
 /// Returns this machine's configuration of the group `name`, and the group's entries in etcd.
-/// Errors yield `None`, because the verdict printed by `join` reports them.
+/// Returns `None` on any error, because the status check at the end of `join` reports such errors.
 async fn read(name: &str) -> Option<(config::Group, Settings, GroupRead)> {
     let config = system::load_installed(name).ok()?;
     let own = config.groups.first()?;

@@ -47,8 +47,8 @@ impl<'a> Etcd<'a> {
             identity: Some(identity),
             server_name: None,
         };
-        // Use the generic HTTPS settings of `HealthUrl` instead of etcd's, because etcd's peer port
-        // does not support HTTP/2.
+        // Build the TLS settings as for a plain HTTPS health check. The settings for etcd would use
+        // HTTP/2, which etcd's peer port does not support.
         let certificates =
             Certificates::new(Server::HealthUrl, &tls, None).map_err(|error| anyhow!(error))?;
         let client = pool::builder(Some(&certificates))
@@ -86,8 +86,8 @@ impl<'a> Etcd<'a> {
         .await
     }
 
-    /// Returns the etcd members that have been part of a quorum. A member appears once for each
-    /// other machine that lists it.
+    /// Asks the other machines for their etcd member lists, and returns the members that have ever
+    /// been part of a quorum. The lists are concatenated, so a member may appear more than once.
     pub(super) async fn served(&self) -> Vec<Member> {
         let lists =
             self.query_member_lists()
@@ -120,12 +120,13 @@ impl<'a> Etcd<'a> {
         responses.await.into_iter().flatten().collect()
     }
 
-    /// Returns the other etcd members whose certificates expire earlier than the one in this
-    /// `.join` file. Each `init --update` issues later ones, so those members joined with older
-    /// files.
+    /// Returns the other etcd members that joined with older `.join` files than this one.
+    ///
+    /// Each `init --update` issues new certificates, so such a member's certificate expires earlier
+    /// than the one in this file.
     pub(super) async fn with_earlier_files(&self) -> Vec<&'a str> {
-        // Certificates from one `init` run can differ by this much, because it reads the clock for
-        // each of them.
+        // The expiry times of certificates from a single `init` run can differ by this much,
+        // because `init` reads the clock again for each certificate.
         const SAME_RUN: Duration = Duration::from_secs(1);
         let own = Validity::of_client(&self.tls);
         let responses = join_all(self.join.others().map(async |machine| {

@@ -21,8 +21,9 @@ use super::{files, print_line, system};
 use crate::config::Group;
 use crate::daemon::store;
 
-/// The maximum time by which a shutdown is delayed. A leader needs 2 s to notice that its last
-/// voter (a peer that extends its lease) is gone, and up to 1 s to update its voter list.
+/// The longest time for which stopping etcd waits for a group's leader to acknowledge the warning.
+/// The leader needs 2 s to notice that its last peer no longer answers heartbeats, and up to 1 s to
+/// record that in etcd.
 const WAIT_LIMIT: Duration = Duration::from_secs(8);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
@@ -73,9 +74,11 @@ fn takes_quorum(servers: &[Server], own: &str) -> bool {
     up.iter().any(|server| server.name == own) && 2 * (up.len() - 1) <= servers.len()
 }
 
-/// Sends the quorum warning to the group's leader, or polls for its acknowledgement. `warning`
-/// holds the store index of the warning once it is sent. Returns `true` when the leader has deleted
-/// the warning, or if no other host leads or is about to.
+/// Performs one step of warning the group's leader that etcd is about to lose its quorum.
+///
+/// The first call writes the warning to etcd, and saves its index in `warning`. Later calls check
+/// whether the leader has acknowledged the warning by deleting it. Returns `true` once it has, or
+/// if no other host leads or is about to.
 async fn take_step(
     store: &impl Admin,
     group: &Group,

@@ -27,8 +27,8 @@ pub(super) const CHANGES: &str = "/etc/vip-elector/etcd/changes.json";
 pub(super) const SET_ASIDE: &str = "/var/lib/vip-elector-etcd/set-aside-";
 pub(super) const USER: &str = "/etc/sysusers.d/vip-elector-etcd.conf";
 pub(super) const DROP_IN: &str = "/etc/systemd/system/vip-elector@.service.d/private-etcd.conf";
-/// The environment file for etcd's first start. Without existing data, the unit starts etcd only if
-/// this file exists, and then deletes it.
+/// The environment file with the cluster settings for etcd's first start. If etcd has no data yet,
+/// its systemd unit starts it only if this file exists, and then deletes the file.
 pub(super) const FIRST_START: &str = "/run/vip-elector-etcd.env";
 
 /// A file to install, as its path and content.
@@ -53,8 +53,8 @@ pub(super) fn is_for_site(text: &str) -> bool {
     names(text, CA) || is_shared(text)
 }
 
-/// Returns whether a config file is shared (identical on all machines), that is, whether it refers
-/// to the machine file. The reference may be a relative path.
+/// Returns whether a config file is of the kind that is identical on all machines. Such a file
+/// takes its host-specific settings from `etcd/machine.yml`, which it may name by a relative path.
 pub(super) fn is_shared(text: &str) -> bool {
     names(text, "etcd/machine.yml")
 }
@@ -154,7 +154,8 @@ ETCD_LOG_LEVEL=error
     (SETTINGS.to_owned(), text)
 }
 
-/// Returns the machine file. Each group's config file overrides the heartbeat port given here.
+/// Generates `machine.yml`, the host-specific settings that all groups on this machine use. The
+/// heartbeat port in it is only a default, which each group's config file overrides.
 pub(super) fn machine(join: &JoinFile) -> File {
     let heartbeats = SocketAddr::new(join.machine.address, group::FIRST_PORT);
     let (top, own) = of_machine(join, heartbeats);

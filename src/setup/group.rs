@@ -16,8 +16,10 @@ pub(super) const DEFAULT_TIMINGS: [(&str, &str); 3] = [
     ("liveness-ttl", "4s"),
 ];
 
-/// Explains the effect of the 2 s lock-delay in generated config files. Do not reword it: `join`
-/// recognises an unedited shared file, also from an older release, by comparing the whole text.
+/// The comment that generated config files have about the 2 s lock-delay.
+///
+/// Do not reword it. `join` checks whether the operator has edited a config file by comparing it
+/// with newly generated text, and files from older releases must still match.
 const DEFAULT_TIMINGS_EFFECT: &str =
     "a pause of up to 1.5 s, as for a snapshot, moves nothing, and a dead host costs 2 s";
 

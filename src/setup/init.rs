@@ -39,8 +39,8 @@ pub(super) fn run(flags: &Init) -> anyhow::Result<()> {
     // Validate before applying `--remove-ip` and `--change-ip`, which could hide that a new VIP
     // duplicates an old one.
     problems.extend(site.problems());
-    // Upgrade the format only now, after `problems` has validated that of a site loaded by
-    // `--update`.
+    // Set the current format version only after the validation above, which must see the version of
+    // the `site.json` that `--update` loaded.
     site.format = FORMAT;
     site.assign_ports();
     problems.extend(init_changes::make_all(&mut site, flags));
@@ -185,8 +185,9 @@ fn name_and_address<'a>(
     parsed
 }
 
-/// Returns the shared config files of the new groups, for the operator to keep. An existing file is
-/// not overwritten; if it differs, a warning is added.
+/// Returns the path and text of each new group's config file, if the site uses the same file on all
+/// machines. `init` writes these for the operator to keep. An existing file is left out, with a
+/// warning if its content differs.
 fn shared_files(
     site: &Site,
     before: &Site,
@@ -211,8 +212,11 @@ fn shared_files(
     shared
 }
 
-/// Validates a machine's groups, and checks that no VIP equals another VIP or a machine's address.
-/// The addresses in `before` are included, because a renumbered machine still has its old one.
+/// Validates a machine's groups, and checks that no VIP equals another VIP or a machine's IP
+/// address.
+///
+/// `before` is the site before this `init --update`. Its machines' addresses count too, because a
+/// machine that is given a new address may still have the old one.
 fn configuration_problems(
     join: &JoinFile,
     before: &Site,

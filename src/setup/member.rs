@@ -19,16 +19,17 @@ pub(super) async fn wait_for_first_start() {
         retry_briefly(async || is_settled().then_some(()).context("etcd has no data yet")).await;
 }
 
-/// Checks that this machine, which has no etcd data, can become a member. Returns whether it must
-/// be added through the cluster's quorum, which is unnecessary if it is an initial member that has
-/// never started.
+/// Checks that this machine, which has no etcd data, can become an etcd member.
+///
+/// Returns `true` if the running cluster must add it as a new member, which needs a quorum. Returns
+/// `false` if it can simply start, like an initial member that has never run.
 pub(super) async fn check_cluster(
     join: &JoinFile,
     etcd: &Etcd<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<bool> {
-    // A running member still votes after its data was deleted. Only `join --repair` verifies that
-    // the cluster keeps its quorum without it.
+    // Refuse if etcd still runs here although its data was deleted. That member still votes in
+    // Raft, so stopping it could cost the quorum, and only `join --repair` checks for that.
     ensure!(
         !(join.has_cluster && system::is_active(ETCD)),
         "etcd is still running here, but its data is missing; first run: sudo vip-elector join --repair"
@@ -100,8 +101,9 @@ pub(super) async fn resume(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<(
     try_to_start()?;
     let works = retry(async || {
         etcd.members(&join.peer_url()).await?;
-        // Also require a successful read: a member whose data was rolled back responds on its peer
-        // port for a moment after each start.
+        // A response on the peer port does not show that the member works: one whose data was
+        // rolled back also responds for a moment after each start. So if the cluster has a quorum,
+        // also read a key from this member.
         if etcd.check_quorum().await.is_ok() {
             etcd.read(&join.machine, "any").await?;
         }

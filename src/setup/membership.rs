@@ -90,8 +90,8 @@ pub(super) fn next(join: &JoinFile, responses: &[PeerResponse], is_first_time: b
         return Step::Add;
     }
     let entries = members.iter().flat_map(|member| {
-        // The other members' IDs will do as their names, because etcd compares only their peer
-        // URLs.
+        // Build the `NAME=URL` entries of `ETCD_INITIAL_CLUSTER`. The other members' IDs can stand
+        // in for their names, because etcd compares only the peer URLs.
         let name = if is_here(member) {
             join.machine.name.clone()
         } else {

@@ -1,8 +1,8 @@
-//! Driver: makes `join` on a leader wait with replacing a VIP until a standby is ready to add the
-//! new one.
+//! Driver: when `join` replaces a VIP on the current leader, first waits until a standby has
+//! checked that no other machine uses the new VIP.
 //!
-//! `join` does not itself record the new VIP as safe to add, because its single probe would miss a
-//! server that is rebooting. The standby's daemon probes for long enough.
+//! `join` does not make that check itself, because a single probe would miss a server that is
+//! rebooting. The standby's daemon probes for long enough.
 
 use std::net::IpAddr;
 
@@ -17,8 +17,11 @@ use super::tombstones::GroupKeys;
 use super::vip_changes::Pending;
 use crate::status::verdict::Kind;
 
-/// For each group that this host leads, waits until a standby has found the new VIP unused. Fails
-/// if a standby is still waiting at the timeout, and only warns if no standby has the new VIP.
+/// For each group that this host leads, waits until a standby has found that no other machine uses
+/// the group's new VIP.
+///
+/// Fails if a standby is still checking at the timeout. If no standby is configured with the new
+/// VIP, this only prints a warning.
 pub(super) async fn wait_for_standby(
     join: &JoinFile,
     etcd: &Etcd<'_>,

@@ -52,9 +52,12 @@ impl<'a> Progress<'a> {
         Self { join, made }
     }
 
-    /// Checks that the `.join` file's list of changes does not diverge from what the other machines
-    /// have applied. An installed machine may lag behind them, but a new machine may not, or it
-    /// would start a VIP that they have given up.
+    /// Checks that the VIP changes listed in the `.join` file agree with those that the other
+    /// machines have applied.
+    ///
+    /// On a machine that is already installed, the file may lack the latest changes. On a new
+    /// machine it must have them all, or the machine could bring up a VIP that the others have
+    /// given up.
     pub(super) fn check_file(&self, is_new_machine: bool) -> anyhow::Result<()> {
         let is_other = |name: &str| self.join.neighbours().any(|other| other.name == name);
         for (machine, made) in self.made.iter().filter(|(name, _)| is_other(name)) {
@@ -75,9 +78,11 @@ impl<'a> Progress<'a> {
         Ok(())
     }
 
-    /// Returns whether another host may legitimately have the VIP that the change at index
-    /// `position` introduces. That is so if the host has applied this change, or has not yet
-    /// applied the earlier one (`removed_at`) that removed the same VIP.
+    /// Returns whether another host of the site may already have the new VIP of the change at index
+    /// `position`, so that finding the VIP in use is no conflict.
+    ///
+    /// That is so if a host has already applied this change. It is also so if an earlier change, at
+    /// index `removed_at`, removed the same VIP, and a host has not applied that removal yet.
     pub(super) fn expects(&self, position: usize, removed_at: Option<usize>) -> bool {
         let mut hosts = self.join.neighbours().filter(|other| !other.is_witness);
         hosts.any(|Machine { name, .. }| {
@@ -107,9 +112,9 @@ impl<'a> Progress<'a> {
     /// Returns another host that may not have applied the change at index `position`.
     fn host_behind(&self, position: usize, known: &Hosts, running: &Hosts) -> Option<String> {
         let change = &self.join.site.changes[position];
-        // A host that was dropped from the site may still run until it leaves or is retired. Look
-        // for it in the current groups, because neither `leave` nor `retire` updates a removed
-        // group.
+        // A host that was dropped from the site may keep running until `leave` or `retire` is run
+        // for it. To see whether that has happened, look it up in the groups that still exist;
+        // neither command updates the host list of a removed group.
         let groups = self.join.machine.groups.iter();
         let unretired = Vec::from_iter(groups.filter_map(|group| known.get(&group.name)).flatten());
         let stays = |host: &&String| self.machine(host).is_some() || unretired.contains(host);
@@ -159,8 +164,8 @@ pub(super) async fn reset_for_new_machine(
     etcd: &Etcd<'_>,
     needs_quorum: bool,
 ) -> anyhow::Result<()> {
-    // Skip the check if etcd has no quorum and this is an initial member, since the quorum may
-    // depend on this member starting.
+    // If this machine is one of etcd's initial members and etcd has no quorum, skip the check of
+    // the `.join` file. etcd may be unable to form a quorum until this member has started.
     if !needs_quorum && (etcd.served().await.is_empty() || etcd.check_quorum().await.is_err()) {
         return Ok(());
     }
@@ -196,8 +201,8 @@ fn key(join: &JoinFile) -> String {
 /// Records in etcd that this machine's daemons now run with all VIP changes applied.
 pub(super) async fn publish(join: &JoinFile, etcd: &Etcd<'_>, is_left_off: impl Fn(&str) -> bool) {
     let changes = &join.site.changes;
-    // A running daemon that `join` does not manage, such as a disabled one, may not have reloaded
-    // its config file, so record nothing then.
+    // Record nothing if a changed group's daemon is running but was skipped by `join`, for example
+    // because its service is disabled. That daemon may still use its old config file.
     let may_be_behind = |change: &Change| {
         is_left_off(&change.group) && system::is_active(&files::unit(&change.group))
     };

@@ -30,8 +30,8 @@ pub(super) fn old_address(join: &JoinFile) -> Option<IpAddr> {
         .filter(|_| old != new && (&old.name, &old.site) == (&new.name, &new.site))
 }
 
-/// Returns whether etcd lists this machine's member at a different address, as when the machine
-/// replaces one that had another IP.
+/// Returns whether etcd has a member with this machine's name but a different IP address, as when
+/// this machine replaces an older one.
 pub(super) async fn is_known_elsewhere(join: &JoinFile, etcd: &Etcd<'_>) -> bool {
     let members = etcd.served().await;
     let mut own = members

@@ -44,8 +44,9 @@ pub(super) fn text(site: &Site, group: &Group, machine_file: &str) -> String {
 /// needs no overrides.
 pub(super) fn local_text(site: &Site, own: &Group) -> Option<String> {
     let (common, mut text) = (common(site, own), String::new());
-    // Override the VIPs only if some have their own interface or label, not merely a different
-    // order. A local VIP list would hide later changes to the shared one.
+    // Copy the VIPs into the host's override file only if some VIP has its own interface or label,
+    // which may differ between hosts. A different order alone does not justify it, because a local
+    // VIP list hides later changes to the list in the shared file.
     let lists_addresses = !is_plain(own) || !is_plain(&common);
     if lists_addresses && own.ip != common.ip {
         text += &line("ip", &own.ip.as_str().into());

@@ -41,8 +41,9 @@ pub(super) struct Site {
     /// in `machines` and `further_hosts`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) changes: Vec<Change>,
-    /// Whether each group's config file is identical on all machines. An older version that ignores
-    /// this field installs self-contained files, which work alongside shared ones.
+    /// Whether each group's config file is identical on all machines, with the host-specific
+    /// settings in a separate file. Older versions ignore this field and write those settings into
+    /// each config file; a site can mix both kinds.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) shares_files: bool,
     pub(super) ca: String,

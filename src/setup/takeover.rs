@@ -1,8 +1,8 @@
 //! Applier: the part of `join` that takes the VIPs over from a running keepalived.
 //!
-//! The host on which keepalived holds a VIP is made the switchover target, so that it adds the VIP
-//! as soon as keepalived stops there. That is safe only once every other host runs the group,
-//! because `join` has then verified that keepalived is off on those hosts. The last `join`
+//! It requests that the host on which keepalived holds a VIP becomes the group's leader, so that
+//! vip-elector adds the VIP there as soon as keepalived stops. That is safe only once every other
+//! host has joined, because `join` verifies that keepalived is off on those hosts. The last `join`
 //! therefore performs this step.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,9 +129,11 @@ fn statement_in(record: &Value) -> Option<Statement> {
     Some(Statement::read(record["not_leading"].as_str()?, &codes))
 }
 
-/// Returns the host on which keepalived holds the VIP, judging by each host's reason for not
-/// leading. Returns `None` if keepalived runs on several hosts, or another program holds the VIP,
-/// since a backup elsewhere might then take the VIP too.
+/// Returns the host on which keepalived holds the VIP. `reasons` has each host's published reason
+/// for not leading, which says whether keepalived runs there.
+///
+/// Returns `None` if keepalived runs on several hosts, or if another program holds the VIP. A
+/// backup elsewhere might then add the VIP as well.
 fn switchover_target<'a>(reasons: &[(&'a str, Statement)]) -> Option<&'a str> {
     let mut with_keepalived = reasons
         .iter()

@@ -7,8 +7,8 @@ use anyhow::ensure;
 use super::retry::retry;
 use super::site::JoinFile;
 
-/// Polls `status --check` until it gives the best verdict that the site can reach, or until the
-/// timeout. Returns the last output.
+/// Runs `status --check` repeatedly until it reports the best state that this site can reach,
+/// normally `ready`, or until the timeout. Returns the last output.
 pub(super) async fn verdict(join: &JoinFile) -> String {
     let line = retry(async || {
         let output = Command::new(std::env::current_exe()?)

@@ -221,8 +221,9 @@ impl<'a> Pending<'a> {
                 && wanted.any(|address| address == vip.address)
             {
                 checks::interface(old, vip).await?;
-                // A reply from the new VIP is acceptable if it can come from the group's own
-                // leader, as when a half-applied change is reverted.
+                // The new VIP is probed below, and a reply normally means that another machine uses
+                // it. But the reply may come from this group's own leader, if that host has already
+                // applied this change, or has not yet applied an earlier removal of the same VIP.
                 let removed_at = earlier.iter().rposition(|previous| {
                     previous.group == change.group && previous.removed_vips().contains(&vip.address)
                 });
@@ -241,10 +242,15 @@ impl<'a> Pending<'a> {
         Ok(())
     }
 
-    /// Checks that no other machine uses the VIPs of a group that is about to be installed. Only
-    /// doubtful VIPs are probed: those of a group that was removed before or whose change was
-    /// reverted, and replacement VIPs that no other host has checked. A VIP in use is accepted if
-    /// it may be on the group's own leader, or if the next leader will wait for it to be free.
+    /// Checks that no other machine uses the VIPs of a group that is about to be installed.
+    ///
+    /// A VIP is probed only if it may have been given to another machine:
+    ///
+    /// - its group was once removed, or a change to the group was reverted; or
+    /// - it replaces another VIP, and no other host has checked it yet.
+    ///
+    /// A reply is accepted if it may come from the group's own leader, or if the next leader will
+    /// itself wait until the VIP is free.
     async fn check_return(
         &self,
         group: &Group,
@@ -271,8 +277,9 @@ impl<'a> Pending<'a> {
                 continue;
             };
             let is_safe = match tokio::try_join!(Leader::read(etcd, name), etcd.running()) {
-                // A daemon that has been running since before the group's removal remembers a
-                // previous leader, and so would skip the first leader's wait.
+                // The group has no leader. Its next leader normally waits until no machine answers
+                // for the VIP, which is safe. But a daemon that has kept running since before the
+                // group was removed remembers the old leader, and would skip that wait.
                 Ok((Leader::Vacant, running)) => {
                     !is_reverted
                         && removal.is_none_or(|position| {
@@ -281,8 +288,8 @@ impl<'a> Pending<'a> {
                         })
                 }
                 Ok((leader, _)) => leader.may_have(address),
-                // An etcd error is acceptable only during the initial setup, when etcd cannot
-                // contain old keys.
+                // etcd could not be read. Accept that only while the site is first being set up,
+                // when etcd cannot yet have keys from an earlier group of this name.
                 Err(_) => !system::has_data() && etcd.served().await.is_empty(),
             };
             ensure!(
@@ -339,9 +346,9 @@ fn has(group: &str, text: &str, address: IpAddr) -> bool {
 /// Stops and disables a removed group's service, and moves its config file to a backup.
 async fn remove(change: &Change, text: Option<String>) -> anyhow::Result<()> {
     let (name, unit) = (&change.group, files::unit(&change.group));
-    // A daemon can still run after its config file was deleted, so a missing file does not end this
-    // function. But if the file exists and is for another store, the service is not this site's,
-    // and is left alone.
+    // `text` is `None` if this site has no config file for the group. If a file of that name exists
+    // anyway, it uses another store, so leave its service alone. If the file was deleted, continue,
+    // because the daemon may still be running.
     if text.is_none() && system::has_configuration(name) {
         return Ok(());
     }

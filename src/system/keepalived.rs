@@ -5,8 +5,9 @@ use std::path::Path;
 
 pub(crate) const CONF: &str = "/etc/keepalived/keepalived.conf";
 
-/// Returns whether `keepalived.service` is running. This checks systemd's invocation link, which
-/// never blocks and, unlike the process, is visible in the daemon's sandbox.
+/// Returns whether `keepalived.service` is running, by checking the symlink that systemd keeps for
+/// each running unit. That check never blocks, and works in the daemon's sandbox, which hides other
+/// processes.
 pub(crate) fn runs() -> bool {
     Path::new("/run/systemd/units/invocation:keepalived.service").is_symlink()
 }

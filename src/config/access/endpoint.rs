@@ -124,9 +124,11 @@ pub(super) fn described(
     }))
 }
 
-/// Looks up the configured endpoints. Also returns whether they come from vip-manager's
-/// `dcs-endpoints`, which requires a scheme and ignores a path. `variable` is the environment
-/// variable that the store's own CLI reads.
+/// Looks up the store's configured endpoints. `variable` is the environment variable that the
+/// store's own CLI reads, such as `CONSUL_HTTP_ADDR`.
+///
+/// The returned flag is `true` if the endpoints come from vip-manager's `dcs-endpoints` setting,
+/// whose syntax differs: it requires a scheme, and ignores any path.
 fn written(
     reader: &mut Reader<'_>,
     option: &OwnOption,

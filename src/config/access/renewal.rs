@@ -28,9 +28,10 @@ pub(crate) struct Disk {
 }
 
 impl Config {
-    /// Enables the HTTP clients to re-read their certificate and password files. Only the daemon
-    /// may use this: a CLI command running as root may have taken the paths from a daemon, whose
-    /// unprivileged user could have forged them.
+    /// Lets the HTTP clients re-read their certificate and password files from `disk`.
+    ///
+    /// Only the daemon may call this. A CLI command may run as root with paths that it got from the
+    /// unprivileged daemon, and must not read those paths with root's permissions.
     pub(crate) fn renewed_from(mut self, disk: Disk) -> Self {
         // The options for the CA, certificate and key, by precedence. Patroni's API falls back to
         // the store's files.

@@ -35,8 +35,8 @@ const fn identity_sources(store: StoreKind) -> [(OwnOption, &'static str, &'stat
     }
 }
 
-/// Looks up an option that applies to both stores, but has an environment variable (`consuls`) only
-/// for Consul.
+/// Looks up a TLS option that applies to both Consul and etcd. On Consul, it can also be set by the
+/// environment variable named in `consuls`.
 fn of_both<T>(reader: &mut Reader<'_>, option: &OwnOption<T>, consuls: &str) -> Option<Written> {
     match reader.store {
         StoreKind::Consul => reader.with_variable(option, consuls),
@@ -80,9 +80,11 @@ pub(super) fn roots(
     Vec::from_iter(pem.map(|pem| pem.value))
 }
 
-/// Returns the name of the option that selects the store's CAs, and its path. From the same source
-/// (flags, environment or config file), a CA file overrides a CA directory, as in Consul's client.
-/// A directory from a source of higher precedence overrides a file.
+/// Returns the path of the CA file or directory for the store, with the name of the option that set
+/// it.
+///
+/// Flags take precedence over the environment, and the environment over config files. If one of
+/// these sets both a file and a directory, the file wins, as in Consul's client.
 fn trusted(reader: &mut Reader<'_>) -> Option<(&'static str, Written)> {
     if reader.store == StoreKind::Etcd {
         return Some((ETCD_CA_FILE.name, etcd_ca(reader)?));
@@ -205,7 +207,8 @@ pub(super) fn pair(
 fn server_name(reader: &mut Reader<'_>) -> Option<String> {
     let written = of_both(reader, &TLS_SERVER_NAME, "CONSUL_TLS_SERVER_NAME")?;
     let name = without_port(&written.value);
-    // If the name were an IP address, the client would connect to that instead of the endpoint.
+    // Accept only a DNS name. The HTTP client would connect directly to an IP address given here,
+    // instead of to the configured endpoint.
     let is_name =
         DnsName::try_from(name).is_ok() && matches!(Host::parse(name), Ok(Host::Domain(_)));
     let name = is_name.then(|| name.to_owned()).ok_or(match reader.store {

@@ -31,8 +31,8 @@ pub(super) fn is_of_keepalived(bytes: &[u8]) -> bool {
     ];
     let mut lines = block_lines(text.trim_start_matches('\u{feff}'))
         .filter(|line| !line.starts_with(['$', '@']));
-    // Whichever comes first decides: a YAML key or a keepalived block. After a key, a keepalived
-    // keyword may just be part of a shell command.
+    // Classify the file by whichever comes first: a YAML key or a keepalived block. Later lines are
+    // no evidence, because a YAML value may be a shell command that contains a keepalived keyword.
     let first = lines.find_map(|line| {
         let word = line.split([' ', '\t', '{']).next().unwrap_or_default();
         let is_key = line.contains(": ") || line.ends_with(':') || line.contains('=');

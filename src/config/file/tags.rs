@@ -13,8 +13,9 @@ pub(super) fn report(node: &Node, origin: &Origin, findings: &mut Findings) {
         return;
     };
     let is_command = is_command(key);
-    // A bare `!` is an error only on a command or health option, where it was meant as negation.
-    // Elsewhere a warning suffices, since some YAML emitters put `!` before quoted strings.
+    // YAML drops the `!` of `health-command: ! cmd` as a tag, and so loses the intended negation.
+    // That is an error on commands and health options. Any other tag only gets a warning, since
+    // some YAML emitters put `!` before quoted strings.
     if tag != BARE_TAG || !(is_command || is_about_health(key)) {
         return findings.warning_at(key, origin, WarningKind::Tag);
     }

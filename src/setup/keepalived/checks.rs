@@ -182,7 +182,9 @@ impl<'a> Scripts<'a> {
         });
         process.note("converted to a `health-command`; for a systemd service, use `health-unit`, which does not need root");
         self.need_root(process);
-        // Unlike a script, a tracked process is never ignored by keepalived because of its weight.
+        // keepalived may ignore a tracked script that has a weight, but always runs a process
+        // check. So only decide whether the weight applies: a sync group's weight does not if one
+        // of its instances has priority 255.
         let is_weighted = weight.is_set && (is_instance(part) || !self.has_owner());
         Some(
             Check {
@@ -196,9 +198,10 @@ impl<'a> Scripts<'a> {
         )
     }
 
-    /// Warns if a check script may match the daemon itself when it searches the process list. The
-    /// daemon's command line contains its config file, which is named after the keepalived
-    /// instance.
+    /// Warns if a check script that searches the process list could match vip-elector itself.
+    ///
+    /// For example, an instance named `haproxy` may get the config file `haproxy.yml`. That name is
+    /// on the daemon's command line, so `pgrep -f haproxy` would always succeed.
     fn warn_of_own_name(&self, script: &Directive, words: &[String]) {
         let (name, command) = (&self.group.name, words.join(" "));
         let goes_by_name = ["killall ", "pidof ", "pgrep -x "]

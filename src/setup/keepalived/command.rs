@@ -22,8 +22,9 @@ pub(super) fn arguments(line: &Directive) -> Option<Vec<String>> {
         words.push(word);
         rest = rest.trim_start();
     }
-    // Look for unfilled template placeholders. `{{.State}}` is not one, but an argument for a
-    // program such as docker; nor are `${X}` and `<` in a `sh -c` command.
+    // Look for template placeholders that were never filled in, such as `{{ port }}` or `<HOST>`.
+    // Two lookalikes are allowed: Go templates such as `{{.State}}`, which are arguments for docker
+    // and the like, and `${X}` or `<` in a `sh -c` command.
     let has_shell = words.iter().any(|word| word == "-c");
     let mut unfilled = text
         .char_indices()

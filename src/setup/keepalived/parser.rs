@@ -328,12 +328,14 @@ fn words(rest: &mut &str) -> Result<Vec<String>, String> {
     }
 }
 
-/// Consumes one word from `rest`, and removes its quotes. keepalived tokenizes twice: first the
-/// config line (`is_line`), where backslashes are kept, and then the command in it.
+/// Consumes one word from `rest`, and removes its quotes.
 ///
-/// Returns `None` for an unclosed quote, and for a backslash escape with a special meaning in a
-/// command, such as `\n`. keepalived up to 2.3.0 resolves such escapes in the first pass too, so
-/// the command's meaning depends on the version.
+/// keepalived splits text into words twice: first the config line, and then a script command within
+/// that line. `is_line` selects the first pass, which keeps backslashes.
+///
+/// Returns `None` for an unclosed quote, or if a command has a special escape such as `\n`. The
+/// meaning of such an escape depends on keepalived's version, because versions up to 2.3.0 resolve
+/// it in both passes.
 pub(super) fn word(rest: &mut &str, is_line: bool) -> Option<String> {
     let (mut word, mut quote) = (String::new(), None);
     loop {

@@ -88,9 +88,11 @@ impl Scripts<'_> {
         }
     }
 
-    /// Returns a shell command that runs `words` as the script's user, through `setpriv` unless
-    /// that is root. `user` is the directive and word index of a per-script user, which overrides
-    /// `script_user`.
+    /// Returns a shell command that runs `words` as the user that keepalived would use, through
+    /// `setpriv` unless that is root.
+    ///
+    /// If the script has its own user, `user` gives the directive and the index of the word that
+    /// names it. Otherwise the global `script_user` applies.
     pub(super) fn command(
         &mut self,
         line: &Directive,

@@ -293,8 +293,9 @@ impl<'a> Translation<'a> {
                 "keepalived ignores it with `state MASTER`, `vrrp_strict` or `nopreempt`",
             );
         }
-        // Map preemption to `reclaim-after`, where the returning host decides, as in keepalived.
-        // With vip-elector's `preempt`, the current leader would decide.
+        // Convert keepalived's preemption to the option `reclaim-after`. As in keepalived, the
+        // returning host's setting then decides whether it takes the VIP back. With the option
+        // `preempt`, the current leader's setting would decide.
         if preempts {
             stays.inspect(|line| line.skip_with_note("keepalived ignores it with `state MASTER` or priority 255; to disable preemption, remove `reclaim-after`"));
             options.push((

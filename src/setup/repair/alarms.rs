@@ -93,8 +93,9 @@ pub(super) async fn reclaim_space(
         let shrunk = async {
             let now = etcd.read(machine, "any").await?;
             let compaction = json!({"revision": now["header"]["revision"], "physical": true});
-            // Ignore the error: compaction fails if it was already requested, but still waits until
-            // this member has performed it.
+            // Ignore the error. Compaction is cluster-wide, so etcd rejects a second request for
+            // the same revision, but the call still waits until this member has finished
+            // compacting.
             let _ = etcd.maintain(machine, "kv/compaction", compaction).await;
             etcd.maintain(machine, "maintenance/defragment", json!({}))
                 .await

@@ -11,8 +11,11 @@ use crate::setup::etcd::Etcd;
 use crate::setup::site::JoinFile;
 
 const KEY: &str = "vip-elector-repair/turn";
-/// The lock's TTL, which frees it if a repair is killed. It only needs to cover the first quorum
-/// check and stopping the member; after that, other repairs see that the member is down.
+/// The TTL of the repair lock, which frees the lock if a repair is killed.
+///
+/// It need not cover the whole repair, only the time until the member is stopped. From then on, a
+/// repair on another machine sees that this member is down, and does not count it towards the
+/// quorum.
 const TTL_SECONDS: u32 = 120;
 
 pub(super) async fn acquire(join: &JoinFile, etcd: &Etcd<'_>) -> anyhow::Result<()> {

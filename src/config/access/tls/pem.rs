@@ -116,8 +116,8 @@ fn chain(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Fault> {
     certificates.map_err(|_| Fault::BrokenCertificate)
 }
 
-/// Returns the line where a block of this kind begins in a way that PEM does not allow. A PEM
-/// reader would skip such a block without an error.
+/// Returns the number of the first line with a malformed `-----BEGIN` marker for `kind`, such as an
+/// indented one. A PEM parser would silently skip that block.
 fn find_malformed_begin(pem: &[u8], kind: &str) -> Option<usize> {
     let last = format!("{kind}-----");
     find_line(pem, |line| {
