@@ -235,7 +235,7 @@ pub enum Fault {
     HealthCredentials,
     #[error("is out of range; use {min} to {max}")]
     TimeRange { min: Go, max: Go },
-    #[error("is invalid; use a whole number from {min} to {max}")]
+    #[error("is invalid; expected a whole number from {min} to {max}")]
     NumberRange { min: String, max: String },
     #[error("is too short; use 1s or more, or 0s to disable the liveness check (default: 3s)")]
     LivenessTtl,

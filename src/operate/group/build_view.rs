@@ -393,7 +393,7 @@ fn health(
             plain(true, &sentence(HostReport::why_failing(report.as_ref())))
         }
         HostRole::Leader | HostRole::Candidate => plain(true, "healthy"),
-        HostRole::Witness => plain(true, "supports the leader, and never takes the VIP"),
+        HostRole::Witness => plain(true, "vouches for the leader, and never leads"),
         HostRole::Standby | HostRole::Absent | HostRole::Missing => {
             (false, why_unfit(part, role, check_id, daemon))
         }

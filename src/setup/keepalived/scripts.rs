@@ -68,7 +68,7 @@ impl Scripts<'_> {
                         );
                         line.warn(Difference::Stop, AT_STOP);
                     }
-                    part.warn(Difference::Hooks, "a leader that fails or stops runs the BACKUP scripts first. Scripts run one at a time, and are killed after 10 s unless you set `hook-timeout`");
+                    part.warn(Difference::Hooks, "a leader that fails or stops first runs the scripts for BACKUP. Scripts run one at a time, and are killed after 10 s unless you set `hook-timeout`");
                     commands.push(self.command(
                         line,
                         &words,
