@@ -159,9 +159,12 @@ fn check_liveness(by_kernel: bool, draft: &Draft<'_>, findings: &mut Findings) {
 
 /// Checks a group's `check-id` against `check-mode` and against the earlier groups.
 ///
-/// With `check-mode: watch`, a process can watch only one check, so different IDs are an error.
-/// With `session`, Consul binds a check to each session, and different IDs only cause a warning:
-/// the daemon then does not detect maintenance mode on the services that own the checks.
+/// With `check-mode: watch`, a process can watch only one Consul check, so groups with different
+/// IDs are an error.
+///
+/// With `check-mode: session`, each group's session has its own check, so different IDs work. They
+/// still cause a warning, because the daemon then does not notice when a check's service is put
+/// into Consul's maintenance mode.
 fn check_consul_check<'a>(
     process: &Process,
     group: &'a Draft<'_>,

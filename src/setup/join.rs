@@ -114,9 +114,12 @@ pub(super) async fn run(file: &Path, flags: &Join) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes the tombstones of removed VIPs to etcd. A failure is normally only a warning, because
-/// etcd may lack a quorum until the next machine joins. It is an error if a daemon would otherwise
-/// start on the stale keys of a removed group with the same name.
+/// Marks the removed VIPs as removed in etcd, so that a host with an outdated config file does not
+/// add them again.
+///
+/// A failure is normally only a warning, because etcd may lack a quorum until the next machine
+/// joins. It is an error if a group that is about to start reuses the name of a removed group,
+/// whose old keys it would find in etcd.
 async fn write_tombstones(
     join: &JoinFile,
     etcd: &Etcd<'_>,
@@ -124,8 +127,8 @@ async fn write_tombstones(
     pending: &Pending<'_>,
     is_first_time: bool,
 ) -> anyhow::Result<()> {
-    // A witness writes no tombstones: it does not check new VIPs, so the other hosts may still
-    // reject the changes.
+    // Do not mark VIPs as removed from a witness. A witness never holds a VIP and skips the checks
+    // of new ones, so `join` may still reject the same changes on the other hosts.
     if join.machine.is_witness {
         return Ok(());
     }

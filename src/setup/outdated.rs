@@ -18,9 +18,10 @@ use crate::status::mistakes::list;
 
 /// Why `join` must not start a group.
 pub(super) enum Outdated {
-    /// The group's file must not be installed either.
+    /// `join` neither starts the group nor installs its config file. Contains the reason.
     Skipped(String),
-    /// The group's file is installed, because the operator may have no shared file to copy.
+    /// `join` installs the group's config file for the operator to edit, but does not start the
+    /// group. There may be no shared config file that the operator could copy instead.
     NeedsEdits(String),
 }
 
@@ -52,8 +53,8 @@ pub(super) async fn find(
     if etcd.served().await.is_empty() {
         return found;
     }
-    // Skip groups whose changes were applied only by a machine that this one replaces, because
-    // their tombstones are about to be deleted.
+    // Do not check a group if only this machine's predecessor of the same name had changed its
+    // VIPs. `join` is about to undo those changes in etcd, so the group is not outdated.
     let progress = Progress::read(join, etcd).await;
     missing.retain(|group| {
         progress
@@ -134,9 +135,12 @@ fn in_store(
     let mut theirs = keys.named_addresses(tombstones::last_removal(join, &group.name).is_none());
     theirs.retain(|address| own.contains(address) || !keys.is_removed(*address));
     let has_changed = !theirs.is_empty() && theirs != own && !is_in_progress;
-    // Without shared files, the operator repeats manual edits in the file that `join` installs,
-    // and must not copy another host's file. The `.join` file does not show that a site has been
-    // converted to shared files, nor do the VIP records, which hosts write on any site.
+    // If the group's VIPs have changed, the remedy depends on whether all machines use the same
+    // config file. If so, the operator copies that file here. Otherwise another host's file must
+    // not be copied, and the operator repeats the edits in the file that `join` installs.
+    //
+    // A site may have been converted to shared files later. Neither the `.join` file nor etcd shows
+    // that, so also look at the installed files.
     let shares_files =
         join.site.shares_files || installed.values().any(|text| files::is_shared(text));
     let (theirs, own) = (list(&theirs), list(&own));

@@ -23,7 +23,8 @@ pub(super) struct Services {
     /// The groups that `join` does not start, each with a message that explains why and how to
     /// enable it again.
     skipped: BTreeMap<String, String>,
-    /// The skipped groups whose files `join` still installs.
+    /// The groups that `join` does not start until the operator has updated their VIPs. Their
+    /// config files are still installed, so that they can be edited.
     to_edit: BTreeSet<String>,
 }
 
@@ -159,7 +160,8 @@ impl Services {
     /// Writes the list of started groups. It must exist before any other file is installed, or an
     /// interrupted `join` would look like an installation by 0.5 or earlier, which kept no list.
     pub(super) fn record_started(&self) -> anyhow::Result<()> {
-        // Include the groups to edit, so that a rerun after an interruption does not start them.
+        // Also list the groups whose config files the operator must edit first. If this `join` is
+        // interrupted and run again, it then treats them as disabled, and does not start them.
         let names = self.started.union(&self.to_edit);
         let lines = String::from_iter(names.map(|name| format!("{name}\n")));
         system::write(STARTED.as_ref(), &lines, 0o644, None)

@@ -1,10 +1,11 @@
-//! Applier: writes a tombstone to etcd for each VIP that a group has given up, and resets the lock
-//! of a removed group whose name is reused.
+//! Applier: writes a tombstone to etcd for each VIP that a group has given up. A tombstone is a key
+//! that keeps all hosts from adding the VIP. This module also resets the lock of a removed group
+//! whose name is reused.
 //!
-//! Machines may join with files of any age, and an old file does not show that a later one has
-//! added the VIP again. Each write therefore has a sequence number derived from the site's list of
-//! changes, and [`STEPS`] stores the highest number applied so far. No write is repeated, or undone
-//! by an older one. Daemons read only the tombstones, not these numbers.
+//! Machines may join with files of any age. An old file may say that a VIP was removed, although a
+//! later one has added it again. Each write therefore has a sequence number derived from the site's
+//! list of changes, and [`STEPS`] stores the highest number applied so far. No write is repeated,
+//! or undone by an older one. Daemons read only the tombstones, not these numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -81,11 +82,12 @@ async fn is_in_use(
     }
     let keys = retry_briefly(async || GroupKeys::read(etcd, name).await).await?;
     Ok(match keys.leader() {
-        // Ignore this host's own tenure: its daemon is about to reload the config file without the
-        // VIP, as when an interrupted `join` is repeated.
+        // The VIP is in use if another host leads and may have it. If this host leads, as when an
+        // interrupted `join` is repeated, it does not count: its daemon is about to reload the
+        // config file without the VIP.
         Some(host) => host != join.machine.name && Leader::of(&keys).may_have(address),
-        // With no lock holder, check the last leader, which may still have the VIP without a
-        // session, and the candidates, one of which will lead next.
+        // No host holds the lock. The VIP is still in use if the last leader listed it, since that
+        // host may keep it after losing its session, or if a host that may lead next lists it.
         None => keys.named_addresses(true).contains(&address),
     })
 }
@@ -134,12 +136,16 @@ fn is_installed(name: &str, address: IpAddr, applies: fn(&str) -> bool) -> bool 
         .is_some_and(|group| group.addresses().contains(&address))
 }
 
-/// Returns a transaction that resets a group's lock to vacant, so that the next leader first waits
-/// for the VIP to be unused, as in a new group.
+/// Returns a transaction that resets a group's lock to vacant. The next leader then first waits
+/// until no machine answers for the VIP, as in a new group.
 ///
-/// It applies only if the lock was released, or was abandoned by one of `hosts` that had no voters
-/// (peers that extend its lease); a vacant lock enforces the same wait as that one. Any other lock
-/// is left unchanged, because its leader may still be active.
+/// The transaction applies in two cases:
+///
+/// - The last leader released the lock.
+/// - The last leader was one of `hosts`, and lost its session while no peers were extending its
+///   lease. A vacant lock makes the next leader wait just as long as that state does.
+///
+/// Any other lock is left unchanged, because its leader may still be active.
 fn forget_leader(name: &str, hosts: &[String]) -> Value {
     let key = trigger_key(name);
     let LockNames { holder, lock, .. } = LockNames::of(&key);
@@ -218,8 +224,9 @@ impl GroupKeys {
         self.0.keys().any(|name| name.starts_with(HELD))
     }
 
-    /// Returns whether `address` is missing from the group's `held/` records, so that a host with a
-    /// shared config file would probe for conflicts before adding it.
+    /// Returns whether `address` is new to the group: etcd records under `held/` which VIPs the
+    /// group has served, and this one is not among them. A host with a shared config file probes
+    /// such a VIP for conflicts before adding it.
     pub(super) fn is_new(&self, address: IpAddr) -> bool {
         let record = self.0.get(&format!("{HELD}{address}"));
         self.has_records() && record.is_none_or(Value::is_null)
@@ -236,16 +243,16 @@ impl GroupKeys {
         entry.is_some_and(|content| vips(content).is_none_or(|all| all.contains(&address)))
     }
 
-    /// Returns the verdict reason of the given `kind` from the report that `host` has published, if
-    /// there is one.
+    /// Returns the problem of the given `kind` from the status report that `host` has published in
+    /// etcd, if the report has one.
     pub(super) fn reason(&self, host: &str, kind: Kind) -> Option<Reason> {
         let report = self.0.get(&format!("reports/{host}"))?;
         let report: HostReport = serde_json::from_value(report.clone()).ok()?;
         report.reasons.into_iter().find(|reason| reason.is(kind))
     }
 
-    /// Returns the sorted VIPs that the group's candidates list and, if `with_leader` is set, also
-    /// those in the last leader's voter list.
+    /// Returns, sorted, the VIPs that the group's candidates have published in etcd. With
+    /// `with_leader`, the VIPs that the last leader published in its `voters` key are included too.
     pub(super) fn named_addresses(&self, with_leader: bool) -> Vec<IpAddr> {
         let keys = self
             .0
