@@ -80,9 +80,9 @@ impl Clients {
                  hang; allow this process to open netlink sockets, or set --reset-clients=off"
             );
         });
-        let (command_tx, received) = channel();
+        let (command_tx, command_rx) = channel();
         let parts = Arc::new(AtomicUsize::new(0));
-        let worker = Worker::new(netlink, connections.ok()?, received, Arc::clone(&parts));
+        let worker = Worker::new(netlink, connections.ok()?, command_rx, Arc::clone(&parts));
         let thread = thread::Builder::new().name("clients".to_owned());
         let started = thread.spawn(move || worker.run()).inspect_err(|error| {
             warn!(

@@ -220,11 +220,11 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             let is_over =
                 |at: &mut _| self.clock.now() >= *at || !self.machine.vouches_for_short_lease();
             if self.stop_deadline.take_if(is_over).is_some() {
-                self.handover_permit(None, Some(Event::Stop));
+                self.run_iteration(None, Some(Event::Stop));
                 continue;
             }
             if self.stop_deadline.is_some() && !std::mem::replace(&mut self.has_withdrawn, true) {
-                self.handover_permit(None, Some(Event::Withdraw));
+                self.run_iteration(None, Some(Event::Withdraw));
                 continue;
             }
             if self.machine.only_vouches() && !self.stopping {
@@ -245,7 +245,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
             // While this task slept, the process's peer socket may have answered the leader's
             // heartbeats for it, each time promising not to take the lock for one lock-delay. The
             // state machine must learn of the latest promise before it decides anything.
-            if self.runner.peers.take_proxy_back() {
+            if self.runner.peers.revoke_delegation() {
                 let at = self.runner.peers.vouched_at();
                 let at = at.unwrap_or_else(|| self.clock.now());
                 self.machine.observe(Observation::Vouched { at });
@@ -254,7 +254,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
                 let until = self.clock.now();
                 self.machine.observe(Observation::Listened { until });
             }
-            self.handover_permit(deadline.map(|(at, _)| at), event);
+            self.run_iteration(deadline.map(|(at, _)| at), event);
         }
     }
 
@@ -345,7 +345,7 @@ impl<S: Store, C: Clock, M: SessionRecorder, O: Peers> Driver<S, C, M, O> {
 
     /// Runs one iteration of the event loop: handles `event`, or the deadline if it is due and
     /// there is no event, and then publishes the status.
-    fn handover_permit(&mut self, deadline: Option<Timestamp>, event: Option<Event>) {
+    fn run_iteration(&mut self, deadline: Option<Timestamp>, event: Option<Event>) {
         // Read the clock after the wait, so that `now` includes any time for which this process was
         // frozen. The machine checks its lease against `now` before it returns any action.
         let now = self.clock.now();
@@ -596,17 +596,11 @@ fn only_extends_lease(last: &DesiredVipState, next: &DesiredVipState) -> bool {
 }
 
 impl From<Received> for Event {
-    fn from(
-        Received {
-            at,
-            from,
-            datagram: summary,
-        }: Received,
-    ) -> Self {
+    fn from(Received { at, from, datagram }: Received) -> Self {
         Self::Received {
             at,
             from,
-            received: summary,
+            received: datagram,
         }
     }
 }

@@ -72,7 +72,7 @@ pub trait Peers: Send {
     /// Stops the socket from replying to heartbeats on the group's behalf. Returns whether it has
     /// replied to any, and so promised not to take the lock.
     #[must_use]
-    fn take_proxy_back(&mut self) -> bool;
+    fn revoke_delegation(&mut self) -> bool;
 
     /// Returns the arrival time of the last heartbeat that the socket replied to on the group's
     /// behalf.
@@ -143,8 +143,8 @@ impl<P: Peers> Peers for Option<P> {
         }
     }
 
-    fn take_proxy_back(&mut self) -> bool {
-        self.as_mut().is_some_and(Peers::take_proxy_back)
+    fn revoke_delegation(&mut self) -> bool {
+        self.as_mut().is_some_and(Peers::revoke_delegation)
     }
 
     fn vouched_at(&self) -> Option<Timestamp> {

@@ -420,8 +420,8 @@ impl Peers for GroupPeers {
         self.inbox.delegate_vouching();
     }
 
-    fn take_proxy_back(&mut self) -> bool {
-        self.inbox.take_proxy_back()
+    fn revoke_delegation(&mut self) -> bool {
+        self.inbox.revoke_delegation()
     }
 
     fn vouched_at(&self) -> Option<Timestamp> {

@@ -246,15 +246,11 @@ impl<S: Store, M: SessionRecorder, O: Peers> ActionRunner<S, M, O> {
         };
         let writing = timeout(RECORD_TIMEOUT, self.memory.remember(session_record));
         let late = || (false, Some("the disk write timed out".to_owned()));
-        let session_record =
-            writing.map(move |record_written| record_written.unwrap_or_else(|_| late()));
+        let session_record = writing.map(move |written| written.unwrap_or_else(|_| late()));
         let session_record = session_record.boxed().shared();
         self.session_record = Some(session_record.clone());
-        self.record_writes.push(
-            session_record
-                .map(move |record_written| (op, record_written))
-                .boxed(),
-        );
+        self.record_writes
+            .push(session_record.map(move |written| (op, written)).boxed());
     }
 
     pub(super) fn record_written(&mut self, failure: Option<String>) {

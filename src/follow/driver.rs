@@ -224,28 +224,28 @@ impl Driver {
     /// Returns an event for each change since the last call in the nftables fence, Patroni's pause
     /// mode or its member list. The state machine must see these before its next input.
     fn pending_events(&mut self, source: &Source, cluster: &Arc<Cluster>) -> Vec<Event> {
-        let (mut pending_events, network) = (Vec::new(), self.world.network.as_ref());
+        let (mut events, network) = (Vec::new(), self.world.network.as_ref());
         if self.machine.desired_vip_state().target == VipTarget::Kept
             && network.is_some_and(|network| network.is_muted())
         {
-            pending_events.push(Event::GiveUp);
+            events.push(Event::GiveUp);
         }
         let has_fence =
             self.reporter.address.is_some() && network.is_some_and(|network| network.has_fence());
         if std::mem::replace(&mut self.last_fence, has_fence) != has_fence {
-            pending_events.push(Event::Fence(has_fence));
+            events.push(Event::Fence(has_fence));
         }
         let previous = self.last_cluster.replace(Arc::clone(cluster));
         if previous.is_none_or(|previous| !Arc::ptr_eq(&previous, cluster)) {
-            pending_events.push(Event::Paused(cluster.settings.pause));
-            pending_events.extend(cluster.roster().map(|mut roster| {
+            events.push(Event::Paused(cluster.settings.pause));
+            events.extend(cluster.roster().map(|mut roster| {
                 if source.settings().is_for_replicas || self.world.peers.is_none() {
                     roster.times.promise = Duration::ZERO;
                 }
                 Event::Roster(roster)
             }));
         }
-        pending_events
+        events
     }
 
     fn check_earlier_replicas(&self, now: Timestamp, source: &Arc<Source>, cluster: &Arc<Cluster>) {

@@ -67,8 +67,8 @@ impl<'a> UnitProbe<'a> {
 
     /// Queries the unit's state. Returns `None` on a timeout. Cancel safe.
     async fn state(&mut self) -> Option<State> {
-        let run_probe = || Box::pin(query_systemd(self.name, self.connection.take(), false)) as _;
-        let pending_query = self.pending_query.get_or_insert_with(run_probe);
+        let start_query = || Box::pin(query_systemd(self.name, self.connection.take(), false)) as _;
+        let pending_query = self.pending_query.get_or_insert_with(start_query);
         let (connection, state) = timeout(self.timeout, pending_query).await.ok()?;
         (self.connection, self.pending_query) = (connection, None);
         Some(state)

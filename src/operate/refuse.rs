@@ -116,8 +116,8 @@ pub(super) fn is_temporary(view: &GroupView, to: Option<&str>) -> bool {
             && (!host.fit || host.is_failing())
             && (to.is_some() || host.role != HostRole::Missing)
     };
-    let mut describe_unfit_hosts = view.hosts.iter().filter(|host| may_be_ready(host));
-    view.leader.is_some() && describe_unfit_hosts.any(|host| to.is_none_or(|to| host.host == to))
+    let mut unready_hosts = view.hosts.iter().filter(|host| may_be_ready(host));
+    view.leader.is_some() && unready_hosts.any(|host| to.is_none_or(|to| host.host == to))
 }
 
 /// Returns why a host cannot lead a group next. `None` if it can, or if it leads the group.
@@ -167,17 +167,17 @@ pub(super) fn drain(views: &[GroupView], host: &str) -> Result<(), String> {
 
 /// Returns whether a drain of this host leaves the group without a leader.
 pub(super) fn leaves_no_leader(view: &GroupView, host: &str) -> bool {
-    let is_needed = view.leader.as_deref() == Some(host)
-        || eligible_hosts(view).any(|eligible_hosts| eligible_hosts == host);
+    let is_needed =
+        view.leader.as_deref() == Some(host) || eligible_hosts(view).any(|other| other == host);
     is_needed && expected_successor(view, host).is_none()
 }
 
 /// Returns whether a drain of this host leaves the group to hosts that fail their health check.
 pub(super) fn leaves_only_failing(view: &GroupView, host: &str) -> bool {
-    let is_needed = view.leader.as_deref() == Some(host)
-        || healthy_hosts(view).any(|healthy_hosts| healthy_hosts == host);
+    let is_needed =
+        view.leader.as_deref() == Some(host) || healthy_hosts(view).any(|other| other == host);
     is_needed
-        && healthy_hosts(view).all(|healthy_hosts| healthy_hosts == host)
+        && healthy_hosts(view).all(|other| other == host)
         && expected_successor(view, host).is_some()
 }
 

@@ -98,7 +98,7 @@ async fn change(
         };
         return Ok(format!("{group}: {address} is {state}\n"));
     }
-    let set_tombstone = removed_key(group, address);
+    let tombstone_key = removed_key(group, address);
     if !is_retire {
         // Before allowing the VIP again, delete the key that records it as served by this group.
         // Another server may have taken the VIP while it was retired, and without that key the
@@ -107,12 +107,12 @@ async fn change(
             .set_held(group, address, false, REQUEST_TIMEOUT)
             .await?;
         store
-            .write_or_delete(group, &set_tombstone, None, REQUEST_TIMEOUT)
+            .write_or_delete(group, &tombstone_key, None, REQUEST_TIMEOUT)
             .await?;
         return Ok(format!("{group}: {address} may be added again\n"));
     }
     store
-        .write_or_delete(group, &set_tombstone, Some(&[]), REQUEST_TIMEOUT)
+        .write_or_delete(group, &tombstone_key, Some(&[]), REQUEST_TIMEOUT)
         .await?;
     let mut message = format!("{group}: {address} is removed; no host will add it again");
     if let hosts @ [_, ..] = &hosts_with(read, address)[..] {

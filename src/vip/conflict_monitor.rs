@@ -88,8 +88,8 @@ impl ConflictMonitor {
             let shared = Arc::clone(&shared);
             tasks.spawn(async move { shared.run(interest).await });
         }
-        let vip_added = Arc::clone(&shared);
-        tasks.spawn(async move { vip_added.probe_periodically().await });
+        let probing = Arc::clone(&shared);
+        tasks.spawn(async move { probing.probe_periodically().await });
         let following = Arc::clone(&shared);
         tasks.spawn(async move { following.follow_up().await });
         Self {

@@ -259,7 +259,7 @@ impl<K: KernelFence> AddressFence<K> {
 
     /// Returns the lease expiry last set by [`set_deadline`](Self::set_deadline), or `None` if restoring the
     /// fence has failed.
-    pub(super) fn ordered_end(&self, address: IpAddr) -> Option<Timestamp> {
+    pub(super) fn election_deadline(&self, address: IpAddr) -> Option<Timestamp> {
         let leases = lock(&self.leases);
         leases
             .ordered

@@ -498,7 +498,11 @@ impl LinkKernel {
         };
         match lifetime {
             KernelLifetime::MutedAt(end) => Some(end),
-            KernelLifetime::Seconds(_) => self.shared.fence.as_ref()?.ordered_end(self.vip.address),
+            KernelLifetime::Seconds(_) => self
+                .shared
+                .fence
+                .as_ref()?
+                .election_deadline(self.vip.address),
             KernelLifetime::Unlimited => None,
         }
     }

@@ -38,10 +38,10 @@ pub(crate) struct Watched {
 impl Watched {
     /// Applies each new desired state to the fence, and forwards it to the VIP task, until the
     /// driver exits.
-    pub(crate) async fn run(self, mut desired_tx: watch::Receiver<DesiredVipState>) {
+    pub(crate) async fn run(self, mut desired_rx: watch::Receiver<DesiredVipState>) {
         let mut watchdog = Watchdog::default();
         loop {
-            let desired = *desired_tx.borrow_and_update();
+            let desired = *desired_rx.borrow_and_update();
             let is_done = mute_at(&desired).is_some_and(|end| self.mute_at(end));
             // Publish the new state, but do not wake the VIP task if only the lease was extended
             // and nftables is already updated. Waking it would cost more than the update, and it
@@ -62,10 +62,10 @@ impl Watched {
                 overdue.is_some() && std::mem::replace(last, overdue) != *last
             });
             let changed = match desired.target {
-                VipTarget::HeldUntil(_) => timeout(RENEWAL_PAUSE, desired_tx.changed())
+                VipTarget::HeldUntil(_) => timeout(RENEWAL_PAUSE, desired_rx.changed())
                     .await
                     .unwrap_or(Ok(())),
-                VipTarget::Absent | VipTarget::Kept => desired_tx.changed().await,
+                VipTarget::Absent | VipTarget::Kept => desired_rx.changed().await,
             };
             if changed.is_err() {
                 self.mute_at(Timestamp::ZERO);

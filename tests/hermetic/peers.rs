@@ -74,7 +74,7 @@ async fn next(mailbox: &mut Inbox) -> Datagram {
 
 async fn receive(inbox: &mut Inbox, leader: Option<SessionId>) -> Received {
     match inbox.next_update(leader).await {
-        PeerUpdate::Received(receive) => receive,
+        PeerUpdate::Received(received) => received,
         other @ (PeerUpdate::Silence
         | PeerUpdate::Vouched(_)
         | PeerUpdate::Moved(_)

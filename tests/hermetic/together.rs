@@ -150,20 +150,20 @@ impl Group {
     }
 
     fn set_target(&self, target: VipTarget) {
-        self.desired_tx.send_modify(|set_target| {
-            set_target.version += 1;
-            set_target.target = target;
+        self.desired_tx.send_modify(|desired| {
+            desired.version += 1;
+            desired.target = target;
         });
     }
 
     async fn wait_for_report(&mut self, is: impl Fn(&VipReport) -> bool) -> VipReport {
         let version = self.desired_tx.borrow().version;
-        let wait_for_report = |report: &Option<VipReport>| {
+        let is_awaited = |report: &Option<VipReport>| {
             let report = report.as_ref();
             report.is_some_and(|report| report.version == version && is(report))
         };
         let limit = Duration::from_secs(60);
-        let report = tokio::time::timeout(limit, self.reports.wait_for(wait_for_report)).await;
+        let report = tokio::time::timeout(limit, self.reports.wait_for(is_awaited)).await;
         report.expect("it is told").unwrap().clone().unwrap()
     }
 

@@ -193,11 +193,11 @@ impl Kernel for StalledKernel {
 async fn stalled_vip_adds_do_not_block_other_groups() {
     let turns = AddPermits::default();
     let held = VipTarget::HeldUntil(memory::lease_from_now(D, T));
-    let (_orders, desired_tx) = watch::channel(DesiredVipState::first(held));
+    let (_desired_tx, desired_rx) = watch::channel(DesiredVipState::first(held));
     let address = "192.0.2.2".parse().unwrap();
     for _ in 0..MAX_CONCURRENT {
         let ends = task::Link {
-            desired_rx: desired_tx.clone(),
+            desired_rx: desired_rx.clone(),
             reports: watch::channel(None).0,
             counters: Arc::default(),
         };

@@ -126,8 +126,8 @@ impl Daemon {
         let what = format!("{text:?}, {count} times");
         let logged = text.replace('"', "\\\"");
         let waited = self.log.wait(&what, GENEROUS, |lines| {
-            let wait_for_log = lines.iter().filter(|line| line.text.contains(&logged));
-            (wait_for_log.count() >= count).then_some(())
+            let matching = lines.iter().filter(|line| line.text.contains(&logged));
+            (matching.count() >= count).then_some(())
         });
         assert!(waited.is_ok(), "{what} is awaited:\n{}", self.log.tail(50));
     }

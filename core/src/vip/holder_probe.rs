@@ -225,25 +225,25 @@ mod tests {
             address: address(0),
             mac: MACHINE,
         });
-        let (mut run_probe, mut rounds) =
+        let (mut holder_probe, mut rounds) =
             (HolderProbe::new((0..kinds.len()).map(address), last), 0);
-        while let Some(requests) = run_probe.next_round(|| may_recheck) {
+        while let Some(requests) = holder_probe.next_round(|| may_recheck) {
             rounds += 1;
             for (number, requests_for) in requests.into_iter().enumerate() {
-                run_probe.record_sent(number);
+                holder_probe.record_sent(number);
                 for (letter, kind, is_sent) in [
                     ('p', ReplyKind::Ping, true),
                     ('c', ReplyKind::Claim, requests_for.requests_claim),
                     ('h', ReplyKind::AsHost, requests_for.pings_hosts),
                 ] {
                     if is_sent && kinds[number].contains(letter) {
-                        run_probe.record_reply(number, kind, MACHINE);
+                        holder_probe.record_reply(number, kind, MACHINE);
                     }
                 }
             }
         }
         (
-            run_probe
+            holder_probe
                 .replies()
                 .into_iter()
                 .map(|reply| reply.1)

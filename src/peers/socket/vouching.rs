@@ -204,8 +204,8 @@ impl PeerSocket {
 
 impl Inbox {
     /// Lets the socket reply to the leader's heartbeats on the group's behalf. The group is not
-    /// woken for heartbeats until it calls [`take_proxy_back`](Self::take_proxy_back). This has no
-    /// effect on a group that does not share its secret.
+    /// woken for heartbeats until it calls [`revoke_delegation`](Self::revoke_delegation). This has
+    /// no effect on a group that does not share its secret.
     pub fn delegate_vouching(&self) {
         lock(&self.inside.delegation).delegate();
     }
@@ -213,7 +213,7 @@ impl Inbox {
     /// Stops the socket from replying to heartbeats on the group's behalf. Returns whether it has
     /// replied to any.
     #[must_use]
-    pub fn take_proxy_back(&self) -> bool {
+    pub fn revoke_delegation(&self) -> bool {
         lock(&self.inside.delegation).take_back()
     }
 

@@ -72,14 +72,14 @@ mod tests {
             group: GroupId(1),
             nonce: 2,
         };
-        let encode_request = inquiry.encode_request();
+        let request = inquiry.encode_request();
         assert_eq!(
-            &encode_request,
+            &request,
             b"vipe\x01\x09\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02"
         );
-        assert_eq!(Inquiry::parse(&encode_request), Some(inquiry));
+        assert_eq!(Inquiry::parse(&request), Some(inquiry));
         assert_eq!(Inquiry::parse(&inquiry.answer()), None);
-        assert_eq!(Inquiry::parse(&encode_request[..LENGTH - 1]), None);
-        assert_eq!(Inquiry::parse(&[&encode_request[..], &[0]].concat()), None);
+        assert_eq!(Inquiry::parse(&request[..LENGTH - 1]), None);
+        assert_eq!(Inquiry::parse(&[&request[..], &[0]].concat()), None);
     }
 }

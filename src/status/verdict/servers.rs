@@ -134,7 +134,7 @@ impl ServerFaults {
 
     /// Returns whether the store would keep its quorum without the machines of the `lost` servers.
     /// A server in an unknown state is assumed to be up if `if_unknown` is true.
-    pub(super) fn leave_quorum(
+    pub(super) fn keeps_quorum_without(
         &self,
         servers: &Servers,
         lost: &[&Server],

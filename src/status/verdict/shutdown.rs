@@ -74,15 +74,15 @@ pub(crate) fn relies_on<'a>(
         daemon.and_then(|report| report.server_faults.as_ref()),
     )
     .with_links(health, &probed.collect());
-    if faults.leave_quorum(servers, &lost, false) {
+    if faults.keeps_quorum_without(servers, &lost, false) {
         return Ok(staying);
     }
-    if faults.leave_quorum(servers, &lost, true) {
+    if faults.keeps_quorum_without(servers, &lost, true) {
         return Err(unknown(store.show_servers));
     }
     let drained = drained
         .first()
-        .filter(|_| faults.leave_quorum(servers, &[own], true));
+        .filter(|_| faults.keeps_quorum_without(servers, &[own], true));
     let with_session = live.filter_map(|entry| server_of(&entry.value));
     let running = Running {
         own: daemon.and_then(|report| report.server.as_deref()),

@@ -72,7 +72,7 @@ pub(super) fn evaluate_unreachable(facts: &VerdictFacts<'_>, why: &str, verdict:
 /// long timeout. The lock in that read proves little, unless this host leads or the VIP responds.
 pub(super) fn shows_only_lock(facts: &VerdictFacts<'_>, reports: &Reports<'_>) -> bool {
     let cannot_commit = facts.store_health().is_some_and(|health| {
-        !ServerFaults::of(health, None).leave_quorum(&health.servers, &[], true)
+        !ServerFaults::of(health, None).keeps_quorum_without(&health.servers, &[], true)
     });
     let is_late = facts
         .own_reasons()
@@ -168,8 +168,9 @@ fn evaluate_quorum(
     verdict: &mut Verdict,
 ) -> bool {
     let (title, all) = (facts.store.title, &health.servers.voters);
-    let can_spare =
-        |server: &Server, if_unseen| faults.leave_quorum(&health.servers, &[server], if_unseen);
+    let can_spare = |server: &Server, if_unseen| {
+        faults.keeps_quorum_without(&health.servers, &[server], if_unseen)
+    };
     let running = facts.running(reports);
     let fault = faults.explain(facts.store, health.raft_leader.as_ref(), &running);
     let is_needed = |server: &&Server| server.is_up != Some(false) && !can_spare(server, true);

@@ -34,14 +34,14 @@ impl ProbeSender {
     ) -> (Timestamp, Vec<(IpAddr, Reply)>) {
         self.rate_limits.takeover.wait().await;
         let (probed_at, _sockets) = (clock::now(), self.ping_sockets());
-        let mut probe_holder = HolderProbe::new(vips.iter().map(|vip| vip.address), last);
-        while let Some(probes) = probe_holder.next_round(|| self.rate_limits.recheck.allows_now()) {
-            if let Err(error) = self.round(&mut probe_holder, vips, probes, hosts).await {
+        let mut holder_probe = HolderProbe::new(vips.iter().map(|vip| vip.address), last);
+        while let Some(probes) = holder_probe.next_round(|| self.rate_limits.recheck.allows_now()) {
+            if let Err(error) = self.round(&mut holder_probe, vips, probes, hosts).await {
                 warn!(error = %Chain(&error), "cannot probe whether another host still has the VIP; relying on the lock alone");
                 return (probed_at, Vec::new());
             }
         }
-        (probed_at, probe_holder.replies())
+        (probed_at, holder_probe.replies())
     }
 
     /// Probes all of `vips` in rate-limited batches, waiting at least `pause` before each batch.
@@ -82,7 +82,7 @@ impl ProbeSender {
     /// hosts.
     async fn round(
         &self,
-        probe_holder: &mut HolderProbe,
+        holder_probe: &mut HolderProbe,
         vips: &[Vip],
         probes: Vec<RoundRequests>,
         hosts: &[IpAddr],
@@ -93,7 +93,7 @@ impl ProbeSender {
             let Some((link, source)) = self.locate(&vip.interface, vip.address).await? else {
                 continue;
             };
-            probe_holder.record_sent(number);
+            holder_probe.record_sent(number);
             let replies = self.ping(&sockets, &link, source, vip.address)?;
             expected.push((number, ReplyKind::Ping, replies));
             if probe.requests_claim {
@@ -117,7 +117,7 @@ impl ProbeSender {
                     .so_far()
                     .into_iter()
                     .filter(|mac| !tables.is_own(*mac));
-                others.for_each(|mac| probe_holder.record_reply(number, reply_kind, mac.0));
+                others.for_each(|mac| holder_probe.record_reply(number, reply_kind, mac.0));
             }
         };
         self.netlink.read_fresh(collect_others).await

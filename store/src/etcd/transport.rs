@@ -173,7 +173,7 @@ impl Transport {
         &'a self,
         deadline: Deadline,
         hedge_delay: Duration,
-        send_hedged: impl Fn(&'a Member) -> F,
+        send_to: impl Fn(&'a Member) -> F,
     ) -> Result<T, Error> {
         let mut untried = self.in_order();
         let (mut in_flight, mut failed) = (FuturesUnordered::new(), Vec::new());
@@ -181,7 +181,7 @@ impl Transport {
         loop {
             if let Some((number, member)) = untried.next() {
                 let was_first = last.replace(member).is_none();
-                in_flight.push(send_hedged(member).map(move |result| (number, was_first, result)));
+                in_flight.push(send_to(member).map(move |result| (number, was_first, result)));
             }
             tokio::select! {
                 biased;

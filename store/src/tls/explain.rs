@@ -73,7 +73,7 @@ impl Server {
         } = self.nouns();
         let error_text = error_text.trim_start_matches("unexpected error: ");
         let error_text = error_text.split(": Other(").next().unwrap_or(error_text);
-        let has = |nouns: &[&str]| nouns.iter().any(|word| error_text.contains(word));
+        let has = |words: &[&str]| words.iter().any(|word| error_text.contains(word));
         let is_alert = has(&["fatal alert"]);
         let refuses_us = match has_certificate {
             true => format!(

@@ -372,7 +372,7 @@ pub(crate) struct Nobody {
 }
 
 impl Peers for Nobody {
-    fn take_proxy_back(&mut self) -> bool {
+    fn revoke_delegation(&mut self) -> bool {
         self.vouches_until.is_some_and(|end| Instant::now() <= end)
     }
 

@@ -100,7 +100,7 @@ async fn socket_task_answers_lease_requests_for_group_until_group_takes_over_aga
         None
     );
     voter.delegate_vouching();
-    assert!(!voter.take_proxy_back(), "nobody has asked");
+    assert!(!voter.revoke_delegation(), "nobody has asked");
     voter.delegate_vouching();
     leader.send(&contact, &asking(1, 7));
     let vouched = soon(leader.next_update(None)).await;
@@ -109,7 +109,7 @@ async fn socket_task_answers_lease_requests_for_group_until_group_takes_over_aga
         "{vouched:?}"
     );
     assert!(voter.reports_silence_of(&session));
-    assert!(voter.take_proxy_back());
+    assert!(voter.revoke_delegation());
 
     // The group later sees the heartbeat without its request number, because replying a second time
     // would delay a takeover.
@@ -134,5 +134,5 @@ async fn socket_task_answers_lease_requests_for_group_until_group_takes_over_aga
     );
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert_eq!(counts.sent(), 1);
-    assert!(!voter.take_proxy_back());
+    assert!(!voter.revoke_delegation());
 }

@@ -170,8 +170,8 @@ fn print_step(screen: Screen, fault: Fault, step: &Step<'_>) {
         },
         Step::NotTakenOver => screen.bad("no host took over in time"),
         Step::Repair(host) => {
-            if let Some(describe_repair) = describe_repair(fault) {
-                screen.fault(&format!("{host}: {describe_repair}"));
+            if let Some(repair) = describe_repair(fault) {
+                screen.fault(&format!("{host}: {repair}"));
             }
         }
         Step::Settle(limit) => settling(screen, *limit),

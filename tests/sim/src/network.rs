@@ -42,7 +42,7 @@ pub struct Network {
     /// For each node: how many active faults block messages from the daemon to its agent, and from
     /// the agent to the daemon.
     local: [[u32; 2]; NODES],
-    set_conditions: Vec<(usize, NetworkConditions)>,
+    fault_conditions: Vec<(usize, NetworkConditions)>,
     /// Whether messages are lost, late or duplicated only by faults.
     calm: bool,
     /// Whether datagrams travel over the store's network instead of the VIP's.
@@ -67,7 +67,7 @@ impl Network {
 
     /// Returns whether no fault loses or delays messages, except on links that are cut.
     pub fn is_calm(&self) -> bool {
-        self.set_conditions.is_empty() && self.slow_writes == 0 && self.slow_store.is_none()
+        self.fault_conditions.is_empty() && self.slow_writes == 0 && self.slow_store.is_none()
     }
 
     /// Draws the delay that a slow store adds to a request, or with `is_answer` to a response.
@@ -156,23 +156,23 @@ impl Network {
     }
 
     /// Applies the network conditions of a fault, or with `None` removes them.
-    pub fn set_conditions(&mut self, fault: usize, set_conditions: Option<NetworkConditions>) {
-        match set_conditions {
-            Some(set_conditions) => self.set_conditions.push((fault, set_conditions)),
-            None => self.set_conditions.retain(|(of, _)| *of != fault),
+    pub fn set_conditions(&mut self, fault: usize, conditions: Option<NetworkConditions>) {
+        match conditions {
+            Some(conditions) => self.fault_conditions.push((fault, conditions)),
+            None => self.fault_conditions.retain(|(of, _)| *of != fault),
         }
     }
 
     /// Draws how long a message takes to arrive, or `None` if it is lost.
     pub fn transit(&self, draw: &mut Rng) -> Option<Duration> {
-        let set_conditions = self.now();
+        let conditions = self.now();
         let fate = draw.f64();
-        if fate < set_conditions.loss {
+        if fate < conditions.loss {
             return None;
         }
-        if fate < set_conditions.loss + set_conditions.late {
+        if fate < conditions.loss + conditions.late {
             let share = draw.f64();
-            return Some(set_conditions.by.mul_f64(share * share));
+            return Some(conditions.by.mul_f64(share * share));
         }
         Some(Duration::from_micros(draw.u64(60..900)))
     }
@@ -188,9 +188,9 @@ impl Network {
         } else {
             FINE
         };
-        self.set_conditions
+        self.fault_conditions
             .last()
-            .map_or(usual, |(_, set_conditions)| *set_conditions)
+            .map_or(usual, |(_, conditions)| *conditions)
     }
 }
 

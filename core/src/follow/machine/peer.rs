@@ -203,7 +203,7 @@ impl Peer {
     pub(super) fn is_idle_at(&self, at: Timestamp) -> bool {
         self.reported
             .idle
-            .is_some_and(|denial| denial.from <= at && at <= denial.to)
+            .is_some_and(|idle| idle.from <= at && at <= idle.to)
     }
 
     /// Returns when the peer's lease has certainly ended, if the last read that showed the peer as

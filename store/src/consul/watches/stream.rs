@@ -100,12 +100,12 @@ impl Stream {
         if waits_on > 0 && *lock(&self.prefix_watch.pause) > PAUSE_IF_LONG {
             // A blocking query that times out still returns the full listing. So wait on the key
             // names, which are much shorter.
-            let (name, capacity_permit) = (&self.prefix_watch.name, self.prefix_watch.capacity());
+            let (name, capacity) = (&self.prefix_watch.name, self.prefix_watch.capacity());
             let names = self.client.watch_names(
                 name,
                 waits_on,
                 Consistency::Stale,
-                capacity_permit,
+                capacity,
                 WATCH_TIMEOUT,
             );
             let newest = names.await?;
@@ -150,14 +150,14 @@ impl Stream {
     /// the next query.
     async fn compare(&self, index: &mut u64, begun: Instant) -> Result<Duration, Failure> {
         let read_permit = self.read_permit().await;
-        let (name, capacity_permit) = (&self.prefix_watch.name, self.prefix_watch.capacity());
+        let (name, capacity) = (&self.prefix_watch.name, self.prefix_watch.capacity());
         let said = self
             .client
             .watch_names(
                 name,
                 read_permit.waits_on(*index),
                 Consistency::Default,
-                capacity_permit,
+                capacity,
                 WATCH_TIMEOUT,
             )
             .await?;
@@ -166,13 +166,7 @@ impl Stream {
         if fell || !self.prefix_watch.shows(said).await {
             let listing = self
                 .client
-                .watch_shared_prefix(
-                    name,
-                    0,
-                    Consistency::Default,
-                    capacity_permit,
-                    WATCH_TIMEOUT,
-                )
+                .watch_shared_prefix(name, 0, Consistency::Default, capacity, WATCH_TIMEOUT)
                 .await?;
             self.prefix_watch.take(listing, Source::Leader).await?;
         }

@@ -234,7 +234,10 @@ fn fault(draw: &mut Rng, hosts: usize) -> (Fault, f64, f64) {
             let with = draw.usize(..hosts.max(3));
             (Fault::CutPair { whom, with, ways }, outage)
         }
-        30..=35 => (Fault::BadNetwork(set_conditions(draw)), (1_000.0, 25_000.0)),
+        30..=35 => (
+            Fault::BadNetwork(random_conditions(draw)),
+            (1_000.0, 25_000.0),
+        ),
         36..=38 => {
             let leave = draw.bool();
             let forgets = draw.bool();
@@ -285,7 +288,7 @@ pub(super) fn ways(draw: &mut Rng) -> Ways {
     [Ways::Both, Ways::Both, Ways::Out, Ways::In][draw.usize(..4)]
 }
 
-pub(super) fn set_conditions(draw: &mut Rng) -> NetworkConditions {
+pub(super) fn random_conditions(draw: &mut Rng) -> NetworkConditions {
     let mut share = |most: f64| if draw.bool() { draw.f64() * most } else { 0.0 };
     NetworkConditions {
         loss: share(0.4),

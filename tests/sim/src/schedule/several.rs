@@ -61,7 +61,7 @@ fn faults(draw: &mut Rng, hosts: &[HostPlan], are_of_one_group: bool) -> Vec<Tim
     let mut at = CALM + hosts[0].lock_delay;
     // Late requests only matter if the network is bad for the whole life of a group.
     if !are_of_one_group && draw.bool() {
-        let (until, fault) = (at + millis(draw, 10_000, 30_000), set_conditions(draw));
+        let (until, fault) = (at + millis(draw, 10_000, 30_000), random_conditions(draw));
         faults.push(Timed { at, until, fault });
     }
     for _ in 0..draw.usize(3..=9) {
@@ -104,7 +104,7 @@ fn of_all_groups(draw: &mut Rng, whom: Target) -> (Fault, u64, u64) {
         5 => (Fault::FlapCheck { whom }, 300, 6_000),
         6 => (Fault::CutAgent { whom, ways }, 200, 12_000),
         7 => (Fault::Silence, 500, 30_000),
-        8 => (set_conditions(draw), 1_000, 12_000),
+        8 => (random_conditions(draw), 1_000, 12_000),
         9 => (Fault::NoMemory { whom, full }, 1_000, 10_000),
         10 => (Fault::Restore, 300, 15_000),
         11 => (Fault::ChangeRaftLeader, 0, 0),
@@ -114,7 +114,7 @@ fn of_all_groups(draw: &mut Rng, whom: Target) -> (Fault, u64, u64) {
     }
 }
 
-fn set_conditions(draw: &mut Rng) -> Fault {
+fn random_conditions(draw: &mut Rng) -> Fault {
     Fault::BadNetwork(NetworkConditions {
         loss: draw.f64() * 0.1,
         twice: draw.f64() * 0.3,

@@ -107,7 +107,7 @@ pub(super) fn fault(draw: &mut Rng, hosts: &[HostPlan]) -> Fault {
         14 | 15 => Fault::Replace { whom },
         16 | 17 => Fault::Rename { whom },
         18 | 19 => Fault::SlowWrites,
-        20 | 21 => Fault::BadNetwork(mix::set_conditions(draw)),
+        20 | 21 => Fault::BadNetwork(mix::random_conditions(draw)),
         22 | 23 => Fault::CutPeers { whom, with, ways },
         24 => Fault::CutAgent { whom, ways },
         25 => Fault::Isolate { whom, ways },

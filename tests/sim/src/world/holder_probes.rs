@@ -151,12 +151,12 @@ impl World<'_> {
         hosts: &[IpAddr],
     ) -> (Vec<(IpAddr, Reply)>, Duration) {
         let pings_hosts = self.game.broken_in_model != Some(ModelRule::OldHolderIsRecognised);
-        let (mut run_holder_probe, mut rounds) =
+        let (mut holder_probe, mut rounds) =
             (HolderProbe::new(heard.iter().map(|reply| reply.0), None), 0);
-        while let Some(probes) = run_holder_probe.next_round(|| true) {
+        while let Some(probes) = holder_probe.next_round(|| true) {
             rounds += 1;
             for (number, (question, (_, machines))) in probes.iter().zip(heard).enumerate() {
-                run_holder_probe.record_sent(number);
+                holder_probe.record_sent(number);
                 for &machine in machines {
                     let is_host =
                         machine != UNKNOWN_HOST && hosts.contains(&group::address(machine).ip());
@@ -169,14 +169,14 @@ impl World<'_> {
                         ),
                     ] {
                         if answers {
-                            run_holder_probe.record_reply(number, way, occupant(machine).mac);
+                            holder_probe.record_reply(number, way, occupant(machine).mac);
                         }
                     }
                 }
             }
         }
         (
-            run_holder_probe.replies(),
+            holder_probe.replies(),
             self.hosts[seat.host].clock.lasts(ROUND * rounds),
         )
     }

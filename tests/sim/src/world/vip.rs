@@ -57,14 +57,13 @@ impl World<'_> {
         self.after(pause, event);
     }
 
-    /// Runs one iteration of the VIP task, unless a later wake-up has superseded `turn`.
-    pub(super) fn run_vip_task(&mut self, seat: Seat, id: LocalGroupId, run_vip_task: u64) {
+    /// Runs one iteration of the VIP task, unless a later wake-up has superseded `wake_id`.
+    pub(super) fn run_vip_task(&mut self, seat: Seat, id: LocalGroupId, wake_id: u64) {
         let host = &self.hosts[seat.host];
         let local = host.clock.read(self.now);
         let runs = host.is_awake() && host.locks.blocked.is_none();
-        let is_due = |election: &Election| {
-            election.id == id && election.task.wake_id == run_vip_task && runs
-        };
+        let is_due =
+            |election: &Election| election.id == id && election.task.wake_id == wake_id && runs;
         let Some(election) = self.hosts[seat]
             .election
             .as_ref()

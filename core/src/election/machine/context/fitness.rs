@@ -12,7 +12,7 @@ impl MachineContext {
     /// The other is a problem that the task which configures the VIP has reported, such as a lost
     /// carrier.
     pub(crate) fn blocker(&self) -> Option<&Blocker> {
-        self.tombstone_blocker().or_else(|| self.vip.blocker())
+        self.no_usable_vip_blocker().or_else(|| self.vip.blocker())
     }
 
     pub(crate) fn has_candidates(&self) -> bool {
@@ -69,7 +69,7 @@ impl MachineContext {
     /// Returns why this host cannot lead if it has no VIP that it may add, because an operator has
     /// removed them from the group, or because they are new and still being probed. Returns `None`
     /// while this host holds a VIP.
-    fn tombstone_blocker(&self) -> Option<&Blocker> {
+    fn no_usable_vip_blocker(&self) -> Option<&Blocker> {
         let report = self.vip.report()?;
         let removed = self.group.tombstones().blocker();
         // Probing of new VIPs is suspended while the interface has a problem, such as a lost

@@ -252,7 +252,7 @@ impl Member {
             Position::Standby(standby) if core.departure.is_stopping() => {
                 if core.params.pacing.leaving_needs_permit {
                     core.departure
-                        .take_permit(&core.params.pacing, session.is_confirmation_old(core, now))?;
+                        .take_permit(&core.params.pacing, session.is_renewal_overdue(core, now))?;
                 }
                 if !standby.may_hold() {
                     core.departure.record_reason(StepDownReason::Stopping);

@@ -101,7 +101,7 @@ impl Session {
         let next = match failed {
             None => {
                 self.backoff.reset();
-                if self.is_confirmation_old(core, now) {
+                if self.is_renewal_overdue(core, now) {
                     self.renewed_since = now;
                 }
                 core.liveness.record_sign_of_life();
@@ -126,7 +126,7 @@ impl Session {
 
     /// Returns whether a successful renewal is overdue, which suggests that the store is
     /// unreachable.
-    pub(crate) fn is_confirmation_old(&self, core: &MachineContext, now: Timestamp) -> bool {
+    pub(crate) fn is_renewal_overdue(&self, core: &MachineContext, now: Timestamp) -> bool {
         self.confirmed_at
             .is_none_or(|at| now >= at + core.renewal_interval() * 2)
     }
@@ -139,7 +139,7 @@ impl Session {
         now: Timestamp,
         time: Duration,
     ) -> bool {
-        !self.is_confirmation_old(core, now) && self.confirmed_at >= Some(self.renewed_since + time)
+        !self.is_renewal_overdue(core, now) && self.confirmed_at >= Some(self.renewed_since + time)
     }
 
     /// Renews the session if that is due. A renewal gets as much time as a leader's read of the

@@ -65,9 +65,9 @@ fn sent_reports(bench: &Bench, leader: &str) -> Vec<u64> {
     let sent_reports = bench
         .sent
         .iter()
-        .filter(|sent_reports| sent_reports.leader.as_str() == leader);
-    let sent_reports = sent_reports.filter_map(|sent_reports| {
-        if let Message::ProbeReport { silence, group } = sent_reports.message {
+        .filter(|datagram| datagram.leader.as_str() == leader);
+    let sent_reports = sent_reports.filter_map(|datagram| {
+        if let Message::ProbeReport { silence, group } = datagram.message {
             return (group == GROUP).then_some(silence.as_secs());
         }
         None
@@ -119,10 +119,10 @@ fn standby_reports_no_vip_reachability_until_it_has_probed_current_leader() {
     bench.sent.clear();
     finds(&mut bench, "theirs", None);
     bench.advance(ms(20_000));
-    let all = bench.sent.iter().map(|sent_reports| sent_reports.message);
+    let all = bench.sent.iter().map(|datagram| datagram.message);
     assert!(
         !all.into_iter()
-            .any(|sent_reports| matches!(sent_reports, Message::ProbeReport { .. })),
+            .any(|message| matches!(message, Message::ProbeReport { .. })),
         "{:?}",
         bench.sent
     );

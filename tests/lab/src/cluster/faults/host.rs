@@ -160,13 +160,8 @@ impl Cluster {
 
     /// Sets the fault that the proxy injects between the daemon and the store. It only affects a
     /// daemon that is [proxied](crate::cluster::Program::proxied).
-    pub fn set_proxy_fault(
-        &mut self,
-        host: &str,
-        set_proxy_fault: ProxyFault,
-    ) -> Result<(), Error> {
-        self.host(host)
-            .map(|host| host.proxy().set(set_proxy_fault))
+    pub fn set_proxy_fault(&mut self, host: &str, fault: ProxyFault) -> Result<(), Error> {
+        self.host(host).map(|host| host.proxy().set(fault))
     }
 
     /// Fills the host's runtime directory.
