@@ -445,8 +445,7 @@ impl PeerSocket {
             (
                 Some(_),
                 Message::LeaderHeard {
-                    vouch_request: question,
-                    ..
+                    query: question, ..
                 },
             ) => {
                 let mut queries = lock(&self.queries);

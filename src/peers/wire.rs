@@ -100,7 +100,7 @@ impl Key {
             } => (HEARTBEAT, question, patience),
             Message::LeaderQuery => (LEADER_QUERY, 0, Duration::ZERO),
             Message::LeaderHeard {
-                vouch_request: question,
+                query: question,
                 ago,
             } => (LEADER_HEARD, question, ago),
             Message::HandedOver { group } => (HANDED_OVER, group.0, Duration::ZERO),
@@ -167,7 +167,7 @@ impl<'a> Unverified<'a> {
             },
             LEADER_QUERY => Message::LeaderQuery,
             LEADER_HEARD => Message::LeaderHeard {
-                vouch_request: number,
+                query: number,
                 ago: time,
             },
             HANDED_OVER => Message::HandedOver {

@@ -88,7 +88,7 @@ pub enum Message {
     /// The reply to `LeaderQuery`: the sender has received a heartbeat from the leader.
     LeaderHeard {
         /// The sequence number of the `LeaderQuery` datagram that this replies to.
-        vouch_request: u64,
+        query: u64,
         /// The time since the sender last received a heartbeat from the leader.
         ago: Duration,
     },

@@ -189,10 +189,9 @@ impl Inbox {
         match datagram.message {
             Message::Heartbeat { .. } => {}
             Message::LeaderQuery => return self.send_query(now, interval, contact, datagram),
-            Message::LeaderHeard {
-                vouch_request: request,
-                ..
-            } => return self.answer(contact, request, datagram),
+            Message::LeaderHeard { query: request, .. } => {
+                return self.answer(contact, request, datagram);
+            }
             Message::HandedOver { .. }
             | Message::SteppingDown { .. }
             | Message::ProbeReport { .. } => {

@@ -314,7 +314,7 @@ impl InboxState {
         };
         let mut own = received.clone();
         own.datagram.message = Message::LeaderHeard {
-            vouch_request: question,
+            query: question,
             ago,
         };
         self.put(own)

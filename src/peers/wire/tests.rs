@@ -207,8 +207,7 @@ fn any_message() -> impl Strategy<Value = Message> {
             vouch_request: 0
         }),
         Just(Message::LeaderQuery),
-        (any::<u64>(), time())
-            .prop_map(|(vouch_request, ago)| Message::LeaderHeard { vouch_request, ago }),
+        (any::<u64>(), time()).prop_map(|(query, ago)| Message::LeaderHeard { query, ago }),
         any::<u64>().prop_map(|group| Message::HandedOver {
             group: GroupId(group)
         }),

@@ -140,9 +140,9 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
     }
     assert_eq!(their_counts.received(), 1);
 
-    let answer = |vouch_request| Datagram {
+    let answer = |query| Datagram {
         message: Message::LeaderHeard {
-            vouch_request,
+            query,
             ago: Duration::from_millis(7),
         },
         ..heartbeat(2)
@@ -168,10 +168,10 @@ async fn shared_request_is_sent_once_and_all_groups_get_reply() {
     let Received {
         datagram: heard, ..
     } = soon(receive(late, Some(leader))).await;
-    let Message::LeaderHeard { vouch_request, ago } = heard.message else {
+    let Message::LeaderHeard { query, ago } = heard.message else {
         panic!("{heard:?}")
     };
-    assert_eq!(vouch_request, 2_000);
+    assert_eq!(query, 2_000);
     assert!(ago > Duration::from_millis(7), "{ago:?}");
     assert_eq!(our_counts.sent(), 1);
     for task in tasks {

@@ -50,7 +50,7 @@ fn assert_kind(kind: &str, sample: &Value) {
         }),
         "question" => assert_message(Message::LeaderQuery),
         "heard" => assert_message(Message::LeaderHeard {
-            vouch_request: number("number"),
+            query: number("number"),
             ago: time(),
         }),
         "given" => assert_message(Message::HandedOver { group }),

@@ -105,7 +105,7 @@ impl Digest {
                     } => self.put((1, patience, question)),
                     Message::LeaderQuery => self.put(2),
                     Message::LeaderHeard {
-                        vouch_request: question,
+                        query: question,
                         ago,
                     } => self.put((3, question, ago)),
                     Message::HandedOver { group } => self.put((4, group.0)),

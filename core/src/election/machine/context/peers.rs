@@ -249,7 +249,7 @@ impl MachineContext {
                 }
             }
             Message::LeaderHeard {
-                vouch_request: vouch_request_id,
+                query: vouch_request_id,
                 ago,
             } => {
                 if let Some(monitor) = self.listener.monitor_of(&received.leader) {

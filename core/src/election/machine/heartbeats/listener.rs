@@ -392,7 +392,7 @@ impl LeaderListener {
             own,
             &announced.leader,
             Message::LeaderHeard {
-                vouch_request: query_id,
+                query: query_id,
                 ago,
             },
         );

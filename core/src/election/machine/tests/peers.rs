@@ -126,10 +126,7 @@ fn candidate_gets_heartbeats_briefly_after_its_entry_vanishes() {
 /// earlier.
 fn answered(bench: &Bench, ago: Duration) -> Event {
     let query = bench.sent.last().expect("a question").sequence;
-    let message = Message::LeaderHeard {
-        vouch_request: query,
-        ago,
-    };
+    let message = Message::LeaderHeard { query, ago };
     datagram("of web2", 1, message)
 }
 
@@ -345,7 +342,7 @@ fn reply_with_wrong_query_id_is_ignored() {
     let query = bench.sent[0].sequence;
     for other in [query - 1, query + 1] {
         let message = Message::LeaderHeard {
-            vouch_request: other,
+            query: other,
             ago: ms(300),
         };
         bench.step(datagram("of web2", 1, message));
@@ -445,8 +442,8 @@ fn standby_that_hears_leader_answers_each_peer_query_about_it_once() {
         .iter()
         .map(|datagram| datagram.message)
         .collect::<Vec<_>>();
-    let (vouch_request, ago) = (4, ms(40));
-    assert_eq!(answers, [Message::LeaderHeard { vouch_request, ago }]);
+    let (query, ago) = (4, ms(40));
+    assert_eq!(answers, [Message::LeaderHeard { query, ago }]);
 }
 
 #[test]
