@@ -248,12 +248,9 @@ impl MachineContext {
                     self.outbox.send(contact, reply);
                 }
             }
-            Message::LeaderHeard {
-                query: vouch_request_id,
-                ago,
-            } => {
+            Message::LeaderHeard { query, ago } => {
                 if let Some(monitor) = self.listener.monitor_of(&received.leader) {
-                    monitor.answered(now, vouch_request_id, ago, interval);
+                    monitor.answered(now, query, ago, interval);
                 }
             }
         }
