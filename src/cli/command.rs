@@ -182,8 +182,10 @@ fn failover(command: clap::Command) -> clap::Command {
         .about("Take over now from an unreachable leader that you know is powered off")
         .before_help(
             "If the leader and all its voters fail together, the remaining hosts wait for 10 minutes.\n\
-             This command skips the wait. If the leader is in fact still running, two hosts will have the VIP.\n\
-             With GROUP, it also skips the wait for a new VIP that its old server has permanently released.",
+             This command skips the wait. Make sure that the leader is powered off: if it is only cut off from\n\
+             the network, two hosts will have the VIP.\n\
+             With GROUP, it also skips the wait before a newly added VIP is first used; the VIP's old server\n\
+             must have released it permanently.",
         )
         .arg(groups("Skip the wait only in these groups"))
         .arg(switch("force", "Confirm that the previous leader is powered off"))
@@ -222,7 +224,7 @@ fn resume(command: clap::Command) -> clap::Command {
 
 fn retire(command: clap::Command) -> clap::Command {
     command
-        .about("Permanently remove a host or a VIP from its group")
+        .about("Remove a host or a VIP that is permanently gone from its group")
         .before_help(
             "A retired host is no longer reported as missing. Stop and disable vip-elector on it first,\n\
              or the host rejoins the group.",

@@ -59,8 +59,9 @@ const DAY: Duration = secs(24 * 60 * 60);
 option_table! {
     /// Consul addresses, comma-separated [default: from the config file, else 127.0.0.1:8500]
     ADDR = "addr" in Consul("URL"), Applies, BOTH.on_consul("use --etcd-endpoints or dcs-endpoints");
-    /// Lifetime of the VIP on the interface, in whole seconds up to 15s; the daemon refreshes it at
-    /// half-time, and the kernel removes the VIP if the daemon dies [default: as short as possible]
+    /// Lifetime of the VIP on the interface, in whole seconds up to 15s; the daemon refreshes it
+    /// after half that time, and the kernel removes the VIP if the daemon dies [default: as short
+    /// as possible]
     ADDRESS_LIFETIME: Option<Duration> = "address-lifetime" in Vip("DURATION"), NeedsRestart(ADDRESS), BOTH, custom(
         None,
         |text| parse::seconds_within(secs(1)..=secs(MAX_KERNEL_LIFETIME), text).map(Some),

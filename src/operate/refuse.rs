@@ -45,8 +45,10 @@ pub(super) fn switchover(
     let quoting = |what, quoted| Err(SwitchoverRefusal { what, quoted });
     let refuse = |what| quoting(what, String::new());
     let Some(leader) = &view.leader else {
-        let what = format!("cannot switch over, because {group} has no leader: ");
-        return quoting(what, view.remarks.first().cloned().unwrap_or_default());
+        return match view.remarks.first() {
+            Some(remark) => quoting(format!("cannot switch over {group}: "), remark.clone()),
+            None => refuse(format!("cannot switch over, because {group} has no leader")),
+        };
     };
     if view.lock == Lock::Abandoned {
         return refuse(format!(
@@ -56,7 +58,7 @@ pub(super) fn switchover(
     let led_by = view.host(leader);
     if led_by.is_none_or(|host| host.priority.is_none() && host.node.is_none()) {
         return refuse(format!(
-            "{leader} leads {group}, but would ignore a switchover: no vip-elector that supports switchovers is visible there"
+            "{leader} leads {group}, but would ignore a switchover: it does not appear to run a vip-elector that supports switchovers"
         ));
     }
     let mut reasons = view.verdict.reasons.iter();

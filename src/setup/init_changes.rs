@@ -52,7 +52,7 @@ pub(super) fn make_all(site: &mut Site, flags: &Init) -> Vec<String> {
     for (position, address) in removed_vips.iter().enumerate() {
         if removed_vips[..position].contains(address) {
             problems.push(format!(
-                "{address} is given twice; either remove it or change it, once"
+                "{address} is given twice; name it in only one --remove-ip or --change-ip"
             ));
         } else if left.contains(address) || site.all().any(|machine| machine.address == *address) {
             problems.push(format!("{address} cannot be removed and reused in one step, because two machines could hold it at once; remove it, run join on all machines, then reuse it"));

@@ -164,7 +164,7 @@ fn next_steps(site: &Site, commands: &str, flags: &Init) -> String {
     format!(
         "{delay}Wrote a file for each machine into {folder}/. Next:
 
-1. Install vip-elector and the same minor version of etcd, at least 3.4, on each machine (Debian: apt install etcd-server).
+1. Install vip-elector and etcd on each machine (Debian: apt install etcd-server). etcd must be 3.4 or later, with the same minor version everywhere.
 2. Open TCP {}, {} and UDP {udp} between the machines.
 3. Copy each file to its machine and run join. Delete the file afterwards: it contains a private key.
 {}{order}

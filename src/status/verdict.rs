@@ -91,7 +91,9 @@ fn evaluate_without_delay(facts: &VerdictFacts<'_>) -> Verdict {
         (None, None, _) => {
             let why = facts.daemon.and_then(|daemon| daemon.why.as_deref());
             let why = why.unwrap_or("the daemon has just started");
-            let what = format!("the group has not been read from the store yet: {why}");
+            let what = format!(
+                "the daemon has not read the group from the store yet (this host's state: {why})"
+            );
             verdict.mark_unknown(
                 Kind::NotChecked,
                 &what,

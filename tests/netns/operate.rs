@@ -426,6 +426,6 @@ fn switched_over(
 
     cluster.stop_daemon(leader)?;
     cluster.stop_daemon(third)?;
-    let nobody = "cannot switch over, because service/demo/leader has no leader";
+    let nobody = "cannot switch over service/demo/leader: ";
     refused(cluster, idle, &["switchover"], nobody)
 }

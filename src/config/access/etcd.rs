@@ -75,8 +75,9 @@ fn login(reader: &mut Reader<'_>) -> Option<SecretString> {
         }
         Some(Source::File(file)) => secret_file(reader, ETCD_PASSWORD_FILE.name, &file, parse)?,
         None => {
-            let missing = "a password (--etcd-password-file, ETCDCTL_PASSWORD, or the service's credential via \
-                           CREDENTIALS_DIRECTORY=/etc/vip-elector)".to_owned();
+            let missing = "a password (use --etcd-password-file or ETCDCTL_PASSWORD, or set \
+                           CREDENTIALS_DIRECTORY=/etc/vip-elector to use the service's password)"
+                .to_owned();
             findings.problem_at(
                 ETCD_USER.name,
                 &user.origin,

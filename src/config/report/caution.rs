@@ -69,8 +69,8 @@ pub enum WarningKind {
     )]
     NoInterfaceYet,
     #[error(
-        "differs from {other}, so only node maintenance is detected, not service maintenance; \
-         if you need that, run one daemon for each check"
+        "differs from {other}; each check still applies to its own groups, but only node \
+         maintenance is detected; to detect service maintenance too, run one daemon for each check"
     )]
     SeveralChecks { other: Origin },
     #[error(

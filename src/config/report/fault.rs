@@ -160,8 +160,8 @@ pub enum Fault {
     #[error("is the broadcast address of {network}; use a host address")]
     BroadcastAddress { network: String },
     #[error(
-        "is not a valid label on {interface}; use at most {max} characters that start with \
-         {interface}, like {interface}:vip"
+        "is not a valid label on {interface}; use a name that starts with {interface} and has at \
+         most {max} characters, like {interface}:vip"
     )]
     Label { max: usize, interface: String },
     #[error("is set for an IPv6 VIP, but Linux supports labels only for IPv4; remove it")]
@@ -224,8 +224,8 @@ pub enum Fault {
          `mtu`, `advmss` or `onlink` if needed"
     )]
     Route { why: String },
-    #[error("is not a valid URL; use one like http://127.0.0.1:80/health")]
-    HealthUrl(#[source] url::ParseError),
+    #[error("is not a valid URL ({0}); use one like http://127.0.0.1:80/health")]
+    HealthUrl(url::ParseError),
     #[error("has an unsupported scheme; use http:// or https://")]
     HealthScheme,
     #[error(
@@ -262,9 +262,9 @@ pub enum Fault {
     #[error("has no endpoint; use for example http://127.0.0.1:8500")]
     NoEndpoint,
     #[error(
-        "is not a valid URL; use host:port, http://host:port, https://host:port or unix:///path"
+        "is not a valid URL ({0}); use host:port, http://host:port, https://host:port or unix:///path"
     )]
-    Url(#[source] url::ParseError),
+    Url(url::ParseError),
     #[error("is not a valid Consul address; use {right}")]
     Endpoint { right: String },
     #[error(

@@ -58,7 +58,7 @@ pub(crate) fn why_not_leader(view: &GroupView) -> Option<String> {
                 // `failover --force` here, because a separate remark does so whenever the group has
                 // no leader.
                 Some(left) if daemon.unlisted_wait_left_ms.is_some() => format!(
-                    "waiting until the unreachable previous leader must have released the VIP, about {} left",
+                    "waiting for the unreachable previous leader's lease to expire (this host is not one of its voters), about {} left",
                     seconds(left)
                 ),
                 Some(left) => format!("{why}, about {} left", seconds(left)),

@@ -75,7 +75,7 @@ fn takeover(daemon: &GroupReport) -> Vec<String> {
         return Vec::from_iter(why.map(|why| format!("{slow}: {why}")));
     };
     let when = why.map_or("later".to_owned(), |why| {
-        format!("after the failure is detected: {why}")
+        format!("after the failure is detected (no fast takeover: {why})")
     });
     let mut lines = vec![format!(
         "if this host dies, another host takes over {delay} {when}"

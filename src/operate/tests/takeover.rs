@@ -29,9 +29,11 @@ fn status_predicts_takeover_time_after_leader_death() {
     *list = Some(number);
     let lines = |own: &str, group: &GroupData| {
         let shown = shown(own, group.clone());
-        let lines = shown
-            .lines()
-            .filter(|line| line.starts_with("  if ") || line.starts_with("  this host hears "));
+        let lines = shown.lines().filter(|line| {
+            line.starts_with("  if ")
+                || line.starts_with("  this host hears ")
+                || line.starts_with("  Consul's raft leader ")
+        });
         lines.map(|line| format!("{line}\n")).collect::<String>()
     };
     let elsewhere = lines("desk", &group);

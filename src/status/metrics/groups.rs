@@ -83,7 +83,7 @@ fn election(page: &mut Page, groups: &[Snapshot], rows: &[Counted<'_>], now: Tim
     );
     each.gauge(
         "vip_elector_healthy",
-        "Whether this host passes its health checks.",
+        "Whether this host is fit to lead: its health checks pass, and it is not in maintenance or drained host-wide.",
         |group| u8::from(group.status.health == Health::Good),
     );
     each.gauge(
@@ -172,7 +172,7 @@ fn address(page: &mut Page, groups: &[Snapshot]) {
     counters::addresses(each.page, &rows, &counters::CLIENTS);
     each.page.gauge(
         "vip_elector_address_blocked",
-        "1 for the reason why this host cannot hold the VIP; foreign means that another program added it.",
+        "1 if this host cannot hold the VIP, by reason; foreign means that another program added it.",
     );
     for group in &managed {
         let blocked = group.status.blocker.as_ref().map(blocker_name);
