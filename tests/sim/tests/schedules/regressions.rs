@@ -2,7 +2,7 @@
 //! to the generators cannot affect them.
 //!
 //! Here a seed decides only the delays, which change whenever the election sends different
-//! messages. So each schedule is run with many seeds. `tests/sim/without-mends` shows that each
+//! messages. So each schedule is run with many seeds. `tests/sim/without-fixes` shows that each
 //! test fails without its fix.
 
 use std::time::Duration;
